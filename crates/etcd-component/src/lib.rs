@@ -16,6 +16,7 @@ mod leaving;
 mod liveness;
 mod lost_rights;
 mod members;
+mod new_database;
 mod own_member;
 mod peers;
 mod recovery;

@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::beside::Member;
+use crate::new_database::NewDatabase;
 use crate::peers::{
     ARRIVED_DETAIL, DELETED_DETAIL, DISK_FREE_DETAIL, REWRITING_DETAIL, VOLUME_DETAIL, VOLUME_HAS_DATA,
 };
@@ -28,7 +29,7 @@ pub(crate) async fn watch(member: Rc<Member>) {
     let mut remembered = Remembered::default();
     let mut rewriting = Told::new(&member.board, REWRITING_DETAIL, "this member rewrites its database");
     loop {
-        member.look_at_volume(&mut remembered).await;
+        member.look_at_volume(&mut remembered, began.elapsed()).await;
         member.look_at_peers(&mut remembered, &mut rewriting, began.elapsed()).await;
         tokio::time::sleep(if member.seen.serves.get() { ROUND } else { FIRST_ROUNDS }).await;
     }
@@ -39,6 +40,7 @@ pub(crate) async fn watch(member: Rc<Member>) {
 struct Remembered {
     volume_look: Option<VolumeLook>,
     data_was_there: bool,
+    new_database: NewDatabase,
     peers_asked: Option<Instant>,
 }
 
@@ -54,18 +56,24 @@ struct Found {
     free_bytes: Option<u64>,
     /// Where a copy arrives.
     arrived_bytes: u64,
+    new_database_modified: Option<Duration>,
 }
 
 impl Found {
     fn on(files: &VolumeFiles) -> Result<Self, VolumeError> {
         let has_data = files.has_data()?;
-        Ok(Self { has_data, free_bytes: files.free_bytes(), arrived_bytes: files.arrived_bytes() })
+        Ok(Self {
+            has_data,
+            free_bytes: files.free_bytes(),
+            arrived_bytes: files.arrived_bytes(),
+            new_database_modified: files.new_database_modified(),
+        })
     }
 }
 
 impl Member {
     /// etcd goes on with deleted files until it dies of it, so somebody has to notice.
-    async fn look_at_volume(&self, remembered: &mut Remembered) {
+    async fn look_at_volume(&self, remembered: &mut Remembered, now: Duration) {
         let look = remembered.volume_look.get_or_insert_with(|| {
             let files = self.files.clone();
             let found = tokio::task::spawn_blocking(move || Found::on(&files));
@@ -77,6 +85,7 @@ impl Member {
         let served = look.served;
         remembered.volume_look = None;
         let Ok(Ok(found)) = found else { return };
+        remembered.new_database.looked(found.new_database_modified, now);
         let there = found.has_data;
         let free = found.free_bytes.map(|free| free.to_string()).unwrap_or_default();
         self.board.detail(DISK_FREE_DETAIL, &free);
@@ -110,12 +119,16 @@ impl Member {
         let in_trouble = !self.seen.serves.get() || self.seen.data_is_gone.get();
         if !in_trouble {
             rewriting.tell("");
+            // Or whatever silences it soon after a rewrite would count as that.
+            remembered.new_database = NewDatabase::default();
         }
         if in_trouble && remembered.peers_asked.is_none_or(|at| at.elapsed() >= ROUND) {
             remembered.peers_asked = Some(Instant::now());
             let ((serving, voters), rewrites, copies, one_goes_first) = tokio::join!(
                 self.peers.serving(ROUND),
-                self.own.rewrites_database(),
+                // One that has little processor time is too late with its metrics, and they take what it has. They tell where the
+                // file does not: while it waits for the disk.
+                async { remembered.new_database.grows(now) || self.own.rewrites_database().await },
                 Box::pin(self.takes_its_first_copy()),
                 self.another_is_replaced_first()
             );

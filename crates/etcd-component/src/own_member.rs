@@ -12,7 +12,7 @@ use crate::addresses::{Addresses, local_url};
 
 /// A probe of /livez ends after this time.
 const HTTP_LIMIT: Duration = Duration::from_secs(1);
-/// 1 while etcd rewrites its database, the only thing of it that tells (`storage/backend/metrics.go`, since 3.4.18).
+/// 1 while etcd rewrites its database (`storage/backend/metrics.go`, since 3.4.18).
 const REWRITING: &str = "etcd_disk_defrag_inflight 1";
 /// etcd's metrics, the longest of its answers, have about 150 KB.
 const LONGEST_ANSWER: usize = 4 * 1024 * 1024;

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use cluster_record::random_identifier;
 use component_flags::Release;
@@ -30,6 +31,8 @@ pub(crate) const GIVEN_UP: &str = "given-up";
 /// etcd's database, in a data directory.
 pub(crate) const DATABASE: &str = "member/snap/db";
 const SNAPSHOTS: &str = "member/snap";
+/// So begins the name of the file, among the snapshots, into which a defragmentation copies the database (`backend.defrag`).
+const NEW_DATABASE: &str = "db.tmp";
 const LOG: &str = "member/wal";
 const MEMBERS: &str = "members.json";
 const CLUSTER_VERSION: &str = "cluster-version";
@@ -159,8 +162,8 @@ impl VolumeFiles {
     /// Deletes the halves of databases that a killed etcd left, of a rewrite or of a snapshot from the leader. etcd does so when
     /// it starts (`cleanupSnapdir`, `bootstrapSnapshot`), but that may wait for the very space that they take.
     pub(crate) fn clear_halves(&self) -> Result<(), VolumeError> {
-        let half = |name: &str| name.starts_with("db.tmp") || name.starts_with("tmp");
-        remove_files(&self.data().join("member/snap"), half)
+        let half = |name: &str| name.starts_with(NEW_DATABASE) || name.starts_with("tmp");
+        remove_files(&self.data().join(SNAPSHOTS), half)
     }
 
     /// The version that the cluster was at, if this volume's data ever served; another volume's is none of ours.
@@ -265,6 +268,13 @@ impl VolumeFiles {
         let files = [SNAPSHOTS, LOG].map(|directory| std::fs::read_dir(self.data().join(directory)));
         let files = files.into_iter().flatten().flatten().flatten();
         files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
+    }
+
+    /// When a defragmentation last wrote to its new file, since 1970; none where there is no such file.
+    pub(crate) fn new_database_modified(&self) -> Option<Duration> {
+        let files = std::fs::read_dir(self.data().join(SNAPSHOTS)).ok()?.flatten();
+        let new = files.filter(|file| file.file_name().to_string_lossy().starts_with(NEW_DATABASE));
+        new.filter_map(|file| file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()).max()
     }
 
     pub(crate) fn free_bytes(&self) -> Option<u64> {

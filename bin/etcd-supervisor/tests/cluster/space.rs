@@ -294,7 +294,7 @@ fn slowed(pid: u32, end: watch::Receiver<bool>) -> JoinHandle<()> {
 
 /// For how long all threads of a process together had a processor.
 fn time_run(pid: u32) -> Duration {
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("nobody has killed it");
     let of_thread = |thread: std::io::Result<std::fs::DirEntry>| -> Option<u64> {
         let told = std::fs::read_to_string(thread.ok()?.path().join("schedstat")).ok()?;
         told.split(' ').next()?.parse().ok()
