@@ -40,6 +40,8 @@ fn go_build(recipe: &Recipe, target: &Path) -> Command {
     let mut command = go();
     command.current_dir(&recipe.folder);
     command.args(["build", "-trimpath", "-buildvcs=false", "-mod=readonly", "-tags", recipe.tags]);
+    // The linker is told to drop what debuggers need, so the compiler need not make it.
+    command.arg("-gcflags=all=-dwarf=false");
     command.arg("-ldflags").arg(&recipe.linker_flags).arg("-o").arg(target).arg(&recipe.package);
     command
 }
@@ -143,8 +145,8 @@ mod tests {
         let line = program::line(&command);
         assert_eq!(
             line,
-            "go build -trimpath -buildvcs=false -mod=readonly -tags notest -ldflags -s -w -o target \
-             example.test/kube-apiserver"
+            "go build -trimpath -buildvcs=false -mod=readonly -tags notest -gcflags=all=-dwarf=false \
+             -ldflags -s -w -o target example.test/kube-apiserver"
         );
         assert!(command.get_envs().any(|(name, value)| name == "CGO_ENABLED" && value == Some("0".as_ref())));
     }
