@@ -96,11 +96,9 @@ impl Recipe {
         let own = source.module.is_empty();
         let version = if own { source.own_version.to_owned() } else { module.version_of(source.module)? };
         let linker_flags = source.linker_flags(module, &version)?;
-        let second = module.folder.join(if own { "main.go" } else { "go.sum" });
-        let print = fingerprint(
-            &[&module.folder.join("go.mod"), &second],
-            &format!("{linker_flags} {}", source.tags),
-        )?;
+        let inputs = ["go.mod", "go.sum", "main.go"].map(|name| module.folder.join(name));
+        let inputs: Vec<_> = inputs.iter().filter(|file| file.exists()).collect();
+        let print = fingerprint(&inputs, &format!("{linker_flags} {}", source.tags))?;
         let built_in = format!("{}-{version}-{print}", source.folder);
         if own {
             let package = module.folder.join("main.go").to_string_lossy().into_owned();

@@ -22,11 +22,11 @@ fn installed_or_built() -> Result<OsString> {
     let root = checkout::cache_directory()?.join("tools").join(format!("cargo-deny-{VERSION}"));
     let binary = root.join("bin/cargo-deny");
     if !binary.is_file() {
-        eprintln!("building cargo-deny {VERSION} (once; 2.5 minutes on 2 cores)");
+        eprintln!("building cargo-deny {VERSION} (once)");
         let mut install = program::cargo();
-        install
-            .args(["install", "--quiet", "--locked", "cargo-deny", "--version", VERSION, "--root"])
-            .arg(&root);
+        // It runs for seconds; optimising it would take minutes.
+        install.args(["install", "--debug", "--config", "profile.dev.debug=false", "--quiet", "--locked"]);
+        install.args(["cargo-deny", "--version", VERSION, "--root"]).arg(&root);
         program::run(&mut install)?;
     }
     Ok(binary.into())
