@@ -11,7 +11,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::error::DisruptionError;
 use crate::model::{
     Moment, Operation, OperationSummary, WatchLog, examine_lease, examine_watches, gap, rounded, seconds,
-    slowest_failure, summarize,
+    slowest_failure, summarize, without_jumps,
 };
 use crate::report::{Load, Report};
 use crate::settings::Settings;
@@ -96,6 +96,12 @@ impl Disruption {
     /// Writes down that something is done to the server now.
     pub fn mark(&self, text: &str) {
         self.context.recorder.mark(text);
+    }
+
+    /// Writes down that clocks of controllers are set so many seconds ahead, or back, for a while: minutes at least. Without knowing
+    /// it, the times in their leases would show pauses and second leaders that there were not.
+    pub fn clocks_jump(&self, seconds: i32) {
+        self.context.recorder.records().clock_jumps.push(seconds);
     }
 
     /// How many requests succeeded so far, and how many failed.
@@ -242,7 +248,10 @@ fn report(
     let breaks: Vec<Moment> = logs.iter().flat_map(WatchLog::breaks).filter(|at| *at <= end).collect();
     let (writes, reads) = records.history.into_summaries();
     let standstills = &records.standstills;
-    let views = |name: &String| records.leases.get(name).cloned().unwrap_or_default();
+    let views = |name: &String| {
+        let written = records.leases.get(name).map(Vec::as_slice).unwrap_or_default();
+        without_jumps(written, recorder.began(), &records.clock_jumps)
+    };
     Report {
         load: Load {
             servers: context.server.addresses().to_vec(),

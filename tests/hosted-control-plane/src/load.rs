@@ -80,6 +80,11 @@ impl Load {
         self.run.as_ref().unwrap().mark(text);
     }
 
+    /// Writes down that some clocks of the control plane are wrong by so many seconds for a while.
+    pub fn clocks_jump(&self, seconds: i32) {
+        self.run.as_ref().unwrap().clocks_jump(seconds);
+    }
+
     /// How many requests succeeded and failed so far.
     #[must_use]
     pub fn so_far(&self) -> (u64, u64) {

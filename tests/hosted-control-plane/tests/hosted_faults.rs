@@ -1,7 +1,7 @@
 //! Every change of a hosted control plane, disturbed at random moments from a seed, while clients work and check: requests may
 //! fail, but nothing acknowledged is lost, no event is missed, nobody leads twice, and each change comes to its end.
 //! `PILOTHOUSE_SEED=NUMBER` repeats a run, with `PILOTHOUSE_CHANGE=EtcdScaled,Upgraded` some changes of it; `PILOTHOUSE_PLAN=FILE`
-//! what a run printed as its plan, also once a seed means another one.
+//! what a run printed as its plan, also once a seed means another one. `PILOTHOUSE_FAULT=ClockJump` lets that befall every change.
 #![allow(
     clippy::expect_used,
     clippy::panic,
@@ -65,7 +65,11 @@ fn chosen() -> Vec<Trial> {
     let mut trials = if let Some(file) = std::env::var_os("PILOTHOUSE_PLAN") {
         serde_json::from_str(&std::fs::read_to_string(file).unwrap()).expect("what a run printed")
     } else {
-        trials(std::env::var("PILOTHOUSE_SEED").map_or(SEED, |text| text.parse().expect("a number")))
+        let seed = std::env::var("PILOTHOUSE_SEED").map_or(SEED, |text| text.parse().expect("a number"));
+        let kind = std::env::var("PILOTHOUSE_FAULT").unwrap_or_default();
+        let trials = trials(seed, &kind);
+        assert!(!trials.is_empty(), "no fault is called {kind}");
+        trials
     };
     if let Ok(changes) = std::env::var("PILOTHOUSE_CHANGE") {
         let is_named = |change: &str| changes.split(',').any(|name| change.contains(name));
@@ -110,7 +114,7 @@ async fn disturbed(doing: &mut Doing<'_>, trial: &Trial, what: &str) {
         sleep(step.at).await;
         println!("{:.1?}: {:?}", began.elapsed(), step.fault);
         load.mark(&format!("{:?}", step.fault));
-        befall(scene, tenant, step.fault).await;
+        befall(scene, tenant, &load, step.fault).await;
     });
     // No node is left dead, and no process frozen, by a change that fails.
     let change = AssertUnwindSafe(Box::pin(change)).catch_unwind();

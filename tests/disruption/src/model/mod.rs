@@ -2,6 +2,7 @@
 //! Refuses clocks and connections: whoever saw something says when.
 
 mod changes;
+mod clock_jumps;
 mod history;
 mod leases;
 mod requests;
@@ -13,6 +14,7 @@ mod writes;
 use std::time::Duration;
 
 pub use changes::{Change, Step};
+pub use clock_jumps::without_jumps;
 pub use history::{History, ReadSummary, WriteSummary};
 pub use leases::{LeaseSummary, LeaseView, Tenure, examine_lease};
 pub use requests::{

@@ -19,6 +19,8 @@ pub(crate) struct Records {
     pub(crate) attempts: Vec<Attempt>,
     pub(crate) history: History,
     pub(crate) leases: BTreeMap<String, Vec<LeaseView>>,
+    /// By how many seconds clocks of their holders may have been wrong.
+    pub(crate) clock_jumps: Vec<i32>,
     /// What the holders of these leases were asked to do.
     pub(crate) work: BTreeMap<String, Work>,
     pub(crate) standstills: Standstills,

@@ -1,16 +1,17 @@
 //! Lets faults befall a control plane that changes. Refuses to miss: a fault that finds nobody to hurt at its moment waits for
 //! somebody, and each says whom it met.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use end_to_end::{Disk, eventually};
-use hosted_control_plane::{BadNetwork, PodView, Scene, Tenant, node_of};
+use end_to_end::{Disk, ProcessClock, eventually};
+use hosted_control_plane::{BadNetwork, Load, PodView, Scene, Tenant, node_of};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
 use management_cluster::ContainerProcess;
 use naming_contract::Component;
 use process_control::{ProcessHandle, ProcessIdentity, Signal};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::plan::Fault;
 
@@ -23,7 +24,7 @@ const LOSS: u32 = 20;
 const WRITES: u32 = 10;
 
 /// Lets a fault happen, until it is over; what came of it afterwards is not waited for.
-pub(crate) async fn befall(scene: &Scene<'_>, tenant: &Tenant, fault: Fault) {
+pub(crate) async fn befall(scene: &Scene<'_>, tenant: &Tenant, load: &Load, fault: Fault) {
     match fault {
         Fault::ChildKilled(component, which) => {
             let (pod, child) = victim(scene, component, which, |pod| open(scene.upstream(pod)?)).await;
@@ -69,7 +70,45 @@ pub(crate) async fn befall(scene: &Scene<'_>, tenant: &Tenant, fault: Fault) {
             println!("  the disk takes {WRITES} writes a second of {}", pod.name);
             sleep(lasts).await;
         }
+        Fault::ClockJump(node, seconds, lasts) => {
+            load.clocks_jump(seconds);
+            wrong_clocks(scene, node, seconds, lasts).await;
+        }
     }
+}
+
+/// What starts there meanwhile has the right date for its first moments. A node that was drained is waited for.
+async fn wrong_clocks(scene: &Scene<'_>, node: u8, seconds: i32, lasts: Duration) {
+    let mut clocks: BTreeMap<u32, ProcessClock> = BTreeMap::new();
+    let (mut met, mut since) = (BTreeSet::new(), None);
+    eventually(
+        &format!("clocks on node-{node} were wrong for {lasts:?}"),
+        VICTIM_LIMIT + lasts,
+        async || {
+            clocks.retain(|_, clock| clock.is_in_use());
+            let mut missed = Vec::new();
+            for pod in scene.release.pods().await {
+                for process in scene.cluster.pod_processes(node, &pod.uid).unwrap_or_default() {
+                    let Some(handle) = open(process.pid).filter(|_| !clocks.contains_key(&process.pid))
+                    else {
+                        continue;
+                    };
+                    match ProcessClock::jump(&handle, seconds).await {
+                        Ok(clock) => {
+                            clocks.insert(process.pid, clock);
+                            met.insert(process.command);
+                            since.get_or_insert_with(Instant::now);
+                        }
+                        Err(error) => missed.push(format!("{} of {}: {error}", process.command, pod.name)),
+                    }
+                }
+            }
+            let is_over = since.is_some_and(|since| since.elapsed() >= lasts);
+            if is_over && missed.is_empty() { Ok(()) } else { Err(missed) }
+        },
+    )
+    .await;
+    println!("  clocks on node-{node} are right again, of {met:?}");
 }
 
 /// A member's, until it is no more.

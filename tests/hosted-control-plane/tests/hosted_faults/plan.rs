@@ -15,11 +15,16 @@ use serde::{Deserialize, Serialize};
 
 /// Faults of one change.
 const FAULTS: usize = 2;
+/// Until one has a certain kind of fault; the rarest comes once in eight.
+const DRAWS: usize = 1_000;
 /// How long a process is frozen, or a network or a disk is bad. etcd's supervisor kills a member that is silent for 10 s, others
 /// are killed after 30 s.
 const A_WHILE: std::ops::RangeInclusive<u64> = 2_000..=15_000;
-/// How long a node is dead: less than Kubernetes needs to notice it, and more.
+/// How long a node is dead, or its clock wrong: less than Kubernetes needs to notice it, and more.
 const DEAD: std::ops::RangeInclusive<u64> = 10_000..=60_000;
+/// By how many seconds a clock is wrong, ahead or back: less than leaves are dated back (5 min); beyond the life of tokens; beyond the
+/// time at which leaves are renewed; beyond their end (72 h).
+const JUMPS: [i32; 4] = [240, 2 * 3_600, 48 * 3_600, 96 * 3_600];
 /// The load runs on the first node, which must stay.
 const NODES_THAT_DIE: [u8; 2] = [2, 3];
 /// What a change may take beyond twice its time: a node comes back after a minute, and a member of etcd joins anew.
@@ -108,6 +113,8 @@ pub(crate) enum Fault {
     DiskFull(usize, Duration),
     /// The disk takes few writes of a member of etcd.
     DiskSlow(usize, Duration),
+    /// The date is wrong by so many seconds in all Pods of the release on a node, and jumps again when it is set right.
+    ClockJump(u8, i32, Duration),
 }
 
 /// One fault, and how long after the change began it comes, whatever still goes on of the one before.
@@ -124,12 +131,14 @@ pub(crate) struct Trial {
     pub(crate) steps: Vec<Step>,
 }
 
-/// Every change once, in some order.
-pub(crate) fn trials(seed: u64) -> Vec<Trial> {
+/// Every change once, in some order, each with a fault whose name begins with `kind`; without changes that bear none.
+pub(crate) fn trials(seed: u64, kind: &str) -> Vec<Trial> {
     let mut random = XorShiftRng::seed_from_u64(seed);
     let mut changes = Change::ALL;
     changes.shuffle(&mut random);
-    changes.into_iter().map(|change| trial(&mut random, change)).collect()
+    let has_it = |trial: &Trial| trial.steps.iter().any(|step| format!("{:?}", step.fault).starts_with(kind));
+    let drawn = |change| (0..DRAWS).map(|_| trial(&mut random, change)).find(has_it);
+    changes.into_iter().filter_map(drawn).collect()
 }
 
 fn trial(random: &mut XorShiftRng, change: Change) -> Trial {
@@ -148,10 +157,18 @@ fn trial(random: &mut XorShiftRng, change: Change) -> Trial {
 fn light_fault(random: &mut XorShiftRng) -> Fault {
     let component = COMPONENTS.choose(random).copied().unwrap_or(Component::Etcd);
     let which = random.random_range(0..60);
-    match random.random_range(0..4_u32) {
+    match random.random_range(0..5_u32) {
         0 if component.has_child() => Fault::ChildKilled(component, which),
         1 if component.has_child() => Fault::ChildFrozen(component, which, a_while(random)),
         2 => Fault::PodDeleted(component, which),
+        3 => {
+            let seconds = JUMPS[which % JUMPS.len()] * if random.random() { 1 } else { -1 };
+            Fault::ClockJump(
+                random.random_range(1..=3),
+                seconds,
+                Duration::from_millis(random.random_range(DEAD)),
+            )
+        }
         _ => Fault::ContainerKilled(component, which),
     }
 }
@@ -178,12 +195,15 @@ fn a_while(random: &mut XorShiftRng) -> Duration {
 #[test]
 fn a_seed_gives_one_plan_with_every_change_and_at_most_one_grave_fault_each() {
     let grave = |step: &&Step| {
-        use Fault::{ChildFrozen, ChildKilled, ContainerKilled, PodDeleted};
-        !matches!(step.fault, ChildKilled(..) | ContainerKilled(..) | ChildFrozen(..) | PodDeleted(..))
+        use Fault::{ChildFrozen, ChildKilled, ClockJump, ContainerKilled, PodDeleted};
+        !matches!(
+            step.fault,
+            ChildKilled(..) | ContainerKilled(..) | ChildFrozen(..) | PodDeleted(..) | ClockJump(..)
+        )
     };
     for seed in 0..200 {
-        let plan = trials(seed);
-        assert_eq!(plan, trials(seed));
+        let plan = trials(seed, "");
+        assert_eq!(plan, trials(seed, ""));
         let kept = serde_json::to_string(&plan).unwrap();
         assert_eq!(serde_json::from_str::<Vec<Trial>>(&kept).unwrap(), plan, "{kept}");
         for change in Change::ALL {
@@ -196,15 +216,24 @@ fn a_seed_gives_one_plan_with_every_change_and_at_most_one_grave_fault_each() {
             assert!(trial.steps.iter().all(|step| step.at < within), "{trial:?}");
         }
     }
-    assert_ne!(trials(1), trials(2));
+    assert_ne!(trials(1, ""), trials(2, ""));
+}
+
+#[test]
+fn one_kind_of_fault_befalls_every_change_that_bears_it() {
+    let jumps = |trial: &&Trial| trial.steps.iter().any(|step| matches!(step.fault, Fault::ClockJump(..)));
+    assert_eq!(trials(1, "ClockJump").iter().filter(jumps).count(), Change::ALL.len());
+    assert_eq!(trials(1, "VolumeLost").len(), Change::ALL.len() - 2);
+    assert_eq!(trials(1, "Flood"), []);
 }
 
 #[test]
 fn what_is_done_without_a_seed_has_every_kind_of_fault() {
     let kinds = |seed| -> HashSet<_> {
-        let steps = trials(seed).into_iter().flat_map(|trial| trial.steps);
+        let steps = trials(seed, "").into_iter().flat_map(|trial| trial.steps);
         steps.map(|step| discriminant(&step.fault)).collect()
     };
     let all: HashSet<_> = (0..100).flat_map(kinds).collect();
-    assert_eq!(kinds(super::SEED), all);
+    let next = (super::SEED..super::SEED + 1_000).find(|seed| kinds(*seed) == all);
+    assert_eq!(next, Some(super::SEED), "the next seed that has");
 }
