@@ -20,6 +20,8 @@ pub(crate) enum Change {
     ApiServersRolled,
     /// The same with `apiServer.drain.sendRetryAfter`, which is not the default.
     ApiServersRolledWithRetryAfter,
+    /// The same with the default, twenty times the watches, and a twentieth of the requests: as many events.
+    ManyWatchesMoved,
     /// `kubectl rollout restart` of both controllers.
     ControllersRolled,
     /// `kubectl rollout restart` of etcd.
@@ -76,12 +78,13 @@ impl Victim {
 
 impl Change {
     /// All of them, the gentle ones first.
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 21] = [
         // The first: it can be made once.
         Self::MinorUpgrade,
         Self::Nothing,
         Self::ApiServersRolled,
         Self::ApiServersRolledWithRetryAfter,
+        Self::ManyWatchesMoved,
         Self::ControllersRolled,
         Self::NodeDrained,
         Self::ControllerKilled,
@@ -104,6 +107,11 @@ impl Change {
     /// Whether it is measured in the first round alone.
     pub(crate) fn is_made_once(self) -> bool {
         matches!(self, Self::MinorUpgrade | Self::CertificatesRenewed)
+    }
+
+    /// By how many times there are more watches, and fewer requests, than usually.
+    pub(crate) fn times_the_watches(self) -> u8 {
+        if self == Self::ManyWatchesMoved { 20 } else { 1 }
     }
 
     /// Whether there is one API server only while it is made.
@@ -130,6 +138,7 @@ impl Change {
             Self::Nothing => "nothing, 20 s",
             Self::ApiServersRolled => "API servers rolled",
             Self::ApiServersRolledWithRetryAfter => "API servers rolled, Retry-After",
+            Self::ManyWatchesMoved => "API servers rolled, many watches",
             Self::ControllersRolled => "controllers rolled",
             Self::EtcdRolled => "etcd rolled",
             Self::NodeDrained => "node drained",
@@ -157,6 +166,7 @@ impl Change {
             | Self::Nothing
             | Self::ApiServersRolled
             | Self::ApiServersRolledWithRetryAfter
+            | Self::ManyWatchesMoved
             | Self::OnlyApiServerRolled
             | Self::ControllersRolled
             | Self::EtcdRolled

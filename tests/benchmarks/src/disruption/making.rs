@@ -85,7 +85,10 @@ impl Change {
     pub(crate) async fn make(self, side: &Side<'_>, victim: &Victim) -> Result<()> {
         match (self, victim) {
             (
-                Self::ApiServersRolled | Self::ApiServersRolledWithRetryAfter | Self::OnlyApiServerRolled,
+                Self::ApiServersRolled
+                | Self::ApiServersRolledWithRetryAfter
+                | Self::ManyWatchesMoved
+                | Self::OnlyApiServerRolled,
                 _,
             ) => {
                 side.scene.roll(Component::KubeApiserver, WHOLE_LIMIT).await;

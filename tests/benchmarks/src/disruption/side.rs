@@ -92,8 +92,8 @@ impl Side<'_> {
         let settings = Settings {
             clients: much.clients - fresh_clients,
             fresh_clients,
-            rate: much.rate,
-            watches: much.watches,
+            rate: much.rate / f64::from(change.times_the_watches()),
+            watches: much.watches * usize::from(change.times_the_watches()),
             duration: LOAD_LIMIT,
             ..Settings::new(self.scene.hosted.kubeconfig())
         };
