@@ -1,21 +1,27 @@
 //! A component with what the runtime adds to its child: Go's memory limit from the container's, and what is known of the
 //! keys and CAs that it was started with.
-//! Refuses to override what an operator set.
+//! Refuses to override what an operator set, and to call ready what serves with a certificate that is out of date.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
+use certificates::Usage;
 use conditions::Progress;
+use health_endpoints::StatusBoard;
 use naming_contract::environment::GOMEMLIMIT;
 use supervision::{ChildCommand, ChildEnding, Health, PrepareError, Supervised};
 
 use crate::in_use::InUse;
 use crate::memory_limit::go_memory_limit;
+use crate::needs::Needs;
 
 #[derive(Debug)]
 pub(crate) struct Provisioned<S> {
     pub(crate) component: S,
     pub(crate) in_use: Rc<InUse>,
+    pub(crate) needs: Needs,
+    pub(crate) board: StatusBoard,
 }
 
 impl<S: Supervised> Supervised for Provisioned<S> {
@@ -29,11 +35,20 @@ impl<S: Supervised> Supervised for Provisioned<S> {
     }
 
     async fn health(&self) -> Health {
-        self.component.health().await
+        let Health { alive, ready } = self.component.health().await;
+        // Looks keep their connection, whose certificate was checked when it began. A new client would refuse it; or the clock
+        // is wrong, and the child refuses the client's.
+        let leaves = self.needs.leaves.iter().map(|(profile, _)| profile);
+        let mut serving = leaves.filter(|profile| profile.row().usages.contains(&Usage::Server));
+        Health { alive, ready: serving.try_for_each(|profile| self.board.in_date(profile.name())).and(ready) }
     }
 
     async fn can_be_spared(&self) -> Result<(), String> {
         self.component.can_be_spared().await
+    }
+
+    fn head_start(&self) -> Duration {
+        self.component.head_start()
     }
 
     async fn hold_back(&self, progress: &dyn Progress) {

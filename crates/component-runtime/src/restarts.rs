@@ -31,6 +31,8 @@ struct Own {
     serves: bool,
     /// Whether it leads, and the others still have time to go first.
     yields: bool,
+    /// Whether it does so without knowing that there are any: their head start lasts.
+    yields_blindly: bool,
 }
 
 /// Whether a wanted restart may go ahead, or what it waits for. It has no deadline: what is old goes only when nobody has it
@@ -46,6 +48,7 @@ fn may_restart(own: Own, others: Others) -> Result<(), String> {
         Others::SomeReady { behind: true } if own.yields => {
             Err("it leads, and another replica has not taken up the same yet".to_owned())
         }
+        Others::None if own.yields_blindly => Err("it leads, and lets other replicas go first".to_owned()),
         Others::None | Others::SomeReady { .. } => Ok(()),
         Others::NoneReady => Err("no other replica is ready".to_owned()),
     }
@@ -214,8 +217,9 @@ impl<S: Supervised> Restarter<'_, S> {
         let yields = document.leads() == Some(true) && wanted.since.elapsed() < LEADER_LAST_LIMIT;
         let expected = if yields { wanted.trusted(&self.paths) } else { Trusted::new() };
         let others = lookout.look(&expected).await;
-        let own = Own { spared: self.component.can_be_spared().await, serves: document.ready, yields };
-        may_restart(own, others)
+        let yields_blindly = yields && wanted.since.elapsed() < self.component.head_start();
+        let spared = self.component.can_be_spared().await;
+        may_restart(Own { spared, serves: document.ready, yields, yields_blindly }, others)
     }
 }
 
@@ -253,6 +257,10 @@ mod tests {
             Ok(())
         }
 
+        fn head_start(&self) -> Duration {
+            Duration::from_secs(8)
+        }
+
         async fn hold_back(&self, _: &dyn Progress) {}
 
         async fn drain_is_senseless(&self) -> String {
@@ -262,7 +270,7 @@ mod tests {
         async fn ended(&self, _: ChildEnding, _: bool) {}
     }
 
-    const SERVES: Own = Own { spared: Ok(()), serves: true, yields: false };
+    const SERVES: Own = Own { spared: Ok(()), serves: true, yields: false, yields_blindly: false };
     const LEADS: Own = Own { yields: true, ..SERVES };
     const READY: Others = Others::SomeReady { behind: false };
     const BEHIND: Others = Others::SomeReady { behind: true };
@@ -333,6 +341,29 @@ mod tests {
         assert!(may_restart(LEADS, BEHIND).is_err());
         assert!(may_restart(LEADS, READY).is_ok());
         assert!(may_restart(SERVES, BEHIND).is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_knows_no_others_gives_them_a_head_start() {
+        mutual_tls::install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let board = StatusBoard::new("scheduler-0", naming_contract::Component::KubeScheduler, "1");
+        let restarter = restarter(directory.path(), directory.path().join("turn"), &board);
+        let mut lookout = Lookout::new(Replicas::Listed(Vec::new()), restarter.health.clone());
+        let wanted = Wanted::by(&BUNDLE).unwrap();
+        for (later, leads, may) in
+            [(0, "false", true), (0, "true", false), (7, "true", false), (1, "true", true)]
+        {
+            tokio::time::advance(Duration::from_secs(later)).await;
+            board.readiness(Ok(()));
+            board.detail("leader", leads);
+            assert_eq!(
+                restarter.allowed(&wanted, &mut lookout).await.is_ok(),
+                may,
+                "{:?}",
+                wanted.since.elapsed()
+            );
+        }
     }
 
     #[tokio::test]

@@ -175,9 +175,14 @@ async fn supervise<A: SupervisedComponent>(
     signals: &Signals,
 ) -> Result<u8, RuntimeError> {
     let context = &frame.context;
-    let in_use = Rc::new(InUse::of_a_child(&component.needs(), &context.paths, &context.board));
-    let supervised =
-        Provisioned { component: component.supervised(context.clone())?, in_use: Rc::clone(&in_use) };
+    let (needs, board) = (component.needs(), context.board.clone());
+    let in_use = Rc::new(InUse::of_a_child(&needs, &context.paths, &board));
+    let supervised = Provisioned {
+        component: component.supervised(context.clone())?,
+        in_use: Rc::clone(&in_use),
+        needs,
+        board,
+    };
     let (changes, told) = mpsc::channel(16);
     let restart = frame.context.replacement.0.clone();
     let restarts = std::mem::replace(&mut frame.replacements, mpsc::channel(1).1);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use certificates::Authority;
 use component_flags::{KubernetesVersion, Release};
 use component_runtime::{Context, RuntimeError};
-use conditions::{Pace, Progress, Silent, wait_for};
+use conditions::{Condition as _, Pace, Progress, Sighting, Silent, wait_for};
 use durable_files::{FileError, write_private};
 use kubeconfig::{CredentialPaths, Server, render_with_files};
 use kubernetes_health::{HealthAnswer, HealthProbe};
@@ -107,6 +107,26 @@ impl Controller {
         Ok((argv, Some(version)))
     }
 
+    fn ready_api_server(&self) -> ReadyApiServer<'_> {
+        ReadyApiServer {
+            server: &self.api_server,
+            front: self.front.as_ref().map(Front::watch),
+            known_as: &self.configuration.api_server,
+            files: &self.identity,
+        }
+    }
+
+    /// By a clock that is far off no API server's certificate is good. The child goes on to renew its lease over the connection
+    /// that it has, while its controllers get no new one: it would keep the work from its twin for as long as that lasts.
+    async fn make_way_if_shut_out(&self) {
+        let Err(why) = self.context.board.in_date(self.configuration.kind.client().name()) else { return };
+        // The next start waits for the same, so that this is done once.
+        let look = tokio::time::timeout(PATIENCE, self.ready_api_server().look()).await;
+        if let Ok(Sighting::NotYet(_)) = look {
+            self.context.replacement.ask(&format!("it reaches no API server anew, and {why}"));
+        }
+    }
+
     async fn write_kubeconfig(&self, progress: &dyn Progress) -> Result<(), PrepareError> {
         let path = self.context.paths.configuration(KUBECONFIG);
         let credentials = CredentialPaths {
@@ -157,12 +177,7 @@ impl Supervised for Controller {
             readiness.forget();
         }
         self.write_kubeconfig(progress).await?;
-        let mut api_server = ReadyApiServer {
-            server: &self.api_server,
-            front: self.front.as_ref().map(Front::watch),
-            known_as: &self.configuration.api_server,
-            files: &self.identity,
-        };
+        let mut api_server = self.ready_api_server();
         // A front asks the same, at less cost than a look, and its news end a pause.
         let pace = if self.front.is_some() { Pace::USUAL } else { Pace::EAGER };
         let ready = async {
@@ -193,18 +208,18 @@ impl Supervised for Controller {
     async fn health(&self) -> Health {
         let slow = || HealthAnswer::None("takes long to answer".to_owned());
         let liveness = async { self.liveness.look(PATIENCE).await.unwrap_or_else(slow) };
-        let (alive, ready) = if let Some(readiness) = &self.readiness {
-            let readiness = async { readiness.look(PATIENCE).await.unwrap_or_else(slow) };
-            tokio::join!(liveness, readiness)
-        } else {
-            let alive = liveness.await;
-            (alive.clone(), alive)
-        };
+        let readiness = async { Some(self.readiness.as_ref()?.look(PATIENCE).await.unwrap_or_else(slow)) };
+        let (alive, ready, ()) = tokio::join!(liveness, readiness, self.make_way_if_shut_out());
+        let ready = ready.unwrap_or_else(|| alive.clone());
         Health { alive: alive.healthy(), ready: ready.healthy() }
     }
 
     async fn can_be_spared(&self) -> Result<(), String> {
         Ok(())
+    }
+
+    fn head_start(&self) -> Duration {
+        self.configuration.lead_on
     }
 
     async fn hold_back(&self, progress: &dyn Progress) {

@@ -45,17 +45,34 @@ impl Backends for FrontedApiServers {
             Ok(kept) => kept,
             Err(error) => return (Answer::Silent(telemetry::error_chain(&error)), None),
         };
-        let answer = readiness(&kept.client, &server.url()).await;
-        if let HealthAnswer::None(why) = answer {
-            return (Answer::Silent(why), None);
+        match weighed(&readiness(&kept.client, &server.url()).await) {
+            silent @ Answer::Silent(_) => (silent, None),
+            answer => (answer, Some(kept)),
         }
-        (answer.healthy().map_or_else(Answer::Refuses, |()| Answer::Serves), Some(kept))
+    }
+}
+
+fn weighed(answer: &HealthAnswer) -> Answer {
+    match answer {
+        HealthAnswer::Healthy => Answer::Serves,
+        // One that does not know us, by a wrong clock for instance, tells us nothing of its health. It ends no watch that it let in
+        // before, not even when it has lost etcd and shows nothing any more.
+        HealthAnswer::None(_) | HealthAnswer::Other(401) => Answer::Silent(answer.to_string()),
+        HealthAnswer::Failing(_) | HealthAnswer::Other(_) => Answer::Refuses(answer.to_string()),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_that_does_not_know_us_is_left_and_one_that_drains_is_not() {
+        let of = |status, body| weighed(&HealthAnswer::read(status, body));
+        assert_eq!(of(401, ""), Answer::Silent("answered 401".to_owned()));
+        assert!(matches!(of(429, ""), Answer::Refuses(_)));
+        assert!(matches!(of(500, "[-]shutdown failed: reason withheld"), Answer::Refuses(_)));
+    }
 
     #[tokio::test]
     async fn an_api_server_without_an_address_keeps_nobody_from_the_others() {

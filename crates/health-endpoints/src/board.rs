@@ -142,6 +142,13 @@ impl StatusBoard {
         }
     }
 
+    /// Whether this machine's clock is within the life of a profile's leaf, with the reason if not; of one that is unknown it is.
+    pub fn in_date(&self, profile: &str) -> Result<(), String> {
+        let inner = self.lock();
+        let leaf = inner.document.certificates.iter().find(|leaf| leaf.profile == profile);
+        leaf.map_or(Ok(()), |leaf| leaf.in_date(OffsetDateTime::now_utc()))
+    }
+
     /// Records the generation in use of a shared key set.
     pub fn key_generation(&self, name: &str, generation: u64) {
         self.lock().document.key_generations.insert(name.to_owned(), generation);

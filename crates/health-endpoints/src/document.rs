@@ -75,6 +75,19 @@ pub struct CertificateStatus {
     pub last_failure: Option<String>,
 }
 
+impl CertificateStatus {
+    pub(crate) fn in_date(&self, now: OffsetDateTime) -> Result<(), String> {
+        let Self { profile, not_before, not_after, .. } = self;
+        if (not_before..not_after).contains(&&now) {
+            return Ok(());
+        }
+        let what = if now < *not_before { "is not valid yet" } else { "has expired" };
+        Err(format!(
+            "certificate {profile} {what} by this machine's clock: set the clock right, or see why it is not renewed"
+        ))
+    }
+}
+
 /// What an instance has in use of one CA: what it trusts, and who signed what it shows. CAs are told by fingerprints.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use conditions::Progress;
 use process_control::ChildEnding;
@@ -54,6 +55,11 @@ pub trait Supervised {
     /// Whether the running child can be spared for as long as a restart takes, or why not. Whoever wants a restart that
     /// can wait asks before it; when it begins, [`Supervised::hold_back`] looks once more.
     fn can_be_spared(&self) -> impl Future<Output = Result<(), String>>;
+
+    /// For how long it leaves the turn to restart to the other replicas while it leads, if it cannot ask them how far they are.
+    fn head_start(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// Returns when the child may be sent its SIGTERM; immediately for most. `progress` tells what it holds out for.
     /// Bounded by the driver's hold limit, at which a stop goes on and a restart is put off.

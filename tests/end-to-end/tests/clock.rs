@@ -1,6 +1,10 @@
 //! A clock that is far off, as our processes see it: the error names the clock, and nothing is harmed.
 #![allow(clippy::unwrap_used, reason = "test code: a broken expectation is a failed test")]
 
+#[cfg(target_arch = "x86_64")]
+#[path = "clock/jumps.rs"]
+mod jumps;
+
 use std::time::Duration;
 
 use end_to_end::{ControlPlane, SMALLEST, client, create_namespace, fake_clock};
