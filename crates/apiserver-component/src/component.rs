@@ -185,7 +185,7 @@ impl Supervised for Apiserver {
     async fn hold_back(&self, _progress: &dyn Progress) {}
 
     async fn drain_is_senseless(&self) -> String {
-        no_quorum(async || self.etcd.read().await.map(drop)).await
+        no_quorum(self.configuration.shutdown_delay, async || self.etcd.read().await.map(drop)).await
     }
 
     async fn ended(&self, _ending: ChildEnding, _stopping: bool) {

@@ -3,29 +3,26 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// Without quorum for so long, waiting is senseless.
 const PATIENCE: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A read that takes longer counts as failed.
-const LOOK_LIMIT: Duration = Duration::from_secs(3);
 
-/// Resolves, with the reason, once `look` has failed for ten seconds in a row.
-pub(crate) async fn no_quorum(mut look: impl AsyncFnMut() -> Result<(), String>) -> String {
-    let mut failing_since: Option<Instant> = None;
+/// Resolves, with the reason, once no `look` has succeeded for ten seconds; a slow one counts. Not before `delay` is over, for which
+/// Services may still send clients here: those would be refused, instead of waiting for etcd.
+pub(crate) async fn no_quorum(delay: Duration, mut look: impl AsyncFnMut() -> Result<(), String>) -> String {
+    sleep(delay.saturating_sub(PATIENCE)).await;
     loop {
-        let began = Instant::now();
-        let seen =
-            timeout(LOOK_LIMIT, look()).await.unwrap_or_else(|_elapsed| Err("no answer in time".to_owned()));
-        match seen {
-            Ok(()) => failing_since = None,
-            Err(why) => {
-                let since = *failing_since.get_or_insert(began);
-                if since.elapsed() >= PATIENCE {
-                    return format!("etcd has had no quorum for {PATIENCE:?} ({why})");
-                }
+        let mut why = "no answer in time".to_owned();
+        let answered = async {
+            while let Err(seen) = look().await {
+                why = seen;
+                sleep(LOOK_EVERY).await;
             }
+        };
+        if timeout(PATIENCE, answered).await.is_err() {
+            return format!("etcd has had no quorum for {PATIENCE:?} ({why})");
         }
         sleep(LOOK_EVERY).await;
     }
@@ -35,12 +32,30 @@ pub(crate) async fn no_quorum(mut look: impl AsyncFnMut() -> Result<(), String>)
 mod tests {
     use std::cell::Cell;
 
+    use tokio::time::Instant;
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_quorum_that_answers_slowly_is_one() {
+        let slow = async || {
+            sleep(Duration::from_secs(4)).await;
+            Ok(())
+        };
+        timeout(Duration::from_secs(80), no_quorum(Duration::ZERO, slow)).await.unwrap_err();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn it_is_not_given_up_while_services_may_send_clients() {
+        let (began, delay) = (Instant::now(), Duration::from_secs(30));
+        no_quorum(delay, async || Err("no leader".to_owned())).await;
+        assert_eq!(began.elapsed(), delay);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn ten_seconds_without_quorum_are_enough() {
         let began = Instant::now();
-        let why = no_quorum(async || Err("connection refused".to_owned())).await;
+        let why = no_quorum(Duration::ZERO, async || Err("connection refused".to_owned())).await;
         assert_eq!(why, "etcd has had no quorum for 10s (connection refused)");
         assert!((10..13).contains(&began.elapsed().as_secs()));
     }
@@ -48,7 +63,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_read_that_hangs_is_no_quorum() {
         let began = Instant::now();
-        let why = no_quorum(async || std::future::pending().await).await;
+        let why = no_quorum(Duration::ZERO, async || std::future::pending().await).await;
         assert!(why.contains("no answer in time"));
         assert!((10..16).contains(&began.elapsed().as_secs()));
     }
@@ -61,7 +76,7 @@ mod tests {
             looks.set(looks.get() + 1);
             if looks.get() % 8 == 0 && looks.get() < 40 { Ok(()) } else { Err("no leader".to_owned()) }
         };
-        no_quorum(flapping).await;
+        no_quorum(Duration::ZERO, flapping).await;
         assert!(began.elapsed().as_secs() >= 40);
     }
 }
