@@ -11,6 +11,9 @@ use crate::error::{ClusterError, Result};
 const ROOT: &str = "/sys/fs/cgroup";
 /// Ended processes leave their cgroups a moment later.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(10);
+/// As how many threads outside all Pods together count for a full machine: kubelets give theirs one for each processor, and there
+/// are three nodes of two. As one, which is the default, they stood still for 15 s while kubelets and containerds emptied a node.
+const WEIGHT: u32 = 6;
 
 /// `/pilothouse-NAME/node-N`, as kubelet's `cgroupRoot`.
 pub(crate) fn of_node(cluster: &str, node: &str) -> String {
@@ -38,6 +41,14 @@ pub(crate) fn make(group: &str) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Gives the cluster's group, which is there, its share of the processors.
+pub(crate) fn weigh(cluster: &str) -> Result<()> {
+    let (name, of_a_thread) = if unified() { ("cpu.weight", 100) } else { ("cpu.shares", 1024) };
+    let files = hierarchies()?.into_iter().map(|hierarchy| hierarchy.join(of_cluster(cluster)).join(name));
+    let weight = (WEIGHT * of_a_thread).to_string();
+    files.filter(|file| file.is_file()).try_for_each(|file| put(&file, weight.as_bytes()))
 }
 
 /// A cpuset without processors takes no process (v1), a controller that the parent does not pass on is not there (v2).

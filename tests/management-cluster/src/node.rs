@@ -49,6 +49,7 @@ impl Node {
         let cgroup = cgroups::of_node(&record.name, &self.machine.name);
         cgroups::remove(&cgroup).await?;
         cgroups::make(&cgroup)?;
+        cgroups::weigh(&record.name)?;
         self.make_volumes(record.volumes_per_node)?;
         if let Some(size) = record.volume_disk {
             volume_disk::make(&self.machine, wire, size).await?;
