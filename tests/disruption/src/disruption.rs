@@ -10,8 +10,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::error::DisruptionError;
 use crate::model::{
-    Moment, Operation, OperationSummary, WatchLog, examine_lease, examine_watches, gap, rounded, seconds,
-    slowest_failure, summarize, without_jumps,
+    GROUPS, Moment, Operation, OperationSummary, WatchLog, examine_lease, examine_watches, gap, rounded,
+    seconds, slowest_failure, summarize, without_jumps,
 };
 use crate::report::{Load, Report};
 use crate::settings::Settings;
@@ -58,8 +58,10 @@ impl Disruption {
             mix: settings.mix,
         });
         let (load, watching) = (CancellationToken::new(), CancellationToken::new());
-        let watches: Vec<_> =
-            (0..settings.watches).map(|number| watch(&context, number, revision, &watching)).collect();
+        let group = |number: usize| settings.selective_watches.then_some(number as u64 % GROUPS);
+        let watches: Vec<_> = (0..settings.watches)
+            .map(|number| watch(&context, number, group(number), revision, &watching))
+            .collect();
         for name in &settings.leases {
             let server = context.server.clone();
             let lease = follow_lease(
@@ -222,13 +224,20 @@ async fn until_reached(watches: &mut [RunningWatch], last: u64) {
     }
 }
 
-fn watch(context: &ClientContext, number: usize, revision: u64, stop: &CancellationToken) -> RunningWatch {
+fn watch(
+    context: &ClientContext,
+    number: usize,
+    group: Option<u64>,
+    revision: u64,
+    stop: &CancellationToken,
+) -> RunningWatch {
     let (tell, progress) = watch::channel(None);
     let watcher = Watcher {
         server: context.server.clone(),
         recorder: Arc::clone(&context.recorder),
         number,
         path: context.collection.path(),
+        group,
         revision,
         limit: context.limit,
     };

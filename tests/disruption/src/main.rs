@@ -38,6 +38,9 @@ struct Arguments {
     /// Watches, each over a connection of its own
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u64).range(0..=1_000))]
     watches: u64,
+    /// Each watch asks for a tenth of the objects, by a label, and not for all
+    #[arg(long)]
+    selective_watches: bool,
     /// Of 100 requests, how many are reads, lists, writes and deletions
     #[arg(long, default_value = "60,5,30,5", value_name = "R,L,W,D", value_parser = mix)]
     mix: Mix,
@@ -103,6 +106,7 @@ fn settings(arguments: &Arguments) -> Settings {
         rate: arguments.rate as f64,
         mix: arguments.mix,
         watches: arguments.watches as usize,
+        selective_watches: arguments.selective_watches,
         duration: Duration::from_secs(arguments.seconds),
         request_limit: Duration::from_secs(arguments.request_limit),
         leases: arguments.leases.clone(),

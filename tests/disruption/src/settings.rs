@@ -48,6 +48,8 @@ pub struct Settings {
     pub mix: Mix,
     /// Watches, each over a connection of its own.
     pub watches: usize,
+    /// Whether each asks for a tenth of the objects, by a label. Otherwise every write is an event for every watch.
+    pub selective_watches: bool,
     /// The load ends by itself after this.
     pub duration: Duration,
     /// A request without an answer for this long has failed.
@@ -62,7 +64,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The load of the published tables: 20 clients, 200 requests/s, 50 watches.
+    /// The usual load: 20 clients, 200 requests/s, 50 watches.
     #[must_use]
     pub fn new(kubeconfig: impl Into<PathBuf>) -> Self {
         Self {
@@ -74,6 +76,7 @@ impl Settings {
             rate: 200.0,
             mix: Mix::default(),
             watches: 50,
+            selective_watches: false,
             duration: Duration::from_secs(60),
             request_limit: Duration::from_secs(10),
             patience: Duration::from_secs(60),

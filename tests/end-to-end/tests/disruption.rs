@@ -28,14 +28,14 @@ fn nothing_broken(report: &Report) {
 async fn a_quiet_run_has_no_failures_and_a_killed_api_server_has_them_counted() {
     let plane = ControlPlane::ready(&[]).await;
 
-    let settings = Settings { duration: QUIET, ..Settings::light(plane.kubeconfig()) };
-    let watches = settings.watches as u64;
+    let light = Settings::light(plane.kubeconfig());
+    let settings = Settings { duration: QUIET, watches: 20, selective_watches: true, ..light };
     let quiet = Disruption::start(settings).await.expect("the load begins");
     quiet.finished().await;
     let report = quiet.stop().await.expect("the checks succeed");
     nothing_broken(&report);
     assert_eq!((report.failed(), report.watch_breaks()), (0, 0));
-    assert_eq!(report.watches.events, report.writes.acknowledged * watches, "every watch shows every change");
+    assert_eq!(report.watches.events, report.writes.acknowledged * 2, "a tenth of them shows each change");
     assert!(report.leases.iter().all(|lease| lease.renewals > 0), "{:#?}", report.leases);
 
     let run = Disruption::start(Settings::light(plane.kubeconfig())).await.expect("the load begins");

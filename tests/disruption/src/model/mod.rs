@@ -21,7 +21,7 @@ pub use requests::{
     Gap, Operation, OperationSummary, Outcome, Request, Second, gap, seconds, slowest_failure, summarize,
 };
 pub use standstills::{Standstill, Standstills};
-pub use watches::{WatchEntry, WatchLog, WatchSummary, examine_watches};
+pub use watches::{GROUPS, WatchEntry, WatchLog, WatchSummary, examine_watches};
 pub use work::{Work, WorkSummary};
 pub use writes::{Attempt, Fate};
 

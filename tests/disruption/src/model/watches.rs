@@ -7,6 +7,9 @@ use serde::Serialize;
 
 use super::{Attempt, Change, Fate, Moment, rounded};
 
+/// Objects are in so many groups, by the remainder of their number.
+pub const GROUPS: u64 = 10;
+
 /// One line in the life of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchEntry {
@@ -47,9 +50,15 @@ pub struct WatchLog {
     pub entries: Vec<WatchEntry>,
     /// The revision up to which it has certainly seen everything, bookmarks included.
     pub reached: u64,
+    /// The one [group](GROUPS) of objects that it asked for; none: all.
+    pub group: Option<u64>,
 }
 
 impl WatchLog {
+    fn selects(&self, change: Change) -> bool {
+        self.group.is_none_or(|group| change.object % GROUPS == group)
+    }
+
     /// When its streams broke.
     pub fn breaks(&self) -> impl Iterator<Item = Moment> {
         self.entries.iter().filter_map(|entry| match entry {
@@ -84,7 +93,7 @@ pub struct WatchSummary {
     pub doubled: Vec<String>,
     /// Events older than the one before.
     pub out_of_order: Vec<String>,
-    /// Events of changes that nobody attempted, or that were refused.
+    /// Events of changes that nobody attempted, that were refused, or that the watch did not ask for.
     pub made_up: Vec<String>,
     /// Watches that did not reach the last revision in time.
     pub behind: u64,
@@ -109,7 +118,7 @@ pub fn examine_watches(logs: &[WatchLog], attempts: &[Attempt], last: u64, end: 
     for (number, log) in logs.iter().enumerate() {
         let seen = walk(number, log, end, &mut summary);
         for (change, at) in &seen {
-            if !possible.contains(change) {
+            if !possible.contains(change) || !log.selects(*change) {
                 summary.made_up.push(format!("watch {number}: {change}"));
             }
             if let Some(acknowledged) = acknowledged.get(change) {
@@ -212,7 +221,7 @@ fn missing(
         None => excused.is_empty(),
     };
     for (change, revision) in revisions {
-        if demanded(*revision) && !seen.contains_key(change) {
+        if log.selects(*change) && demanded(*revision) && !seen.contains_key(change) {
             summary.missed.push(format!("watch {number}: {change}"));
         }
     }

@@ -23,7 +23,7 @@ pub(crate) async fn follow_lease(
 ) {
     let target = Target {
         path: "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases".to_owned(),
-        selector: Some(format!("metadata.name%3D{name}")),
+        selector: Some(format!("fieldSelector=metadata.name%3D{name}")),
         limit,
     };
     let write_down = |read: &Read, after_a_gap: bool| {

@@ -6,6 +6,9 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
 
+use crate::model::GROUPS;
+
+const GROUP_LABEL: &str = "group";
 const NAME_PREFIX: &str = "numbered-";
 const SEQUENCE: &str = "sequence";
 
@@ -35,7 +38,8 @@ impl Collection {
 
 /// The object with this sequence number; `revision` makes the write conditional.
 pub(crate) fn body(object: u64, sequence: u32, revision: Option<u64>) -> Bytes {
-    let mut metadata = json!({ "name": format!("{NAME_PREFIX}{object}") });
+    let labels = json!({ GROUP_LABEL: (object % GROUPS).to_string() });
+    let mut metadata = json!({ "name": format!("{NAME_PREFIX}{object}"), "labels": labels });
     if let Some(revision) = revision {
         metadata["resourceVersion"] = json!(revision.to_string());
     }
@@ -46,6 +50,12 @@ pub(crate) fn body(object: u64, sequence: u32, revision: Option<u64>) -> Bytes {
         "data": { SEQUENCE: sequence.to_string() },
     });
     Bytes::from(object.to_string())
+}
+
+/// The query for one group, and for what is in none: by the last object of a run each watch knows that it has seen all.
+pub(crate) fn selector(group: u64) -> String {
+    let others: Vec<String> = (0..GROUPS).filter(|other| *other != group).map(|it| it.to_string()).collect();
+    format!("labelSelector={GROUP_LABEL}+notin+({})", others.join(","))
 }
 
 /// What is read of any object.

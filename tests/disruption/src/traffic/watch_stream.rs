@@ -89,8 +89,7 @@ pub(super) async fn follow(
                 },
             };
             revision = Some(from);
-            let selector =
-                target.selector.as_deref().map(|it| format!("&fieldSelector={it}")).unwrap_or_default();
+            let selector = target.selector.as_deref().map(|it| format!("&{it}")).unwrap_or_default();
             let path = format!(
                 "{}?watch=true&allowWatchBookmarks=true&resourceVersion={from}&timeoutSeconds={STREAM_SECONDS}{selector}",
                 target.path
@@ -163,7 +162,7 @@ async fn pause_after(trouble: &Trouble) {
 }
 
 async fn list(server: &Server, turn: usize, target: &Target) -> Result<ReadList, Trouble> {
-    let selector = target.selector.as_deref().map(|it| format!("?fieldSelector={it}")).unwrap_or_default();
+    let selector = target.selector.as_deref().map(|it| format!("?{it}")).unwrap_or_default();
     let path = format!("{}{selector}", target.path);
     let body = server.connect(turn).await?.ask(Method::GET, &path, None, target.limit).await?;
     serde_json::from_slice(&body)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::numbered_object::Read;
+use super::numbered_object::{Read, selector};
 use super::recorder::Recorder;
 use super::retries::Retries;
 use super::server::Server;
@@ -17,6 +17,8 @@ pub(crate) struct Watcher {
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) number: usize,
     pub(crate) path: String,
+    /// None: all.
+    pub(crate) group: Option<u64>,
     /// Everything after it is to be seen.
     pub(crate) revision: u64,
     pub(crate) limit: std::time::Duration,
@@ -25,8 +27,9 @@ pub(crate) struct Watcher {
 impl Watcher {
     /// Watches until stopped and gives what it saw.
     pub(crate) async fn run(self, progress: watch::Sender<Option<u64>>, stop: CancellationToken) -> WatchLog {
-        let mut log = WatchLog { entries: Vec::new(), reached: self.revision };
-        let target = Target { path: self.path.clone(), selector: None, limit: self.limit };
+        let mut log = WatchLog { entries: Vec::new(), reached: self.revision, group: self.group };
+        let target =
+            Target { path: self.path.clone(), selector: self.group.map(selector), limit: self.limit };
         let recorder = &self.recorder;
         let mut looked_for_since = recorder.now();
         let mut retries = Retries::default();

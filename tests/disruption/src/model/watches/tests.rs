@@ -54,7 +54,7 @@ fn watch(history: &[(u64, Attempt)]) -> WatchLog {
             change: attempt.change,
         })
         .collect();
-    WatchLog { entries, reached: last(history) }
+    WatchLog { entries, reached: last(history), group: None }
 }
 
 fn last(history: &[(u64, Attempt)]) -> u64 {
@@ -165,9 +165,12 @@ proptest! {
 fn a_write_without_an_answer_that_one_watch_shows_must_be_shown_by_all() {
     let change = Change { object: 1, step: Step::Put(1) };
     let attempt = Attempt { change, begun: millis(0), ended: millis(10), fate: Fate::Ambiguous };
-    let seen =
-        WatchLog { entries: vec![WatchEntry::Seen { at: millis(5), revision: 7, change }], reached: 8 };
-    let unseen = WatchLog { entries: Vec::new(), reached: 8 };
+    let seen = WatchLog {
+        entries: vec![WatchEntry::Seen { at: millis(5), revision: 7, change }],
+        reached: 8,
+        group: None,
+    };
+    let unseen = WatchLog { entries: Vec::new(), reached: 8, group: None };
     let summary = examine_watches(&[seen, unseen.clone()], &[attempt], 8, millis(20));
     assert_eq!(summary.missed, ["watch 1: object 1 sequence 1"]);
     assert_eq!(faults(&examine_watches(&[unseen], &[attempt], 8, millis(20))), [0; 5]);
@@ -177,7 +180,11 @@ fn a_write_without_an_answer_that_one_watch_shows_must_be_shown_by_all() {
 fn a_refused_write_that_a_watch_shows_is_made_up() {
     let change = Change { object: 1, step: Step::Put(1) };
     let attempt = Attempt { change, begun: millis(0), ended: millis(10), fate: Fate::Refused };
-    let log = WatchLog { entries: vec![WatchEntry::Seen { at: millis(5), revision: 7, change }], reached: 7 };
+    let log = WatchLog {
+        entries: vec![WatchEntry::Seen { at: millis(5), revision: 7, change }],
+        reached: 7,
+        group: None,
+    };
     assert_eq!(faults(&examine_watches(&[log], &[attempt], 7, millis(20))), [0, 0, 0, 1, 0]);
 }
 
@@ -189,10 +196,33 @@ fn breaks_are_counted_in_the_second_that_holds_most_of_them_wherever_it_begins()
             .map(|at| WatchEntry::Broke { at: millis(*at), kind: "ended".to_owned() })
             .collect(),
         reached: 1,
+        group: None,
     };
     let most = |logs: &[WatchLog]| examine_watches(logs, &[], 1, millis(9_000)).most_breaks_in_one_second;
     assert_eq!(most(&[log(&[]), log(&[])]), 0);
     // Two in the second from 0, two in that from 1, three in the one between them.
     assert_eq!(most(&[log(&[100, 1_500]), log(&[700, 1_690]), log(&[5_000])]), 3);
     assert_eq!(most(&[log(&[0, 1_000, 2_000])]), 1);
+}
+
+#[test]
+fn a_watch_of_one_group_must_show_all_of_it_and_nothing_else() {
+    let change = |object| Change { object, step: Step::Put(1) };
+    let objects = [3, 4, 3 + GROUPS];
+    let attempt = |object| Attempt {
+        change: change(object),
+        fate: Fate::Acknowledged(Some(object)),
+        begun: millis(0),
+        ended: millis(1),
+    };
+    let missed_and_made_up = |shown: &[u64]| {
+        let seen =
+            |object: &u64| WatchEntry::Seen { at: millis(2), revision: *object, change: change(*object) };
+        let log = WatchLog { entries: shown.iter().map(seen).collect(), reached: 99, group: Some(3) };
+        let summary = examine_watches(&[log], &objects.map(attempt), 99, millis(3));
+        (summary.missed.len(), summary.made_up.len())
+    };
+    assert_eq!(missed_and_made_up(&[3, 3 + GROUPS]), (0, 0));
+    assert_eq!(missed_and_made_up(&[3]), (1, 0));
+    assert_eq!(missed_and_made_up(&objects), (0, 1));
 }
