@@ -105,9 +105,8 @@ impl Change {
                 replaced(side, Rotated::CertificateAuthorities).await?;
             }
             (_, Victim::Nobody) => sleep(NOTHING).await,
-            (_, Victim::Node(node)) => {
-                side.scene.drain(*node).await;
-            }
+            // The other control plane is not what is measured, and would start anew on the same processors.
+            (_, Victim::Node(node)) => side.scene.drain_of_release(*node).await,
             (Self::ControllerContainerKilled, Victim::Pod(pod)) => side.scene.kill_container(pod).await,
             (Self::EtcdLeaderStopped, Victim::Pod(pod)) => stopped(side, pod).await?,
             (Self::EtcdLeaderFrozen, Victim::Pod(pod)) => side.scene.freeze_upstream(pod, FROZEN).await,

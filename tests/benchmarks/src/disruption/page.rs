@@ -20,9 +20,9 @@ pub(crate) fn render(results: &Results, much: &Much) -> Page {
     let mut text = String::from(PREFACE);
     let _infallible = write!(
         text,
-        "{} clients, {} requests/s (65 % reads and lists, 35 % writes and deletions), {} watches. Several times: interleaved; median\n\
-         (least to most) where they differ.{} Machines, shared by three nodes, their control plane, both hosted control planes and the\n\
-         clients:\n\n{}\n\n",
+        "{} clients, {} requests/s (75 % reads and lists, 25 % writes and deletions), {} watches, each of a tenth of the objects.\n\
+         Several times: interleaved; median (least to most) where they differ.{} Machines, shared by three nodes, their control plane,\n\
+         both hosted control planes and the clients:\n\n{}\n\n",
         much.clients,
         much.rate,
         much.watches,
@@ -214,8 +214,8 @@ before it looks.
 by hand. *All certificates renewed* is what happens by itself in the middle of a certificate's life, here of 12 minutes; plain Pods
 are restarted for it, as kubeadm says after `kubeadm certs renew all`. *All CAs replaced* is one value of the chart; clients use
 the kubeconfig as its Secret has it. *The only API server* is the same with `apiServer.replicas=1`: with one replica the shortest
-gap possible, measured. *Many watches* are twenty times as many, under a twentieth of the requests: enough to see at what pace they
-are moved ([decision 22](decisions/0022-watches-end-two-hundred-a-second.md)).
+gap possible, measured. A node is *drained* of the Pods of the control plane that is measured. *Many watches* are twenty times as many,
+under a twentieth of the requests: enough to see at what pace they are moved ([decision 22](decisions/0022-watches-end-two-hundred-a-second.md)).
 
 There are no plain Pods in some rows: members of etcd know each other by their flags, so that each would have to be added and
 removed by hand, and keys and CAs are in the hands of many, so that nobody would replace them by one command; without a supervisor

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use disruption::Settings;
+use disruption::{Mix, Settings};
+use end_to_end::eventually;
 use hosted_control_plane::{Load, PodView, Scene, Tenant, chart, node_of};
 use management_cluster::ComponentVersions;
 use naming_contract::Component;
@@ -16,13 +17,15 @@ use tokio::time::{Instant, sleep};
 use super::change::Change;
 use super::elections;
 use super::measured::Measured;
-use super::{API_SERVERS, Much};
+use super::{API_SERVERS, Much, WHOLE_LIMIT};
 use crate::floor;
 
 /// What may still come of a change when all is whole again: endpoints that are told late, leases that run out.
 const AFTERMATH: Duration = Duration::from_secs(5);
 /// Of one run of the load, which ends by itself.
 const LOAD_LIMIT: Duration = Duration::from_secs(700);
+/// At the usual rate 50 writes a second, for which failed ones are limited (issue 5).
+const MIX: Mix = Mix { reads: 70, lists: 5, writes: 21, deletes: 4 };
 
 /// Whose control plane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -94,9 +97,13 @@ impl Side<'_> {
             fresh_clients,
             rate: much.rate / f64::from(change.times_the_watches()),
             watches: much.watches * usize::from(change.times_the_watches()),
+            // Fifty events for each write leave two cores no time for more than half of the requests.
+            selective_watches: true,
+            mix: MIX,
             duration: LOAD_LIMIT,
             ..Settings::new(self.scene.hosted.kubeconfig())
         };
+        let namespace = settings.namespace.clone();
         let term = elections::term(self).await;
         let load = Load::start_as(cluster, node, self.scene.hosted, settings).await;
         load.mark(change.name());
@@ -108,7 +115,17 @@ impl Side<'_> {
         let report = load.report().await;
         let elections = elections::term(self).await.saturating_sub(term);
         change.undo(self).await?;
+        self.until_cleared(&namespace).await;
         Ok(Measured::new(&report, whole_after.as_secs_f64(), elections))
+    }
+
+    /// Deleting what a load has made would take the processors from whoever is measured next.
+    async fn until_cleared(&self, namespace: &str) {
+        let line = ["wait", "--for=delete", "namespace", namespace];
+        eventually("what the load has made is deleted", WHOLE_LIMIT, async || {
+            self.scene.hosted.kubectl(1, &line).await
+        })
+        .await;
     }
 
     /// `helm upgrade` with one more value; returns as soon as helm does.
