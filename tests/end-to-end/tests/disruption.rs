@@ -62,7 +62,7 @@ async fn a_quiet_run_has_no_failures_and_a_killed_api_server_has_them_counted() 
     let report = run.stop().await.expect("the checks succeed");
     nothing_broken(&report);
     assert!(report.failed_reads() + report.failed_writes() > 0, "{report:#?}");
-    assert!(report.watch_breaks() >= watches, "every watch was cut: {report:#?}");
+    assert!(report.watch_breaks() >= report.watches.watches, "every watch was cut: {report:#?}");
     assert!(report.longest_gap_of_reads.seconds > 0.2, "{:?}", report.longest_gap_of_reads);
     assert!(report.timeline.iter().any(|second| !second.failed.is_empty()));
     assert_eq!(report.marks.len(), 1);
