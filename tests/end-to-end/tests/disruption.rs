@@ -24,19 +24,28 @@ fn nothing_broken(report: &Report) {
     assert!(report.writes.acknowledged > 0 && report.watches.events > 0, "{report:#?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quiet_run_has_no_failures_and_a_killed_api_server_has_them_counted() {
-    let plane = ControlPlane::ready(&[]).await;
-
-    let light = Settings::light(plane.kubeconfig());
-    let settings = Settings { duration: QUIET, watches: 20, selective_watches: true, ..light };
+async fn quiet_run(settings: Settings) -> Report {
     let quiet = Disruption::start(settings).await.expect("the load begins");
     quiet.finished().await;
     let report = quiet.stop().await.expect("the checks succeed");
     nothing_broken(&report);
     assert_eq!((report.failed(), report.watch_breaks()), (0, 0));
-    assert_eq!(report.watches.events, report.writes.acknowledged * 2, "a tenth of them shows each change");
+    report
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quiet_run_has_no_failures_and_a_killed_api_server_has_them_counted() {
+    let plane = ControlPlane::ready(&[]).await;
+
+    let settings = Settings { duration: QUIET, ..Settings::light(plane.kubeconfig()) };
+    let watches = settings.watches as u64;
+    let report = quiet_run(settings).await;
+    assert_eq!(report.watches.events, report.writes.acknowledged * watches, "every watch shows every change");
     assert!(report.leases.iter().all(|lease| lease.renewals > 0), "{:#?}", report.leases);
+
+    let light = Settings::light(plane.kubeconfig());
+    let report = quiet_run(Settings { duration: QUIET, watches: 20, selective_watches: true, ..light }).await;
+    assert_eq!(report.watches.events, report.writes.acknowledged * 2, "a tenth of them shows each change");
 
     let run = Disruption::start(Settings::light(plane.kubeconfig())).await.expect("the load begins");
     eventually("some requests succeed", BACK_LIMIT, async || match run.so_far() {
@@ -62,7 +71,7 @@ async fn a_quiet_run_has_no_failures_and_a_killed_api_server_has_them_counted() 
     let report = run.stop().await.expect("the checks succeed");
     nothing_broken(&report);
     assert!(report.failed_reads() + report.failed_writes() > 0, "{report:#?}");
-    assert!(report.watch_breaks() >= report.watches.watches, "every watch was cut: {report:#?}");
+    assert!(report.watch_breaks() >= watches, "every watch was cut: {report:#?}");
     assert!(report.longest_gap_of_reads.seconds > 0.2, "{:?}", report.longest_gap_of_reads);
     assert!(report.timeline.iter().any(|second| !second.failed.is_empty()));
     assert_eq!(report.marks.len(), 1);
