@@ -27,7 +27,7 @@ use crate::beside::{Member, Seen, Tasks, now};
 use crate::crash_note::is_crash;
 use crate::members::{Look, Members};
 use crate::own_member::OwnMember;
-use crate::peers::{DELETED_DETAIL, Peers};
+use crate::peers::{DELETED_DETAIL, HAS_LED_DETAIL, Peers};
 use crate::recovery::{Recovery, Turn};
 use crate::volume::VolumeFiles;
 use crate::{EtcdConfiguration, version, volume_lock};
@@ -372,7 +372,9 @@ impl Supervised for EtcdMember {
     async fn ended(&self, ending: ChildEnding, stopping: bool) {
         self.tasks.end();
         let me = self.member.seen.member.get();
-        for of_this_child in ["clusterId", "memberId", "leader", "learner", "members", DELETED_DETAIL] {
+        for of_this_child in
+            ["clusterId", "memberId", "leader", "learner", "members", HAS_LED_DETAIL, DELETED_DETAIL]
+        {
             self.context.board.detail(of_this_child, "");
         }
         self.member.seen.serves.set(false);

@@ -32,6 +32,10 @@ pub(crate) const ARRIVED_DETAIL: &str = "arrivedBytes";
 pub(crate) const REWRITING_DETAIL: &str = "rewriting";
 /// The name of the detail that is there while a member's etcd runs on without its data directory.
 pub(crate) const DELETED_DETAIL: &str = "dataDirectory";
+/// The name of the detail that is there once a member's etcd has led, for as long as that process lives.
+pub(crate) const HAS_LED_DETAIL: &str = "hasLed";
+/// The name of the detail that is there once a member has given its turn to leave the cluster to another one.
+pub(crate) const GOES_LAST_DETAIL: &str = "leavesLast";
 
 /// What a member's supervisor says of its disk and its database file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,12 +122,15 @@ impl Peers {
 
     /// Whether this member's etcd runs: by what its supervisor says, or, where that is silent, because somebody listens.
     pub(crate) async fn runs(&self, member: &KnownMember) -> bool {
-        if let Some(url) = &member.health_url
-            && let Ok(document) = self.health.status(url).await
-        {
-            return document.pid.is_some();
+        match self.document(member).await {
+            Some(document) => document.pid.is_some(),
+            None => connects(&member.client_url).await,
         }
-        connects(&member.client_url).await
+    }
+
+    /// What this member's supervisor tells, if it does.
+    pub(crate) async fn document(&self, member: &KnownMember) -> Option<StatusDocument> {
+        self.health.status(member.health_url.as_ref()?).await.ok()
     }
 
     /// What matters when this member wants to stop.

@@ -194,7 +194,7 @@ async fn serving(
     serve.chain([me]).collect()
 }
 
-fn is_wanted(member: &Member, listed: &ListedMember) -> bool {
+pub(crate) fn is_wanted(member: &Member, listed: &ListedMember) -> bool {
     member.members.known().iter().any(|known| listed.stands_for(&known.wanted()))
 }
 

@@ -37,7 +37,9 @@ pub use observation::{
 pub use planner::{AsideReason, CRASHES_BEFORE_DOUBT, RETRY_IN_DOUBT, Step, next_step};
 pub use rejoin_lock::{LOCK_TTL, RejoinLock};
 pub use snapshot::SnapshotPieces;
-pub use surplus::{LeavingView, Removal, Surplus, SurplusView, Vote, leaving, removal};
+pub use surplus::{
+    Fellow, Leaving, LeavingView, Removal, Standing, Surplus, SurplusView, Vote, leaving, removal,
+};
 pub use update::{
     LEAST_SETTLE, MemberAtUpdate, PodAtUpdate, Turn, USUAL_SETTLE, Update, UpdateView, Updater, Victim,
 };

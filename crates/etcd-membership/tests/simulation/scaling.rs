@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use etcd_membership::{
-    Departure, LeavingView, MemberId, PeerAtDeparture, PeerIntent, Removal, SelfAtDeparture, Surplus,
-    SurplusView, Vote, departure, leaving, removal,
+    Departure, Fellow, Leaving, LeavingView, MemberId, PeerAtDeparture, PeerIntent, Removal, SelfAtDeparture,
+    Standing, Surplus, SurplusView, Vote, departure, leaving, removal,
 };
 
 use crate::etcd::{Change, Slot};
@@ -89,16 +89,36 @@ impl World {
             return false;
         };
         let vote = |learner| if learner { Vote::Learner } else { Vote::Voter };
-        let higher = applied.members.values().find(|member| member.slot > slot);
+        let (mut fellows, wanted) = (Vec::new(), self.wanted);
+        for member in applied.members.values().filter(|it| it.slot >= wanted && it.slot != slot) {
+            fellows.push(Fellow {
+                name: name(member.slot),
+                vote: vote(member.learner),
+                is_higher: member.slot > slot,
+                standing: self.standing(slot, member.slot),
+            });
+        }
         let others: Vec<Slot> =
             applied.voters().filter(|(voter, _)| **voter != id).map(|(_, member)| member.slot).collect();
         let view = LeavingView {
             listed: applied.members.get(&id).map(|member| vote(member.learner)),
-            higher: higher.map(|member| name(member.slot)),
+            own: self.standing(slot, slot),
+            fellows,
             voters: applied.voters().count(),
             others_serving: others.into_iter().filter(|other| self.answers(slot, *other)).count(),
         };
-        leaving(&view).is_ok()
+        let decided = leaving(&view);
+        if let (Leaving::GoLast(_), Some(supervisor)) = (&decided, self.supervisors[slot].as_mut()) {
+            supervisor.goes_last = true;
+        }
+        decided == Leaving::Stop
+    }
+
+    /// What one hears of a member; one that has led and does so no more is not told from one that never did.
+    fn standing(&mut self, from: Slot, slot: Slot) -> Standing {
+        let supervisor = self.supervisors[slot].as_ref().filter(|_| self.etcds.reach(from, slot));
+        let goes_last = supervisor.is_some_and(|supervisor| supervisor.goes_last);
+        Standing { leads: self.etcds.leader(from) == Some(slot), has_led: false, goes_last }
     }
 
     /// Told to stop while it was not wanted, and wanted again since.

@@ -38,6 +38,8 @@ pub(crate) struct Supervisor {
     pub(crate) held_lock: bool,
     /// What it remembers of learners while its child runs.
     pub(crate) caretaker: Caretaker,
+    /// Whether it has given its turn to leave the cluster to another one.
+    pub(crate) goes_last: bool,
 }
 
 #[derive(Debug, Clone)]
