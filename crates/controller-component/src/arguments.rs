@@ -41,7 +41,7 @@ pub struct LeaderElectedArguments {
     /// Where the component serves its health and metrics [default: the component's own default]
     #[arg(long, env = "PILOTHOUSE_SECURE_PORT", value_name = "PORT")]
     secure_port: Option<u16>,
-    /// Seconds that a leader goes on when it is told to stop: those that are replaced with it go first, and leadership moves once
+    /// Seconds that a leader goes on when it is told to stop, or is to restart for new keys: its twins go first, and leadership moves once
     #[arg(long, env = "PILOTHOUSE_LEAD_ON", default_value_t = 0, value_name = "SECONDS")]
     lead_on: u64,
 }

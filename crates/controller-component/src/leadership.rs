@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use conditions::{Condition, Pace, Progress, Sighting, wait_for};
-use health_endpoints::StatusBoard;
+use health_endpoints::{State, StatusBoard};
 use leader_lease::{Clearing, LeaderLease, is_ours_to_clear};
 use telemetry::error_chain;
 use tokio::task::JoinHandle;
@@ -78,10 +78,12 @@ impl Leadership {
         self.board.detail("leaseHolder", holder.unwrap_or_default());
     }
 
-    /// Goes on for a while if our child leads. A rollout ends all old ones within seconds: if the leader went first, one of the
-    /// others might be the next, and each new leader needs seconds until it works.
+    /// Goes on for a while if our child leads and we are told to stop. A rollout ends all old ones within seconds: if the leader went
+    /// first, one of the others might be the next, and each new leader needs seconds until it works. Before a restart in place the
+    /// others have had their head start already, and cannot use another: the turn is ours by now.
     pub(crate) async fn lead_on(&self, limit: Duration, progress: &dyn Progress) {
-        if self.board.document().leads() == Some(true) && !limit.is_zero() {
+        let document = self.board.document();
+        if document.state == State::Draining && document.leads() == Some(true) && !limit.is_zero() {
             progress.waiting("those that are replaced with this leader, which go first", None);
             tokio::time::sleep(limit).await;
         }
@@ -148,6 +150,9 @@ mod tests {
             leadership.lead_on(Duration::from_secs(limit), &Silent).await;
             began.elapsed().as_secs()
         };
+        board.enter(State::Restarting, "to take up keys");
+        assert_eq!(took("true", 8).await, 0);
+        board.enter(State::Draining, "asked to stop");
         assert_eq!([took("true", 8).await, took("true", 0).await], [8, 0]);
         assert_eq!([took("false", 8).await, took("", 8).await], [0, 0]);
     }
