@@ -29,10 +29,15 @@ pub(crate) fn describe() -> String {
 
 /// How busy all processors are, in percent, watched for a while.
 pub(crate) async fn busy(watched: Duration) -> Result<f64> {
+    Ok(busy_during(tokio::time::sleep(watched)).await?.1)
+}
+
+/// What some work gives, and how busy all processors were meanwhile, in percent.
+pub(crate) async fn busy_during<T>(work: impl Future<Output = T>) -> Result<(T, f64)> {
     let (idle_before, all_before) = ticks()?;
-    tokio::time::sleep(watched).await;
+    let done = work.await;
     let (idle, all) = ticks()?;
-    Ok(100.0 * (1.0 - (idle - idle_before) / (all - all_before)))
+    Ok((done, 100.0 * (1.0 - (idle - idle_before) / (all - all_before))))
 }
 
 /// Seconds that all processors together have worked so far; not what other machines took of them.

@@ -47,5 +47,5 @@ pub use packets::packets_dropped;
 pub use ports::free_port;
 pub use process_clock::ProcessClock;
 pub use rights::{Right, rights_of};
-pub use wait::{eventually, median};
+pub use wait::{eventually, median, sparingly};
 pub use writer::{FailedWrite, Report, Writer};

@@ -5,8 +5,21 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Looks every 100 ms until `look` gives `Ok`; panics after `limit` with what was last seen. A look that takes longer is repeated
-/// after as long a pause: it takes processor time from what is waited for.
+const USUAL_PAUSE: Duration = Duration::from_millis(100);
+/// Looks that list Pods keep a processor busy for half of the time at the usual pace.
+const SPARING_PAUSE: Duration = Duration::from_secs(1);
+
+tokio::task_local! {
+    static PAUSE: Duration;
+}
+
+/// Does something whose waits look once a second only, however deep in it they are: for what is measured on a full machine.
+pub async fn sparingly<T>(work: impl Future<Output = T>) -> T {
+    PAUSE.scope(SPARING_PAUSE, work).await
+}
+
+/// Looks every 100 ms, or [`sparingly`], until `look` gives `Ok`; panics after `limit` with what was last seen. A look that takes
+/// longer is repeated after as long a pause: it takes processor time from what is waited for.
 pub async fn eventually<T, E: Debug>(
     what: &str,
     limit: Duration,
@@ -21,7 +34,7 @@ pub async fn eventually<T, E: Debug>(
                 assert!(Instant::now() < deadline, "{what}: not within {limit:?}; last seen: {seen:?}");
             }
         }
-        tokio::time::sleep(began.elapsed().max(Duration::from_millis(100))).await;
+        tokio::time::sleep(began.elapsed().max(PAUSE.try_get().unwrap_or(USUAL_PAUSE))).await;
     }
 }
 

@@ -24,13 +24,18 @@ impl NodeNetwork {
     /// Enters the network of a node that lives.
     #[must_use]
     pub fn enter(cluster: &ManagementCluster, node: u8) -> Self {
-        Self::open(&cluster.node_network(node).unwrap())
+        Self::try_enter(cluster, node).unwrap()
+    }
+
+    /// The same of one that may be dead; the error is for people.
+    pub fn try_enter(cluster: &ManagementCluster, node: u8) -> Result<Self, String> {
+        Self::open(&cluster.node_network(node).map_err(|error| error.to_string())?)
     }
 
     /// Enters the network outside of all nodes: who is at home there stays when they die. No route leads to Services.
     #[must_use]
     pub fn outside(cluster: &ManagementCluster) -> Self {
-        Self::open(&cluster.outside_network().unwrap())
+        Self::open(&cluster.outside_network().unwrap()).unwrap()
     }
 
     /// Enters the network of a Pod, through one of its processes: whatever looks at addresses takes it for the Pod.
@@ -38,18 +43,19 @@ impl NodeNetwork {
     pub fn of_pod(cluster: &ManagementCluster, pod: &PodView) -> Self {
         let processes = cluster.pod_processes(node_of(pod), &pod.uid).unwrap();
         let process = processes.first().unwrap_or_else(|| panic!("nothing runs in {pod:?}"));
-        Self::open(Path::new(&format!("/proc/{}/ns/net", process.pid)))
+        Self::open(Path::new(&format!("/proc/{}/ns/net", process.pid))).unwrap()
     }
 
-    fn open(network: &Path) -> Self {
-        let network = Arc::new(File::open(network).unwrap());
+    fn open(network: &Path) -> Result<Self, String> {
+        let network =
+            Arc::new(File::open(network).map_err(|error| format!("{}: {error}", network.display()))?);
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
             .on_thread_start(move || setns(&*network, CloneFlags::CLONE_NEWNET).unwrap())
             .build()
             .unwrap();
-        Self { runtime: Some(runtime) }
+        Ok(Self { runtime: Some(runtime) })
     }
 
     /// Runs something there to its end.

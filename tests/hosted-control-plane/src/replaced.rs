@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use certificates::Rotated;
 use end_to_end::eventually;
+use naming_contract::Component;
 use serde_json::json;
 
 use crate::hosted::Hosted;
@@ -61,9 +62,19 @@ pub async fn key_in_use(scene: &Scene<'_>, tenant: &Tenant, what: Rotated) -> Op
 pub async fn until_replaced(scene: &Scene<'_>, tenant: &Tenant, what: Rotated, key: u64, limit: Duration) {
     eventually(&format!("{} {key} alone", what.name()), limit, async || {
         scene.hosted.fetch_again(tenant, scene.release).await;
+        // Asked first: `pilothouse status` forwards a port of every Pod, which would take the processors from the clients.
+        for authority in scene.pods_of(Component::CertificateAuthority).await {
+            let told =
+                scene.document(&authority).await.map(|document| document.rotations).unwrap_or_default();
+            if let Some(told) =
+                told.iter().find(|it| it.key_set == what.name() && (it.key != key || it.under_way))
+            {
+                return Err(format!("{told:?}"));
+            }
+        }
         match Status::of(scene.release, tenant.kubeconfig()).await.rotations().remove(what.name()) {
             Some(told) if told.key == key && !told.under_way => Ok(()),
-            other => Err(other),
+            other => Err(format!("{other:?}")),
         }
     })
     .await;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use end_to_end::{component, eventually};
+use end_to_end::eventually;
 use health_endpoints::StatusDocument;
 use management_cluster::{ContainerProcess, ManagementCluster};
 use naming_contract::{Component, ports};
@@ -14,6 +14,7 @@ use process_control::ProcessIdentity;
 use tokio::time::{Instant, sleep};
 
 use crate::hosted::Hosted;
+use crate::network::NodeNetwork;
 use crate::pods::PodView;
 use crate::release::Release;
 
@@ -29,6 +30,7 @@ pub const COMPONENTS: [Component; 6] = [
 
 /// A container that the kubelet starts again on a busy machine.
 const RESTART_LIMIT: Duration = Duration::from_secs(120);
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// A release and all that it stands on.
 pub struct Scene<'a> {
@@ -162,9 +164,7 @@ impl Scene<'_> {
         eventually("a member of etcd leads", RESTART_LIMIT, async || {
             let mut said = Vec::new();
             for pod in self.pods_of(Component::Etcd).await {
-                let document = self.get(&pod, ports::HEALTH, "/statusz").await;
-                let document: Option<StatusDocument> =
-                    document.ok().and_then(|text| serde_json::from_str(&text).ok());
+                let document = self.document(&pod).await.ok();
                 let leads = document.and_then(|mut document| document.details.remove("leader"));
                 if leads.as_deref() == Some("true") {
                     return Ok(pod);
@@ -187,10 +187,14 @@ impl Scene<'_> {
     /// What a Pod answers over plain HTTP, asked from its node.
     pub async fn get(&self, pod: &PodView, port: u16, path: &str) -> Result<String, String> {
         let address = pod.address.as_deref().ok_or("it has no address")?;
-        let line = [format!("--server=http://{address}:{port}"), format!("--raw={path}")];
-        let line = ["get", &line[0], &line[1], "--request-timeout=5s"];
-        let ran = self.cluster.node_exec(node_of(pod), component("kubectl"), line).await;
-        ran.map(|ran| ran.output).map_err(|error| error.to_string())
+        let url = format!("http://{address}:{port}{path}");
+        NodeNetwork::try_enter(self.cluster, node_of(pod))?.run(answer_of(url)).await
+    }
+
+    /// What a Pod's supervisor, or service, tells of itself.
+    pub async fn document(&self, pod: &PodView) -> Result<StatusDocument, String> {
+        serde_json::from_str(&self.get(pod, ports::HEALTH, "/statusz").await?)
+            .map_err(|error| error.to_string())
     }
 
     /// Kills the Pods of a component in the middle of whatever they do. Others are made in their place at once; a container that
@@ -211,15 +215,33 @@ impl Scene<'_> {
     pub async fn kill_container(&self, pod: &PodView) {
         let first =
             self.processes(pod).into_iter().find_map(|(process, is_child)| (!is_child).then_some(process));
-        self.kill_and_await(pod, &first.expect("it runs")).await;
+        self.end_and_await(pod, &first.expect("it runs"), Signal::SIGKILL).await;
     }
 
     /// Kills the upstream process under our supervisor, which has to start it again; false if the Pod has none.
     pub async fn kill_child(&self, pod: &PodView) -> bool {
+        self.end_child(pod, Signal::SIGKILL).await
+    }
+
+    /// Lets this member of etcd lead, with the API servers connected to it: a leader that stops sends its clients away, and is
+    /// followed by the member that has been there for longest.
+    pub async fn let_lead(&self, ordinal: usize) {
+        let wanted = format!("{}-{ordinal}", self.release.objects().component(Component::Etcd));
+        for _member in self.pods_of(Component::Etcd).await {
+            let leader = self.etcd_leader().await;
+            if leader.name == wanted {
+                return self.until_whole(RESTART_LIMIT).await;
+            }
+            assert!(self.end_child(&leader, Signal::SIGTERM).await, "it had a child");
+        }
+        panic!("leadership never came to {wanted}");
+    }
+
+    async fn end_child(&self, pod: &PodView, signal: Signal) -> bool {
         let child =
             self.processes(pod).into_iter().find_map(|(process, is_child)| is_child.then_some(process));
         let Some(child) = child else { return false };
-        self.kill_and_await(pod, &child).await;
+        self.end_and_await(pod, &child, signal).await;
         true
     }
 
@@ -251,9 +273,9 @@ impl Scene<'_> {
 
     /// Waits until another process of that name runs there, no fewer processes than before, and the Pod says that it is
     /// ready.
-    async fn kill_and_await(&self, pod: &PodView, victim: &ContainerProcess) {
+    async fn end_and_await(&self, pod: &PodView, victim: &ContainerProcess, signal: Signal) {
         let before = self.processes(pod).len();
-        kill(Pid::from_raw(victim.pid.cast_signed()), Signal::SIGKILL).unwrap();
+        kill(Pid::from_raw(victim.pid.cast_signed()), signal).unwrap();
         eventually(&format!("{} of {} runs again", victim.command, pod.name), RESTART_LIMIT, async || {
             let now = self.processes(pod);
             let again = |(process, _): &(ContainerProcess, bool)| {
@@ -274,6 +296,22 @@ impl Scene<'_> {
             (process, is_child)
         };
         processes.into_iter().map(told).collect()
+    }
+}
+
+/// The body of a success; else what came instead.
+async fn answer_of(url: String) -> Result<String, String> {
+    mutual_tls::install_provider();
+    let asked = async {
+        let client =
+            reqwest::Client::builder().tls_certs_only([]).no_proxy().timeout(ANSWER_LIMIT).build()?;
+        let answer = client.get(&url).send().await?;
+        Ok::<_, reqwest::Error>((answer.status(), answer.text().await?))
+    };
+    match asked.await {
+        Ok((status, body)) if status.is_success() => Ok(body),
+        Ok((status, body)) => Err(format!("{url}: {status}: {body}")),
+        Err(error) => Err(format!("{error:?}")),
     }
 }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use certificates::{Profile, Rotated};
 use end_to_end::eventually;
-use health_endpoints::StatusDocument;
 use hosted_control_plane::{PodView, key_in_use, make_secrets, until_replaced, value_to_raise};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::DeleteParams;
@@ -164,8 +163,7 @@ async fn renewed(side: &Side<'_>) {
     let held = async || -> Result<BTreeMap<(String, String), OffsetDateTime>, String> {
         let mut held = BTreeMap::new();
         for pod in side.scene.release.pods().await {
-            let text = side.scene.get(&pod, ports::HEALTH, "/statusz").await?;
-            let document: StatusDocument = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+            let document = side.scene.document(&pod).await?;
             // The CAs are told, too, and stay.
             let leaves =
                 document.certificates.into_iter().filter(|leaf| leaf.profile.parse::<Profile>().is_ok());

@@ -36,6 +36,8 @@ pub(crate) struct Measured {
     pub(crate) not_sent: Option<f64>,
     /// How often etcd elected a leader.
     pub(crate) elections: Option<f64>,
+    /// Percent of the time in which the machine's processors worked, until all was whole.
+    pub(crate) busy: Option<f64>,
     /// How requests failed.
     pub(crate) failures: BTreeMap<String, u64>,
     /// What must never happen, and did.
@@ -44,7 +46,7 @@ pub(crate) struct Measured {
 
 impl Measured {
     /// Takes it from the report.
-    pub(crate) fn new(report: &Report, whole_after: f64, elections: u64) -> Self {
+    pub(crate) fn new(report: &Report, whole_after: f64, elections: u64, busy: f64) -> Self {
         let mut failures = BTreeMap::new();
         for (operation, summary) in &report.operations {
             for (kind, count) in &summary.failed {
@@ -70,6 +72,7 @@ impl Measured {
             rate: Some(report.achieved_rate()),
             not_sent: Some(report.not_sent as f64),
             elections: Some(elections as f64),
+            busy: Some(busy),
             broken_promises: report.broken_promises(),
         }
     }
@@ -82,7 +85,7 @@ impl fmt::Display for Measured {
             "failed {} reads, {} writes; told to retry {}; gaps {:.1} s reads, {:.1} s writes; {} watch breaks, at \
              most {} in one second, {} relists; missed {}, lost {}; controllers paused {:.1} s, waited for {:.1} s; whole after {:.1} s; \
              {} succeeded, {:.0} \
-             sent per second, {} not sent; {} elections of etcd",
+             sent per second, {} not sent; {} elections of etcd; {:.0} % busy",
             self.failed_reads,
             self.failed_writes,
             self.told_to_retry,
@@ -99,7 +102,8 @@ impl fmt::Display for Measured {
             counted(self.succeeded),
             counted(self.rate),
             counted(self.not_sent),
-            counted(self.elections)
+            counted(self.elections),
+            counted(self.busy)
         )?;
         self.failures.iter().try_for_each(|(kind, count)| write!(formatter, "; {count} {kind}"))?;
         self.broken_promises.iter().take(3).try_for_each(|broken| write!(formatter, "; BROKEN: {broken}"))

@@ -58,8 +58,9 @@ fn machines(results: &Results) -> String {
 
 type Column = (&'static str, usize, fn(&Measured) -> Option<f64>);
 
-const COLUMNS: [Column; 14] = [
+const COLUMNS: [Column; 15] = [
     ("requests/s", 0, |it| it.rate),
+    ("processors busy, %", 0, |it| it.busy),
     ("failed reads", 0, |it| Some(it.failed_reads)),
     ("failed writes", 0, |it| Some(it.failed_writes)),
     ("told to retry", 0, |it| Some(it.told_to_retry)),

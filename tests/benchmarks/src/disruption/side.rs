@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use disruption::{Mix, Settings};
-use end_to_end::eventually;
+use end_to_end::{eventually, sparingly};
 use hosted_control_plane::{Load, PodView, Scene, Tenant, chart, node_of};
 use management_cluster::ComponentVersions;
 use naming_contract::Component;
@@ -18,7 +18,7 @@ use super::change::Change;
 use super::elections;
 use super::measured::Measured;
 use super::{API_SERVERS, Much, WHOLE_LIMIT};
-use crate::floor;
+use crate::{floor, machine};
 
 /// What may still come of a change when all is whole again: endpoints that are told late, leases that run out.
 const AFTERMATH: Duration = Duration::from_secs(5);
@@ -108,7 +108,8 @@ impl Side<'_> {
         let load = Load::start_as(cluster, node, self.scene.hosted, settings).await;
         load.mark(change.name());
         let began = Instant::now();
-        change.make(self, &victim).await?;
+        let (made, busy) = machine::busy_during(sparingly(change.make(self, &victim))).await?;
+        made?;
         let whole_after = began.elapsed();
         // Nothing is waited for: this is how long clients go on.
         sleep(AFTERMATH).await;
@@ -116,7 +117,7 @@ impl Side<'_> {
         let elections = elections::term(self).await.saturating_sub(term);
         change.undo(self).await?;
         self.until_cleared(&namespace).await;
-        Ok(Measured::new(&report, whole_after.as_secs_f64(), elections))
+        Ok(Measured::new(&report, whole_after.as_secs_f64(), elections, busy))
     }
 
     /// Deleting what a load has made would take the processors from whoever is measured next.

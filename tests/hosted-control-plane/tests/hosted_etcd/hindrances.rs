@@ -7,7 +7,6 @@ use hosted_control_plane::{chart, leadership_moved};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Patch, PatchParams};
-use naming_contract::ports;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -26,9 +25,7 @@ impl Trial<'_> {
         self.budget(0).await;
         let told = async |words: &str| {
             eventually(&format!("the leader says {words:?}"), LIMIT, async || {
-                let document = self.scene(3).get(leader, ports::HEALTH, "/statusz").await?;
-                let document: serde_json::Value = serde_json::from_str(&document).unwrap();
-                let told = document["details"]["update"].as_str().unwrap_or_default().to_owned();
+                let told = self.scene(3).document(leader).await?.details.remove("update").unwrap_or_default();
                 if told.contains(words) { Ok(told) } else { Err(told) }
             })
             .await
