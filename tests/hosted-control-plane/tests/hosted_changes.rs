@@ -1,7 +1,7 @@
 //! Changes of which no client may notice anything: another minor version, half of it, and back where that is refused; new Pods of API
-//! servers, controllers and etcd; a controller killed, alone and with its supervisor; a node taken out of service. Etcd's leader killed. And what a crash
-//! costs where there is one API server only, which must be noticed, but not for long. The long table beside plain Pods is made by
-//! `cargo xtask bench disruption`.
+//! servers, controllers and etcd; a controller killed, alone and with its supervisor; a node taken out of service. Etcd's leader killed;
+//! etcd scaled to one and back. What a crash costs where there is one API server only, which must be noticed, but not for long. The long
+//! table beside plain Pods is made by `cargo xtask bench disruption`.
 #![allow(
     clippy::panic,
     clippy::print_stdout,
@@ -39,6 +39,7 @@ async fn nobody_notices_that_api_servers_and_controllers_are_upgraded_and_replac
         Box::pin(upgrade.is_done()).await;
         Box::pin(upgrade.is_not_undone()).await;
         Box::pin(all_is_replaced(scene)).await;
+        Box::pin(one_member_of_etcd_and_back(scene)).await;
         Box::pin(one_api_server(scene)).await;
     })
     .await;
@@ -88,6 +89,20 @@ async fn all_is_replaced(scene: &Scene<'_>) {
         // It took a member of etcd along, which can be nowhere else: no other may go, least of all the leader.
         scene.budget_refuses(node_of(&leads), Component::Etcd).await;
         scene.give_back(node).await;
+    })
+    .await;
+}
+
+/// The worst way down: the member that would be the last to go, and so be removed while it runs, has all clients.
+async fn one_member_of_etcd_and_back(of_three: &Scene<'_>) {
+    of_three.let_lead(1).await;
+    let of_one = Scene { pods: HIGHLY_AVAILABLE - 2, ..*of_three };
+    let scaled = changed(&of_one, "etcd scaled from 3 to 1", 1, async || {
+        of_one.release.change(&["--set=etcd.replicas=1"]).await;
+    });
+    leadership_moved(&scaled.await, 1);
+    unnoticed(of_three, "etcd scaled from 1 to 3", 1, async || {
+        of_three.release.change(&["--set=etcd.replicas=3"]).await;
     })
     .await;
 }

@@ -15,6 +15,7 @@ mod hindrances;
 
 use std::time::Duration;
 
+use disruption::{Mix, Report, Settings};
 use end_to_end::eventually;
 use hosted_control_plane::{
     Hosted, Load, PodView, Release, Scene, Status, StatusRow, Tenant, chart, leadership_moved, on_three_nodes,
@@ -72,6 +73,29 @@ async fn one_value_makes_five_members_of_three_and_one_of_five_and_three_again()
         Box::pin(trial.loses_a_member_while_it_is_scaled_down()).await;
         Box::pin(trial.is_rolled_alone()).await;
         Box::pin(trial.is_paused_alone()).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes three minutes; cargo xtask test --step hosted-faults"]
+async fn three_members_become_one_under_fifty_writes_a_second_whoever_leads() {
+    tried("shrinking", async |trial| {
+        for leader in [1, 2, 0] {
+            trial.scene(MEMBERS).let_lead(leader).await;
+            let settings = Settings {
+                rate: 100.0,
+                mix: Mix { reads: 1, lists: 0, writes: 1, deletes: 0 },
+                watches: 5,
+                duration: LIMIT,
+                ..Settings::new(trial.hosted.kubeconfig())
+            };
+            let load = Load::start_as(trial.scene.cluster, 1, trial.hosted, settings).await;
+            let report = Box::pin(trial.is_scaled_under(load, MEMBERS, 1)).await;
+            // What a leader refuses while it hands over is refused in words; this is a connection that was cut.
+            assert!(!report.text().contains("code = Unavailable"), "{}", report.text());
+            Box::pin(trial.is_scaled(1, MEMBERS)).await;
+        }
     })
     .await;
 }
@@ -201,8 +225,11 @@ impl Trial<'_> {
     }
 
     async fn is_scaled(&self, from: usize, to: usize) {
+        self.is_scaled_under(self.load().await, from, to).await;
+    }
+
+    async fn is_scaled_under(&self, load: Load, from: usize, to: usize) -> Report {
         let leader = self.leader().await.unwrap().name;
-        let load = self.load().await;
         let began = Instant::now();
         let value = format!("--set=etcd.replicas={to}");
         load.mark(&value);
@@ -213,8 +240,8 @@ impl Trial<'_> {
         let what =
             format!("etcd scaled from {from} to {to} in {took:.0?}, led by {leader} and then by {now}");
         let report = load.end(&what).await;
-        // Down to one, clients of the last but one are cut off with it, whether it led or not.
-        leadership_moved(&report, u64::from(leader != now) + u64::from(to == 1) * 2);
+        leadership_moved(&report, u64::from(leader != now));
+        report
     }
 
     /// One of two that are to go is killed without having left, so that the leader has to remove it.
