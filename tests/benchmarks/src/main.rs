@@ -10,6 +10,7 @@ mod machine;
 mod memory;
 mod page;
 mod picture;
+mod removal;
 mod sample;
 mod start;
 

@@ -119,13 +119,6 @@ impl Scene<'_> {
         began.elapsed()
     }
 
-    /// Drains a node of this release alone, and puts it into service again.
-    pub async fn drain_of_release(&self, node: u8) {
-        let pods = format!("--pod-selector=app.kubernetes.io/instance={}", self.release.name());
-        self.evict(node, &[&pods, "--timeout=170s"]).await.unwrap();
-        self.give_back(node).await;
-    }
-
     /// Puts a node into service again.
     pub async fn give_back(&self, node: u8) {
         self.cluster.kubectl(["uncordon", &format!("node-{node}")]).await.unwrap();

@@ -79,7 +79,7 @@ impl Victim {
 impl Change {
     /// All of them, the gentle ones first.
     pub(crate) const ALL: [Self; 21] = [
-        // The first: it can be made once.
+        // The first: all others are made to the newest version.
         Self::MinorUpgrade,
         Self::Nothing,
         Self::ApiServersRolled,
@@ -100,14 +100,8 @@ impl Change {
         Self::ServiceAccountKeyReplaced,
         Self::EncryptionKeyReplaced,
         Self::CertificateAuthoritiesReplaced,
-        // The last: certificates live short from then on.
         Self::CertificatesRenewed,
     ];
-
-    /// Whether it is measured in the first round alone.
-    pub(crate) fn is_made_once(self) -> bool {
-        matches!(self, Self::MinorUpgrade | Self::CertificatesRenewed)
-    }
 
     /// By how many times there are more watches, and fewer requests, than usually.
     pub(crate) fn times_the_watches(self) -> u8 {

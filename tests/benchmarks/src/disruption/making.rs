@@ -28,38 +28,30 @@ const ROTATION_LIMIT: Duration = Duration::from_secs(600);
 /// Certificates live so long in the one measurement that is about them, by profile: client-go looks every five minutes
 /// whether there is a newer one (client-go/transport/cert_rotation.go), so none that it uses may live shorter.
 const LIFETIME: &str = "12m";
-/// They are renewed before the half of it, and a Pod that came late came two minutes after the first.
+/// They are renewed before the half of it.
 const RENEWAL_LIMIT: Duration = Duration::from_secs(480);
-const SEND_RETRY_AFTER: &str = "apiServer.drain.sendRetryAfter";
 /// Upstream's.
 const CONTROLLERS: [Component; 2] = [Component::KubeControllerManager, Component::KubeScheduler];
 /// Of etcd, before and after all changes.
 const MEMBERS: usize = 3;
 
 impl Change {
+    /// The values of our chart, as `KEY=VALUE`, that it needs from the beginning.
+    pub(crate) fn values(self) -> Vec<String> {
+        let short_lived =
+            |profile: Profile| format!("certificateAuthority.lifetimes.{}={LIFETIME}", profile.name());
+        match self {
+            Self::ApiServersRolledWithRetryAfter => vec!["apiServer.drain.sendRetryAfter=true".to_owned()],
+            Self::CertificatesRenewed => Profile::ALL.map(short_lived).into(),
+            _ => Vec::new(),
+        }
+    }
+
     /// What has to be so before the load begins.
     pub(crate) async fn prepare(self, side: &Side<'_>) -> Result<()> {
-        if self == Self::CertificatesRenewed && side.kind == Kind::Ours {
-            for profile in Profile::ALL {
-                side.also_set(&format!("certificateAuthority.lifetimes.{}", profile.name()), LIFETIME);
-            }
-            side.upgrade().await;
-            // The certificate-authority first, which takes the lifetimes up; the upgrade rolls it, too, and this waits for the
-            // end of either.
-            side.scene.roll(Component::CertificateAuthority, WHOLE_LIMIT).await;
-            side.until_whole(WHOLE_LIMIT).await;
-            side.scene.roll(Component::ClusterBootstrap, WHOLE_LIMIT).await;
-            all_rolled(side).await;
-            side.until_whole(WHOLE_LIMIT).await;
-        }
+        side.until_whole(WHOLE_LIMIT).await;
         if self == Self::EncryptionKeyReplaced {
             make_secrets(side.scene.hosted).await;
-        }
-        if self == Self::ApiServersRolledWithRetryAfter {
-            side.set(SEND_RETRY_AFTER, "true").await;
-            // The upgrade rolls them, too; this waits for the end of either.
-            side.scene.roll(Component::KubeApiserver, WHOLE_LIMIT).await;
-            side.until_whole(WHOLE_LIMIT).await;
         }
         if self.is_of_one_api_server() {
             side.scale_api_servers(1).await?;
@@ -70,10 +62,6 @@ impl Change {
 
     /// What is to be as before for the next one.
     pub(crate) async fn undo(self, side: &Side<'_>) -> Result<()> {
-        if self == Self::ApiServersRolledWithRetryAfter {
-            side.set(SEND_RETRY_AFTER, "false").await;
-            side.scene.roll(Component::KubeApiserver, WHOLE_LIMIT).await;
-        }
         if self.is_of_one_api_server() {
             side.scale_api_servers(API_SERVERS).await?;
         }
@@ -104,8 +92,7 @@ impl Change {
                 replaced(side, Rotated::CertificateAuthorities).await?;
             }
             (_, Victim::Nobody) => sleep(NOTHING).await,
-            // The other control plane is not what is measured, and would start anew on the same processors.
-            (_, Victim::Node(node)) => side.scene.drain_of_release(*node).await,
+            (_, Victim::Node(node)) => drop(side.scene.drain(*node).await),
             (Self::ControllerContainerKilled, Victim::Pod(pod)) => side.scene.kill_container(pod).await,
             (Self::EtcdLeaderStopped, Victim::Pod(pod)) => stopped(side, pod).await?,
             (Self::EtcdLeaderFrozen, Victim::Pod(pod)) => side.scene.freeze_upstream(pod, FROZEN).await,

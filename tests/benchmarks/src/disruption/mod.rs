@@ -3,26 +3,27 @@
 
 mod change;
 mod elections;
+mod installation;
 mod making;
 mod measured;
 mod page;
 mod results;
 mod side;
 
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use hosted_control_plane::{Helm, Hosted, Release, Scene, Stage, Tenant, helm_binary};
+use hosted_control_plane::Stage;
 use management_cluster::ComponentVersions;
 
 use crate::bounded::bounded;
-use crate::floor::{self, Floor};
 use crate::machine;
 use crate::page::Page;
 use change::Change;
+use installation::Installation;
+use measured::Measured;
 use results::{Occasion, Results};
 use side::{Kind, Side};
 
@@ -69,9 +70,7 @@ pub(crate) struct Much {
 
 /// Of its nodes, cgroups and directory.
 const NAME: &str = "disruption";
-/// 3 etcd, 2 API servers, 2 and 2 controllers, 2 certificate-authorities, 1 cluster-bootstrap.
-const PODS: usize = 12;
-/// Of them, on either side.
+/// On either side.
 const API_SERVERS: usize = 2;
 /// A change is over long before.
 const WHOLE_LIMIT: Duration = Duration::from_secs(300);
@@ -80,7 +79,7 @@ const USUALLY: Duration = Duration::from_secs(75);
 const AT_MOST: Duration = Duration::from_secs(240);
 const SETTING_UP: Duration = Duration::from_secs(240);
 /// What certificates take more than other changes: they are waited for.
-const RENEWAL: Duration = Duration::from_secs(600);
+const RENEWAL: Duration = Duration::from_secs(480);
 
 impl Arguments {
     fn much(&self) -> Much {
@@ -94,15 +93,26 @@ impl Arguments {
         load == (CLIENTS, RATE.to_bits(), WATCHES) && self.set.is_empty() && !self.without_floor
     }
 
-    fn changes(&self) -> Vec<Change> {
-        if self.changes.is_empty() { Change::ALL.to_vec() } else { self.changes.clone() }
+    /// The changes that are made to the same control plane, by the values that it is installed with.
+    fn groups(&self) -> BTreeMap<Vec<String>, Vec<Change>> {
+        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let wanted = |change: &Change| self.changes.is_empty() || self.changes.contains(change);
+        for change in Change::ALL.into_iter().filter(wanted) {
+            groups.entry(change.values()).or_default().push(change);
+        }
+        groups
+    }
+
+    /// Ours is the last.
+    fn kinds(&self) -> &'static [Kind] {
+        if self.without_floor { &[Kind::Ours] } else { &[Kind::Floor, Kind::Ours] }
     }
 
     fn times(&self, one: Duration) -> Duration {
-        let changes = self.changes();
-        let rounds = |change: &Change| if change.is_made_once() { 1 } else { self.rounds };
+        let changes: Vec<Change> = self.groups().into_values().flatten().collect();
         let renewal = if changes.contains(&Change::CertificatesRenewed) { RENEWAL } else { Duration::ZERO };
-        SETTING_UP + renewal + one * changes.iter().map(rounds).fold(0, u32::saturating_add).saturating_mul(2)
+        let each: Duration = changes.iter().map(|_| one * 2).sum();
+        SETTING_UP + (renewal + each).saturating_mul(self.rounds)
     }
 }
 
@@ -119,84 +129,51 @@ async fn measure(arguments: &Arguments, output: &Path) -> Result<Results> {
     let [.., older, newest] = versions.as_slice() else {
         bail!("there is no version to begin with: {versions:?}")
     };
-    let changes = arguments.changes();
-    let kubernetes = if changes.contains(&Change::MinorUpgrade) { older } else { newest }.kubernetes.clone();
-    let begin = ComponentVersions { kubernetes, ..newest.clone() };
-    let administrators = stage.cluster.kubeconfig();
-    let images = floor::Images::loaded(&end_to_end::client(&administrators).await, &begin).await?;
-
-    let tenant = Tenant::new(&administrators, "ours").await;
-    let helm = Helm::new(helm_binary(), tenant.kubeconfig());
-    let ours = Release::new(
-        &tenant,
-        &helm,
-        "demo",
-        &values(&begin, &arguments.set).iter().map(String::as_str).collect::<Vec<_>>(),
-    );
-    ours.install().await;
-    let floors_tenant = Tenant::new(&administrators, "floor").await;
-    let floors_helm = Helm::new(helm_binary(), floors_tenant.kubeconfig());
-    let prepared = Floor::prepare(&floors_tenant, &images).await?;
-    let floor = prepared.release(&floors_tenant, &floors_helm);
-    floor.install().await;
-
-    let ours_hosted = Hosted::new(&stage.cluster, &tenant, &ours, WHOLE_LIMIT).await;
-    let floors_hosted = Hosted::new(&stage.cluster, &floors_tenant, &floor, WHOLE_LIMIT).await;
-    let side = |kind, tenant, release, hosted, pods| Side {
-        kind,
-        tenant,
-        scene: Scene { cluster: &stage.cluster, release, hosted, pods },
-        newest,
-        values: RefCell::default(),
-        api_servers: Cell::new(API_SERVERS),
-    };
-    let mut sides = vec![
-        side(Kind::Floor, &floors_tenant, &floor, &floors_hosted, floor::PODS),
-        side(Kind::Ours, &tenant, &ours, &ours_hosted, PODS),
-    ];
-    if arguments.without_floor {
-        sides.retain(|side| side.kind == Kind::Ours);
-        floor.uninstall().await;
-    }
     let much = arguments.much();
     let (day, machine) = (time::OffsetDateTime::now_utc().date().to_string(), machine::describe());
     let mut occasions: BTreeMap<Change, Occasion> = BTreeMap::new();
+    let mut keep = |change: Change, kind: Kind, measured: Measured| {
+        let nothing = || Occasion { day: day.clone(), machine: machine.clone(), measured: BTreeMap::new() };
+        let occasion = occasions.entry(change).or_insert_with(nothing);
+        occasion.measured.entry(kind).or_default().push(measured);
+        // Both sides of a change are from one run.
+        if kind == Kind::Floor {
+            return Ok(());
+        }
+        results.replace(change, occasion.clone());
+        // What was measured in another way is no row that a later run may keep.
+        if arguments.is_usual() {
+            results.write(output)?;
+        }
+        page::render(&results, &much).write(output)
+    };
     for round in 1..=arguments.rounds {
-        for change in changes.iter().copied().filter(|change| round == 1 || !change.is_made_once()) {
-            for side in sides.iter().filter(|side| change.can_be_made_to(side.kind)) {
-                for whole in &sides {
-                    whole.until_whole(WHOLE_LIMIT).await;
+        for (group, (values, changes)) in arguments.groups().into_iter().enumerate() {
+            let kubernetes = if changes.contains(&Change::MinorUpgrade) { older } else { newest };
+            let installation = Installation {
+                cluster: &stage.cluster,
+                begin: ComponentVersions { kubernetes: kubernetes.kubernetes.clone(), ..newest.clone() },
+                newest,
+                values: [values, arguments.set.clone()].concat(),
+            };
+            for &kind in arguments.kinds() {
+                let possible: Vec<Change> =
+                    changes.iter().copied().filter(|it| it.can_be_made_to(kind)).collect();
+                if possible.is_empty() {
+                    continue;
                 }
-                let measured = side.measure(change, &much).await?;
-                println!("round {round}: {:10} {:24} {measured}", side.kind.name(), change.name());
-                let nothing =
-                    || Occasion { day: day.clone(), machine: machine.clone(), measured: BTreeMap::new() };
-                let occasion = occasions.entry(change).or_insert_with(nothing);
-                occasion.measured.entry(side.kind).or_default().push(measured);
+                let all = async |side: &Side<'_>| {
+                    for change in possible {
+                        let measured = side.measure(change, &much).await?;
+                        println!("round {round}: {:10} {:24} {measured}", kind.name(), change.name());
+                        keep(change, kind, measured)?;
+                    }
+                    Ok(())
+                };
+                installation.alone(kind, &format!("{round}-{group}"), all).await?;
             }
-            // Both sides of a change are from one run.
-            if let Some(occasion) = occasions.get(&change) {
-                results.replace(change, occasion.clone());
-            }
-            // What was measured in another way is no row that a later run may keep.
-            if arguments.is_usual() {
-                results.write(output)?;
-            }
-            page::render(&results, &much).write(output)?;
         }
     }
     stage.cluster.down().await?;
     Ok(results)
-}
-
-fn values(begin: &ComponentVersions, set: &[String]) -> Vec<String> {
-    let mut values = vec![
-        Release::values_file("values-ha.yaml"),
-        format!("--set=kubernetesVersion={}", begin.kubernetes),
-        format!("--set=etcd.version={}", begin.etcd),
-    ];
-    // The volumes of the management cluster are as large as the floor wants them.
-    let sizes = ["etcd.storage.size=1Gi", "etcd.quota=512Mi"].map(str::to_owned);
-    values.extend(sizes.iter().chain(set).map(|value| format!("--set={value}")));
-    values
 }

@@ -21,8 +21,8 @@ pub(crate) fn render(results: &Results, much: &Much) -> Page {
     let _infallible = write!(
         text,
         "{} clients, {} requests/s (75 % reads and lists, 25 % writes and deletions), {} watches, each of a tenth of the objects.\n\
-         Several times: interleaved; median (least to most) where they differ.{} Machines, shared by three nodes, their control plane,\n\
-         both hosted control planes and the clients:\n\n{}\n\n",
+         Several times: by turns; median (least to most) where they differ.{} Machines, shared by three nodes, their control plane,\n\
+         the hosted control plane and the clients:\n\n{}\n\n",
         much.clients,
         much.rate,
         much.watches,
@@ -200,9 +200,9 @@ them), or with `--changes` for some rows alone: the others keep what was measure
 are noisy: compare the two lines of a change, not the seconds with yours. Installs and memory:
 [benchmarks-hosted.md](benchmarks-hosted.md).
 
-Two highly available control planes stand on the same three nodes (three etcd on volumes, two API servers, two
+Two highly available control planes take turns on the same three nodes (three etcd on volumes, two API servers, two
 controller-managers, two schedulers). *Plain Pods* are StatefulSet and Deployments with the flags and probes that kubeadm
-renders, without supervisors. *Pilothouse* is `values-ha.yaml`. The same change is made to one and then to the other, while
+renders, without supervisors. *Pilothouse* is `values-ha.yaml`. The same changes are made to one and then to the other, while
 clients on a node read, list, write, delete and watch through the Service, without any retry of their own. *Told to retry* is
 what the protocol itself asks to do again, and nothing was done: GOAWAY, 429 with Retry-After, 503 with Retry-After of an API
 server that shuts down. *Requests/s* are those really sent: a client waits for each answer, and a full machine answers late. A *gap* is
@@ -215,7 +215,7 @@ before it looks.
 by hand. *All certificates renewed* is what happens by itself in the middle of a certificate's life, here of 12 minutes; plain Pods
 are restarted for it, as kubeadm says after `kubeadm certs renew all`. *All CAs replaced* is one value of the chart; clients use
 the kubeconfig as its Secret has it. *The only API server* is the same with `apiServer.replicas=1`: with one replica the shortest
-gap possible, measured. A node is *drained* of the Pods of the control plane that is measured. *Many watches* are twenty times as many,
+gap possible, measured. The node that is *drained* has an API server, and not the leader of etcd. *Many watches* are twenty times as many,
 under a twentieth of the requests: enough to see at what pace they are moved ([decision 22](decisions/0022-watches-end-two-hundred-a-second.md)).
 
 There are no plain Pods in some rows: members of etcd know each other by their flags, so that each would have to be added and

@@ -70,6 +70,19 @@ impl Side<'_> {
         }
     }
 
+    /// Waits until the controllers of a new one have seen to something: Ready they are before they have made their own accounts.
+    pub(crate) async fn until_at_work(&self) -> Result<()> {
+        const NAMESPACE: &str = "first-work";
+        self.until_whole(WHOLE_LIMIT).await;
+        for line in
+            [&["create", "namespace", NAMESPACE][..], &["delete", "namespace", NAMESPACE, "--wait=false"]]
+        {
+            self.scene.hosted.kubectl(1, line).await.map_err(anyhow::Error::msg)?;
+        }
+        self.until_cleared(NAMESPACE).await;
+        Ok(())
+    }
+
     /// Scales the API servers; returns as soon as that is ordered.
     pub(crate) async fn scale_api_servers(&self, replicas: usize) -> Result<()> {
         self.api_servers.set(replicas);
@@ -129,19 +142,14 @@ impl Side<'_> {
         .await;
     }
 
-    /// `helm upgrade` with one more value; returns as soon as helm does.
-    pub(crate) async fn set(&self, value: &str, to: &str) {
-        self.also_set(value, to);
-        self.upgrade().await;
-    }
-
     /// One more value for the next upgrade.
     pub(crate) fn also_set(&self, value: &str, to: &str) {
         self.values.borrow_mut().insert(value.to_owned(), to.to_owned());
     }
 
-    /// `helm upgrade` with the values of now; returns as soon as helm does.
-    pub(crate) async fn upgrade(&self) {
+    /// `helm upgrade` with one more value; returns as soon as helm does.
+    pub(crate) async fn set(&self, value: &str, to: &str) {
+        self.also_set(value, to);
         let arguments: Vec<String> =
             self.values.borrow().iter().map(|(value, to)| format!("--set={value}={to}")).collect();
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();

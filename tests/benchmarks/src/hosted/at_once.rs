@@ -8,8 +8,9 @@ use futures_util::future::try_join_all;
 use hosted_control_plane::{Helm, Release, Tenant, helm_binary};
 
 use super::footprint::{self, Footprint};
-use super::install::{Watch, remove};
+use super::install::Watch;
 use super::rounds::Kind;
+use crate::removal::remove;
 use crate::sample::Sample;
 
 /// One of each: etcd, API server, both controllers, certificate-authority, cluster-bootstrap.

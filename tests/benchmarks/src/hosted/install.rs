@@ -4,18 +4,13 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use end_to_end::eventually;
 use hosted_control_plane::{Hosted, NodeNetwork, Release, Tenant};
-use k8s_openapi::api::core::v1::{Namespace, Pod};
-use kube::api::{Api, DeleteParams, ListParams};
 use management_cluster::ManagementCluster;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// What a request may take on a machine on which ten API servers start.
 const REQUEST_LIMIT: Duration = Duration::from_secs(2);
-/// All of a namespace, with Pods that get no time to drain.
-const REMOVAL_LIMIT: Duration = Duration::from_secs(180);
 
 /// Where installations are watched from.
 #[derive(Clone, Copy)]
@@ -82,25 +77,4 @@ async fn until_answers(mut configuration: kube::Config, deadline: Instant) -> Re
         }
         sleep(LOOK_EVERY).await;
     }
-}
-
-/// Deletes the namespaces with all that is in them, and waits until they are gone.
-pub(crate) async fn remove(tenants: &[&Tenant]) -> Result<()> {
-    for tenant in tenants {
-        tenant.delete().await;
-        // Nobody uses it any more: no time to drain.
-        let at_once = DeleteParams { grace_period_seconds: Some(1), ..DeleteParams::default() };
-        tenant.objects::<Pod>().delete_collection(&at_once, &ListParams::default()).await?;
-    }
-    for tenant in tenants {
-        let namespaces: Api<Namespace> = Api::all(tenant.administrator().clone());
-        eventually(&format!("{} is gone", tenant.namespace()), REMOVAL_LIMIT, async || {
-            match namespaces.get_opt(tenant.namespace()).await {
-                Ok(None) => Ok(()),
-                other => Err(format!("{:?}", other.map(|it| it.and_then(|it| it.status)))),
-            }
-        })
-        .await;
-    }
-    Ok(())
 }

@@ -6,9 +6,10 @@ use anyhow::{Context as _, Result, bail};
 use hosted_control_plane::{Helm, Release, Tenant, helm_binary};
 
 use super::footprint::{self, Footprint, Work};
-use super::install::{Watch, remove};
+use super::install::Watch;
 use crate::floor::{self, Floor, Images};
 use crate::machine;
+use crate::removal::remove;
 use crate::sample::Sample;
 
 /// 3 etcd, 2 API servers, 2 and 2 controllers, 2 certificate-authorities, 1 cluster-bootstrap.
