@@ -58,6 +58,8 @@ sandbox = "{SANDBOX_IMAGE}"
 
 [plugins.'io.containerd.cri.v1.runtime']
 restrict_oom_score_adj = true
+# As often as a kubelet asks. Every second, which is the default, three nodes take a tenth of a core for it.
+stats_collect_period = "10s"
 
 [plugins.'io.containerd.cri.v1.runtime'.cni]
 bin_dirs = {tools:?}
