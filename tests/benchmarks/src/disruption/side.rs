@@ -20,6 +20,8 @@ use super::measured::Measured;
 use super::{API_SERVERS, Much, WHOLE_LIMIT};
 use crate::{floor, machine};
 
+/// Clients begin with seventy handshakes and nothing but writes: what is killed in that second is killed under another load.
+const LEAD_IN: Duration = Duration::from_secs(3);
 /// What may still come of a change when all is whole again: endpoints that are told late, leases that run out.
 const AFTERMATH: Duration = Duration::from_secs(5);
 /// Of one run of the load, which ends by itself.
@@ -119,6 +121,7 @@ impl Side<'_> {
         let namespace = settings.namespace.clone();
         let term = elections::term(self).await;
         let load = Load::start_as(cluster, node, self.scene.hosted, settings).await;
+        sleep(LEAD_IN).await;
         load.mark(change.name());
         let began = Instant::now();
         let (made, busy) = machine::busy_during(sparingly(change.make(self, &victim))).await?;
