@@ -1,5 +1,6 @@
 //! A run: load from `start` to `stop` or to its own end, marks in between, then the checks and the report.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::error::DisruptionError;
 use crate::model::{
-    GROUPS, Moment, Operation, OperationSummary, WatchLog, examine_lease, examine_watches, gap, rounded,
-    seconds, slowest_failure, summarize, without_jumps,
+    GROUPS, LeaseView, Moment, Operation, OperationSummary, WatchLog, examine_lease, examine_watches, gap,
+    rounded, seconds, slowest_failure, summarize, without_jumps,
 };
 use crate::report::{Load, Report};
 use crate::settings::Settings;
@@ -115,6 +116,15 @@ impl Disruption {
             summaries.iter().map(|it| it.succeeded).sum(),
             summaries.iter().map(OperationSummary::failures).sum(),
         )
+    }
+
+    /// When each lease that anybody has held was renewed last, by its holder's clock, since 1970.
+    #[must_use]
+    pub fn renewed(&self) -> BTreeMap<String, Duration> {
+        let last = |(name, views): (&String, &Vec<LeaseView>)| {
+            Some((name.clone(), views.iter().rfind(|view| !view.holder.is_empty())?.renewed))
+        };
+        self.context.recorder.records().leases.iter().filter_map(last).collect()
     }
 
     /// Waits until the load's own time is over.

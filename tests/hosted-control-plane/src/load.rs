@@ -15,6 +15,9 @@ const AT_WORK: u64 = 30;
 /// Clients give up a silent connection after 8 s and a request after 10 s.
 const AT_WORK_LIMIT: Duration = Duration::from_secs(60);
 
+/// A lease that nobody hands on is free after 15 s, and a standby of plain Pods looks every 4.4 s at the latest.
+const LEASE_RUNS_OUT: Duration = Duration::from_secs(20);
+
 /// Longer than any change takes, whatever befalls it: clients that went home before could not tell of its end.
 const LONGEST: Duration = Duration::from_secs(3600);
 
@@ -121,9 +124,20 @@ impl Load {
 
     /// Ends it, reads everything back, and tells nothing but what happened.
     pub async fn report(mut self) -> Report {
-        self.goes_on().await;
+        tokio::join!(self.goes_on(), self.until_renewed());
         let run = self.run.take().unwrap();
         self.network.run(run.stop()).await.expect("what happened is checked")
+    }
+
+    /// A pause of the controllers is measured up to the load's end: were that sooner than theirs, no limit of it could be passed.
+    async fn until_renewed(&self) {
+        let run = self.run.as_ref().unwrap();
+        let before = run.renewed();
+        let renewed = eventually("every lease is renewed", LONGEST, async || {
+            let now = run.renewed();
+            before.iter().find(|(name, at)| now.get(*name) == Some(*at)).map_or(Ok(()), Err)
+        });
+        let _the_report_tells = tokio::time::timeout(LEASE_RUNS_OUT, renewed).await;
     }
 }
 
