@@ -6,7 +6,7 @@ use std::fmt;
 use disruption::Report;
 use serde::{Deserialize, Serialize};
 
-/// What clients noticed of one change. None: it was not counted yet when that was measured.
+/// What clients noticed of one change.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Measured {
@@ -18,26 +18,26 @@ pub(crate) struct Measured {
     pub(crate) gap_of_writes: f64,
     pub(crate) watch_breaks: f64,
     /// Of them, the most within one second.
-    pub(crate) watch_breaks_at_once: Option<f64>,
+    pub(crate) watch_breaks_at_once: f64,
     /// Watches that could not go on where they were, and listed.
-    pub(crate) relists: Option<f64>,
+    pub(crate) relists: f64,
     pub(crate) missed_events: f64,
     pub(crate) lost_writes: f64,
     /// Seconds.
     pub(crate) controller_pause: f64,
     /// Seconds until they did what they were asked to.
-    pub(crate) wait_for_controllers: Option<f64>,
+    pub(crate) wait_for_controllers: f64,
     /// Seconds until all was whole again.
     pub(crate) whole_after: f64,
-    pub(crate) succeeded: Option<f64>,
+    pub(crate) succeeded: f64,
     /// Requests per second that were really sent.
-    pub(crate) rate: Option<f64>,
+    pub(crate) rate: f64,
     /// What was due more than a second before its client had the answer to something else.
-    pub(crate) not_sent: Option<f64>,
+    pub(crate) not_sent: f64,
     /// How often etcd elected a leader.
-    pub(crate) elections: Option<f64>,
+    pub(crate) elections: f64,
     /// Percent of the time in which the machine's processors worked, until all was whole.
-    pub(crate) busy: Option<f64>,
+    pub(crate) busy: f64,
     /// How requests failed.
     pub(crate) failures: BTreeMap<String, u64>,
     /// What must never happen, and did.
@@ -61,18 +61,18 @@ impl Measured {
             gap_of_reads: report.longest_gap_of_reads.seconds,
             gap_of_writes: report.longest_gap_of_writes.seconds,
             watch_breaks: report.watch_breaks() as f64,
-            watch_breaks_at_once: Some(report.watches.most_breaks_in_one_second as f64),
-            relists: Some(report.watches.relists as f64),
+            watch_breaks_at_once: report.watches.most_breaks_in_one_second as f64,
+            relists: report.watches.relists as f64,
             missed_events: report.watches.missed.len() as f64,
             lost_writes: report.writes.lost.len() as f64,
             controller_pause: report.longest_controller_pause(),
-            wait_for_controllers: Some(report.longest_wait_for_controllers()),
+            wait_for_controllers: report.longest_wait_for_controllers(),
             whole_after,
-            succeeded: Some(report.succeeded() as f64),
-            rate: Some(report.achieved_rate()),
-            not_sent: Some(report.not_sent as f64),
-            elections: Some(elections as f64),
-            busy: Some(busy),
+            succeeded: report.succeeded() as f64,
+            rate: report.achieved_rate(),
+            not_sent: report.not_sent as f64,
+            elections: elections as f64,
+            busy,
             broken_promises: report.broken_promises(),
         }
     }
@@ -92,24 +92,20 @@ impl fmt::Display for Measured {
             self.gap_of_reads,
             self.gap_of_writes,
             self.watch_breaks,
-            counted(self.watch_breaks_at_once),
-            counted(self.relists),
+            self.watch_breaks_at_once,
+            self.relists,
             self.missed_events,
             self.lost_writes,
             self.controller_pause,
-            counted(self.wait_for_controllers),
+            self.wait_for_controllers,
             self.whole_after,
-            counted(self.succeeded),
-            counted(self.rate),
-            counted(self.not_sent),
-            counted(self.elections),
-            counted(self.busy)
+            self.succeeded,
+            self.rate,
+            self.not_sent,
+            self.elections,
+            self.busy
         )?;
         self.failures.iter().try_for_each(|(kind, count)| write!(formatter, "; {count} {kind}"))?;
         self.broken_promises.iter().take(3).try_for_each(|broken| write!(formatter, "; BROKEN: {broken}"))
     }
-}
-
-fn counted(number: Option<f64>) -> f64 {
-    number.unwrap_or(f64::NAN)
 }

@@ -56,24 +56,24 @@ fn machines(results: &Results) -> String {
     days.into_iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-type Column = (&'static str, usize, fn(&Measured) -> Option<f64>);
+type Column = (&'static str, usize, fn(&Measured) -> f64);
 
 const COLUMNS: [Column; 15] = [
     ("requests/s", 0, |it| it.rate),
     ("processors busy, %", 0, |it| it.busy),
-    ("failed reads", 0, |it| Some(it.failed_reads)),
-    ("failed writes", 0, |it| Some(it.failed_writes)),
-    ("told to retry", 0, |it| Some(it.told_to_retry)),
-    ("longest gap of reads, s", 1, |it| Some(it.gap_of_reads)),
-    ("of writes, s", 1, |it| Some(it.gap_of_writes)),
-    ("watch breaks", 0, |it| Some(it.watch_breaks)),
+    ("failed reads", 0, |it| it.failed_reads),
+    ("failed writes", 0, |it| it.failed_writes),
+    ("told to retry", 0, |it| it.told_to_retry),
+    ("longest gap of reads, s", 1, |it| it.gap_of_reads),
+    ("of writes, s", 1, |it| it.gap_of_writes),
+    ("watch breaks", 0, |it| it.watch_breaks),
     ("at most in one second", 0, |it| it.watch_breaks_at_once),
     ("relists", 0, |it| it.relists),
-    ("missed events", 0, |it| Some(it.missed_events)),
-    ("lost writes", 0, |it| Some(it.lost_writes)),
-    ("controllers paused, s", 1, |it| Some(it.controller_pause)),
+    ("missed events", 0, |it| it.missed_events),
+    ("lost writes", 0, |it| it.lost_writes),
+    ("controllers paused, s", 1, |it| it.controller_pause),
     ("waited for, s", 1, |it| it.wait_for_controllers),
-    ("whole after, s", 0, |it| Some(it.whole_after)),
+    ("whole after, s", 0, |it| it.whole_after),
 ];
 
 fn table(text: &mut String, results: &Results) {
@@ -86,9 +86,8 @@ fn table(text: &mut String, results: &Results) {
             rounds => format!("{}, {rounds} times", occasion.day),
         };
         for (kind, measured) in &occasion.measured {
-            let cells = COLUMNS.map(|(_, decimals, value)| {
-                shown(&Sample(measured.iter().filter_map(value).collect()), decimals)
-            });
+            let cells = COLUMNS
+                .map(|(_, decimals, value)| shown(&Sample(measured.iter().map(value).collect()), decimals));
             let is_first = occasion.measured.keys().next() == Some(kind);
             let (name, when) = if is_first { (change.name(), when.as_str()) } else { ("", "") };
             let _infallible = writeln!(text, "| {name} | {when} | {} | {} |", kind.name(), cells.join(" | "));
@@ -105,7 +104,7 @@ fn elections(text: &mut String, results: &Results) {
     );
     for (change, occasion) in results.changes() {
         for (kind, measured) in &occasion.measured {
-            let elections: f64 = measured.iter().filter_map(|it| it.elections).sum();
+            let elections: f64 = measured.iter().map(|it| it.elections).sum();
             let failed: f64 = measured.iter().map(|it| it.failed_writes).sum();
             if elections > 0.0 {
                 let (change, kind, each) = (change.name(), kind.name(), failed / elections);
@@ -118,9 +117,6 @@ fn elections(text: &mut String, results: &Results) {
 }
 
 fn shown(sample: &Sample, decimals: usize) -> String {
-    if sample.0.is_empty() {
-        return String::new();
-    }
     let text = |value: f64| format!("{value:.decimals$}");
     let (median, least, most) = (text(sample.median()), text(sample.least()), text(sample.most()));
     if least == most { median } else { format!("{median} ({least} to {most})") }
@@ -196,7 +192,7 @@ fn picture(results: &Results) -> String {
 const PREFACE: &str = "# What clients notice while a control plane changes
 
 Made by `cargo xtask bench disruption`; repeat it with the same words (as root: it makes three nodes on this machine and removes
-them), or with `--changes` for some rows alone: the others keep what was measured before. An empty cell was not counted then. Machines
+them), or with `--changes` for some rows alone: the others keep what was measured before. Machines
 are noisy: compare the two lines of a change, not the seconds with yours. Installs and memory:
 [benchmarks-hosted.md](benchmarks-hosted.md).
 

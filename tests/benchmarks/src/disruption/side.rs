@@ -124,7 +124,7 @@ impl Side<'_> {
         sleep(LEAD_IN).await;
         load.mark(change.name());
         let began = Instant::now();
-        let (made, busy) = machine::busy_during(sparingly(change.make(self, &victim))).await?;
+        let (made, busy) = machine::busy_during(sparingly(Box::pin(change.make(self, &victim)))).await?;
         made?;
         let whole_after = began.elapsed();
         // Nothing is waited for: this is how long clients go on.
