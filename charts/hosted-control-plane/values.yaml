@@ -256,7 +256,7 @@ apiServer:
     # Empty: 15 behind a ClusterIP, 30 behind NodePort and LoadBalancer.
     # @schema {type: [integer, "null"], minimum: 0, maximum: 600}
     delaySeconds:
-    # -- Seconds in which open watches are ended: 200 a second, or faster where that takes longer.
+    # -- Seconds within which open watches are ended; kube-apiserver mostly takes less than one.
     # @schema {minimum: 1, maximum: 600}
     watchGraceSeconds: 25
     # -- Whether a draining API server answers 429 with Retry-After instead of refusing connections.

@@ -60,7 +60,7 @@ pub(crate) struct ApiserverArguments {
     /// Seconds from SIGTERM until new requests are refused: what load balancers need to notice
     #[arg(long, env = "PILOTHOUSE_SHUTDOWN_DELAY", default_value_t = 15, value_name = "SECONDS")]
     shutdown_delay: u64,
-    /// Seconds in which open watches are ended: 200 a second, or faster where that takes longer
+    /// Seconds within which open watches are ended; kube-apiserver mostly takes less than one
     #[arg(long, env = "PILOTHOUSE_WATCH_GRACE", default_value_t = 25, value_name = "SECONDS")]
     watch_grace: u64,
     /// Answer 429 with Retry-After while draining instead of refusing connections

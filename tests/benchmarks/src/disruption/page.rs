@@ -212,7 +212,7 @@ by hand. *All certificates renewed* is what happens by itself in the middle of a
 are restarted for it, as kubeadm says after `kubeadm certs renew all`. *All CAs replaced* is one value of the chart; clients use
 the kubeconfig as its Secret has it. *The only API server* is the same with `apiServer.replicas=1`: with one replica the shortest
 gap possible, measured. The node that is *drained* has an API server, and not the leader of etcd. *Many watches* are twenty times as many,
-under a twentieth of the requests: enough to see at what pace they are moved ([decision 22](decisions/0022-watches-end-two-hundred-a-second.md)).
+under a twentieth of the requests: enough to see at what pace they are moved ([decision 22](decisions/0022-watches-are-not-spread.md)).
 
 There are no plain Pods in some rows: members of etcd know each other by their flags, so that each would have to be added and
 removed by hand, and keys and CAs are in the hands of many, so that nobody would replace them by one command; without a supervisor
