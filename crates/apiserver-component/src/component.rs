@@ -13,7 +13,7 @@ use conditions::{Pace, Progress, Silent, wait_for};
 use health_endpoints::HealthClient;
 use kubernetes_health::HealthProbe;
 use preflight::{Checked, UpstreamBinary, reached_at, wait_for_port, when_there_is_space};
-use supervision::{ChildCommand, ChildEnding, Health, PrepareError, Supervised};
+use supervision::{ChildCommand, ChildEnding, Health, HoldEnding, PrepareError, Supervised};
 use tcp_front::Front;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -182,7 +182,9 @@ impl Supervised for Apiserver {
         Ok(())
     }
 
-    async fn hold_back(&self, _progress: &dyn Progress) {}
+    async fn hold_back(&self, _progress: &dyn Progress) -> HoldEnding {
+        HoldEnding::Terminate
+    }
 
     async fn drain_is_senseless(&self) -> String {
         no_quorum(self.configuration.shutdown_delay, async || self.etcd.read().await.map(drop)).await

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use certificates::{Authority, Profile, RuntimeDirectory, SharedKeySet};
 use health_endpoints::StatusBoard;
@@ -31,6 +32,8 @@ pub struct Context {
     pub published: PathBuf,
     /// The upstream binary and what the operator adds to its flags.
     pub child: ChildBinary,
+    /// For how long a stop may be held back.
+    pub hold_limit: Duration,
     /// By which a component asks for a new child.
     pub replacement: Replacement,
 }

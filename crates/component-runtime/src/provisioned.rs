@@ -10,7 +10,7 @@ use certificates::Usage;
 use conditions::Progress;
 use health_endpoints::StatusBoard;
 use naming_contract::environment::GOMEMLIMIT;
-use supervision::{ChildCommand, ChildEnding, Health, PrepareError, Supervised};
+use supervision::{ChildCommand, ChildEnding, Health, HoldEnding, PrepareError, Supervised};
 
 use crate::in_use::InUse;
 use crate::memory_limit::go_memory_limit;
@@ -51,8 +51,8 @@ impl<S: Supervised> Supervised for Provisioned<S> {
         self.component.head_start()
     }
 
-    async fn hold_back(&self, progress: &dyn Progress) {
-        self.component.hold_back(progress).await;
+    async fn hold_back(&self, progress: &dyn Progress) -> HoldEnding {
+        self.component.hold_back(progress).await
     }
 
     async fn drain_is_senseless(&self) -> String {

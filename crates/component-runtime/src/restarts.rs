@@ -261,7 +261,9 @@ mod tests {
             Duration::from_secs(8)
         }
 
-        async fn hold_back(&self, _: &dyn Progress) {}
+        async fn hold_back(&self, _: &dyn Progress) -> supervision::HoldEnding {
+            supervision::HoldEnding::Terminate
+        }
 
         async fn drain_is_senseless(&self) -> String {
             std::future::pending().await

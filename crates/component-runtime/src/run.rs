@@ -58,6 +58,7 @@ impl Frame {
         needs: Needs,
         child: ChildBinary,
         pod_uid: Option<&str>,
+        hold_limit: Duration,
     ) -> Result<Self, RuntimeError> {
         common.logs.install()?;
         let instance = common.instance()?;
@@ -101,7 +102,8 @@ impl Frame {
         let published = published_trust;
         let (replacement, replacements) = mpsc::channel(4);
         let replacement = Replacement(replacement);
-        let context = Context { instance, board, paths, management, events, published, child, replacement };
+        let context =
+            Context { instance, board, paths, management, events, published, child, hold_limit, replacement };
         Ok(Self { context, replacements, keeper, mirror, tasks, stop })
     }
 
@@ -141,7 +143,8 @@ pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     let configuration = supervision.apply_to(component.policy());
     let child = supervision.child_binary();
     let pod = supervision.pod_uid.as_deref();
-    let mut frame = Frame::set_up(&common, A::COMPONENT, component.needs(), child, pod).await?;
+    let hold_limit = configuration.timings.hold_limit;
+    let mut frame = Frame::set_up(&common, A::COMPONENT, component.needs(), child, pod, hold_limit).await?;
     if !frame.bootstrap(&signals).await? {
         frame.end().await;
         return Ok(0);
@@ -230,7 +233,7 @@ pub(crate) async fn run_service<S: Service>(
 ) -> Result<u8, RuntimeError> {
     let child = ChildBinary { program: std::path::PathBuf::new(), extra_arguments: Vec::new() };
     let needs = service.needs();
-    let frame = Frame::set_up(&common, S::COMPONENT, needs, child, None).await?;
+    let frame = Frame::set_up(&common, S::COMPONENT, needs, child, None, Duration::ZERO).await?;
     if !frame.bootstrap(&signals).await? {
         frame.end().await;
         return Ok(0);

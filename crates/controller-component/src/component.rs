@@ -17,7 +17,7 @@ use mutual_tls::TlsFiles;
 use naming_contract::environment::{HTTP2_PING_TIMEOUT_SECONDS, HTTP2_READ_IDLE_TIMEOUT_SECONDS};
 use preflight::{Checked, UpstreamBinary, reached_at, wait_for_port, when_there_is_space};
 use serving_api_servers::ApiServer;
-use supervision::{ChildCommand, ChildEnding, Health, PrepareError, Supervised};
+use supervision::{ChildCommand, ChildEnding, Health, HoldEnding, PrepareError, Supervised};
 use tcp_front::Front;
 
 use crate::api_server::{NewEnoughApiServers, ReadyApiServer, any_stays};
@@ -222,8 +222,9 @@ impl Supervised for Controller {
         self.configuration.lead_on
     }
 
-    async fn hold_back(&self, progress: &dyn Progress) {
+    async fn hold_back(&self, progress: &dyn Progress) -> HoldEnding {
         self.leadership.lead_on(self.configuration.lead_on, progress).await;
+        HoldEnding::Terminate
     }
 
     async fn drain_is_senseless(&self) -> String {

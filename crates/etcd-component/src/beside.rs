@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::crash_note::CrashNote;
+use crate::leaving::Restart;
 use crate::members::Members;
 use crate::own_member::OwnMember;
 use crate::peers::Peers;
@@ -38,6 +39,7 @@ pub(crate) struct Member {
     pub(crate) peers: Peers,
     pub(crate) rejoin_lock: RefCell<Option<RejoinLock>>,
     pub(crate) crashes: Cell<CrashNote>,
+    pub(crate) last_restart: Cell<Restart>,
     pub(crate) seen: Seen,
     pub(crate) recovery: Recovery,
 }

@@ -13,7 +13,6 @@ use tokio::time::{Instant, timeout};
 
 use crate::beside::Member;
 use crate::crash_note::CrashNote;
-use crate::peers::HAS_LED_DETAIL;
 use crate::volume::VolumeFiles;
 
 const ROUND: Duration = Duration::from_secs(1);
@@ -85,9 +84,7 @@ impl Member {
         self.board.detail("memberId", &status.member.to_string());
         self.board.detail("clusterId", &status.cluster.to_string());
         self.board.detail("leader", if leads { "true" } else { "false" });
-        if leads {
-            self.board.detail(HAS_LED_DETAIL, "true");
-        } else {
+        if !leads {
             self.board.detail("members", "");
         }
         self.board.detail("learner", if status.learner { "true" } else { "false" });

@@ -1,5 +1,5 @@
 //! One etcd member as the supervision driver sees it.
-//! Refuses to start etcd in any way that the planner did not choose.
+//! Refuses to start etcd in any way that the planner did not choose, but once more on its data before it leaves.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,15 +10,16 @@ use std::time::Duration;
 use certificates::{Authority, Profile};
 use component_flags::{EtcdVersion, etcd};
 use component_runtime::{Context, RuntimeError};
-use conditions::{Backoff, Pace, Progress, Silent};
+use conditions::{Backoff, Progress, Silent};
 use durable_files::FileLock;
 use etcd_membership::recovery::RecoveryStep;
 use etcd_membership::{
-    Departure, EtcdError, PeerAtDeparture, Record, SelfAtDeparture, Step, can_be_spared, departure, next_step,
+    Departure, EtcdError, PeerAtDeparture, Record, SelfAtDeparture, Step, can_be_spared, departure,
+    next_step, restart_limit,
 };
 use health_endpoints::HealthClient;
 use preflight::{UpstreamBinary, wait_for_port};
-use supervision::{ChildCommand, ChildEnding, Health, PrepareError, Supervised};
+use supervision::{ChildCommand, ChildEnding, Health, HoldEnding, PrepareError, Supervised};
 use tokio::time::{Instant, timeout};
 
 use crate::act::{Start, StepError, needs_space};
@@ -27,9 +28,10 @@ use crate::beside::{Member, Seen, Tasks, now};
 use crate::crash_note::is_crash;
 use crate::members::{Look, Members};
 use crate::own_member::OwnMember;
-use crate::peers::{DELETED_DETAIL, HAS_LED_DETAIL, Peers};
+use crate::peers::{DELETED_DETAIL, Peers};
 use crate::recovery::{Recovery, Turn};
 use crate::volume::VolumeFiles;
+use crate::waiting::Waiting;
 use crate::{EtcdConfiguration, version, volume_lock};
 
 /// A read that takes longer is no service; the driver gives a look 1.4 s in all.
@@ -47,7 +49,6 @@ const OTHERS_FOLLOW: Duration = Duration::from_millis(250);
 const OTHERS_FIRST_LIMIT: Duration = Duration::from_secs(5);
 /// While a stop is held back; whoever scales or uninstalls is noticed so soon.
 const LOOK_AT_MEMBERS_EVERY: Duration = Duration::from_secs(2);
-const REPORT_EVERY: Duration = Duration::from_secs(10);
 const REWRITES: &str = "it is being defragmented, and answers when that is done";
 
 /// One member and its supervision.
@@ -79,6 +80,7 @@ impl EtcdMember {
             members,
             rejoin_lock: RefCell::new(None),
             crashes: std::cell::Cell::default(),
+            last_restart: std::cell::Cell::default(),
             seen: Seen::default(),
             recovery: Recovery::new(context.replacement.clone(), context.child.program.clone()),
             configuration,
@@ -237,6 +239,28 @@ impl EtcdMember {
         })
     }
 
+    async fn arguments_when_ports_are_free(
+        &self,
+        start: Start,
+        progress: &dyn Progress,
+    ) -> Result<Vec<String>, PrepareError> {
+        for address in self.addresses.all() {
+            wait_for_port(address, progress).await?;
+        }
+        self.argv(start)
+    }
+
+    /// Nothing is planned for a member that served a moment ago and that nobody wants: it gets its data, or it is gone for good.
+    async fn arguments_before_leaving(&self, progress: &dyn Progress) -> Result<Vec<String>, PrepareError> {
+        let limit = restart_limit(self.context.hold_limit);
+        let arguments = self.arguments_when_ports_are_free(self.member.start_on_data(), progress);
+        timeout(limit, arguments).await.map_err(|_late| PrepareError {
+            what: format!("etcd's ports were not free within {limit:?} for its restart before it leaves"),
+            remedy: "nothing needs to be done: the leader's supervisor removes this member".to_owned(),
+            source: None,
+        })?
+    }
+
     /// Its version, if the binary takes its flags; asked before anything is done for the cluster. How the member starts
     /// changes values only.
     async fn check_flags(&self) -> Result<EtcdVersion, PrepareError> {
@@ -269,14 +293,15 @@ impl Supervised for EtcdMember {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         self.tasks.end();
         self.member.seen.forget();
-        let version = self.check_flags().await?;
-        self.take_volume(progress).await;
-        version::until_allowed(&self.member, &self.context.events, version.into(), progress).await;
-        let start = Box::pin(self.until_start(progress)).await?;
-        for address in self.addresses.all() {
-            wait_for_port(address, progress).await?;
-        }
-        let arguments = self.argv(start)?;
+        let arguments = if self.member.comes_back_to_leave() {
+            Box::pin(self.arguments_before_leaving(progress)).await?
+        } else {
+            let version = self.check_flags().await?;
+            self.take_volume(progress).await;
+            version::until_allowed(&self.member, &self.context.events, version.into(), progress).await;
+            let start = Box::pin(self.until_start(progress)).await?;
+            self.arguments_when_ports_are_free(start, progress).await?
+        };
         self.tasks.begin(&self.member);
         Ok(ChildCommand {
             program: self.context.child.program.clone(),
@@ -314,10 +339,10 @@ impl Supervised for EtcdMember {
         can_be_spared(own, &peers)
     }
 
-    async fn hold_back(&self, progress: &dyn Progress) {
+    async fn hold_back(&self, progress: &dyn Progress) -> HoldEnding {
         // A quorum of a cluster that was given up is the one thing that must not last.
         if self.member.seen.given_up.get() {
-            return;
+            return HoldEnding::Terminate;
         }
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
         let began = Instant::now();
@@ -340,8 +365,8 @@ impl Supervised for EtcdMember {
                 }
             }
             if surplus && !all_go {
-                match Box::pin(self.member.may_leave()).await {
-                    Ok(()) => return,
+                match Box::pin(self.member.may_leave(began.elapsed(), self.context.hold_limit)).await {
+                    Ok(ending) => return ending,
                     Err(awaits) => progress.waiting(&awaits, Some("nobody wants this member any more")),
                 }
                 tokio::time::sleep(backoff.next_delay()).await;
@@ -354,8 +379,10 @@ impl Supervised for EtcdMember {
             let own = self.at_departure().await;
             match departure(&self.member.instance, own, &peers) {
                 Departure::Go if own.leads && !peers.is_empty() && began.elapsed() < OTHERS_FOLLOW => {}
-                Departure::Go => return,
-                Departure::LetOthersGoFirst if began.elapsed() >= OTHERS_FIRST_LIMIT => return,
+                Departure::Go => return HoldEnding::Terminate,
+                Departure::LetOthersGoFirst if began.elapsed() >= OTHERS_FIRST_LIMIT => {
+                    return HoldEnding::Terminate;
+                }
                 Departure::LetOthersGoFirst => progress.waiting("the other members, which stop too", None),
                 Departure::Hold(why) => {
                     progress.waiting("enough other members, so that etcd keeps its quorum", Some(&why));
@@ -372,9 +399,7 @@ impl Supervised for EtcdMember {
     async fn ended(&self, ending: ChildEnding, stopping: bool) {
         self.tasks.end();
         let me = self.member.seen.member.get();
-        for of_this_child in
-            ["clusterId", "memberId", "leader", "learner", "members", HAS_LED_DETAIL, DELETED_DETAIL]
-        {
+        for of_this_child in ["clusterId", "memberId", "leader", "learner", "members", DELETED_DETAIL] {
             self.context.board.detail(of_this_child, "");
         }
         self.member.seen.serves.set(false);
@@ -410,42 +435,4 @@ fn not_ready(why: &EtcdError) -> String {
             .to_owned();
     }
     why.told()
-}
-
-/// A wait whose object changes from look to look.
-struct Waiting<'a> {
-    progress: &'a dyn Progress,
-    backoff: Backoff,
-    began: Instant,
-    next_report: Instant,
-    told: Option<(String, String)>,
-}
-
-impl<'a> Waiting<'a> {
-    fn new(progress: &'a dyn Progress) -> Self {
-        let now = Instant::now();
-        // Founding needs all members, so each waits for the slowest, and everything else for them.
-        let backoff = Pace::EAGER.backoff();
-        Self { progress, backoff, began: now, next_report: now + REPORT_EVERY, told: None }
-    }
-
-    fn went_on(&mut self) {
-        self.backoff.reset();
-        self.told = None;
-        self.began = Instant::now();
-        self.next_report = self.began + REPORT_EVERY;
-    }
-
-    async fn pause(&mut self, awaits: &str, seen: &str) {
-        let told = (awaits.to_owned(), seen.to_owned());
-        if self.told.as_ref() != Some(&told) {
-            self.progress.waiting(awaits, Some(seen));
-            self.told = Some(told);
-        }
-        if Instant::now() >= self.next_report {
-            tracing::info!(awaits, last_seen = seen, waited = ?self.began.elapsed(), "still waiting");
-            self.next_report = Instant::now() + REPORT_EVERY;
-        }
-        tokio::time::sleep(self.backoff.next_delay()).await;
-    }
 }

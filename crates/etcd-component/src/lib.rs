@@ -31,6 +31,7 @@ mod update;
 mod version;
 mod volume;
 mod volume_lock;
+mod waiting;
 
 pub use component::EtcdMember;
 pub use configuration::{EtcdConfiguration, NEEDS};

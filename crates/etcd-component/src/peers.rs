@@ -32,10 +32,10 @@ pub(crate) const ARRIVED_DETAIL: &str = "arrivedBytes";
 pub(crate) const REWRITING_DETAIL: &str = "rewriting";
 /// The name of the detail that is there while a member's etcd runs on without its data directory.
 pub(crate) const DELETED_DETAIL: &str = "dataDirectory";
-/// The name of the detail that is there once a member's etcd has led, for as long as that process lives.
-pub(crate) const HAS_LED_DETAIL: &str = "hasLed";
-/// The name of the detail that is there once a member has given its turn to leave the cluster to another one.
-pub(crate) const GOES_LAST_DETAIL: &str = "leavesLast";
+/// The name of the detail by which the member that leaves last tells how far its restart is.
+pub(crate) const RESTART_DETAIL: &str = "restartBeforeLeaving";
+pub(crate) const RESTART_IS_UNDER_WAY: &str = "under way";
+pub(crate) const RESTART_IS_OVER: &str = "over";
 
 /// What a member's supervisor says of its disk and its database file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl Peers {
     pub(crate) async fn without_data_directory(&self) -> Vec<String> {
         let answers = self
             .of_each(|peer, _, health| async move {
-                let document = health.status(peer.health_url.as_ref()?).await.ok()?;
+                let document = document(&peer, &health).await?;
                 document.details.contains_key(DELETED_DETAIL).then_some(peer.name)
             })
             .await;
@@ -120,24 +120,24 @@ impl Peers {
         answers.into_iter().flatten().collect()
     }
 
-    /// Whether this member's etcd runs: by what its supervisor says, or, where that is silent, because somebody listens.
+    /// Whether this member's etcd runs or is about to: by what its supervisor says, or, where that is silent, because somebody listens.
     pub(crate) async fn runs(&self, member: &KnownMember) -> bool {
         match self.document(member).await {
-            Some(document) => document.pid.is_some(),
+            Some(document) => document.pid.is_some() || restart_is(&document, RESTART_IS_UNDER_WAY),
             None => connects(&member.client_url).await,
         }
     }
 
     /// What this member's supervisor tells, if it does.
     pub(crate) async fn document(&self, member: &KnownMember) -> Option<StatusDocument> {
-        self.health.status(member.health_url.as_ref()?).await.ok()
+        document(member, &self.health).await
     }
 
     /// What matters when this member wants to stop.
     pub(crate) async fn at_departure(&self) -> Vec<PeerAtDeparture> {
         self.of_each(|peer, files, health| async move {
-            if let Some(url) = &peer.health_url {
-                let document = health.status(url).await.ok();
+            if peer.health_url.is_some() {
+                let document = document(&peer, &health).await;
                 return departing(peer.name, document.as_ref());
             }
             let serves = serving(&peer, &files, ETCD_LIMIT).await.is_some();
@@ -164,7 +164,7 @@ impl Peers {
     pub(crate) async fn space_reports(&self) -> BTreeMap<String, SpaceReport> {
         let answers = self
             .of_each(|peer, _, health| async move {
-                let document = health.status(peer.health_url.as_ref()?).await.ok()?;
+                let document = document(&peer, &health).await?;
                 Some((peer.name, SpaceReport::of(&document)))
             })
             .await;
@@ -320,6 +320,15 @@ async fn reach(peer: &KnownMember, files: &TlsFiles) -> Option<MemberClient> {
 async fn connects(url: &str) -> bool {
     let Some(address) = authority(url) else { return false };
     matches!(tokio::time::timeout(ETCD_LIMIT, TcpStream::connect(address)).await, Ok(Ok(_)))
+}
+
+async fn document(peer: &KnownMember, health: &HealthClient) -> Option<StatusDocument> {
+    health.status(peer.health_url.as_ref()?).await.ok()
+}
+
+/// Whether it tells this of its restart before it leaves.
+pub(crate) fn restart_is(document: &StatusDocument, told: &str) -> bool {
+    document.details.get(RESTART_DETAIL).is_some_and(|detail| detail == told)
 }
 
 async fn ask_report(peer: &KnownMember, health: &HealthClient) -> PeerReport {

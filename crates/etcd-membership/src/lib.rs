@@ -38,7 +38,8 @@ pub use planner::{AsideReason, CRASHES_BEFORE_DOUBT, RETRY_IN_DOUBT, Step, next_
 pub use rejoin_lock::{LOCK_TTL, RejoinLock};
 pub use snapshot::SnapshotPieces;
 pub use surplus::{
-    Fellow, Leaving, LeavingView, Removal, Standing, Surplus, SurplusView, Vote, leaving, removal,
+    Fellow, LastRestart, Leaving, LeavingView, Removal, Surplus, SurplusView, Vote, leaving, removal,
+    restart_limit,
 };
 pub use update::{
     LEAST_SETTLE, MemberAtUpdate, PodAtUpdate, Turn, USUAL_SETTLE, Update, UpdateView, Updater, Victim,

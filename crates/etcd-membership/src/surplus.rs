@@ -1,8 +1,9 @@
 //! Members beyond the wanted number: who removes them from the cluster, and when they may stop. One at a time, the dead first, then
 //! the highest; it stops before it is removed where the others decide without it, since a stop loses no request, and is removed
-//! before it stops where they do not: that is left to one without clients. Pure. Refuses any step that could cost the quorum.
+//! before it stops where they do not: that one is restarted first, to lose its clients. Pure. Refuses any step that could cost the quorum.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::MemberId;
 use crate::quorum::{decides, removal_is_safe};
@@ -18,7 +19,7 @@ pub struct Surplus {
     pub learner: bool,
     /// Whether its Pod is being deleted, or gone.
     pub going: bool,
-    /// Whether its etcd runs.
+    /// Whether its etcd runs, or is being restarted.
     pub runs: bool,
 }
 
@@ -65,12 +66,7 @@ pub fn removal(view: &SurplusView) -> Removal {
         return Removal::Remove(*id);
     }
     if *runs && may_stop(others_serving, view.voters) {
-        let voting = || view.surplus.iter().filter(|surplus| !surplus.learner);
-        let i_go = voting().any(|surplus| surplus.id == view.me);
-        return match view.heir {
-            Some(heir) if i_go && is_last_stop(voting().count(), view.voters) => Removal::HandOver(heir),
-            _ => Removal::Wait(format!("{name} to stop")),
-        };
+        return Removal::Wait(format!("{name} to stop"));
     }
     if !removal_is_safe(others_serving, view.voters) {
         return Removal::Wait(format!(
@@ -90,8 +86,12 @@ pub fn removal(view: &SurplusView) -> Removal {
 pub struct LeavingView {
     /// Whether it is listed, and if so whether it votes.
     pub listed: Option<Vote>,
-    /// How it stands itself.
-    pub own: Standing,
+    /// How far its own restart is.
+    pub restart: LastRestart,
+    /// For how long its stop has been held back.
+    pub held_for: Duration,
+    /// After so long it stops whatever it waits for.
+    pub hold_limit: Duration,
     /// The other listed members that are not wanted.
     pub fellows: Vec<Fellow>,
     /// How many members vote.
@@ -118,25 +118,25 @@ pub struct Fellow {
     pub vote: Vote,
     /// Whether its ordinal is the higher one.
     pub is_higher: bool,
-    /// As far as its supervisor tells.
-    pub standing: Standing,
+    /// Whether its supervisor tells that its restart is [over](LastRestart::Over).
+    pub has_restarted: bool,
 }
 
-/// What decides who of two goes first. Of one that tells nothing, nothing of it is true.
+/// The restart of the member that goes last on the way to one.
+///
+/// Of two voters neither can stop, so it is removed while it runs, and drops all that its clients write. Only a stop makes etcd send
+/// its clients away in good order, so it stops and comes back while there are three. Nor do they return to it: they follow the
+/// leader, and a leader that stops is followed by the member that it has been connected to for longest (etcd `etcdserver/server.go`,
+/// `TryTransferLeadershipOnShutdown`), which is now the one that stays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Standing {
-    /// Whether it leads.
-    pub leads: bool,
-    /// Whether its etcd has led since it was started. API servers connect to the leader, and stay when leadership moves.
-    pub has_led: bool,
-    /// Whether it has given its turn up ([`Leaving::GoLast`]).
-    pub goes_last: bool,
-}
-
-impl Standing {
-    fn has_clients(self) -> bool {
-        self.leads || self.has_led
-    }
+pub enum LastRestart {
+    /// There was none.
+    #[default]
+    NotBegun,
+    /// It began so long ago, and the new etcd has not served yet.
+    UnderWay(Duration),
+    /// The new etcd has served.
+    Over,
 }
 
 /// What a surplus member that was asked to stop does.
@@ -144,48 +144,52 @@ impl Standing {
 pub enum Leaving {
     /// It stops.
     Stop,
+    /// It stops and comes back: its [`LastRestart`].
+    Restart,
     /// Nothing yet; it waits for this.
     Wait(String),
-    /// It gives its turn up, tells so, and never takes that back: this one goes by it. Only who has the turn gives it away, so that
-    /// no two have it, however old what they know of each other.
-    GoLast(String),
+}
+
+/// How long a [`LastRestart`] may take, and how late in the hold it may begin. The other member waits for twice as long; the second
+/// half of the hold is left for both to go, since two that stop at its end take the quorum along.
+#[must_use]
+pub fn restart_limit(hold_limit: Duration) -> Duration {
+    hold_limit / 4
 }
 
 /// Decides for a surplus member.
 #[must_use]
 pub fn leaving(view: &LeavingView) -> Leaving {
-    let LeavingView { listed, own, fellows, voters, others_serving } = view;
+    let LeavingView { listed, restart, held_for, hold_limit, fellows, voters, others_serving } = view;
     if *listed != Some(Vote::Voter) {
         return Leaving::Stop;
     }
-    let goes_first = |fellow: &&Fellow| own.goes_last || (fellow.is_higher && !fellow.standing.goes_last);
-    if let Some(Fellow { name, .. }) = fellows.iter().find(goes_first) {
+    let (may_stop, limit) = (may_stop(*others_serving, *voters), restart_limit(*hold_limit));
+    let voting: Vec<_> = fellows.iter().filter(|fellow| fellow.vote == Vote::Voter).collect();
+    if let ([other], 3, true) = (voting.as_slice(), voters, may_stop) {
+        match (other.is_higher, restart) {
+            (true, LastRestart::NotBegun) if *held_for < limit => return Leaving::Restart,
+            // The other one cannot stop while this one runs and does not serve.
+            (true, LastRestart::UnderWay(lasts)) if *lasts >= limit => return Leaving::Stop,
+            (false, _) if !other.has_restarted && *held_for < 2 * limit => {
+                return Leaving::Wait(format!(
+                    "{} to be restarted, which sends its clients away",
+                    other.name
+                ));
+            }
+            _ => {}
+        }
+    }
+    if let Some(Fellow { name, .. }) = fellows.iter().find(|fellow| fellow.is_higher) {
         return Leaving::Wait(format!("{name} to leave the cluster first"));
     }
-    if !may_stop(*others_serving, *voters) {
-        return Leaving::Wait(format!(
-            "the leader's supervisor to remove it from the cluster: of {voters} voters {others_serving} others serve, so it \
-             is needed until then"
-        ));
+    if may_stop {
+        return Leaving::Stop;
     }
-    let mut voting = fellows.iter().filter(|fellow| fellow.vote == Vote::Voter);
-    let is_last_stop = is_last_stop(voting.clone().count() + 1, *voters);
-    match voting.next().filter(|_| is_last_stop) {
-        Some(_) if own.leads => Leaving::Wait("leadership to be handed to the member that stays".to_owned()),
-        Some(Fellow { name, standing, .. })
-            if standing.has_clients() && !standing.goes_last && !own.has_clients() =>
-        {
-            Leaving::GoLast(name.clone())
-        }
-        _ => Leaving::Stop,
-    }
-}
-
-/// Whether of two that are to go one can stop and the other cannot: that one is removed while it runs, and for a second drops all
-/// that its clients write. So it must have none, and must not lead; and a leader that stops chooses its successor itself, the
-/// member that it has been connected to for longest (etcd `etcdserver/server.go`, `TryTransferLeadershipOnShutdown`).
-fn is_last_stop(surplus_voters: usize, voters: usize) -> bool {
-    (surplus_voters, voters) == (2, 3)
+    Leaving::Wait(format!(
+        "the leader's supervisor to remove it from the cluster: of {voters} voters {others_serving} others serve, so it is \
+         needed until then"
+    ))
 }
 
 /// Whether the others decide while this one is down and still counts.

@@ -15,8 +15,11 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::driver_futures::Ongoing;
-use crate::machine::{Action, Machine, Observation, SpawnFailure};
-use crate::{ChildCommand, GoodEndings, Health, PrepareError, Supervised, Timings, termination_message};
+use crate::machine::Machine;
+use crate::machine_messages::{Action, Observation, SpawnFailure};
+use crate::{
+    ChildCommand, GoodEndings, Health, HoldEnding, PrepareError, Supervised, Timings, termination_message,
+};
 
 /// How one child's life is driven.
 #[derive(Debug, Clone)]
@@ -124,7 +127,7 @@ struct Driver<'a, S> {
     child: Option<Child>,
     looking: Ongoing<'a, Option<Health>>,
     last_look: Instant,
-    holding: Ongoing<'a, ()>,
+    holding: Ongoing<'a, HoldEnding>,
     draining: Ongoing<'a, String>,
     clearing: Ongoing<'a, ()>,
     spawned_before: bool,
@@ -213,7 +216,10 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 Err(error) => Observation::PrepareRefused(error_chain(&error)),
             },
             health = self.looking.result() => health.map_or(Observation::HealthTimedOut, Observation::HealthSeen),
-            () = self.holding.result() => Observation::HoldReleased,
+            ending = self.holding.result() => match ending {
+                HoldEnding::Terminate => Observation::HoldReleased,
+                HoldEnding::RestartFirst => Observation::ReleasedForRestart,
+            },
             why = self.draining.result() => Observation::SenselessToWait(why),
             () = self.clearing.result() => Observation::Cleared,
             Some(RestartReason(why)) = restarts.recv() => Observation::RestartAsked(why),

@@ -7,6 +7,7 @@ mod driver_futures;
 mod endings;
 mod machine;
 mod machine_crashes;
+mod machine_messages;
 mod machine_phases;
 mod machine_transitions;
 mod supervised;
@@ -15,10 +16,11 @@ mod timings;
 
 pub use driver::{Configuration, ExitReport, RestartReason, run};
 pub use endings::{EXIT_CODE_REFUSED, GoodEndings, describe, exit_code};
-pub use machine::{Action, Machine, Observation, SpawnFailure};
+pub use machine::Machine;
+pub use machine_messages::{Action, Observation, SpawnFailure};
 pub use machine_transitions::TRANSITIONS;
 pub use process_control::ChildEnding;
-pub use supervised::{ChildCommand, Health, PrepareError, Supervised};
+pub use supervised::{ChildCommand, Health, HoldEnding, PrepareError, Supervised};
 pub use timings::Timings;
 
 #[cfg(test)]

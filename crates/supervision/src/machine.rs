@@ -8,94 +8,12 @@ use process_control::ChildEnding;
 
 use crate::endings::{EXIT_CODE_REFUSED, describe, exit_code};
 use crate::machine_crashes::Crashes;
+use crate::machine_messages::{Action, Observation, SpawnFailure};
 use crate::machine_phases::{Failing, Phase, Replacement, Then};
 use crate::{GoodEndings, Health, Timings};
 
 /// A child that takes long to start is looked at more seldom, since it is probably the processor that it waits for.
 const PART_OF_A_START: u32 = 64;
-
-/// What the driver saw. What does not fit the present phase is late news and changes nothing.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Observation {
-    /// SIGTERM or SIGINT arrived; repeats change nothing.
-    StopAsked,
-    /// Everything that the child needs is there.
-    Prepared,
-    /// The child must not be started with these settings; the text says why and what to do.
-    PrepareRefused(String),
-    /// The child runs.
-    Spawned,
-    /// It could not be started.
-    SpawnFailed(SpawnFailure),
-    /// A look at the child succeeded.
-    HealthSeen(Health),
-    /// A look at the child took longer than its limit.
-    HealthTimedOut,
-    /// The child is reaped.
-    ChildEnded(ChildEnding),
-    /// The child must be replaced by a new one, for this reason.
-    RestartAsked(String),
-    /// The component no longer holds SIGTERM back.
-    HoldReleased,
-    /// Further waiting for the draining child is senseless, for this reason.
-    SenselessToWait(String),
-    /// The component has cleared up after the child.
-    Cleared,
-    /// The moment of [`Machine::wakes_at`] has come.
-    TimePassed,
-}
-
-/// Why there is no child after a spawn was ordered.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SpawnFailure {
-    /// Exit code if this ends the supervisor: 127 when there is no such file, else 126, as shells have it.
-    pub code: u8,
-    /// Whether another try cannot succeed.
-    pub permanent: bool,
-    /// For people, with all causes.
-    pub reason: String,
-}
-
-/// What the driver must do, in this order.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Action {
-    /// Begin to wait for what the child needs.
-    Prepare,
-    /// Drop that wait.
-    AbandonPreparing,
-    /// Start the child.
-    Spawn,
-    /// Ask the component to hold SIGTERM back as long as it must.
-    BeginHold,
-    /// Drop that hold: the child lives on.
-    AbandonHold,
-    /// Send SIGTERM and begin to ask whether waiting is senseless.
-    SendTerminate,
-    /// Send SIGKILL.
-    SendKill,
-    /// Let the component clear up after the reaped child.
-    Clear {
-        /// How the child ended.
-        ending: ChildEnding,
-        /// Whether no other child will follow because a stop was asked for.
-        stopping: bool,
-    },
-    /// Drop that clearing up; it took too long.
-    AbandonClearing,
-    /// Tell that this process cannot heal the child: it is still there so long after SIGKILL.
-    FailLiveness(Duration),
-    /// Take that back: the child is gone.
-    RestoreLiveness,
-    /// Tell the state and why.
-    EnterState(State, String),
-    /// End the supervisor; the last action of all.
-    Exit {
-        /// Its exit code.
-        code: u8,
-        /// Why, for people.
-        reason: String,
-    },
-}
 
 /// The state machine of one supervisor's life. All moments are durations since it began, and never go back.
 #[derive(Debug)]
@@ -104,6 +22,8 @@ pub struct Machine {
     good_endings: GoodEndings,
     phase: Phase,
     stop_asked: bool,
+    /// While the child is replaced within a stop: when the stop's hold ends, which goes on with the next child.
+    hold_goes_on_until: Option<Duration>,
     replacement: Option<Replacement>,
     crashes: Crashes,
     actions: Vec<Action>,
@@ -118,6 +38,7 @@ impl Machine {
             good_endings,
             phase: Phase::Fresh,
             stop_asked: false,
+            hold_goes_on_until: None,
             replacement: None,
             crashes: Crashes::new(jitter_seed),
             actions: Vec::new(),
@@ -148,6 +69,7 @@ impl Machine {
             Observation::ChildEnded(ending) => self.ended(now, ending),
             Observation::RestartAsked(why) => self.restart(now, why),
             Observation::HoldReleased => self.hold_released(now),
+            Observation::ReleasedForRestart => self.released_for_restart(now),
             Observation::SenselessToWait(why) => self.senseless_to_wait(now, &why),
             Observation::Cleared => self.cleared(now),
             Observation::TimePassed => self.time_passed(now),
@@ -165,7 +87,8 @@ impl Machine {
             | Phase::Clearing { until, .. }
             | Phase::BackingOff { until } => Some(*until),
             Phase::Killed { told_at, .. } => *told_at,
-            Phase::Fresh | Phase::Preparing | Phase::Spawning | Phase::Running { .. } | Phase::Over => None,
+            Phase::Preparing => self.hold_goes_on_until,
+            Phase::Fresh | Phase::Spawning | Phase::Running { .. } | Phase::Over => None,
         }
     }
 
@@ -222,7 +145,7 @@ impl Machine {
     fn prepare(&mut self, why: &str) {
         self.phase = Phase::Preparing;
         self.replacement = None;
-        self.enter(State::Waiting, why);
+        self.enter(if self.stop_asked { State::Draining } else { State::Waiting }, why);
         self.act(Action::Prepare);
     }
 
@@ -242,6 +165,11 @@ impl Machine {
     fn spawned(&mut self, now: Duration) {
         if self.phase != Phase::Spawning {
             return;
+        }
+        if let Some(until) = self.hold_goes_on_until.take() {
+            self.phase = Phase::Holding { spawned: now, was_ready: false, failing: None, until };
+            self.enter(State::Draining, "the child was started once more; SIGTERM is held back");
+            return self.act(Action::BeginHold);
         }
         self.phase = Phase::Starting { spawned: now, last_alive: now };
         self.enter(State::Starting, "the child was started and is not ready yet");
@@ -352,6 +280,14 @@ impl Machine {
         }
     }
 
+    /// The stop gets no more time by it: all of it happens within the hold.
+    fn released_for_restart(&mut self, now: Duration) {
+        if let Phase::Holding { until, .. } = self.phase {
+            self.hold_goes_on_until = self.stop_asked.then_some(until);
+            self.hold_released(now);
+        }
+    }
+
     fn senseless_to_wait(&mut self, now: Duration, why: &str) {
         if matches!(self.phase, Phase::Draining { .. }) {
             self.kill(now, &format!("further waiting is senseless: {why}"));
@@ -381,9 +317,12 @@ impl Machine {
             _ => return,
         };
         let how = describe(ending);
-        let stopping = self.stop_asked;
+        let stopping = self.stop_asked && self.hold_goes_on_until.is_none_or(|until| now >= until);
         let then = if stopping {
             self.after_stop(ending)
+        } else if self.stop_asked {
+            self.enter(State::Draining, format!("the child ended ({how}) to be started once more"));
+            Then::Start { not_before: now }
         } else {
             match self.replacement.take() {
                 Some(Replacement::Asked(why)) if terminate_sent => {
@@ -467,6 +406,10 @@ impl Machine {
                 self.cleared(now);
             }
             Phase::BackingOff { .. } => self.prepare("what the next child needs must be there"),
+            Phase::Preparing => {
+                self.act(Action::AbandonPreparing);
+                self.exit(0, "asked to stop; no time was left to start the child once more");
+            }
             _ => {}
         }
     }

@@ -8,7 +8,8 @@ use process_control::ChildEnding;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::machine::{Action, Machine, Observation, SpawnFailure};
+use crate::machine::Machine;
+use crate::machine_messages::{Action, Observation, SpawnFailure};
 use crate::{GoodEndings, Health, TRANSITIONS, Timings};
 
 /// A machine, and what is known about the world from its actions and our observations.
@@ -27,6 +28,8 @@ struct World {
     observed: Option<Observation>,
     stop_asked_at: Option<Duration>,
     ending_after_stop: Option<ChildEnding>,
+    /// When the component asked for another child within the stop, while it has not got it yet.
+    restart_asked_at: Option<Duration>,
     exit: Option<(Duration, u8)>,
     /// Spawns are decided at once and SIGKILL ends a child at once; else both take until the history says so.
     prompt: bool,
@@ -48,6 +51,7 @@ impl World {
             observed: None,
             stop_asked_at: None,
             ending_after_stop: None,
+            restart_asked_at: None,
             exit: None,
             prompt,
         };
@@ -73,6 +77,9 @@ impl World {
             Observation::StopAsked => {
                 self.stop_asked_at.get_or_insert(self.now);
             }
+            Observation::ReleasedForRestart if self.held_since.is_some() => {
+                self.restart_asked_at = self.stop_asked_at.map(|_| self.now);
+            }
             _ => {}
         }
         self.observed = Some(observation.clone());
@@ -86,7 +93,8 @@ impl World {
             assert_eq!(self.exit, None, "{action:?} after the exit");
             match action {
                 Action::Spawn => {
-                    assert_eq!(self.stop_asked_at, None, "spawned after a stop");
+                    let is_owed = self.restart_asked_at.take().is_some();
+                    assert!(self.stop_asked_at.is_none() || is_owed, "spawned after a stop");
                     assert!(!self.child_lives && !self.spawn_ordered, "two children");
                     self.spawn_ordered = true;
                 }
@@ -106,7 +114,9 @@ impl World {
                     assert_eq!(self.kills, 1, "SIGKILL more than once");
                 }
                 Action::Prepare => {
-                    assert_eq!(self.stop_asked_at, None, "prepared after a stop");
+                    let is_owed = self.restart_asked_at.is_some();
+                    assert!(self.stop_asked_at.is_none() || is_owed, "prepared after a stop");
+                    self.ending_after_stop = None;
                     assert!(!self.child_lives, "prepared beside a living child");
                 }
                 Action::EnterState(state, reason) => {
@@ -215,6 +225,7 @@ fn observation() -> impl Strategy<Value = Observation> {
         6 => ending().prop_map(Observation::ChildEnded),
         3 => Just(Observation::RestartAsked("renewed".into())),
         4 => Just(Observation::HoldReleased),
+        4 => Just(Observation::ReleasedForRestart),
         1 => Just(Observation::SenselessToWait("no quorum".into())),
         6 => Just(Observation::Cleared),
         8 => Just(Observation::TimePassed),

@@ -5,7 +5,8 @@ use std::time::Duration;
 use health_endpoints::State;
 use process_control::ChildEnding;
 
-use crate::machine::{Action, Machine, Observation, SpawnFailure};
+use crate::machine::Machine;
+use crate::machine_messages::{Action, Observation, SpawnFailure};
 use crate::{GoodEndings, Health, Timings};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -75,6 +76,41 @@ fn a_stop_before_the_spawn_means_do_not_start() {
     assert_eq!(actions[0], Action::AbandonPreparing);
     assert_eq!(exit_code(&actions), Some(0));
     assert_eq!(preparing.observe(SECOND, Observation::Prepared), []);
+}
+
+/// Asked to stop in its second second; the component wants another child first.
+fn released_for_restart() -> Machine {
+    let mut machine = running();
+    machine.observe(SECOND, Observation::StopAsked);
+    let actions = machine.observe(SECOND, Observation::ReleasedForRestart);
+    assert!(actions.contains(&Action::SendTerminate), "{actions:?}");
+    machine
+}
+
+#[test]
+fn a_stop_goes_on_with_the_child_that_the_component_asked_for_and_gets_no_more_time() {
+    let mut machine = released_for_restart();
+    let mut actions = end(&mut machine, 2 * SECOND, ChildEnding::Exited(0));
+    assert_eq!(actions.last(), Some(&Action::Prepare));
+    actions.extend(machine.observe(3 * SECOND, Observation::Prepared));
+    actions.extend(machine.observe(3 * SECOND, Observation::Spawned));
+    assert_eq!(actions.last(), Some(&Action::BeginHold));
+    actions.extend(machine.observe(4 * SECOND, healthy()));
+    assert!(states(&actions).iter().all(|state| *state == State::Draining), "{actions:?}");
+    assert_eq!(machine.wakes_at(), Some(SECOND + Timings::default().hold_limit));
+    machine.observe(5 * SECOND, Observation::HoldReleased);
+    assert_eq!(exit_code(&end(&mut machine, 5 * SECOND, ChildEnding::Exited(0))), Some(0));
+}
+
+#[test]
+fn no_child_is_started_within_a_stop_once_its_hold_is_over() {
+    let limit = SECOND + Timings::default().hold_limit;
+    assert_eq!(exit_code(&end(&mut released_for_restart(), limit, ChildEnding::Exited(0))), Some(0));
+
+    let mut preparing = released_for_restart();
+    end(&mut preparing, 2 * SECOND, ChildEnding::Exited(0));
+    let actions = preparing.observe(limit, Observation::TimePassed);
+    assert_eq!((&actions[0], exit_code(&actions)), (&Action::AbandonPreparing, Some(0)));
 }
 
 #[test]

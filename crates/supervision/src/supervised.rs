@@ -29,6 +29,15 @@ pub struct Health {
     pub ready: Result<(), String>,
 }
 
+/// What follows when SIGTERM is held back no longer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HoldEnding {
+    /// What it was held back for: the stop, or the restart.
+    Terminate,
+    /// Another child, also within a stop, whose hold goes on with that one and ends no later.
+    RestartFirst,
+}
+
 /// Why a child will not be started, ever, with these settings; ends the supervisor with exit code 78 (`EX_CONFIG`).
 #[derive(Debug, thiserror::Error)]
 #[error("{what}; {remedy}")]
@@ -63,7 +72,7 @@ pub trait Supervised {
 
     /// Returns when the child may be sent its SIGTERM; immediately for most. `progress` tells what it holds out for.
     /// Bounded by the driver's hold limit, at which a stop goes on and a restart is put off.
-    fn hold_back(&self, progress: &dyn Progress) -> impl Future<Output = ()>;
+    fn hold_back(&self, progress: &dyn Progress) -> impl Future<Output = HoldEnding>;
 
     /// Resolves, with the reason, when further waiting for a draining child has become senseless; else never.
     fn drain_is_senseless(&self) -> impl Future<Output = String>;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use end_to_end::eventually;
-use health_endpoints::StatusDocument;
+use health_endpoints::{HealthClient, StatusDocument};
 use management_cluster::{ContainerProcess, ManagementCluster};
 use naming_contract::{Component, ports};
 use nix::sys::signal::{Signal, kill};
@@ -179,15 +179,19 @@ impl Scene<'_> {
 
     /// What a Pod answers over plain HTTP, asked from its node.
     pub async fn get(&self, pod: &PodView, port: u16, path: &str) -> Result<String, String> {
-        let address = pod.address.as_deref().ok_or("it has no address")?;
-        let url = format!("http://{address}:{port}{path}");
+        let url = endpoint(pod, port)? + path;
         NodeNetwork::try_enter(self.cluster, node_of(pod))?.run(answer_of(url)).await
     }
 
     /// What a Pod's supervisor, or service, tells of itself.
     pub async fn document(&self, pod: &PodView) -> Result<StatusDocument, String> {
-        serde_json::from_str(&self.get(pod, ports::HEALTH, "/statusz").await?)
-            .map_err(|error| error.to_string())
+        let endpoint = endpoint(pod, ports::HEALTH)?;
+        mutual_tls::install_provider();
+        let asked = async move { HealthClient::new(ANSWER_LIMIT)?.status(&endpoint).await };
+        NodeNetwork::try_enter(self.cluster, node_of(pod))?
+            .run(asked)
+            .await
+            .map_err(|error| format!("{error:?}"))
     }
 
     /// Kills the Pods of a component in the middle of whatever they do. Others are made in their place at once; a container that
@@ -293,6 +297,10 @@ impl Scene<'_> {
 }
 
 /// The body of a success; else what came instead.
+fn endpoint(pod: &PodView, port: u16) -> Result<String, String> {
+    Ok(format!("http://{}:{port}", pod.address.as_deref().ok_or("it has no address")?))
+}
+
 async fn answer_of(url: String) -> Result<String, String> {
     mutual_tls::install_provider();
     let asked = async {

@@ -18,7 +18,8 @@ use std::time::Duration;
 use disruption::{Mix, Report, Settings};
 use end_to_end::eventually;
 use hosted_control_plane::{
-    Hosted, Load, PodView, Release, Scene, Status, StatusRow, Tenant, chart, leadership_moved, on_three_nodes,
+    Hosted, Load, PodView, Release, Scene, Status, StatusRow, Tenant, chart, leadership_moved,
+    nothing_failed, on_three_nodes,
 };
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::DeleteParams;
@@ -92,8 +93,7 @@ async fn three_members_become_one_under_fifty_writes_a_second_whoever_leads() {
             };
             let load = Load::start_as(trial.scene.cluster, 1, trial.hosted, settings).await;
             let report = Box::pin(trial.is_scaled_under(load, MEMBERS, 1)).await;
-            // What a leader refuses while it hands over is refused in words; this is a connection that was cut.
-            assert!(!report.text().contains("code = Unavailable"), "{}", report.text());
+            nothing_failed(&report);
             Box::pin(trial.is_scaled(1, MEMBERS)).await;
         }
     })

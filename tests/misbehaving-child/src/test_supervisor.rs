@@ -15,8 +15,8 @@ use misbehaving_child::{SupervisorArguments, ask, until_exists};
 use naming_contract::Component;
 use process_control::{InstalledSignals, Signals};
 use supervision::{
-    ChildCommand, ChildEnding, Configuration, GoodEndings, Health, PrepareError, RestartReason, Supervised,
-    Timings,
+    ChildCommand, ChildEnding, Configuration, GoodEndings, Health, HoldEnding, PrepareError, RestartReason,
+    Supervised, Timings,
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -116,10 +116,11 @@ impl Supervised for TestComponent<'_> {
         Ok(())
     }
 
-    async fn hold_back(&self, progress: &dyn Progress) {
+    async fn hold_back(&self, progress: &dyn Progress) -> HoldEnding {
         if let Some(path) = &self.arguments.released_by {
             until_exists(path, progress).await;
         }
+        HoldEnding::Terminate
     }
 
     async fn drain_is_senseless(&self) -> String {

@@ -46,29 +46,21 @@ fn a_leader_that_cannot_stop_hands_over_and_never_removes_itself() {
     assert!(matches!(removal(&own), Removal::Wait(_)));
 }
 
-#[test]
-fn a_leader_that_goes_hands_over_before_the_last_stop_and_no_sooner() {
-    let leads = |surplus: &[u64], voters: u64| {
-        let surplus = surplus.iter().map(|ordinal| member(*ordinal, true, true)).collect();
-        let all: Vec<u64> = (0..voters).collect();
-        removal(&SurplusView { me: MemberId(2), ..view(surplus, all.len(), &all) })
-    };
-    assert_eq!(leads(&[2, 1], 3), Removal::HandOver(MemberId(0)));
-    assert_eq!(leads(&[2], 3), Removal::Wait("etcd-2 to stop".into()), "whoever follows it stays");
-    assert_eq!(leads(&[3, 2, 1], 4), Removal::Wait("etcd-3 to stop".into()));
+const HOLD_LIMIT: Duration = Duration::from_secs(80);
+
+fn fellow(ordinal: usize, is_higher: bool, has_restarted: bool) -> Fellow {
+    Fellow { name: format!("etcd-{ordinal}"), vote: Vote::Voter, is_higher, has_restarted }
 }
 
-const NEVER_LED: Standing = Standing { leads: false, has_led: false, goes_last: false };
-const HAS_LED: Standing = Standing { has_led: true, ..NEVER_LED };
-const GOES_LAST: Standing = Standing { goes_last: true, ..NEVER_LED };
-
-fn fellow(ordinal: usize, is_higher: bool, standing: Standing) -> Fellow {
-    Fellow { name: format!("etcd-{ordinal}"), vote: Vote::Voter, is_higher, standing }
-}
-
-fn sees(own: Standing, fellows: &[Fellow], voters: usize) -> LeavingView {
-    let fellows = fellows.to_vec();
-    LeavingView { listed: Some(Vote::Voter), own, fellows, voters, others_serving: voters - 1 }
+fn sees(fellows: &[Fellow], voters: usize) -> LeavingView {
+    LeavingView {
+        listed: Some(Vote::Voter),
+        hold_limit: HOLD_LIMIT,
+        fellows: fellows.to_vec(),
+        voters,
+        others_serving: voters - 1,
+        ..LeavingView::default()
+    }
 }
 
 fn waits(view: &LeavingView) -> bool {
@@ -77,32 +69,49 @@ fn waits(view: &LeavingView) -> bool {
 
 #[test]
 fn a_member_stops_when_the_others_decide_and_it_is_the_highest() {
-    let higher = [fellow(4, true, NEVER_LED)];
-    assert_eq!(leaving(&sees(NEVER_LED, &[fellow(3, false, HAS_LED)], 5)), Leaving::Stop);
-    assert!(waits(&sees(HAS_LED, &higher, 5)));
-    assert!(waits(&sees(NEVER_LED, &[], 2)));
+    let higher = [fellow(4, true, false)];
+    assert_eq!(leaving(&sees(&[fellow(3, false, false)], 5)), Leaving::Stop);
+    assert!(waits(&sees(&higher, 5)));
+    assert!(waits(&sees(&[], 2)));
     for listed in [Some(Vote::Learner), None] {
-        assert_eq!(leaving(&LeavingView { listed, ..sees(NEVER_LED, &higher, 2) }), Leaving::Stop);
+        assert_eq!(leaving(&LeavingView { listed, ..sees(&higher, 2) }), Leaving::Stop);
     }
 }
 
 #[test]
-fn of_the_last_two_the_one_with_clients_stops_when_the_other_has_said_so() {
-    let with_clients = [fellow(1, false, HAS_LED)];
-    assert_eq!(leaving(&sees(NEVER_LED, &with_clients, 3)), Leaving::GoLast("etcd-1".into()));
-    assert!(waits(&sees(GOES_LAST, &with_clients, 3)));
-    assert!(waits(&sees(GOES_LAST, &[fellow(1, false, NEVER_LED)], 3)), "silence takes nothing back");
-    assert!(waits(&sees(HAS_LED, &[fellow(2, true, NEVER_LED)], 3)));
-    assert_eq!(leaving(&sees(HAS_LED, &[fellow(2, true, GOES_LAST)], 3)), Leaving::Stop);
-    assert_eq!(leaving(&sees(HAS_LED, &with_clients, 3)), Leaving::Stop, "nothing is gained");
-    assert_eq!(leaving(&sees(GOES_LAST, &[], 3)), Leaving::Stop, "the other one is wanted again");
+fn of_the_last_two_the_lower_restarts_and_the_higher_stops_when_it_has_said_so() {
+    let lower = sees(&[fellow(2, true, false)], 3);
+    assert_eq!(leaving(&lower), Leaving::Restart);
+    assert!(waits(&LeavingView { others_serving: 1, ..lower.clone() }), "it is needed");
+    assert!(waits(&LeavingView { restart: LastRestart::Over, ..lower }));
+    assert!(waits(&sees(&[fellow(1, false, false)], 3)));
+    assert_eq!(leaving(&sees(&[fellow(1, false, true)], 3)), Leaving::Stop);
+}
+
+#[test]
+fn a_restart_that_is_late_or_does_not_end_leaves_half_of_the_hold_to_go_without_it() {
+    let (lower, higher) = (sees(&[fellow(2, true, false)], 3), sees(&[fellow(1, false, false)], 3));
+    assert!(waits(&LeavingView { held_for: HOLD_LIMIT / 4, ..lower.clone() }));
+    assert_eq!(leaving(&LeavingView { held_for: HOLD_LIMIT / 2, ..higher }), Leaving::Stop);
+    let restarts_for = |lasts| LeavingView { restart: LastRestart::UnderWay(lasts), ..lower.clone() };
+    assert!(waits(&restarts_for(HOLD_LIMIT / 5)));
+    assert_eq!(leaving(&restarts_for(HOLD_LIMIT / 4)), Leaving::Stop);
+    assert!(waits(&LeavingView { others_serving: 1, ..restarts_for(HOLD_LIMIT / 4) }), "it is needed");
 }
 
 /// A listed voter.
 #[derive(Debug, Clone, Copy)]
 struct Voter {
     runs: bool,
-    standing: Standing,
+    /// When it was started, in any unit.
+    since: usize,
+    restart: LastRestart,
+    /// Whether an API server is connected to it: they go to the leader when it ends.
+    has_clients: bool,
+}
+
+fn restarts(voter: Voter) -> bool {
+    matches!(voter.restart, LastRestart::UnderWay(_))
 }
 
 /// A cluster of voters, of which some were asked to stop, while others crash and come back.
@@ -110,22 +119,25 @@ struct Voter {
 struct Cluster {
     wanted: usize,
     members: BTreeMap<usize, Voter>,
-    /// The member that API servers are connected to: they go to the leader when it ends.
-    clients_at: usize,
-    /// Of those that run, this one is the next leader whenever etcd chooses.
-    favourite: usize,
+    leader: Option<usize>,
+    /// Whether API servers look for the leader.
+    clients_roam: bool,
     /// Whether a member was removed under its clients.
     clients_cut: bool,
     hand_overs: usize,
 }
 
 impl Cluster {
-    fn new(size: usize, wanted: usize, leader: usize, favourite: usize) -> Self {
-        let members = (0..size).map(|ordinal| (ordinal, Voter { runs: true, standing: NEVER_LED })).collect();
-        let mut cluster =
-            Self { wanted, members, clients_at: leader, favourite, clients_cut: false, hand_overs: 0 };
-        cluster.leads(leader);
-        cluster
+    /// `oldest` was started first, then the others in a circle; each bit of `clients` is a member that has some.
+    fn new(size: usize, wanted: usize, leader: usize, oldest: usize, clients: usize) -> Self {
+        let voter = |ordinal: usize| Voter {
+            runs: true,
+            since: (ordinal + size - oldest) % size,
+            restart: LastRestart::NotBegun,
+            has_clients: clients >> ordinal & 1 == 1,
+        };
+        let members = (0..size).map(|ordinal| (ordinal, voter(ordinal))).collect();
+        Self { wanted, members, leader: Some(leader), clients_roam: false, clients_cut: false, hand_overs: 0 }
     }
 
     fn serving(&self) -> Vec<usize> {
@@ -140,26 +152,27 @@ impl Cluster {
         self.members.range(self.wanted..).rev().map(|(ordinal, voter)| (*ordinal, *voter))
     }
 
-    fn leads(&mut self, leader: usize) {
-        for (ordinal, Voter { standing, .. }) in &mut self.members {
-            standing.leads = *ordinal == leader;
-            standing.has_led |= standing.leads;
+    fn ends(&mut self, ordinal: usize, restart: LastRestart) {
+        let voter = self.members.get_mut(&ordinal).unwrap();
+        self.clients_roam |= voter.has_clients;
+        *voter = Voter { runs: false, has_clients: false, restart, ..*voter };
+        self.leader = self.leader.filter(|leader| *leader != ordinal);
+    }
+
+    fn starts(&mut self, ordinal: usize) {
+        let since = self.members.values().map(|voter| voter.since + 1).max().unwrap();
+        let voter = self.members.get_mut(&ordinal).unwrap();
+        if !voter.runs {
+            let restart = if restarts(*voter) { LastRestart::Over } else { voter.restart };
+            *voter = Voter { runs: true, since, restart, ..*voter };
         }
     }
 
-    fn ends(&mut self, ordinal: usize) {
-        self.members.entry(ordinal).and_modify(|voter| *voter = Voter { runs: false, standing: NEVER_LED });
-    }
-
-    /// After an election, if one is due.
+    /// A new one, if one is due, is the member that has been there for longest.
     fn leader(&mut self) -> usize {
-        let serving = self.serving();
-        let known = serving.iter().copied().find(|ordinal| self.members[ordinal].standing.leads);
-        let leader = known.unwrap_or(serving[self.favourite % serving.len()]);
-        self.leads(leader);
-        if !serving.contains(&self.clients_at) {
-            self.clients_at = leader;
-        }
+        let oldest = self.serving().into_iter().min_by_key(|ordinal| self.members[ordinal].since).unwrap();
+        let leader = *self.leader.get_or_insert(oldest);
+        self.members.get_mut(&leader).unwrap().has_clients |= std::mem::take(&mut self.clients_roam);
         leader
     }
 
@@ -168,7 +181,7 @@ impl Cluster {
         SurplusView {
             surplus: self
                 .surplus()
-                .map(|(ordinal, voter)| member(ordinal as u64, true, voter.runs))
+                .map(|(ordinal, voter)| member(ordinal as u64, true, voter.runs || restarts(voter)))
                 .collect(),
             me: id(leader),
             voters: self.members.len(),
@@ -179,10 +192,11 @@ impl Cluster {
 
     fn seen_by(&self, me: usize) -> LeavingView {
         let others = self.surplus().filter(|(ordinal, _)| *ordinal != me);
-        let fellows: Vec<_> =
-            others.map(|(ordinal, voter)| fellow(ordinal, ordinal > me, voter.standing)).collect();
-        let view = sees(self.members[&me].standing, &fellows, self.members.len());
-        LeavingView { others_serving: self.serving().len() - 1, ..view }
+        let fellows: Vec<_> = others
+            .map(|(ordinal, voter)| fellow(ordinal, ordinal > me, voter.restart == LastRestart::Over))
+            .collect();
+        let view = sees(&fellows, self.members.len());
+        LeavingView { others_serving: self.serving().len() - 1, restart: self.members[&me].restart, ..view }
     }
 
     /// The supervisors of the leader and of all surplus members look at the same moment and act one after the other.
@@ -194,8 +208,8 @@ impl Cluster {
             running.map(|(ordinal, _)| (ordinal, leaving(&self.seen_by(ordinal)))).collect();
         for (ordinal, leaving) in decided {
             match leaving {
-                Leaving::Stop => self.ends(ordinal),
-                Leaving::GoLast(_) => self.members.get_mut(&ordinal).unwrap().standing.goes_last = true,
+                Leaving::Stop => self.ends(ordinal, LastRestart::NotBegun),
+                Leaving::Restart => self.ends(ordinal, LastRestart::UnderWay(Duration::ZERO)),
                 Leaving::Wait(_) => {}
             }
             assert!(self.has_quorum(), "a stop cost the quorum: {self:?}");
@@ -203,20 +217,25 @@ impl Cluster {
         match removal {
             Removal::Remove(id) => {
                 let ordinal = usize::try_from(id.0).unwrap();
-                self.clients_cut |= self.members.remove(&ordinal).unwrap().runs && self.clients_at == ordinal;
+                self.clients_cut |= self.members.remove(&ordinal).unwrap().has_clients;
                 assert!(self.has_quorum(), "a removal cost the quorum: {self:?}");
             }
             Removal::HandOver(heir) => {
                 self.hand_overs += 1;
-                self.leads(usize::try_from(heir.0).unwrap());
+                self.leader = Some(usize::try_from(heir.0).unwrap());
             }
             Removal::Wait(_) | Removal::Nobody => {}
         }
     }
 
     fn comes_to_its_end(&mut self) {
-        for _ in 0..4 * self.members.len() {
-            self.members.range_mut(..self.wanted).for_each(|(_, voter)| voter.runs = true);
+        for round in 0..4 * self.members.len() {
+            // Some looks fall into a restart.
+            for (ordinal, voter) in self.members.clone() {
+                if ordinal < self.wanted || (restarts(voter) && round % 3 == 0) {
+                    self.starts(ordinal);
+                }
+            }
             self.step();
         }
         assert_eq!(self.serving(), (0..self.wanted).collect::<Vec<_>>());
@@ -225,14 +244,15 @@ impl Cluster {
 }
 
 #[test]
-fn nobody_is_removed_under_his_clients_whoever_leads_and_whomever_etcd_chooses() {
-    for size in 3..=7 {
+fn nobody_is_removed_under_his_clients_nor_asked_to_hand_over_wherever_they_are_and_whoever_leads() {
+    for size in 3..=5 {
         for (wanted, leader) in (1..size).flat_map(|wanted| (0..size).map(move |leader| (wanted, leader))) {
-            for favourite in 0..size {
-                let mut cluster = Cluster::new(size, wanted, leader, favourite);
+            for (oldest, clients) in (0..size).flat_map(|oldest| (0..1 << size).map(move |set| (oldest, set)))
+            {
+                let before = Cluster::new(size, wanted, leader, oldest, clients);
+                let mut cluster = before.clone();
                 cluster.comes_to_its_end();
-                assert!(!cluster.clients_cut, "{size} members, {leader} led: {cluster:?}");
-                assert!(cluster.hand_overs <= usize::from(wanted == 1), "{size} members: {cluster:?}");
+                assert_eq!((cluster.clients_cut, cluster.hand_overs), (false, 0), "{before:?}");
             }
         }
     }
@@ -244,17 +264,17 @@ proptest! {
     #[test]
     fn scaling_down_never_costs_the_quorum_and_comes_to_its_end(
         (size, wanted) in (2_usize..=7).prop_flat_map(|size| (Just(size), 1..size)),
-        (leader, favourite) in (0_usize..7, 0_usize..7),
+        (leader, oldest) in (0_usize..7, 0_usize..7),
         faults in proptest::collection::vec((0_usize..7, 0_u8..3), 0..30),
     ) {
-        let mut cluster = Cluster::new(size, wanted, leader % size, favourite);
+        let mut cluster = Cluster::new(size, wanted, leader % size, oldest % size, 0);
         for (ordinal, fault) in faults {
-            // Crashes that leave a quorum; only wanted members come back.
+            // Crashes that leave a quorum; only wanted members come back, and who restarts.
             let before = cluster.clone();
-            match (cluster.members.get_mut(&ordinal), fault) {
-                (Some(_), 0) => cluster.ends(ordinal),
-                (Some(voter), 1) => voter.runs |= ordinal < wanted,
-                (Some(voter), _) if voter.runs => cluster.leads(ordinal),
+            match (cluster.members.get(&ordinal).copied(), fault) {
+                (Some(_), 0) => cluster.ends(ordinal, LastRestart::NotBegun),
+                (Some(voter), 1) if ordinal < wanted || restarts(voter) => cluster.starts(ordinal),
+                (Some(voter), 2) if voter.runs => cluster.leader = Some(ordinal),
                 _ => {}
             }
             if !cluster.has_quorum() {

@@ -2,15 +2,16 @@
 //! A Pod that ends while nobody wants it may lose its claim. Refuses to decide for them: the crate does.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use etcd_membership::{
-    Departure, Fellow, Leaving, LeavingView, MemberId, PeerAtDeparture, PeerIntent, Removal, SelfAtDeparture,
-    Standing, Surplus, SurplusView, Vote, departure, leaving, removal,
+    Departure, Fellow, LastRestart, Leaving, LeavingView, MemberId, PeerAtDeparture, PeerIntent, Removal,
+    SelfAtDeparture, Surplus, SurplusView, Vote, departure, leaving, removal,
 };
 
 use crate::etcd::{Change, Slot};
 use crate::supervisor::name;
-use crate::world::{Late, Volume, World};
+use crate::world::{Late, Supervisor, Volume, World};
 
 impl World {
     /// Not before the cluster is founded: founders that are not wanted any more never come.
@@ -21,7 +22,7 @@ impl World {
         (self.wanted, self.paused) = (wanted, false);
         for slot in wanted..self.size {
             self.going[slot] = true;
-            if !self.etcds.runs(slot) {
+            if !self.runs_or_returns(slot) {
                 self.pod_ended(slot);
             }
         }
@@ -36,7 +37,7 @@ impl World {
         self.paused = true;
         for slot in 0..self.wanted {
             self.going[slot] = true;
-            if !self.etcds.runs(slot) {
+            if !self.runs_or_returns(slot) {
                 self.pod_ended(slot);
             }
         }
@@ -57,12 +58,30 @@ impl World {
 
     /// One act of a supervisor that was asked to stop.
     pub(crate) fn step_going(&mut self, slot: Slot, parts: usize, majority_stays: bool) {
-        if !self.etcds.runs(slot) {
+        if !self.runs_or_returns(slot) {
             return self.lose(slot, majority_stays, Self::pod_ended);
         }
+        if !self.etcds.runs(slot) {
+            self.restart_is_now(slot, LastRestart::Over);
+            if self.etcds.data[slot].is_some() {
+                self.start_existing(slot);
+            }
+            return;
+        }
         let decided = self.serves_somewhere();
-        if !(if slot < self.wanted { self.may_depart(slot) } else { self.may_leave(slot) }) {
-            return self.beside_child(slot, parts);
+        match if slot < self.wanted { self.may_depart(slot) } else { self.may_leave(slot) } {
+            Leaving::Wait(_) => return self.beside_child(slot, parts),
+            Leaving::Restart => {
+                self.last_steps.push(format!("{}: restarts", name(slot)));
+                self.etcds.kill(slot);
+                self.supervisors[slot] = Some(Supervisor::default());
+                self.restart_is_now(slot, LastRestart::UnderWay(Duration::ZERO));
+                if decided && !self.serves_somewhere() {
+                    self.violations.push(format!("{} restarted and cost the quorum", name(slot)));
+                }
+                return;
+            }
+            Leaving::Stop => {}
         }
         self.last_steps.push(format!("{}: stops", name(slot)));
         self.crash_supervisor(slot);
@@ -81,12 +100,12 @@ impl World {
         self.etcds.reach(from, slot) && self.etcds.linearizable(slot).is_some()
     }
 
-    fn may_leave(&mut self, slot: Slot) -> bool {
-        let Some(id) = self.etcds.data[slot].as_ref().map(|data| data.id) else { return true };
+    fn may_leave(&mut self, slot: Slot) -> Leaving {
+        let Some(id) = self.etcds.data[slot].as_ref().map(|data| data.id) else { return Leaving::Stop };
         let through = std::iter::once(slot).chain(0..self.wanted);
         let through: Vec<Slot> = through.filter(|peer| self.etcds.reach(slot, *peer)).collect();
         let Some((_, applied)) = through.into_iter().find_map(|peer| self.etcds.linearizable(peer)) else {
-            return false;
+            return Leaving::Wait("a quorum".to_owned());
         };
         let vote = |learner| if learner { Vote::Learner } else { Vote::Voter };
         let (mut fellows, wanted) = (Vec::new(), self.wanted);
@@ -95,34 +114,39 @@ impl World {
                 name: name(member.slot),
                 vote: vote(member.learner),
                 is_higher: member.slot > slot,
-                standing: self.standing(slot, member.slot),
+                has_restarted: self.etcds.reach(slot, member.slot)
+                    && self.restart(member.slot) == LastRestart::Over,
             });
         }
         let others: Vec<Slot> =
             applied.voters().filter(|(voter, _)| **voter != id).map(|(_, member)| member.slot).collect();
         let view = LeavingView {
             listed: applied.members.get(&id).map(|member| vote(member.learner)),
-            own: self.standing(slot, slot),
+            restart: self.restart(slot),
+            // No limit is ever reached here.
+            held_for: Duration::ZERO,
+            hold_limit: Duration::from_mins(1),
             fellows,
             voters: applied.voters().count(),
             others_serving: others.into_iter().filter(|other| self.answers(slot, *other)).count(),
         };
-        let decided = leaving(&view);
-        if let (Leaving::GoLast(_), Some(supervisor)) = (&decided, self.supervisors[slot].as_mut()) {
-            supervisor.goes_last = true;
-        }
-        decided == Leaving::Stop
+        leaving(&view)
     }
 
-    /// What one hears of a member; one that has led and does so no more is not told from one that never did.
-    fn standing(&mut self, from: Slot, slot: Slot) -> Standing {
-        let supervisor = self.supervisors[slot].as_ref().filter(|_| self.etcds.reach(from, slot));
-        let goes_last = supervisor.is_some_and(|supervisor| supervisor.goes_last);
-        Standing { leads: self.etcds.leader(from) == Some(slot), has_led: false, goes_last }
+    fn restart(&self, slot: Slot) -> LastRestart {
+        self.supervisors[slot].as_ref().map(|supervisor| supervisor.restart).unwrap_or_default()
+    }
+
+    fn restart_is_now(&mut self, slot: Slot, restart: LastRestart) {
+        self.supervisors[slot].as_mut().unwrap().restart = restart;
+    }
+
+    pub(crate) fn runs_or_returns(&self, slot: Slot) -> bool {
+        self.etcds.runs(slot) || matches!(self.restart(slot), LastRestart::UnderWay(_))
     }
 
     /// Told to stop while it was not wanted, and wanted again since.
-    fn may_depart(&mut self, slot: Slot) -> bool {
+    fn may_depart(&mut self, slot: Slot) -> Leaving {
         let voters =
             self.etcds.data[slot].as_ref().map_or(self.wanted, |data| data.applied().voters().count());
         let leads = self.etcds.leader(slot) == Some(slot);
@@ -141,7 +165,10 @@ impl World {
             }
             peers.push(peer);
         }
-        !matches!(departure(&name(slot), own, &peers), Departure::Hold(_))
+        match departure(&name(slot), own, &peers) {
+            Departure::Hold(why) => Leaving::Wait(why),
+            Departure::Go | Departure::LetOthersGoFirst => Leaving::Stop,
+        }
     }
 
     /// What the supervisor beside the leader does about members that nobody wants.
@@ -187,7 +214,7 @@ impl World {
                 name: name(slot),
                 learner: member.learner,
                 going: true,
-                runs: slot == leader || (self.etcds.reach(leader, slot) && self.etcds.runs(slot)),
+                runs: slot == leader || (self.etcds.reach(leader, slot) && self.runs_or_returns(slot)),
             });
         }
         if surplus.is_empty() {

@@ -346,7 +346,7 @@ impl World {
         self.took_part.insert((slot, id));
     }
 
-    fn start_existing(&mut self, slot: Slot) {
+    pub(crate) fn start_existing(&mut self, slot: Slot) {
         if self.etcds.data[slot].as_ref().is_some_and(|data| data.corrupt) {
             self.child_ended(slot);
         } else {

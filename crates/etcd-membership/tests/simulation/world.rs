@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use etcd_membership::quorum::{quorum, tolerated_losses};
-use etcd_membership::{CARETAKER_PATIENCE, Caretaker, Removal, Step};
+use etcd_membership::{CARETAKER_PATIENCE, Caretaker, LastRestart, Removal, Step};
 
 use crate::etcd::{Applied, Change, Data, Etcds, Id, Slot};
 
@@ -38,8 +38,8 @@ pub(crate) struct Supervisor {
     pub(crate) held_lock: bool,
     /// What it remembers of learners while its child runs.
     pub(crate) caretaker: Caretaker,
-    /// Whether it has given its turn to leave the cluster to another one.
-    pub(crate) goes_last: bool,
+    /// How far its restart before it leaves is.
+    pub(crate) restart: LastRestart,
 }
 
 #[derive(Debug, Clone)]
@@ -348,9 +348,9 @@ impl World {
         applied.voters().filter(able).count() >= quorum(applied.voters().count())
     }
 
-    /// Whether there is a Pod that can run it. One that is being deleted can until its child ends.
+    /// Whether there is a Pod that can run it. One that is being deleted can until its last child ends.
     fn has_pod(&self, slot: Slot) -> bool {
-        slot < self.wanted || self.going[slot] && self.etcds.runs(slot)
+        slot < self.wanted || self.going[slot] && self.runs_or_returns(slot)
     }
 
     fn holds(&self, slot: Slot, cluster: u64, id: Id) -> bool {

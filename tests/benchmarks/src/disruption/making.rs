@@ -53,6 +53,10 @@ impl Change {
         if self == Self::EncryptionKeyReplaced {
             make_secrets(side.scene.hosted).await;
         }
+        if self == Self::EtcdScaled {
+            // The worst way down: the member that goes last has the clients.
+            side.scene.let_lead(1).await;
+        }
         if self.is_of_one_api_server() {
             side.scale_api_servers(1).await?;
             side.until_whole(WHOLE_LIMIT).await;
