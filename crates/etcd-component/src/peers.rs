@@ -332,8 +332,10 @@ pub(crate) fn restart_is(document: &StatusDocument, told: &str) -> bool {
 }
 
 async fn ask_report(peer: &KnownMember, health: &HealthClient) -> PeerReport {
-    let Some(url) = &peer.health_url else { return PeerReport::NotAskable };
-    let Ok(document) = health.status(url).await else { return PeerReport::Silent };
+    if peer.health_url.is_none() {
+        return PeerReport::NotAskable;
+    }
+    let Some(document) = document(peer, health).await else { return PeerReport::Silent };
     match document.details.get(VOLUME_DETAIL).map(String::as_str) {
         Some(VOLUME_HAS_DATA) => PeerReport::Data,
         Some(VOLUME_IS_EMPTY) => PeerReport::Empty,

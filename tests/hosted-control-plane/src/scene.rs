@@ -296,11 +296,11 @@ impl Scene<'_> {
     }
 }
 
-/// The body of a success; else what came instead.
 fn endpoint(pod: &PodView, port: u16) -> Result<String, String> {
     Ok(format!("http://{}:{port}", pod.address.as_deref().ok_or("it has no address")?))
 }
 
+/// The body of a success; else what came instead.
 async fn answer_of(url: String) -> Result<String, String> {
     mutual_tls::install_provider();
     let asked = async {

@@ -94,6 +94,8 @@ async fn three_members_become_one_under_fifty_writes_a_second_whoever_leads() {
             let load = Load::start_as(trial.scene.cluster, 1, trial.hosted, settings).await;
             let report = Box::pin(trial.is_scaled_under(load, MEMBERS, 1)).await;
             nothing_failed(&report);
+            // A connection that was cut, which no standstill of the machine excuses.
+            assert!(!report.text().contains("code = Unavailable"), "{}", report.text());
             Box::pin(trial.is_scaled(1, MEMBERS)).await;
         }
     })

@@ -245,7 +245,7 @@ impl Cluster {
 
 #[test]
 fn nobody_is_removed_under_his_clients_nor_asked_to_hand_over_wherever_they_are_and_whoever_leads() {
-    for size in 3..=5 {
+    for size in 3..=7 {
         for (wanted, leader) in (1..size).flat_map(|wanted| (0..size).map(move |leader| (wanted, leader))) {
             for (oldest, clients) in (0..size).flat_map(|oldest| (0..1 << size).map(move |set| (oldest, set)))
             {
