@@ -1,7 +1,7 @@
 //! Every change of a hosted control plane, disturbed at random moments from a seed, while clients work and check: requests may
 //! fail, but nothing acknowledged is lost, no event is missed, nobody leads twice, and each change comes to its end.
-//! `PILOTHOUSE_SEED=NUMBER` repeats a run, with `PILOTHOUSE_CHANGE=EtcdScaled,Upgraded` some changes of it; `PILOTHOUSE_PLAN=FILE`
-//! what a run printed as its plan, also once a seed means another one. `PILOTHOUSE_FAULT=ClockJump` lets that befall every change.
+//! `PILOTHOUSE_SEED=1,2` makes the runs of these seeds, `PILOTHOUSE_CHANGE=EtcdScaled,Upgraded` some changes of them; `PILOTHOUSE_PLAN=FILE`
+//! what a run printed as its plan. `PILOTHOUSE_FAULT=ClockJump` lets that befall every change; with `=Etcd` a member is hurt in each.
 #![allow(
     clippy::expect_used,
     clippy::panic,
@@ -30,7 +30,7 @@ use tokio::time::{Instant, sleep};
 
 use befalling::befall;
 use doing::Doing;
-use plan::{Trial, trials};
+use plan::{Trial, trials_of_all};
 
 const HIGHLY_AVAILABLE: usize = 12;
 /// Of a run that is given none: its plan has every kind of fault.
@@ -65,9 +65,10 @@ fn chosen() -> Vec<Trial> {
     let mut trials = if let Some(file) = std::env::var_os("PILOTHOUSE_PLAN") {
         serde_json::from_str(&std::fs::read_to_string(file).unwrap()).expect("what a run printed")
     } else {
-        let seed = std::env::var("PILOTHOUSE_SEED").map_or(SEED, |text| text.parse().expect("a number"));
+        let seeds = std::env::var("PILOTHOUSE_SEED").unwrap_or_else(|_| SEED.to_string());
+        let seeds: Vec<u64> = seeds.split(',').map(|seed| seed.parse().expect("numbers")).collect();
         let kind = std::env::var("PILOTHOUSE_FAULT").unwrap_or_default();
-        let trials = trials(seed, &kind);
+        let trials = trials_of_all(&seeds, &kind);
         assert!(!trials.is_empty(), "no fault is called {kind}");
         trials
     };

@@ -131,12 +131,24 @@ pub(crate) struct Trial {
     pub(crate) steps: Vec<Step>,
 }
 
-/// Every change once, in some order, each with a fault whose name begins with `kind`; without changes that bear none.
-pub(crate) fn trials(seed: u64, kind: &str) -> Vec<Trial> {
+/// Those of one seed after those of the other. Upgrades are made once: a second one would change nothing.
+pub(crate) fn trials_of_all(seeds: &[u64], kind: &str) -> Vec<Trial> {
+    let mut all: Vec<Trial> = Vec::new();
+    for trial in seeds.iter().flat_map(|seed| trials(*seed, kind)) {
+        let is_upgrade = matches!(trial.change, Change::Upgraded | Change::EtcdUpgraded);
+        if !is_upgrade || all.iter().all(|before| before.change != trial.change) {
+            all.push(trial);
+        }
+    }
+    all
+}
+
+/// Every change once, in some order, each with a fault that has `kind` in its name or as its victim; without changes that bear none.
+fn trials(seed: u64, kind: &str) -> Vec<Trial> {
     let mut random = XorShiftRng::seed_from_u64(seed);
     let mut changes = Change::ALL;
     changes.shuffle(&mut random);
-    let has_it = |trial: &Trial| trial.steps.iter().any(|step| format!("{:?}", step.fault).starts_with(kind));
+    let has_it = |trial: &Trial| trial.steps.iter().any(|step| format!("{:?}", step.fault).contains(kind));
     let drawn = |change| (0..DRAWS).map(|_| trial(&mut random, change)).find(has_it);
     changes.into_iter().filter_map(drawn).collect()
 }
@@ -225,6 +237,13 @@ fn one_kind_of_fault_befalls_every_change_that_bears_it() {
     assert_eq!(trials(1, "ClockJump").iter().filter(jumps).count(), Change::ALL.len());
     assert_eq!(trials(1, "VolumeLost").len(), Change::ALL.len() - 2);
     assert_eq!(trials(1, "Flood"), []);
+}
+
+#[test]
+fn several_seeds_repeat_every_change_but_the_upgrades() {
+    let both = trials_of_all(&[1, 2], "Etcd");
+    assert_eq!(both[..Change::ALL.len()], trials(1, "Etcd"));
+    assert_eq!(both.len(), 2 * Change::ALL.len() - 2);
 }
 
 #[test]
