@@ -77,7 +77,8 @@ pub struct SupervisionArguments {
     /// Seconds a child gets to end after SIGTERM before it is killed [default: by component]
     #[arg(long, env = "PILOTHOUSE_DRAIN_BUDGET", value_name = "SECONDS")]
     pub drain_budget: Option<u64>,
-    /// Seconds a stop may be held back while it would do harm [default: by component]
+    /// Seconds a stop may be held back while it would do harm. The last member of etcd that leaves has a quarter of them for its
+    /// restart [default: by component]
     #[arg(long, env = "PILOTHOUSE_HOLD_LIMIT", value_name = "SECONDS")]
     pub hold_limit: Option<u64>,
     /// Seconds of failing liveness after which a child counts as wedged and is killed [default: by component]

@@ -55,6 +55,10 @@ impl<S: Supervised> Supervised for Provisioned<S> {
         self.component.hold_back(progress).await
     }
 
+    fn is_missed(&self, ending: ChildEnding) -> bool {
+        self.component.is_missed(ending)
+    }
+
     async fn drain_is_senseless(&self) -> String {
         self.component.drain_is_senseless().await
     }

@@ -40,6 +40,8 @@ pub(crate) struct Member {
     pub(crate) rejoin_lock: RefCell<Option<RejoinLock>>,
     pub(crate) crashes: Cell<CrashNote>,
     pub(crate) last_restart: Cell<Restart>,
+    /// When SIGTERM began to be held back, if it is.
+    pub(crate) held_since: Cell<Instant>,
     pub(crate) seen: Seen,
     pub(crate) recovery: Recovery,
 }
@@ -61,6 +63,8 @@ pub(crate) struct Seen {
     pub(crate) data_is_gone: Cell<bool>,
     /// Whether a recovery gave its cluster up, so that it must not serve any more.
     pub(crate) given_up: Cell<bool>,
+    /// Whether its stop is held back until it has left the cluster.
+    pub(crate) waits_to_leave: Cell<bool>,
     /// What goes on with the Pods of the set, while the member beside leads.
     pub(crate) change: Cell<Option<&'static str>>,
     /// Whether a Pod is being evicted at this moment.
@@ -88,6 +92,7 @@ impl Seen {
         self.cluster_version.set(None);
         self.data_is_gone.set(false);
         self.given_up.set(false);
+        self.waits_to_leave.set(false);
         self.change.set(None);
         self.evicting.set(false);
         self.defragmenting.replace(None);

@@ -81,6 +81,7 @@ impl EtcdMember {
             rejoin_lock: RefCell::new(None),
             crashes: std::cell::Cell::default(),
             last_restart: std::cell::Cell::default(),
+            held_since: std::cell::Cell::new(Instant::now()),
             seen: Seen::default(),
             recovery: Recovery::new(context.replacement.clone(), context.child.program.clone()),
             configuration,
@@ -345,7 +346,7 @@ impl Supervised for EtcdMember {
             return HoldEnding::Terminate;
         }
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
-        let began = Instant::now();
+        let began = self.member.hold_begins();
         let (mut all_go, mut surplus) = (false, false);
         let mut next_look = began;
         loop {
@@ -364,9 +365,14 @@ impl Supervised for EtcdMember {
                     Look::NotWanted(_) | Look::NobodyWanted(_) | Look::Unknown(_) => {}
                 }
             }
-            if surplus && !all_go {
+            let waits_to_leave = &self.member.seen.waits_to_leave;
+            waits_to_leave.set(surplus && !all_go);
+            if waits_to_leave.get() {
                 match Box::pin(self.member.may_leave(began.elapsed(), self.context.hold_limit)).await {
-                    Ok(ending) => return ending,
+                    Ok(ending) => {
+                        waits_to_leave.set(false);
+                        return ending;
+                    }
                     Err(awaits) => progress.waiting(&awaits, Some("nobody wants this member any more")),
                 }
                 tokio::time::sleep(backoff.next_delay()).await;
@@ -390,6 +396,10 @@ impl Supervised for EtcdMember {
             }
             tokio::time::sleep(backoff.next_delay()).await;
         }
+    }
+
+    fn is_missed(&self, ending: ChildEnding) -> bool {
+        self.member.is_missed(ending)
     }
 
     async fn drain_is_senseless(&self) -> String {

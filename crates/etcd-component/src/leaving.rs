@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use etcd_membership::{EtcdError, Fellow, LastRestart, Leaving, LeavingView, ListedMember, Vote, leaving};
-use supervision::HoldEnding;
+use supervision::{ChildEnding, HoldEnding};
 use tokio::time::Instant;
 
 use crate::beside::Member;
@@ -24,6 +24,14 @@ pub(crate) enum Restart {
 }
 
 impl Member {
+    /// Since when SIGTERM is held back; asked once for each child. That of a restart goes on with the hold of the one before.
+    pub(crate) fn hold_begins(&self) -> Instant {
+        if matches!(self.last_restart.get(), Restart::NotBegun) {
+            self.held_since.set(Instant::now());
+        }
+        self.held_since.get()
+    }
+
     /// Whether this member, which is not wanted any more, may be sent its SIGTERM: the error is what it waits for.
     pub(crate) async fn may_leave(
         &self,
@@ -56,6 +64,18 @@ impl Member {
                 Ok(HoldEnding::RestartFirst)
             }
         }
+    }
+
+    /// Whether an etcd that ended by itself comes back although its supervisor is told to stop. Nobody would start this member
+    /// again, and of two voters that are left the other one could never remove it. One that was removed exits with 0.
+    pub(crate) fn is_missed(&self, ending: ChildEnding) -> bool {
+        let is_missed =
+            self.seen.waits_to_leave.get() && self.seen.has_served() && ending != ChildEnding::Exited(0);
+        if is_missed {
+            tracing::warn!("etcd ended before this member had left the cluster, which may need it for that");
+            self.restart_is_now(Restart::Ends(Instant::now()));
+        }
+        is_missed
     }
 
     /// Whether the child that is to be prepared is that of the restart; asked once for each.

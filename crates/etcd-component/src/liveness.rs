@@ -136,7 +136,7 @@ impl Member {
             self.seen.found_rewriting(rewrites);
             self.seen.found_copying(copies);
             rewriting.tell(if rewrites { "true" } else { "" });
-            if now >= LOOK_INTO_DATA_AFTER && !self.seen.has_served() {
+            if now >= LOOK_INTO_DATA_AFTER && !self.seen.is_needed() {
                 let remedy = Box::pin(self.too_few()).await;
                 self.seen.too_few.replace(remedy);
             }

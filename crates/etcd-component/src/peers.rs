@@ -32,7 +32,7 @@ pub(crate) const ARRIVED_DETAIL: &str = "arrivedBytes";
 pub(crate) const REWRITING_DETAIL: &str = "rewriting";
 /// The name of the detail that is there while a member's etcd runs on without its data directory.
 pub(crate) const DELETED_DETAIL: &str = "dataDirectory";
-/// The name of the detail by which the member that leaves last tells how far its restart is.
+/// The name of the detail by which a member that leaves tells how far its restart is: that of the last one, or after a crash.
 pub(crate) const RESTART_DETAIL: &str = "restartBeforeLeaving";
 pub(crate) const RESTART_IS_UNDER_WAY: &str = "under way";
 pub(crate) const RESTART_IS_OVER: &str = "over";

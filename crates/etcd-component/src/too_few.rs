@@ -1,5 +1,5 @@
 //! A member whose data lists more members than are wanted, so many that those will never be a majority: a control plane that was
-//! installed again with fewer of them. Pure.
+//! installed again with fewer of them, or one that lost a member on its way down, which nobody starts again. Pure.
 //! Refuses to take members off the list: without a majority nobody can.
 
 use etcd_membership::ListedMember;
@@ -15,8 +15,10 @@ pub(crate) fn too_few(set: &str, wanted: &[KnownMember], listed: &[ListedMember]
     (all > 0 && !decides(there, all)).then(|| {
         format!(
             "its data lists {all} members, of which {} must run, and {set} wants {there}: set its replicas (the chart's \
-             etcd.replicas) to {all}, and lower them once all are ready",
-            quorum(all)
+             etcd.replicas) to {}, and lower them once all are ready",
+            quorum(all),
+            // The chart takes odd numbers only.
+            all | 1
         )
     })
 }
@@ -61,7 +63,9 @@ mod tests {
                  (the chart's etcd.replicas) to 3, and lower them once all are ready"
             )
         );
-        assert!(told(1, 5, 0).is_some() && told(1, 2, 0).is_some());
+        for (voters, remedy) in [(2, "to 3,"), (4, "to 5,"), (5, "to 5,")] {
+            assert!(told(1, voters, 0).is_some_and(|told| told.contains(remedy)), "{voters}");
+        }
         for (wanted, voters, learners) in [(1, 1, 0), (3, 3, 0), (3, 5, 0), (5, 3, 0), (1, 1, 2), (3, 0, 0)] {
             assert_eq!(told(wanted, voters, learners), None, "{wanted} of {voters} and {learners}");
         }

@@ -309,6 +309,9 @@ impl<'a, S: Supervised> Driver<'a, S> {
             Ok(orphans) => tracing::info!(orphans, "killed what the child left behind"),
             Err(error) => tracing::warn!(%error, "cannot look for what the child left behind"),
         }
+        if self.supervised.is_missed(ending) {
+            return Observation::NeededChildEnded(ending);
+        }
         Observation::ChildEnded(ending)
     }
 

@@ -67,9 +67,16 @@ impl Machine {
                 self.looked(now, Health { alive: silence(), ready: silence() });
             }
             Observation::ChildEnded(ending) => self.ended(now, ending),
+            Observation::NeededChildEnded(ending) => {
+                self.keep_hold();
+                self.ended(now, ending);
+            }
             Observation::RestartAsked(why) => self.restart(now, why),
             Observation::HoldReleased => self.hold_released(now),
-            Observation::ReleasedForRestart => self.released_for_restart(now),
+            Observation::ReleasedForRestart => {
+                self.keep_hold();
+                self.hold_released(now);
+            }
             Observation::SenselessToWait(why) => self.senseless_to_wait(now, &why),
             Observation::Cleared => self.cleared(now),
             Observation::TimePassed => self.time_passed(now),
@@ -280,11 +287,10 @@ impl Machine {
         }
     }
 
-    /// The stop gets no more time by it: all of it happens within the hold.
-    fn released_for_restart(&mut self, now: Duration) {
+    /// For the next child. The stop gets no more time by it: all of it happens within the hold.
+    fn keep_hold(&mut self) {
         if let Phase::Holding { until, .. } = self.phase {
             self.hold_goes_on_until = self.stop_asked.then_some(until);
-            self.hold_released(now);
         }
     }
 

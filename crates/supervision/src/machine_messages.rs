@@ -27,6 +27,8 @@ pub enum Observation {
     HealthTimedOut,
     /// The child is reaped.
     ChildEnded(ChildEnding),
+    /// The child is reaped, and the component needs another one before a stop that was held back may go on.
+    NeededChildEnded(ChildEnding),
     /// The child must be replaced by a new one, for this reason.
     RestartAsked(String),
     /// The component no longer holds SIGTERM back.

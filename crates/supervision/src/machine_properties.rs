@@ -69,11 +69,17 @@ impl World {
                 (self.terminates, self.kills) = (0, 0);
             }
             Observation::SpawnFailed(_) if self.spawn_ordered => self.spawn_ordered = false,
-            Observation::ChildEnded(ending) if self.child_lives => {
+            Observation::ChildEnded(ending) | Observation::NeededChildEnded(ending) if self.child_lives => {
+                if matches!(observation, Observation::NeededChildEnded(_)) && self.held_since.is_some() {
+                    self.restart_asked_at = self.stop_asked_at.map(|_| self.now);
+                }
                 (self.child_lives, self.held_since) = (false, None);
                 self.ending_after_stop = self.stop_asked_at.map(|_| *ending);
             }
-            Observation::Spawned | Observation::SpawnFailed(_) | Observation::ChildEnded(_) => return,
+            Observation::Spawned
+            | Observation::SpawnFailed(_)
+            | Observation::ChildEnded(_)
+            | Observation::NeededChildEnded(_) => return,
             Observation::StopAsked => {
                 self.stop_asked_at.get_or_insert(self.now);
             }
@@ -223,6 +229,7 @@ fn observation() -> impl Strategy<Value = Observation> {
         8 => health().prop_map(Observation::HealthSeen),
         4 => Just(Observation::HealthTimedOut),
         6 => ending().prop_map(Observation::ChildEnded),
+        3 => ending().prop_map(Observation::NeededChildEnded),
         3 => Just(Observation::RestartAsked("renewed".into())),
         4 => Just(Observation::HoldReleased),
         4 => Just(Observation::ReleasedForRestart),

@@ -114,6 +114,20 @@ fn no_child_is_started_within_a_stop_once_its_hold_is_over() {
 }
 
 #[test]
+fn a_child_that_is_needed_is_followed_by_another_only_while_sigterm_is_held_back() {
+    let killed = Observation::NeededChildEnded(ChildEnding::Signalled(9));
+    let mut holding = running();
+    holding.observe(SECOND, Observation::StopAsked);
+    holding.observe(2 * SECOND, killed.clone());
+    assert_eq!(holding.observe(2 * SECOND, Observation::Cleared).last(), Some(&Action::Prepare));
+    assert_eq!(holding.wakes_at(), Some(SECOND + Timings::default().hold_limit));
+
+    let mut released = draining(SECOND);
+    released.observe(2 * SECOND, killed);
+    assert_eq!(exit_code(&released.observe(2 * SECOND, Observation::Cleared)), Some(137));
+}
+
+#[test]
 fn a_stop_during_the_spawn_is_forwarded_once_the_child_runs() {
     let mut machine = machine();
     machine.begin();

@@ -197,15 +197,20 @@ impl Scene<'_> {
     /// Kills the Pods of a component in the middle of whatever they do. Others are made in their place at once; a container that
     /// ends again and again the kubelet would let wait longer each time.
     pub async fn lose(&self, component: Component) {
-        let namespace = format!("--namespace={}", self.release.namespace());
         for pod in self.pods_of(component).await {
-            for (process, _) in self.processes(&pod) {
-                let _ended_by_itself = kill(Pid::from_raw(process.pid.cast_signed()), Signal::SIGKILL);
-            }
-            let line =
-                ["delete", "pod", &pod.name, &namespace, "--force", "--grace-period=0", "--ignore-not-found"];
-            self.cluster.kubectl(line).await.unwrap();
+            self.lose_pod(&pod).await;
         }
+    }
+
+    /// The same of one Pod.
+    pub async fn lose_pod(&self, pod: &PodView) {
+        for (process, _) in self.processes(pod) {
+            let _ended_by_itself = kill(Pid::from_raw(process.pid.cast_signed()), Signal::SIGKILL);
+        }
+        let namespace = format!("--namespace={}", self.release.namespace());
+        let line =
+            ["delete", "pod", &pod.name, &namespace, "--force", "--grace-period=0", "--ignore-not-found"];
+        self.cluster.kubectl(line).await.unwrap();
     }
 
     /// Kills the process that a Pod's container runs: the kubelet has to start it again. With the new one's children.

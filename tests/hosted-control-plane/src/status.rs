@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use end_to_end::{Rotation, binary};
+use naming_contract::Component;
 use process_control::{ChildEnding, Spawn, capture};
 use serde::Deserialize;
 
@@ -86,6 +87,24 @@ impl Status {
     #[must_use]
     pub fn row(&self, name: &str) -> Option<&StatusRow> {
         self.rows.iter().find(|row| row.name == name)
+    }
+
+    /// Whether one member of etcd leads, and lists exactly the first `members` Pods; else what was told.
+    pub fn etcd_lists(&self, release: &Release<'_>, members: usize) -> Result<(), String> {
+        let set = release.objects().component(Component::Etcd);
+        let wanted: Vec<String> = (0..members).map(|ordinal| format!("{set}-{ordinal}")).collect();
+        let leads = |row: &&StatusRow| row.component == Component::Etcd.name() && row.leader == Some(true);
+        match self.rows.iter().filter(leads).collect::<Vec<_>>()[..] {
+            [leader] if leader.details.get("members") == Some(&wanted.join(", ")) => Ok(()),
+            [leader] => Err(format!("{:?}", leader.details)),
+            _ => Err(format!("not one leads: {:?}", self.not_ready())),
+        }
+    }
+
+    /// The reason of a member of etcd that will have no quorum until there are so many.
+    #[must_use]
+    pub fn asks_for_members(&self, members: usize) -> Option<String> {
+        self.not_ready().into_iter().find(|told| told.contains(&format!("etcd.replicas) to {members},")))
     }
 
     /// The rotation of each set, as the replica says that is furthest behind.

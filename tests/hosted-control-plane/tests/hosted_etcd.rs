@@ -12,6 +12,8 @@
 mod absences;
 #[path = "hosted_etcd/hindrances.rs"]
 mod hindrances;
+#[path = "hosted_etcd/last_member.rs"]
+mod last_member;
 
 use std::time::Duration;
 
@@ -102,6 +104,17 @@ async fn three_members_become_one_under_fifty_writes_a_second_whoever_leads() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes three minutes; cargo xtask test --step hosted-faults"]
+async fn the_member_that_leaves_last_dies_while_it_is_needed() {
+    tried("needed", async |trial| {
+        Box::pin(trial.loses_the_etcd_that_leaves_last()).await;
+        Box::pin(trial.is_scaled(1, MEMBERS)).await;
+        Box::pin(trial.loses_the_pod_that_leaves_last()).await;
+    })
+    .await;
+}
+
 async fn tried(name: &str, change: impl AsyncFnOnce(Trial<'_>)) {
     let values = Release::values_file("values-ha.yaml");
     on_three_nodes(name, &[&values], MEMBERS + OTHERS, async |scene, tenant| {
@@ -128,9 +141,13 @@ impl Trial<'_> {
         self.scene(0).pods_of(Component::Etcd).await
     }
 
+    async fn status(&self) -> Status {
+        Status::of(self.release, self.tenant.kubeconfig()).await
+    }
+
     /// The row of the leading member, from `pilothouse status`.
     async fn leader(&self) -> Result<StatusRow, Vec<StatusRow>> {
-        let rows = Status::of(self.release, self.tenant.kubeconfig()).await.rows;
+        let rows = self.status().await.rows;
         let members = rows.into_iter().filter(|row| row.component == Component::Etcd.name());
         let (mut leaders, others): (Vec<_>, Vec<_>) = members.partition(|row| row.leader == Some(true));
         if leaders.len() == 1 {
@@ -142,17 +159,8 @@ impl Trial<'_> {
 
     /// Waits until every Pod is ready and the leader lists exactly these as voters.
     async fn until_listed(&self, members: usize) {
-        let wanted: Vec<String> = (0..members).map(|ordinal| format!("demo-etcd-{ordinal}")).collect();
-        let wanted = wanted.join(", ");
-        eventually(&format!("the members are {wanted}"), LIMIT, async || {
-            let leader = self.leader().await.map_err(|rows| format!("{rows:?}"))?;
-            if leader.details.get("members") == Some(&wanted) {
-                Ok(())
-            } else {
-                Err(format!("{:?}", leader.details))
-            }
-        })
-        .await;
+        let listed = async || self.status().await.etcd_lists(self.release, members);
+        eventually(&format!("etcd has {members} members"), LIMIT, listed).await;
         self.scene(members).until_whole(LIMIT).await;
     }
 

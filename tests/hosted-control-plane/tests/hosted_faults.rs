@@ -108,7 +108,7 @@ async fn disturbed(doing: &mut Doing<'_>, trial: &Trial, what: &str) {
     load.mark(what);
     let began = Instant::now();
     let change = async {
-        doing.make(trial.change).await;
+        doing.make(trial).await;
         println!("{:.1?}: the change is made", began.elapsed());
     };
     let faults = trial.steps.iter().map(async |step| {

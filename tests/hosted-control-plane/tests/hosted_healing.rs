@@ -30,6 +30,8 @@ const READY_LIMIT: Duration = Duration::from_secs(240);
 const API_SERVER_AWAY: Duration = Duration::from_secs(120);
 /// How long the controllers may pause when a node dies that their leaders are not on, in seconds.
 const LONGEST_PAUSE: f64 = 10.0;
+/// Longer than tests let controllers pause, and not so long that the leader gives up (10 s).
+const FROZEN: Duration = Duration::from_secs(7);
 /// etcd's own metrics, as `etcd.metricsPort` opens them.
 const ETCD_METRICS: u16 = 2382;
 
@@ -45,6 +47,7 @@ async fn nothing_acknowledged_is_lost_whatever_happens_to_pods_nodes_and_the_man
 }
 
 async fn everything_is_hurt(scene: &Scene<'_>, tenant: &Tenant) {
+    timed("pause", Box::pin(a_pause_that_outlasts_the_load_is_measured(scene))).await;
     timed("volume", Box::pin(a_member_loses_its_volume(scene, tenant))).await;
     timed("pods", Box::pin(pods_are_deleted(scene, tenant))).await;
     timed("processes", Box::pin(processes_are_killed(scene))).await;
@@ -70,6 +73,15 @@ async fn under_load(scene: &Scene<'_>, what: &str, node: u8, hurt: impl AsyncFnO
     hurt().await;
     let what = format!("{what} (whole after {:.1?})", began.elapsed());
     load.end(&what).await
+}
+
+/// Of the tests themselves: many end their load as soon as Pods are Ready, and would not see a lease that is left to run out.
+async fn a_pause_that_outlasts_the_load_is_measured(scene: &Scene<'_>) {
+    let leader = scene.leader(1, Component::KubeScheduler).await;
+    let load = Load::start(scene.cluster, 1, scene.hosted).await;
+    let ((), report) = tokio::join!(biased; scene.freeze_upstream(&leader, FROZEN), load.end("the leading scheduler frozen"));
+    // A renewal may have been on its way.
+    assert!(report.longest_controller_pause() >= FROZEN.as_secs_f64() - 1.0, "{}", report.text());
 }
 
 async fn pods_are_deleted(scene: &Scene<'_>, tenant: &Tenant) {

@@ -75,6 +75,9 @@ pub struct SupervisorArguments {
     /// Holds SIGTERM back until this file is there
     #[arg(long)]
     pub released_by: Option<PathBuf>,
+    /// Needs so many more children while SIGTERM is held back: in place of one that is released, or killed
+    #[arg(long, default_value_t = 0)]
+    pub children_within_stop: u32,
     /// Finds further waiting senseless so many milliseconds after SIGTERM
     #[arg(long)]
     pub senseless_after: Option<u64>,
@@ -149,6 +152,7 @@ impl SupervisorArguments {
         line.path("--child-socket", self.child_socket.as_ref());
         line.path("--prepared-by", self.prepared_by.as_ref());
         line.path("--released-by", self.released_by.as_ref());
+        line.value("--children-within-stop", Some(self.children_within_stop));
         line.value("--senseless-after", self.senseless_after);
         line.value("--drain-budget", Some(self.drain_budget));
         line.value("--hold-limit", Some(self.hold_limit));

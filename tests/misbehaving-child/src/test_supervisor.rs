@@ -1,6 +1,7 @@
 //! A bare supervisor around the driver, as `component-runtime` makes them, for one misbehaving child.
 //! What it tells: its log on standard error, its status document in a file, its liveness in one beside, its exit code.
 
+use std::cell::Cell;
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::PathBuf;
@@ -13,7 +14,7 @@ use conditions::{Progress, Silent};
 use health_endpoints::StatusBoard;
 use misbehaving_child::{SupervisorArguments, ask, until_exists};
 use naming_contract::Component;
-use process_control::{InstalledSignals, Signals};
+use process_control::{InstalledSignals, Signal, Signals};
 use supervision::{
     ChildCommand, ChildEnding, Configuration, GoodEndings, Health, HoldEnding, PrepareError, RestartReason,
     Supervised, Timings,
@@ -72,7 +73,8 @@ async fn supervise(command_line: CommandLine, signals: &Signals) -> Result<ExitC
         ..Timings::default()
     };
     configuration.termination_message.clone_from(&arguments.termination_message);
-    let component = TestComponent { arguments: &arguments, child: &child };
+    let needed = Cell::new(arguments.children_within_stop);
+    let component = TestComponent { arguments: &arguments, child: &child, needed };
     let run = supervision::run(&component, configuration, &board, signals, restarts);
     let code = match &arguments.dropped_by {
         None => run.await.code,
@@ -87,6 +89,14 @@ async fn supervise(command_line: CommandLine, signals: &Signals) -> Result<ExitC
 struct TestComponent<'a> {
     arguments: &'a SupervisorArguments,
     child: &'a [String],
+    /// What is left of `--children-within-stop`.
+    needed: Cell<u32>,
+}
+
+impl TestComponent<'_> {
+    fn needs_another(&self) -> bool {
+        self.needed.replace(self.needed.get().saturating_sub(1)) > 0
+    }
 }
 
 impl Supervised for TestComponent<'_> {
@@ -120,7 +130,11 @@ impl Supervised for TestComponent<'_> {
         if let Some(path) = &self.arguments.released_by {
             until_exists(path, progress).await;
         }
-        HoldEnding::Terminate
+        if self.needs_another() { HoldEnding::RestartFirst } else { HoldEnding::Terminate }
+    }
+
+    fn is_missed(&self, ending: ChildEnding) -> bool {
+        ending == ChildEnding::Signalled(Signal::SIGKILL as i32) && self.needs_another()
     }
 
     async fn drain_is_senseless(&self) -> String {

@@ -1,5 +1,5 @@
 //! Makes changes as an operator does, and waits until each has come to its end.
-//! Refuses to know what befalls it meanwhile: it is given the time for that.
+//! Refuses to help against what befalls it meanwhile, but where that is known to need a person and the status says so.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use hosted_control_plane::{
 use management_cluster::ComponentVersions;
 use naming_contract::Component;
 
-use super::plan::Change;
+use super::plan::{Change, Trial};
 
 /// From the end of a change, and of what befell it, until all is whole.
 const WHOLE_LIMIT: Duration = Duration::from_secs(300);
@@ -29,17 +29,17 @@ pub(crate) struct Doing<'a> {
 
 impl Doing<'_> {
     /// Makes a change, until it has come to its end.
-    pub(crate) async fn make(&mut self, change: Change) {
-        let (scene, limit) = (self.scene, change.limit());
-        match change {
+    pub(crate) async fn make(&mut self, trial: &Trial) {
+        let (scene, limit) = (self.scene, trial.change.limit());
+        match trial.change {
             Change::ApiServersRolled => scene.roll(Component::KubeApiserver, limit).await,
             Change::ControllersRolled => {
                 scene.roll(Component::KubeControllerManager, limit).await;
                 scene.roll(Component::KubeScheduler, limit).await;
             }
             Change::EtcdRolled => scene.roll(Component::Etcd, limit).await,
-            Change::EtcdScaled => self.scale_etcd(5, limit).await,
-            Change::EtcdAlone => self.scale_etcd(1, limit).await,
+            Change::EtcdScaled => self.scale_etcd(5, trial).await,
+            Change::EtcdAlone => self.scale_etcd(1, trial).await,
             Change::EtcdUpgraded => {
                 let [older, newer] = self.versions;
                 self.set(&format!("etcd.version={}", newer.etcd)).await;
@@ -80,30 +80,38 @@ impl Doing<'_> {
         }
     }
 
-    /// To so many members, and back.
-    async fn scale_etcd(&mut self, members: usize, limit: Duration) {
+    /// To so many members, and back. Pods that are Ready do not say that the others have left: the way back would mend a lost quorum
+    /// before anybody saw it.
+    async fn scale_etcd(&mut self, members: usize, trial: &Trial) {
+        let limit = trial.change.limit();
         for members in [members, MEMBERS] {
             self.set(&format!("etcd.replicas={members}")).await;
-            self.scene.release.until_ready(self.scene.pods - MEMBERS + members, limit).await;
+            let what = format!("etcd has {members} members");
+            let is_there = eventually(&what, limit, async || {
+                let status = self.status().await;
+                if members < MEMBERS && trial.may_strand_etcd() && status.asks_for_members(MEMBERS).is_some()
+                {
+                    println!("  etcd has no quorum on its way down, and says to go back");
+                    return Ok(false);
+                }
+                status.etcd_lists(self.scene.release, members).map(|()| true)
+            });
+            if is_there.await {
+                self.scene.release.until_ready(self.scene.pods - MEMBERS + members, limit).await;
+            }
         }
     }
 
     /// Waits until every Pod is ready, and nobody votes in etcd but its three members. One that is gone and still counts would
     /// make a lost majority of the next lost volume.
     pub(crate) async fn until_whole(&self) {
-        let (release, tenant) = (self.scene.release, self.tenant);
         self.scene.until_whole(WHOLE_LIMIT).await;
-        let set = release.objects().component(Component::Etcd);
-        let members: Vec<String> = (0..MEMBERS).map(|ordinal| format!("{set}-{ordinal}")).collect();
-        let members = members.join(", ");
-        eventually(&format!("the members of etcd are {members}"), WHOLE_LIMIT, async || {
-            let rows = Status::of(release, tenant.kubeconfig()).await.rows;
-            let mut of_etcd = rows.into_iter().filter(|row| row.component == Component::Etcd.name());
-            let leader = of_etcd.find(|row| row.leader == Some(true)).ok_or("nobody leads")?;
-            let listed = leader.details.get("members");
-            if listed == Some(&members) { Ok(()) } else { Err(format!("{:?}", leader.details)) }
-        })
-        .await;
+        let listed = async || self.status().await.etcd_lists(self.scene.release, MEMBERS);
+        eventually("etcd has its three members", WHOLE_LIMIT, listed).await;
+    }
+
+    async fn status(&self) -> Status {
+        Status::of(self.scene.release, self.tenant.kubeconfig()).await
     }
 
     /// One with an API server. A lost volume may have brought two members of etcd together, which then stay so: of those the

@@ -131,6 +131,13 @@ pub(crate) struct Trial {
     pub(crate) steps: Vec<Step>,
 }
 
+impl Trial {
+    /// Whether a member of etcd may be gone for good before it has left: no container of a Pod that is being deleted starts again.
+    pub(crate) fn may_strand_etcd(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step.fault, Fault::ContainerKilled(Component::Etcd, _)))
+    }
+}
+
 /// Those of one seed after those of the other. Upgrades are made once: a second one would change nothing.
 pub(crate) fn trials_of_all(seeds: &[u64], kind: &str) -> Vec<Trial> {
     let mut all: Vec<Trial> = Vec::new();

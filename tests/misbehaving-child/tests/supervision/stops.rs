@@ -1,6 +1,6 @@
 //! Stops: before, during and after the spawn, twice, ignored, held back.
 
-use health_endpoints::State;
+use health_endpoints::{State, StatusDocument};
 use process_control::{ChildEnding, Signal};
 
 use crate::harness::{Run, touch, until_gone};
@@ -164,4 +164,55 @@ async fn a_child_that_ends_while_sigterm_is_held_back_is_judged_by_the_table() {
     child.open().unwrap().unwrap().signal(Signal::SIGTERM).unwrap();
     until_gone(&child).await;
     assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+}
+
+#[tokio::test]
+async fn a_stop_goes_on_with_the_child_that_the_component_wants_first() {
+    let mut run = Run::new();
+    run.supervisor.children_within_stop = 1;
+    // The second child gets its SIGTERM at once, and may have no handler yet.
+    run.supervisor.dies_well_by_terminate = true;
+    let mut supervised = run.start();
+    supervised.until_state(State::Running).await;
+    supervised.terminate();
+    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+    let ended = supervised.read("ended");
+    let stopping: Vec<_> = ended.lines().filter_map(|line| line.split_once(" stopping=")).collect();
+    assert!(matches!(stopping[..], [("Exited(0)", "false"), (_, "true")]), "{}", supervised.account());
+}
+
+#[tokio::test]
+async fn a_needed_child_that_is_killed_while_sigterm_is_held_back_is_followed_by_one_that_serves() {
+    let mut run = Run::new();
+    let released = run.path("released");
+    run.supervisor.released_by = Some(released.clone());
+    run.supervisor.hold_limit = 3_600_000;
+    run.supervisor.children_within_stop = 1;
+    let mut supervised = run.start();
+    supervised.until_state(State::Running).await;
+    let first = supervised.child();
+    supervised.terminate();
+    supervised.until_state(State::Draining).await;
+    first.open().unwrap().unwrap().signal(Signal::SIGKILL).unwrap();
+    let another = |status: &StatusDocument| status.ready && status.pid.is_some_and(|pid| pid != first.pid);
+    assert_eq!(supervised.until_status("another child is ready", another).await.state, State::Draining);
+    touch(&released);
+    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+    assert_eq!(supervised.read("ended"), "Signalled(9) stopping=false\nExited(0) stopping=true\n");
+}
+
+#[tokio::test]
+async fn a_child_that_cannot_be_prepared_within_the_hold_of_a_stop_is_not_started() {
+    let mut run = Run::new();
+    let prepared = run.path("prepared");
+    touch(&prepared);
+    run.supervisor.prepared_by = Some(prepared.clone());
+    run.supervisor.children_within_stop = 1;
+    run.supervisor.hold_limit = 2_000;
+    let mut supervised = run.start();
+    supervised.until_state(State::Running).await;
+    std::fs::remove_file(&prepared).unwrap();
+    supervised.terminate();
+    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+    assert_eq!(supervised.read("ended").lines().count(), 1, "{}", supervised.account());
 }
