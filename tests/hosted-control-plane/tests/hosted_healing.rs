@@ -51,18 +51,19 @@ async fn everything_is_hurt(scene: &Scene<'_>, tenant: &Tenant) {
     timed("volume", Box::pin(a_member_loses_its_volume(scene, tenant))).await;
     timed("pods", Box::pin(pods_are_deleted(scene, tenant))).await;
     timed("processes", Box::pin(processes_are_killed(scene))).await;
-    timed("node", Box::pin(a_node_dies(scene, tenant))).await;
+    let revived = timed("node", Box::pin(a_node_dies(scene, tenant))).await;
     timed("drain", Box::pin(a_node_is_drained(scene))).await;
     // After a minute without it, kubelets and kube-proxies ask for it every 30 to 60 s only (client-go's reflector.go): whoever
     // leaves a Service just after its return is still sent clients. Nodes that start anew ask at once.
-    timed("management", Box::pin(the_management_cluster_is_away(scene))).await;
+    timed("management", Box::pin(the_management_cluster_is_away(scene, revived))).await;
     timed("darkness", Box::pin(darkness::all_nodes_die(scene))).await;
 }
 
-async fn timed(what: &str, step: impl Future<Output = ()>) {
+async fn timed<T>(what: &str, step: impl Future<Output = T>) -> T {
     let began = Instant::now();
-    step.await;
+    let outcome = step.await;
     println!("[{what} took {:.0?}]", began.elapsed());
+    outcome
 }
 
 /// Load from `node` before, while and after `hurt`, which returns when all is whole again.
@@ -168,18 +169,25 @@ async fn a_member_loses_its_volume(scene: &Scene<'_>, tenant: &Tenant) {
     assert!(keys.iter().all(|count| *count > 100.0 && (count - keys[0]).abs() < 50.0), "{keys:?}");
 }
 
-async fn the_management_cluster_is_away(scene: &Scene<'_>) {
+/// Clients are on the node that was `revived`. Another one remembers its connections to the API server that died for up to five minutes
+/// (conntrack), and sends a new one there that happens to get the port of one of those.
+async fn the_management_cluster_is_away(scene: &Scene<'_>, revived: u8) {
     let mut victims = Vec::new();
     for component in COMPONENTS.into_iter().filter(|component| component.has_child()) {
         victims.push(scene.pods_of(component).await.remove(0));
     }
-    let report = under_load(scene, "management cluster's API server away", 1, async || {
+    let report = under_load(scene, "management cluster's API server away", revived, async || {
         scene.cluster.stop_api_server().await.unwrap();
         // Nothing can be waited for: this is how long nothing may happen.
         tokio::time::sleep(API_SERVER_AWAY).await;
     })
     .await;
-    assert_eq!((report.failed_reads(), report.failed_writes(), report.watch_breaks()), (0, 0, 0));
+    assert_eq!(
+        (report.failed_reads(), report.failed_writes(), report.watch_breaks()),
+        (0, 0, 0),
+        "{}",
+        report.text()
+    );
     for victim in &victims {
         under_load(scene, &format!("container killed meanwhile: {}", victim.component), 1, async || {
             scene.kill_container(victim).await;
@@ -207,7 +215,8 @@ fn another_node(node: u8) -> u8 {
     node % 3 + 1
 }
 
-async fn a_node_dies(scene: &Scene<'_>, tenant: &Tenant) {
+/// Gives which one.
+async fn a_node_dies(scene: &Scene<'_>, tenant: &Tenant) -> u8 {
     // What clients feel is the loss of an API server; the leaders are to be elsewhere.
     let victim = node_of(&scene.pods_of(Component::KubeApiserver).await[0]);
     for component in [Component::KubeControllerManager, Component::KubeScheduler] {
@@ -246,6 +255,7 @@ async fn a_node_dies(scene: &Scene<'_>, tenant: &Tenant) {
     })
     .await;
     assert!(report.longest_controller_pause() <= LONGEST_PAUSE, "{}", report.text());
+    victim
 }
 
 /// Kubernetes says nothing of it in a Pod but that it is not ready any more.
