@@ -80,7 +80,8 @@ async fn under_load(scene: &Scene<'_>, what: &str, node: u8, hurt: impl AsyncFnO
 async fn a_pause_that_outlasts_the_load_is_measured(scene: &Scene<'_>) {
     let leader = scene.leader(1, Component::KubeScheduler).await;
     let load = Load::start(scene.cluster, 1, scene.hosted).await;
-    let ((), report) = tokio::join!(biased; scene.freeze_upstream(&leader, FROZEN), load.end("the leading scheduler frozen"));
+    let frozen = scene.freeze_upstream(&leader, FROZEN);
+    let ((), report) = tokio::join!(biased; frozen, load.end("the leading scheduler frozen"));
     // A renewal may have been on its way.
     assert!(report.longest_controller_pause() >= FROZEN.as_secs_f64() - 1.0, "{}", report.text());
 }
