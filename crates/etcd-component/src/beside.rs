@@ -63,7 +63,7 @@ pub(crate) struct Seen {
     pub(crate) data_is_gone: Cell<bool>,
     /// Whether a recovery gave its cluster up, so that it must not serve any more.
     pub(crate) given_up: Cell<bool>,
-    /// Whether its stop is held back until it has left the cluster.
+    /// Whether its last hold was for leaving the cluster.
     pub(crate) waits_to_leave: Cell<bool>,
     /// What goes on with the Pods of the set, while the member beside leads.
     pub(crate) change: Cell<Option<&'static str>>,

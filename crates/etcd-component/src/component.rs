@@ -365,14 +365,11 @@ impl Supervised for EtcdMember {
                     Look::NotWanted(_) | Look::NobodyWanted(_) | Look::Unknown(_) => {}
                 }
             }
-            let waits_to_leave = &self.member.seen.waits_to_leave;
-            waits_to_leave.set(surplus && !all_go);
-            if waits_to_leave.get() {
+            let leaves = surplus && !all_go;
+            self.member.seen.waits_to_leave.set(leaves);
+            if leaves {
                 match Box::pin(self.member.may_leave(began.elapsed(), self.context.hold_limit)).await {
-                    Ok(ending) => {
-                        waits_to_leave.set(false);
-                        return ending;
-                    }
+                    Ok(ending) => return ending,
                     Err(awaits) => progress.waiting(&awaits, Some("nobody wants this member any more")),
                 }
                 tokio::time::sleep(backoff.next_delay()).await;

@@ -202,10 +202,11 @@ impl<'a, S: Supervised> Driver<'a, S> {
             _signal = signals.stop_asked(), if !stop_told => Observation::StopAsked,
             ending = wait_for(&mut self.child) => {
                 self.child = None;
+                let was_held_back = self.holding.is_going_on();
                 self.looking.drop_it();
                 self.holding.drop_it();
                 self.draining.drop_it();
-                self.child_ended(ending)
+                self.child_ended(ending, was_held_back)
             }
             () = sleep_until(wakes_at.unwrap_or(self.began)), if wakes_at.is_some() => Observation::TimePassed,
             prepared = self.preparing.result() => match prepared {
@@ -301,7 +302,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
         }
     }
 
-    fn child_ended(&mut self, ending: ChildEnding) -> Observation {
+    fn child_ended(&mut self, ending: ChildEnding, was_held_back: bool) -> Observation {
         self.teller.board.child(None);
         self.last_ending = Some(ending);
         match end_orphans() {
@@ -309,7 +310,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
             Ok(orphans) => tracing::info!(orphans, "killed what the child left behind"),
             Err(error) => tracing::warn!(%error, "cannot look for what the child left behind"),
         }
-        if self.supervised.is_missed(ending) {
+        if was_held_back && self.supervised.is_missed(ending) {
             return Observation::NeededChildEnded(ending);
         }
         Observation::ChildEnded(ending)

@@ -74,7 +74,7 @@ pub trait Supervised {
     /// Bounded by the driver's hold limit, at which a stop goes on and a restart is put off.
     fn hold_back(&self, progress: &dyn Progress) -> impl Future<Output = HoldEnding>;
 
-    /// Whether the child that has just ended by itself, while a stop was held back for it, must be followed by another one, as by
+    /// Whether the child that has just ended by itself, while its SIGTERM was held back, must be followed by another one, as by
     /// [`HoldEnding::RestartFirst`]. That one is started without a pause, so the answer must not be yes for a child that did nothing.
     fn is_missed(&self, _ending: ChildEnding) -> bool {
         false

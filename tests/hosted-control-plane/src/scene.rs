@@ -10,7 +10,7 @@ use management_cluster::{ContainerProcess, ManagementCluster};
 use naming_contract::{Component, ports};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use process_control::ProcessIdentity;
+use process_control::{ProcessHandle, ProcessIdentity};
 use tokio::time::{Instant, sleep};
 
 use crate::hosted::Hosted;
@@ -256,6 +256,12 @@ impl Scene<'_> {
         named.max_by_key(|(_, is_child)| *is_child).map(|(process, _)| process.pid)
     }
 
+    /// The same, to be signalled or waited for.
+    #[must_use]
+    pub fn upstream_process(&self, pod: &PodView) -> Option<ProcessHandle> {
+        ProcessIdentity::of(self.upstream(pod)?).ok()??.open().ok()?
+    }
+
     /// Kills it, and waits for nothing; gives the pid that is no more.
     #[must_use]
     pub fn kill_upstream(&self, pod: &PodView) -> u32 {
@@ -266,7 +272,7 @@ impl Scene<'_> {
 
     /// Freezes it for a while. Whoever is above it may have killed it by then.
     pub async fn freeze_upstream(&self, pod: &PodView, lasts: Duration) {
-        let handle = self.upstream(pod).and_then(|pid| ProcessIdentity::of(pid).ok()??.open().ok()?);
+        let handle = self.upstream_process(pod);
         let victim = handle.unwrap_or_else(|| panic!("nothing of upstream's runs in {pod:?}"));
         assert!(victim.signal(Signal::SIGSTOP).unwrap(), "it has just ended");
         sleep(lasts).await;

@@ -89,16 +89,21 @@ impl Status {
         self.rows.iter().find(|row| row.name == name)
     }
 
-    /// Whether one member of etcd leads, and lists exactly the first `members` Pods; else what was told.
+    /// The one member of etcd that leads; else all members.
+    pub fn etcd_leader(&self) -> Result<&StatusRow, Vec<StatusRow>> {
+        let members = || self.rows.iter().filter(|row| row.component == Component::Etcd.name());
+        match members().filter(|row| row.leader == Some(true)).collect::<Vec<_>>()[..] {
+            [leader] => Ok(leader),
+            _ => Err(members().cloned().collect()),
+        }
+    }
+
+    /// Whether it lists exactly the first `members` Pods; else what was told.
     pub fn etcd_lists(&self, release: &Release<'_>, members: usize) -> Result<(), String> {
         let set = release.objects().component(Component::Etcd);
         let wanted: Vec<String> = (0..members).map(|ordinal| format!("{set}-{ordinal}")).collect();
-        let leads = |row: &&StatusRow| row.component == Component::Etcd.name() && row.leader == Some(true);
-        match self.rows.iter().filter(leads).collect::<Vec<_>>()[..] {
-            [leader] if leader.details.get("members") == Some(&wanted.join(", ")) => Ok(()),
-            [leader] => Err(format!("{:?}", leader.details)),
-            _ => Err(format!("not one leads: {:?}", self.not_ready())),
-        }
+        let told = &self.etcd_leader().map_err(|rows| format!("{rows:?}"))?.details;
+        if told.get("members") == Some(&wanted.join(", ")) { Ok(()) } else { Err(format!("{told:?}")) }
     }
 
     /// The reason of a member of etcd that will have no quorum until there are so many.

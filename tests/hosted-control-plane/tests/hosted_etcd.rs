@@ -147,14 +147,7 @@ impl Trial<'_> {
 
     /// The row of the leading member, from `pilothouse status`.
     async fn leader(&self) -> Result<StatusRow, Vec<StatusRow>> {
-        let rows = self.status().await.rows;
-        let members = rows.into_iter().filter(|row| row.component == Component::Etcd.name());
-        let (mut leaders, others): (Vec<_>, Vec<_>) = members.partition(|row| row.leader == Some(true));
-        if leaders.len() == 1 {
-            Ok(leaders.remove(0))
-        } else {
-            Err(others.into_iter().chain(leaders).collect())
-        }
+        self.status().await.etcd_leader().cloned()
     }
 
     /// Waits until every Pod is ready and the leader lists exactly these as voters.

@@ -3,7 +3,6 @@
 
 use end_to_end::eventually;
 use hosted_control_plane::{Load, PodView, chart};
-use process_control::ProcessIdentity;
 use tokio::time::{Instant, timeout};
 
 use crate::{LIMIT, MEMBERS, Trial};
@@ -46,8 +45,7 @@ impl Trial<'_> {
         let members = self.members().await;
         let [last, other] = ["demo-etcd-1", "demo-etcd-2"]
             .map(|name| members.iter().find(|pod| pod.name == name).expect("it is a member"));
-        let pid = self.scene.upstream(other).expect("it runs");
-        let process = ProcessIdentity::of(pid).unwrap().unwrap().open().unwrap().unwrap();
+        let process = self.scene.upstream_process(other).expect("it runs");
         let load = self.load().await;
         self.release.upgrade(&chart(), &["--set=etcd.replicas=1"]).await;
         timeout(LIMIT, process.ended()).await.expect("etcd-2 stops").unwrap();

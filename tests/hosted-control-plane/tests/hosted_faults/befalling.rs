@@ -27,7 +27,7 @@ const WRITES: u32 = 10;
 pub(crate) async fn befall(scene: &Scene<'_>, tenant: &Tenant, load: &Load, fault: Fault) {
     match fault {
         Fault::ChildKilled(component, which) => {
-            let (pod, child) = victim(scene, component, which, |pod| open(scene.upstream(pod)?)).await;
+            let (pod, child) = victim(scene, component, which, |pod| scene.upstream_process(pod)).await;
             send(&pod, &child, Signal::SIGKILL);
         }
         Fault::ContainerKilled(component, which) => {
@@ -35,7 +35,7 @@ pub(crate) async fn befall(scene: &Scene<'_>, tenant: &Tenant, load: &Load, faul
             send(&pod, &first, Signal::SIGKILL);
         }
         Fault::ChildFrozen(component, which, lasts) => {
-            let (pod, child) = victim(scene, component, which, |pod| open(scene.upstream(pod)?)).await;
+            let (pod, child) = victim(scene, component, which, |pod| scene.upstream_process(pod)).await;
             send(&pod, &child, Signal::SIGSTOP);
             sleep(lasts).await;
             // Its supervisor may have replaced it meanwhile.

@@ -208,11 +208,10 @@ async fn a_child_that_cannot_be_prepared_within_the_hold_of_a_stop_is_not_starte
     touch(&prepared);
     run.supervisor.prepared_by = Some(prepared.clone());
     run.supervisor.children_within_stop = 1;
-    run.supervisor.hold_limit = 2_000;
     let mut supervised = run.start();
     supervised.until_state(State::Running).await;
     std::fs::remove_file(&prepared).unwrap();
     supervised.terminate();
     assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
-    assert_eq!(supervised.read("ended").lines().count(), 1, "{}", supervised.account());
+    assert_eq!(supervised.read("ended"), "Exited(0) stopping=false\n", "{}", supervised.account());
 }
