@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::env;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 
 use crate::program;
 
@@ -119,13 +119,6 @@ const REQUIREMENTS: [Requirement; 11] = [
 pub(crate) fn fake_clock() -> Option<PathBuf> {
     let libraries = Path::new("/usr/lib").join(format!("{}-linux-gnu", env::consts::ARCH));
     Some(libraries.join("faketime/libfaketime.so.1")).filter(|library| library.exists())
-}
-
-/// From here on this thread, and what it starts, gets only the processor time that nobody else wants.
-pub(crate) fn yield_to_everybody() -> Result<()> {
-    let thread = std::fs::read_link("/proc/thread-self").context("cannot tell this thread's number")?;
-    let number = thread.file_name().unwrap_or_default();
-    program::run(program::program("chrt").args(["--idle", "--pid", "0"]).arg(number))
 }
 
 /// Said before anything is built: who asks for root an hour later has wasted it.

@@ -45,7 +45,7 @@ impl Cache {
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                eprintln!("another run builds components: waiting for its lock on {}", path.display());
+                eprintln!("another process builds components: waiting for its lock on {}", path.display());
                 file.lock().with_context(|| format!("cannot lock {}", path.display()))?;
             }
             Err(TryLockError::Error(error)) => {

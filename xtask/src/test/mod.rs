@@ -1,6 +1,7 @@
 //! `cargo xtask test`: everything that must pass, as named steps in a fixed order. It stops at the
 //! first that fails, and tells every step's time.
 
+mod ahead;
 mod licences;
 mod steps;
 
@@ -10,7 +11,8 @@ use crate::components::{DEFAULT_KUBERNETES, Release};
 use crate::machine::{self, Purpose};
 use crate::scratch::Scratch;
 use crate::stopwatch::Stopwatch;
-use steps::{AS_ROOT, LINT, ON_REQUEST, Run, STEPS, Step};
+use ahead::Ahead;
+use steps::{AS_ROOT, ON_REQUEST, Run, STEPS, Step};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -20,18 +22,25 @@ pub(crate) struct Arguments {
     /// Run only this step; may be given several times. `hosted-faults` runs only when it is asked for.
     #[arg(long = "step", value_name = "NAME", value_parser = STEPS.map(|step| step.name))]
     steps: Vec<String>,
+    /// Only compile what the steps need: how a run calls itself.
+    #[arg(long, hide = true)]
+    ahead: bool,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let release = Release::pinned(&arguments.kubernetes)?;
     let chosen = chosen(&arguments.steps);
+    if arguments.ahead {
+        return ahead::work(&release, &chosen);
+    }
     let on_request = chosen.iter().any(|step| ON_REQUEST.contains(&step.name));
     if let Some(step) = chosen.iter().find(|step| AS_ROOT.contains(&step.name)) {
         machine::demand_root(&format!("the step {}", step.name))?;
     }
     machine::prepare(if on_request { Purpose::Policies } else { Purpose::Tests }, &release.minimum_go())?;
     let scratch = Scratch::claim()?;
-    let run = Run { release, scratch: scratch.path(), lints: chosen.iter().any(|step| step.name == LINT) };
+    let run = Run { release, scratch: scratch.path() };
+    let _ahead = Ahead::begin(&run, &chosen)?;
     let report = run_steps(&chosen, |step| (step.run)(&run));
     eprint!("\n{}", report.table());
     println!("{}", report.closing_line());

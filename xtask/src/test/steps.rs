@@ -18,8 +18,6 @@ pub(super) struct Run<'a> {
     pub(super) release: Release,
     /// Where tests put their temporary files.
     pub(super) scratch: &'a Path,
-    /// The step that lints is part of this run.
-    pub(super) lints: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -32,11 +30,14 @@ pub(super) struct Step {
 /// Steps that run only when they are asked for: they take too long for every run (decision 21).
 pub(super) const ON_REQUEST: [&str; 1] = ["hosted-faults"];
 
-/// Prepared by an earlier step of the same run.
+// Those for which something is compiled ahead.
+pub(super) const COMPONENTS: &str = "components";
+pub(super) const CHART: &str = "chart";
 pub(super) const LINT: &str = "lint";
+pub(super) const ON_NODES: &str = "hosted";
 
 /// Steps with networks, mounts and nodes of their own.
-pub(super) const AS_ROOT: [&str; 3] = ["robustness", "hosted", "hosted-faults"];
+pub(super) const AS_ROOT: [&str; 3] = ["robustness", ON_NODES, "hosted-faults"];
 
 pub(super) const STEPS: [Step; 13] = [
     Step { name: "format", purpose: "rustfmt changes nothing", run: |_| format() },
@@ -44,7 +45,7 @@ pub(super) const STEPS: [Step; 13] = [
     Step { name: "licences", purpose: "deny.toml: licences, bans, sources", run: |_| licences::check() },
     Step { name: "unit", purpose: "the tests of every crate", run: unit },
     Step {
-        name: "components",
+        name: COMPONENTS,
         purpose: "upstream's binaries",
         run: |run| components::ensure(&run.release).map(drop),
     },
@@ -59,7 +60,7 @@ pub(super) const STEPS: [Step; 13] = [
         run: |_| images::with_profile(products::TESTED),
     },
     Step {
-        name: "chart",
+        name: CHART,
         purpose: "the charts without a cluster, and whether they say what the binaries understand",
         run: chart,
     },
@@ -75,7 +76,7 @@ pub(super) const STEPS: [Step; 13] = [
         run: robustness,
     },
     Step {
-        name: "hosted",
+        name: ON_NODES,
         purpose: "the chart and the images on three real nodes, and an upgrade from the minor version before",
         run: hosted,
     },
@@ -91,7 +92,7 @@ fn format() -> Result<()> {
 }
 
 /// In a directory of its own: cargo lets nobody else compile in the same one, and tests do while this goes on.
-fn lint() -> Result<()> {
+pub(super) fn lint() -> Result<()> {
     let mut command = program::cargo();
     command.args(["clippy", "--workspace", "--all-targets", "--target-dir"]);
     command.arg(Workspace::read()?.target_directory.join("lint"));
@@ -124,31 +125,10 @@ fn chart(run: &Run<'_>) -> Result<()> {
     program::run(command.args(["--no-fail-fast", "--", "--ignored"]))
 }
 
-/// These tests wait more than they compute, so the next steps' work is done meanwhile.
-fn end_to_end(run: &Run<'_>) -> Result<()> {
-    binaries()?;
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            // Not lost: the step that needs it does it again, and then says what is wrong.
-            if let Err(error) = in_spare_time(run) {
-                eprintln!("the next steps have to do it themselves: {error:#}");
-            }
-        });
-        with_upstream(run)
-    })
-}
-
-/// What nodes need of upstream, if it was not built before, and what clippy compiles.
-fn in_spare_time(run: &Run<'_>) -> Result<()> {
-    machine::yield_to_everybody()?;
-    components::ensure_tools(Tools::Node)?;
-    components::ensure_servers_before()?;
-    if run.lints { lint() } else { Ok(()) }
-}
-
 /// One busy control plane at a time: two cores carry no more without making times meaningless. Beside it runs what mostly waits:
 /// the renewal of leaves that client-go looks at every five minutes, and then single crates.
-fn with_upstream(run: &Run<'_>) -> Result<()> {
+fn end_to_end(run: &Run<'_>) -> Result<()> {
+    binaries()?;
     let of_end_to_end = || tests(run, |package| package.name == END_TO_END);
     for mut built in [of_end_to_end()?, single_crates(run)?] {
         program::run(built.args(["--no-run", "--quiet"]))?;
