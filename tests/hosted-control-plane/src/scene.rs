@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use end_to_end::eventually;
+use end_to_end::{eventually, open_process};
 use health_endpoints::{HealthClient, StatusDocument};
 use management_cluster::{ContainerProcess, ManagementCluster};
 use naming_contract::{Component, ports};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use process_control::{ProcessHandle, ProcessIdentity};
+use process_control::ProcessHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::hosted::Hosted;
@@ -259,7 +259,7 @@ impl Scene<'_> {
     /// The same, to be signalled or waited for.
     #[must_use]
     pub fn upstream_process(&self, pod: &PodView) -> Option<ProcessHandle> {
-        ProcessIdentity::of(self.upstream(pod)?).ok()??.open().ok()?
+        open_process(self.upstream(pod)?)
     }
 
     /// Kills it, and waits for nothing; gives the pid that is no more.

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use certificates::Rotated;
-use end_to_end::{ControlPlane, Instance, eventually};
-use process_control::{ProcessHandle, ProcessIdentity, Signal};
+use end_to_end::{ControlPlane, Instance, eventually, open_process};
+use process_control::{ProcessHandle, Signal};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -198,5 +198,5 @@ pub(crate) fn open(instances: &[Instance], name: &str, process: Process) -> Opti
         Process::Child => instance.pid,
         Process::Supervisor => instance.supervisor_pid,
     };
-    ProcessIdentity::of(pid?).ok()??.open().ok()?
+    open_process(pid?)
 }

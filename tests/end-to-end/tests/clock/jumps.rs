@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use end_to_end::{ControlPlane, Instance, ProcessClock, client, create_namespace, eventually};
+use end_to_end::{ControlPlane, Instance, ProcessClock, client, create_namespace, eventually, open_process};
 use k8s_openapi::api::core::v1::{Namespace, ServiceAccount};
 use kube::api::Api;
-use process_control::ProcessIdentity;
 use time::OffsetDateTime;
 
 const API_SERVER: &str = "kube-apiserver-0";
@@ -30,7 +29,7 @@ async fn who_cannot_work_by_a_clock_that_jumped_says_so_and_makes_way() {
 async fn wrong_clocks(instance: &Instance, seconds: i32) -> Vec<ProcessClock> {
     let mut clocks = Vec::new();
     for pid in [instance.pid, instance.supervisor_pid] {
-        let process = ProcessIdentity::of(pid.unwrap()).unwrap().unwrap().open().unwrap().unwrap();
+        let process = open_process(pid.unwrap()).unwrap();
         let jump = async || ProcessClock::jump(&process, seconds).await;
         clocks.push(eventually("its clock is set", LIMIT, jump).await);
     }

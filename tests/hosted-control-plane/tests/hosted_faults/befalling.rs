@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use end_to_end::{Disk, ProcessClock, eventually};
+use end_to_end::{Disk, ProcessClock, eventually, open_process};
 use hosted_control_plane::{BadNetwork, Load, PodView, Scene, Tenant, node_of};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
 use management_cluster::ContainerProcess;
 use naming_contract::Component;
-use process_control::{ProcessHandle, ProcessIdentity, Signal};
+use process_control::{ProcessHandle, Signal};
 use tokio::time::{Instant, sleep};
 
 use super::plan::Fault;
@@ -89,7 +89,8 @@ async fn wrong_clocks(scene: &Scene<'_>, node: u8, seconds: i32, lasts: Duration
             let mut missed = Vec::new();
             for pod in scene.release.pods().await {
                 for process in scene.cluster.pod_processes(node, &pod.uid).unwrap_or_default() {
-                    let Some(handle) = open(process.pid).filter(|_| !clocks.contains_key(&process.pid))
+                    let Some(handle) =
+                        open_process(process.pid).filter(|_| !clocks.contains_key(&process.pid))
                     else {
                         continue;
                     };
@@ -171,11 +172,7 @@ async fn victim<T>(
 fn first_process(scene: &Scene<'_>, pod: &PodView) -> Option<ProcessHandle> {
     let processes = scene.cluster.pod_processes(node_of(pod), &pod.uid).ok()?;
     let is_child = |it: &ContainerProcess| processes.iter().any(|other| other.pid == it.parent);
-    open(processes.iter().find(|it| !is_child(it))?.pid)
-}
-
-fn open(process: u32) -> Option<ProcessHandle> {
-    ProcessIdentity::of(process).ok()??.open().ok()?
+    open_process(processes.iter().find(|it| !is_child(it))?.pid)
 }
 
 fn send(pod: &PodView, process: &ProcessHandle, signal: Signal) {
