@@ -35,7 +35,7 @@ struct Requirement {
     present: fn() -> bool,
 }
 
-const REQUIREMENTS: [Requirement; 11] = [
+const REQUIREMENTS: [Requirement; 12] = [
     Requirement {
         name: "protoc",
         why: "compiles etcd's protocol",
@@ -91,6 +91,13 @@ const REQUIREMENTS: [Requirement; 11] = [
         package: "e2fsprogs",
         purpose: Purpose::Tests,
         present: || find("mkfs.ext4").is_some() || Path::new("/usr/sbin/mkfs.ext4").exists(),
+    },
+    Requirement {
+        name: "chrt",
+        why: "what later steps need is compiled beside tests, and must not slow them",
+        package: "util-linux",
+        purpose: Purpose::Tests,
+        present: || find("chrt").is_some(),
     },
     Requirement {
         name: "clang 19",
