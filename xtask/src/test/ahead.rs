@@ -55,7 +55,8 @@ pub(super) fn work(release: &Release, steps: &[Step]) -> Result<()> {
     })
 }
 
-fn work_for(steps: &[Step]) -> impl Iterator<Item = (&'static str, Work)> {
+/// What these steps need, each by its name.
+pub(super) fn work_for(steps: &[Step]) -> impl Iterator<Item = (&'static str, Work)> {
     steps.iter().filter_map(|step| WORK.into_iter().find(|(name, _)| *name == step.name))
 }
 

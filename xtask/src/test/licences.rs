@@ -15,7 +15,8 @@ pub(super) fn check() -> Result<()> {
     program::run(program::program(deny).args(["--workspace", "check", "bans", "licenses", "sources"]))
 }
 
-fn installed_or_built() -> Result<OsString> {
+/// What starts cargo-deny.
+pub(super) fn installed_or_built() -> Result<OsString> {
     if let Some(installed) = machine::find("cargo-deny") {
         return Ok(installed.into());
     }

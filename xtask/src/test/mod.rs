@@ -12,14 +12,15 @@ use crate::machine::{self, Purpose};
 use crate::scratch::Scratch;
 use crate::stopwatch::Stopwatch;
 use ahead::Ahead;
-use steps::{AS_ROOT, ON_REQUEST, Run, STEPS, Step};
+use steps::{AS_ROOT, FAULTS_ON_NODES, ON_REQUEST, Run, STEPS, Step};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     /// The Kubernetes version for the end-to-end tests, and of the API server to which `chart` installs: 1.35, 1.36 or 1.37.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
-    /// Run only this step; may be given several times. `hosted-faults` runs only when it is asked for.
+    /// Run only this step; may be given several times. `caches` (all compiling, no test) and `hosted-faults` run only when
+    /// they are asked for.
     #[arg(long = "step", value_name = "NAME", value_parser = STEPS.map(|step| step.name))]
     steps: Vec<String>,
     /// Only compile what the steps need: how a run calls itself.
@@ -33,11 +34,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if arguments.ahead {
         return ahead::work(&release, &chosen);
     }
-    let on_request = chosen.iter().any(|step| ON_REQUEST.contains(&step.name));
+    let with_policies = chosen.iter().any(|step| step.name == FAULTS_ON_NODES);
     if let Some(step) = chosen.iter().find(|step| AS_ROOT.contains(&step.name)) {
         machine::demand_root(&format!("the step {}", step.name))?;
     }
-    machine::prepare(if on_request { Purpose::Policies } else { Purpose::Tests }, &release.minimum_go())?;
+    machine::prepare(if with_policies { Purpose::Policies } else { Purpose::Tests }, &release.minimum_go())?;
     let scratch = Scratch::claim()?;
     let run = Run { release, scratch: scratch.path() };
     let _ahead = Ahead::begin(&run, &chosen)?;
@@ -107,13 +108,13 @@ mod tests {
 
     #[test]
     fn the_first_failure_ends_the_run_and_is_counted() {
-        let report = run_steps(&STEPS, |step| {
+        let report = run_steps(&chosen(&[]), |step| {
             anyhow::ensure!(step.name != "tidy", "a finding");
             Ok(())
         });
         assert_eq!(report.closing_line(), "1 passed, 1 failed");
         assert_eq!(report.failure.as_ref().unwrap().0, "tidy");
-        assert_eq!(report.passed.len() + 1 + report.not_run.len(), STEPS.len());
+        assert_eq!(report.passed.len() + 1 + report.not_run.len(), chosen(&[]).len());
         assert!(report.table().contains("tidy         FAILED\n"), "{}", report.table());
     }
 

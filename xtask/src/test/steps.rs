@@ -8,7 +8,7 @@ use std::{env, io, thread};
 
 use anyhow::{Context, Result};
 
-use super::licences;
+use super::{ahead, licences};
 use crate::cargo_metadata::{Package, Workspace};
 use crate::components::{self, DEFAULT_KUBERNETES, Release, Tools};
 use crate::{chart, images, machine, management_cluster, products, program, scratch, tidy};
@@ -27,8 +27,10 @@ pub(super) struct Step {
     pub(super) run: fn(&Run<'_>) -> Result<()>,
 }
 
-/// Steps that run only when they are asked for: they take too long for every run (decision 21).
-pub(super) const ON_REQUEST: [&str; 1] = ["hosted-faults"];
+/// Steps that run only when they are asked for: one is for a run of its own, the other takes too long for every run (decision 21).
+pub(super) const ON_REQUEST: [&str; 2] = [CACHES, FAULTS_ON_NODES];
+const CACHES: &str = "caches";
+pub(super) const FAULTS_ON_NODES: &str = "hosted-faults";
 
 // Those for which something is compiled ahead.
 pub(super) const COMPONENTS: &str = "components";
@@ -37,9 +39,10 @@ pub(super) const LINT: &str = "lint";
 pub(super) const ON_NODES: &str = "hosted";
 
 /// Steps with networks, mounts and nodes of their own.
-pub(super) const AS_ROOT: [&str; 3] = ["robustness", ON_NODES, "hosted-faults"];
+pub(super) const AS_ROOT: [&str; 3] = ["robustness", ON_NODES, FAULTS_ON_NODES];
 
-pub(super) const STEPS: [Step; 13] = [
+pub(super) const STEPS: [Step; 14] = [
+    Step { name: CACHES, purpose: "compiles all that a whole run needs, and runs no test", run: caches },
     Step { name: "format", purpose: "rustfmt changes nothing", run: |_| format() },
     Step { name: "tidy", purpose: "the rules of this repository", run: |_| tidy::run() },
     Step { name: "licences", purpose: "deny.toml: licences, bans, sources", run: |_| licences::check() },
@@ -81,11 +84,19 @@ pub(super) const STEPS: [Step; 13] = [
         run: hosted,
     },
     Step {
-        name: "hosted-faults",
+        name: FAULTS_ON_NODES,
         purpose: "dying Pods, volumes and nodes under load, upgrades, enforced policies, and tenants beside each other",
         run: hosted_faults,
     },
 ];
+
+/// For a machine on which compiling and testing do not fit into the time of one job.
+fn caches(run: &Run<'_>) -> Result<()> {
+    licences::installed_or_built()?;
+    program::run(cargo_test(run).arg("--no-run"))?;
+    binaries()?;
+    ahead::work_for(&STEPS).try_for_each(|(_, work)| work(&run.release))
+}
 
 fn format() -> Result<()> {
     program::run(program::cargo().args(["fmt", "--all", "--check"]))
