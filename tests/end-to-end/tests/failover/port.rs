@@ -2,8 +2,8 @@
 
 use std::net::TcpListener;
 
-use end_to_end::Instance;
-use process_control::{ProcessHandle, ProcessIdentity};
+use end_to_end::{Instance, open_process};
+use process_control::ProcessHandle;
 
 /// The port of a living child.
 pub(crate) struct Port {
@@ -15,9 +15,7 @@ impl Port {
     pub(crate) fn of(instance: &Instance) -> Self {
         let flag = |name| instance.child_flag(name).expect("every controller has it");
         let address = format!("{}:{}", flag("bind-address"), flag("secure-port"));
-        let child = ProcessIdentity::of(instance.pid.expect("it runs")).expect("it can be looked at");
-        let child = child.and_then(|child| child.open().expect("it can be looked at"));
-        Self { child: child.expect("it lives"), address }
+        Self { child: open_process(instance.pid.expect("it runs")).expect("it lives"), address }
     }
 
     /// Takes it as soon as the child has ended, 200 ms before there can be another; none if that was quicker nevertheless.
