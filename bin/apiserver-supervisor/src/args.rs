@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use apiserver_component::{Apiserver, ApiserverConfiguration, EtcdMembers, NEEDS};
+use base_names::{Component, ports};
 use clap::Args;
-use component_runtime::{Context, Needs, ReplicaName, RuntimeError, SupervisedComponent};
-use naming_contract::{Component, ports};
-use serving_api_servers::ServingApiServers;
-use supervision::Configuration;
-use version_record::VersionRecord;
+use kubernetes_apiserver::{Apiserver, ApiserverConfiguration, EtcdMembers, NEEDS};
+use supervisor_lifecycle::Configuration;
+use supervisor_probes::api_servers::ServingApiServers;
+use supervisor_runtime::{Context, Needs, ReplicaName, RuntimeError, SupervisedComponent};
+use supervisor_version_record::VersionRecord;
 
 /// What one API server is told, and where its etcd is.
 #[derive(Debug, Clone, Args)]
@@ -139,7 +139,7 @@ impl ApiserverArguments {
                     ServingApiServers::Behind { replicas, server_name: EVERY_API_SERVERS_NAME.to_owned() }
                 }
                 None if self.serving_api_servers.is_empty() => {
-                    let own = preflight::reached_at(self.bind_address, self.secure_port);
+                    let own = supervisor_probes::preflight::reached_at(self.bind_address, self.secure_port);
                     ServingApiServers::Listed(vec![format!("https://{own}")])
                 }
                 None => ServingApiServers::Listed(self.serving_api_servers),

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use certificate_signing::{ExternalAddress, PlannedInstance, parse_duration};
-use certificates::LeafName;
+use base_names::is_dns_label;
+use base_names::objects::LONGEST_RELEASE_NAME;
+use base_telemetry::LogArguments;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use ipnet::IpNet;
-use management_api::ManagementArguments;
-use naming_contract::is_dns_label;
-use naming_contract::objects::LONGEST_RELEASE_NAME;
-use telemetry::LogArguments;
+use net_management_api::ManagementArguments;
+use pki_authority::{ExternalAddress, PlannedInstance, parse_duration};
+use pki_certificates::LeafName;
 
 /// The first line of `--help`.
 pub(crate) const ABOUT: &str = "The only holder of a hosted control plane's CA keys: signs what a caller is entitled to, hands out shared keys";

@@ -8,15 +8,15 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use args::{ABOUT, Further, InCluster, Inspect, OnOneMachine, Output, Run};
-use certificate_signing::{
+use base_names::{Component, ReleaseObjects};
+use base_process::Signals;
+use net_health::{HealthServer, State, StatusBoard};
+use net_management_api::ManagementArguments;
+use pki_authority::{
     Directories, Lifetimes, Place, ReleaseSettings, RotationSettings, ServerSettings, inspect, serve,
 };
-use certificates::{NamingSettings, WantedKeys};
-use component_runtime::{FurtherCommand, LastError, process_main};
-use health_endpoints::{HealthServer, State, StatusBoard};
-use management_api::ManagementArguments;
-use naming_contract::{Component, ReleaseObjects};
-use process_control::Signals;
+use pki_certificates::{NamingSettings, WantedKeys};
+use supervisor_runtime::{FurtherCommand, LastError, process_main};
 use tokio_util::sync::CancellationToken;
 
 /// `inspect` found certificates that cannot be read.
@@ -34,12 +34,12 @@ async fn run(arguments: Run, signals: Signals) -> anyhow::Result<u8> {
             nix::unistd::gethostname().context("cannot read the hostname")?.to_string_lossy().into_owned()
         }
     };
-    let board = StatusBoard::new(&instance, Component::CertificateAuthority, telemetry::VERSION);
+    let board = StatusBoard::new(&instance, Component::CertificateAuthority, base_telemetry::VERSION);
     let stop = CancellationToken::new();
     let health_address = arguments.health_address;
     let settings = settings(arguments, &instance)?;
     let health = HealthServer::bind(health_address).await?;
-    tracing::info!(instance, version = telemetry::VERSION, "started");
+    tracing::info!(instance, version = base_telemetry::VERSION, "started");
     let health = health.serve(board.clone(), stop.clone());
     let stopping = async {
         let signal = signals.stop_asked().await;

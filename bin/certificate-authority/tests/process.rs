@@ -14,12 +14,12 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use caller_identity::{Caller, enrol};
-use certificates::{AuthorityClient, CertificateKeeper, KeeperConfiguration, Profile, SharedKeySet};
-use health_endpoints::{ReloadBehaviour, StatusBoard};
-use naming_contract::Component;
+use base_names::Component;
+use net_health::{ReloadBehaviour, StatusBoard};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use pki_authn::{Caller, enrol};
+use pki_certificates::{AuthorityClient, CertificateKeeper, KeeperConfiguration, Profile, SharedKeySet};
 use time::OffsetDateTime;
 
 const LIMIT: Duration = Duration::from_secs(20);
@@ -38,9 +38,9 @@ struct Running {
 
 impl Place {
     fn new() -> Self {
-        mutual_tls::install_provider();
+        net_tls::install_provider();
         let place = Self { root: tempfile::tempdir().unwrap() };
-        durable_files::create_private_directory(&place.path("callers")).unwrap();
+        base_fs::create_private_directory(&place.path("callers")).unwrap();
         place
     }
 
@@ -160,7 +160,7 @@ fn stop_while_a_name_server_is_asked() {
     let silent = std::net::UdpSocket::bind("127.0.0.1:53").unwrap();
     silent.set_read_timeout(Some(LIMIT)).unwrap();
     for (file, content) in [("namespace", "tenants"), ("token", "t"), ("ca.crt", "")] {
-        durable_files::write_private(&place.path(file), content.as_bytes()).unwrap();
+        base_fs::write_private(&place.path(file), content.as_bytes()).unwrap();
     }
     let mut command = Command::new(assert_cmd::cargo::cargo_bin!("certificate-authority"));
     command.args(["run", "--release", "demo", "--pod-uid", "1", "--instance-name", "demo-0"]);
@@ -275,10 +275,10 @@ fn inspect_shows_every_certificate_and_who_takes_it_up() {
     );
     let bundle = place.path("publish/cluster.crt");
     on_one_thread(async {
-        keeper.obtain(&conditions::Silent).await.unwrap();
+        keeper.obtain(&base_wait::Silent).await.unwrap();
         let admin = AuthorityClient::new(&running.url, admin_token, &bundle);
         let leaf = admin.issue(Profile::Administrator).await.unwrap();
-        let kubeconfig = kubeconfig::render_embedded(
+        let kubeconfig = pki_certificates::kubeconfig::render_embedded(
             "one",
             "https://127.0.0.1:6443",
             "pilothouse-administrator",
@@ -286,7 +286,7 @@ fn inspect_shows_every_certificate_and_who_takes_it_up() {
             leaf.certificate_pem.as_bytes(),
             leaf.key_pem.as_bytes(),
         );
-        durable_files::write_private(&place.path("kubeconfig"), kubeconfig.as_bytes()).unwrap();
+        base_fs::write_private(&place.path("kubeconfig"), kubeconfig.as_bytes()).unwrap();
     });
     let inspect = |output: &str| {
         let mut command = assert_cmd::cargo::cargo_bin_cmd!("certificate-authority");

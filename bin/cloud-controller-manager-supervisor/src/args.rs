@@ -1,11 +1,11 @@
 //! The flags of the cloud-controller-manager's supervisor and what they become.
 //! Refuses flags of the cloud-controller-manager itself: those follow after `--`.
 
+use base_names::Component;
 use clap::Args;
-use component_runtime::{Context, Needs, RuntimeError, SupervisedComponent};
-use controller_component::{Controller, ControllerConfiguration, Kind, LeaderElectedArguments};
-use naming_contract::Component;
-use supervision::Configuration;
+use kubernetes_controllers::{Controller, ControllerConfiguration, Kind, LeaderElectedArguments};
+use supervisor_lifecycle::Configuration;
+use supervisor_runtime::{Context, Needs, RuntimeError, SupervisedComponent};
 
 /// What the cloud-controller-manager is told.
 #[derive(Debug, Clone, Args)]

@@ -6,5 +6,5 @@ mod args;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    component_runtime::supervisor_main::<args::CloudControllerManagerArguments>()
+    supervisor_runtime::supervisor_main::<args::CloudControllerManagerArguments>()
 }

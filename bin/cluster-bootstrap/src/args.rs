@@ -1,14 +1,14 @@
 //! The flags of cluster-bootstrap and what they become.
 //! Refuses defaults that would publish a wrong address: without one the endpoints are left alone.
 
-use certificates::{Authority, LeafName, Profile};
+use base_names::{Component, ports};
 use clap::Args;
-use component_runtime::{Context, Needs, RuntimeError, Service};
-use health_endpoints::ReloadBehaviour::OwnClient;
-use hosted_objects::{
+use kubernetes_bootstrap::{
     ApiServerAddress, EndpointService, EndpointSource, Reconciler, Rewriting, keep_in_place,
 };
-use naming_contract::{Component, ports};
+use net_health::ReloadBehaviour::OwnClient;
+use pki_certificates::{Authority, LeafName, Profile};
+use supervisor_runtime::{Context, Needs, RuntimeError, Service};
 use tokio_util::sync::CancellationToken;
 
 /// Where the API server is, and where clients outside reach it.

@@ -6,5 +6,5 @@ mod args;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    component_runtime::service_main::<args::ClusterBootstrapArguments>()
+    supervisor_runtime::service_main::<args::ClusterBootstrapArguments>()
 }

@@ -5,16 +5,16 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use base_names::{Component, ports};
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
-use cluster_record::RecordStore;
-use component_runtime::{Context, FurtherCommand, LastError, Needs, RuntimeError, SupervisedComponent};
-use etcd_component::{
+use etcd_driver::record::RecordStore;
+use etcd_driver::{
     DEFAULT_BUMP_REVISION, DefragmentationPolicy, EtcdConfiguration, EtcdMember, KnownMember, LEAST_CALM,
     LEAST_SETTLE, MemberSource, MembersOfSet, NEEDS, RecoverCommand, RecoveryRequest, RecoverySource,
     SaveCommand, Snapshot, USUAL_CALM, USUAL_FREE_BYTES, USUAL_FREE_PERCENT, USUAL_SETTLE,
 };
-use naming_contract::{Component, ports};
-use supervision::Configuration;
+use supervisor_lifecycle::Configuration;
+use supervisor_runtime::{Context, FurtherCommand, LastError, Needs, RuntimeError, SupervisedComponent};
 
 /// What one member is told, and who the others are.
 #[derive(Debug, Clone, Args)]

@@ -6,21 +6,21 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use base_names::Component;
+use base_telemetry::{LogArguments, LogFormat};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
-use hosted_status::{Access, ObjectName};
-use ipnet::IpNet;
-use local_control_plane::{
+use cli_local::{
     ClusterName, DEFAULT_NAME, Extras, LogRequest, NodeRequest, OrNone, Requested, StatePaths, UpRequest,
 };
-use naming_contract::Component;
-use telemetry::{LogArguments, LogFormat};
+use cli_status::hosted::{Access, ObjectName};
+use ipnet::IpNet;
 
 /// A highly available Kubernetes control plane on this machine: real upstream binaries, each under its own supervisor,
 /// with certificates that nobody has to make, healing itself when anything dies.
 #[derive(Debug, Parser)]
-#[command(name = "pilothouse", version = telemetry::VERSION, arg_required_else_help = true, max_term_width = 100)]
+#[command(name = "pilothouse", version = base_telemetry::VERSION, arg_required_else_help = true, max_term_width = 100)]
 #[command(after_help = EXIT_CODES)]
 pub(crate) struct CommandLine {
     #[command(subcommand)]

@@ -8,15 +8,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use certificates::Rotated;
-use component_runtime::block_on;
-use hosted_status::HostedControlPlane;
-use instance_status::{InstanceStatus, table};
-use local_control_plane::{
+use base_process::{InstalledSignals, Signal, Signals};
+use cli_local::{
     Daemon, Display, LogRequest, Plan, PrepareError, check_flags, down, gather, log_to_state_directory,
     node_credentials, prepare, print_logs, read_manifest, rotate, start_in_background, up,
 };
-use process_control::{InstalledSignals, Signal, Signals};
+use cli_status::hosted::HostedControlPlane;
+use cli_status::{InstanceStatus, table};
+use pki_certificates::Rotated;
+use supervisor_runtime::block_on;
 use time::OffsetDateTime;
 
 use crate::args::{
@@ -32,14 +32,14 @@ fn main() -> ExitCode {
     // Before anything else: a stop that comes while flags are parsed must not be lost.
     let installed = InstalledSignals::install();
     let action = CommandLine::read().action;
-    mutual_tls::install_provider();
+    net_tls::install_provider();
     let outcome = installed.map_err(Into::into).and_then(|installed| {
         block_on(installed, async move |signals| Box::pin(run(action, &signals)).await)
     });
     match outcome {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
-            telemetry::tell(&format!("pilothouse: {error:#}"));
+            base_telemetry::tell(&format!("pilothouse: {error:#}"));
             let usage = matches!(error.downcast_ref(), Some(PrepareError::Settings(_)));
             ExitCode::from(if usage { USAGE } else { FAILURE })
         }
@@ -76,7 +76,7 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             Ok(gone.map_or_else(
                 |signal| {
                     let again = paths.command(if arguments.purge { "down --purge" } else { "down" });
-                    telemetry::tell(&format!(
+                    base_telemetry::tell(&format!(
                         "pilothouse: {signal}: what was asked to stop goes on stopping; `{again}` goes on from there"
                     ));
                     interrupted(signal)
@@ -158,7 +158,7 @@ async fn detached(arguments: UpArguments, signals: &Signals) -> Result<u8> {
     Ok(ready.map_or_else(
         |signal| {
             let down = daemon.paths.command("down");
-            telemetry::tell(&format!(
+            base_telemetry::tell(&format!(
                 "pilothouse: {signal}: it goes on in the background; `{down}` stops it"
             ));
             interrupted(signal)
@@ -190,7 +190,7 @@ async fn status(arguments: &StatusArguments, signals: &Signals) -> Result<u8> {
             }
             // Whoever watches a change watches through its troubles.
             Err(error) if seen.is_some() => {
-                telemetry::tell(&format!("pilothouse: {error:#}"));
+                base_telemetry::tell(&format!("pilothouse: {error:#}"));
                 seen = Some(NOT_READY);
             }
             Err(error) => return Err(error),

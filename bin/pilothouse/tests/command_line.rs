@@ -166,7 +166,7 @@ fn a_management_cluster_that_cannot_be_asked_is_one_sentence() {
             "clusters": [{{"name": "far", "cluster": {{"server": "http://127.0.0.1:{port}"}}}}],
             "contexts": [{{"name": "far", "context": {{"cluster": "far"}}}}]}}"#
     );
-    durable_files::write_private(&kubeconfig, content.as_bytes()).unwrap();
+    base_fs::write_private(&kubeconfig, content.as_bytes()).unwrap();
     let message = refusal(&hosted_status(text(&kubeconfig), &[]), 1);
     assert!(message.contains(&format!("API server http://127.0.0.1:{port}")), "{message}");
     assert_eq!(message.lines().count(), 1, "{message}");

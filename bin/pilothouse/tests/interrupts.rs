@@ -7,10 +7,10 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use local_control_plane::{
+use base_process::{ProcessIdentity, Signal};
+use cli_local::{
     FORMAT_VERSION, Manifest, PidFile, Plan, PortBlock, Requested, SELF, StateDirectory, StatePaths,
 };
-use process_control::{ProcessIdentity, Signal};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
@@ -93,7 +93,7 @@ fn whoever_stops_a_control_plane_need_not_wait_for_its_end() {
     BufReader::new(holder.0.stdout.take().unwrap()).read_line(&mut said).unwrap();
     assert_eq!(said, "held\n");
     let process = ProcessIdentity::of(holder.0.id()).unwrap().unwrap();
-    durable_files::create_private_directory(&paths.run()).unwrap();
+    base_fs::create_private_directory(&paths.run()).unwrap();
     PidFile { process, restarts: 0, ready: true }.write(&paths, SELF).unwrap();
 
     let mut down = pilothouse(paths.root(), &["down", "--purge"]);

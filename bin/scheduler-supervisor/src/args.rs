@@ -1,11 +1,11 @@
 //! The flags of kube-scheduler's supervisor and what they become.
 //! Refuses flags of kube-scheduler itself: those follow after `--`.
 
+use base_names::Component;
 use clap::Args;
-use component_runtime::{Context, Needs, RuntimeError, SupervisedComponent};
-use controller_component::{Controller, Kind, LeaderElectedArguments};
-use naming_contract::Component;
-use supervision::Configuration;
+use kubernetes_controllers::{Controller, Kind, LeaderElectedArguments};
+use supervisor_lifecycle::Configuration;
+use supervisor_runtime::{Context, Needs, RuntimeError, SupervisedComponent};
 
 /// What kube-scheduler is told.
 #[derive(Debug, Clone, Args)]

@@ -42,7 +42,7 @@ enum What {
 #[tokio::main(flavor = "multi_thread", worker_threads = 1)]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    mutual_tls::install_provider();
+    net_tls::install_provider();
     let page = match &arguments.what {
         What::Start(what) => start::run(what).await?,
         What::Hosted(what) => hosted::run(what, &arguments.output).await?,

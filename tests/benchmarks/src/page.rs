@@ -21,9 +21,9 @@ impl Page {
     pub(crate) fn write(&self, directory: &Path) -> Result<()> {
         let pictures = directory.join("pictures");
         std::fs::create_dir_all(&pictures)?;
-        durable_files::write_public(&directory.join(self.name), self.markdown.as_bytes())?;
+        base_fs::write_public(&directory.join(self.name), self.markdown.as_bytes())?;
         for (name, picture) in &self.pictures {
-            durable_files::write_public(&pictures.join(name), picture.as_bytes())?;
+            base_fs::write_public(&pictures.join(name), picture.as_bytes())?;
         }
         Ok(())
     }

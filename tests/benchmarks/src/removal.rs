@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use end_to_end::eventually;
-use hosted_control_plane::Tenant;
+use hosted_tests::Tenant;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::{Api, DeleteParams, ListParams};
+use test_harness::eventually;
 
 /// All of a namespace, with Pods that get no time to drain.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(180);

@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use end_to_end::{ControlPlane, Instance, binary, component, pilothouse};
-use process_control::{ChildEnding, Signal, Spawn, capture};
+use base_process::{ChildEnding, Signal, Spawn, capture};
+use test_harness::{ControlPlane, Instance, binary, component, pilothouse};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use durable_files::{FileError, write_private};
-use end_to_end::fake_clock;
+use base_fs::{FileError, write_private};
+use test_harness::fake_clock;
 
 pub(crate) struct Clock {
     file: PathBuf,

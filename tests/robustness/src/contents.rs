@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use end_to_end::client;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ListParams};
-use mutual_tls::etcd_client;
+use net_tls::etcd_client;
+use test_harness::client;
 
 use crate::members::credentials;
 

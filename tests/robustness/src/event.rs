@@ -4,7 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use certificates::Rotated;
+use pki_certificates::Rotated;
 use serde::{Deserialize, Serialize};
 
 use crate::milliseconds;

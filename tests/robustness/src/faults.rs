@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use certificates::Rotated;
-use end_to_end::{ControlPlane, Instance, eventually, open_process};
-use process_control::{ProcessHandle, Signal};
+use base_process::{ProcessHandle, Signal};
+use pki_certificates::Rotated;
+use test_harness::{ControlPlane, Instance, eventually, open_process};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use end_to_end::{Instance, component};
-use mutual_tls::{TlsFiles, etcd_client};
-use process_control::Spawn;
+use base_process::Spawn;
+use net_tls::{TlsFiles, etcd_client};
+use test_harness::{Instance, component};
 
 /// Where clients reach the members, by name.
 ///

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use end_to_end::packets_dropped;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
+use test_harness::packets_dropped;
 
 /// Numbers rules, marks, and tables of routes, of which the kernel has some up to 255.
 static RULES: AtomicU32 = AtomicU32::new(1000);
@@ -117,7 +117,7 @@ impl Class {
         mount(Some("pilothouse-test"), &hierarchy, Some("cgroup"), MsFlags::empty(), Some("net_cls"))
             .expect("net_cls of cgroup v1");
         // A mount goes with its run, but a class does not.
-        for left in killed_runs::left_in(&hierarchy, CLASS) {
+        for left in test_leftovers::left_in(&hierarchy, CLASS) {
             let _somebody_is_in_there = std::fs::remove_dir(left);
         }
         let class = hierarchy.join(format!("{CLASS}{}-{number}", std::process::id()));

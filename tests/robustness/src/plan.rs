@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use certificates::Rotated;
+use pki_certificates::Rotated;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;

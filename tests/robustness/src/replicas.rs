@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use process_control::{ChildEnding, capture};
+use base_process::{ChildEnding, capture};
 use serde::Deserialize;
 
 use crate::members::etcdctl;

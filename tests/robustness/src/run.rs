@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use certificates::Rotated;
-use disruption::{Disruption, Report, Settings};
-use end_to_end::{ControlPlane, Rotation, eventually};
+use pki_certificates::Rotated;
+use test_harness::{ControlPlane, Rotation, eventually};
+use test_load::{Disruption, Report, Settings};
 use tokio::time::{Instant, sleep};
 
 use crate::changes::Changes;

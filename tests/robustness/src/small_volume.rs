@@ -4,8 +4,8 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use end_to_end::{Disk, FullDisk, SlowDisk};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use test_harness::{Disk, FullDisk, SlowDisk};
 
 use crate::network::run;
 

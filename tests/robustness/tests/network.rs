@@ -11,8 +11,8 @@
 
 use std::time::Duration;
 
-use end_to_end::{ControlPlane, Instance, eventually};
 use robustness::{Slow, Wrong, client_urls, hears_of_a_leader, in_own_namespaces, peer_ports};
+use test_harness::{ControlPlane, Instance, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;

@@ -11,7 +11,7 @@ use std::mem::discriminant;
 use std::path::Path;
 use std::time::Duration;
 
-use certificates::Rotated;
+use pki_certificates::Rotated;
 use robustness::{Event, Plan, in_own_namespaces};
 
 /// It is another plan with each new kind of event: what found something is kept as a plan. And a long one, since what comes before

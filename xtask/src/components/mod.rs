@@ -1,5 +1,5 @@
 //! `cargo xtask components`: the upstream binaries of one Kubernetes version, built once from the
-//! Go modules pinned in tests/components/, kept outside the checkout. Downloads nothing but modules.
+//! Go modules pinned in tests/support/upstream/, kept outside the checkout. Downloads nothing but modules.
 
 mod build;
 mod cache;

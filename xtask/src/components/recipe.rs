@@ -38,7 +38,7 @@ pub(crate) struct Recipe {
 
 /// One Go module of which some programs are wanted, and how they are told their version.
 pub(crate) struct Source {
-    /// The folder below tests/components/.
+    /// The folder below tests/support/upstream/.
     pub(crate) folder: &'static str,
     /// The module whose version counts; empty for a program of our own.
     pub(crate) module: &'static str,

@@ -18,13 +18,13 @@ const MINORS: [(&str, &str, &str); 3] = [
     ("1.37", "etcd-3.7", "kubernetes-node-1.37"),
 ];
 
-/// One Kubernetes version with its etcd, as pinned in tests/components/.
+/// One Kubernetes version with its etcd, as pinned in tests/support/upstream/.
 pub(crate) struct Release {
     pub(crate) kubernetes: GoModule,
     pub(crate) kubernetes_version: String,
     pub(crate) etcd: GoModule,
     pub(crate) etcd_version: String,
-    /// The folder below tests/components/ that pins its kubelet and kube-proxy.
+    /// The folder below tests/support/upstream/ that pins its kubelet and kube-proxy.
     pub(crate) node_folder: &'static str,
 }
 
@@ -43,7 +43,7 @@ impl Release {
         if version != minor && version != kubernetes_version {
             bail!(
                 "Kubernetes {version} is not pinned: ask for {kubernetes_version}, \
-                 or change tests/components/kubernetes-{minor}/go.mod"
+                 or change tests/support/upstream/kubernetes-{minor}/go.mod"
             );
         }
         Ok(Self { kubernetes, kubernetes_version, etcd, etcd_version, node_folder })
@@ -74,7 +74,7 @@ impl fmt::Display for Release {
 
 /// The folder that holds one go.mod for each upstream project.
 pub(crate) fn pins() -> PathBuf {
-    checkout::root().join("tests/components")
+    checkout::root().join("tests/support/upstream")
 }
 
 fn folders(version: &str) -> Option<(&'static str, &'static str, &'static str)> {

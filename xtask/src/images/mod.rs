@@ -107,7 +107,7 @@ fn build(
 ) -> Result<Vec<Image>> {
     let stopwatch = Stopwatch::start();
     // Killed runs could not remove their storages, and each is as large as all images.
-    for left in killed_runs::left_in(output, STORAGE) {
+    for left in test_leftovers::left_in(output, STORAGE) {
         let _in_nobodys_way = std::fs::remove_dir_all(left);
     }
     let builder = Builder::open(output.join(format!("{STORAGE}{}", std::process::id())))?;

@@ -1,8 +1,8 @@
 //! The changes, what tables call them, and to whom they are made. How is told in `making`.
 
 use anyhow::Result;
-use hosted_control_plane::{PodView, node_of};
-use naming_contract::Component;
+use base_names::Component;
+use hosted_tests::{PodView, node_of};
 use serde::{Deserialize, Serialize};
 
 use super::side::{Kind, Side};

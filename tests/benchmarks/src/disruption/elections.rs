@@ -5,11 +5,11 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use end_to_end::{component, eventually};
-use hosted_control_plane::NodeNetwork;
-use naming_contract::{Component, ports};
-use process_control::{ChildEnding, Spawn, capture};
+use base_names::{Component, ports};
+use base_process::{ChildEnding, Spawn, capture};
+use hosted_tests::NodeNetwork;
 use serde_json::Value;
+use test_harness::{component, eventually};
 
 use super::WHOLE_LIMIT;
 use super::side::Side;

@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 
 use anyhow::Result;
-use hosted_control_plane::{Helm, Hosted, Release, Scene, Tenant, helm_binary};
+use hosted_tests::{Helm, Hosted, Release, Scene, Tenant, helm_binary};
 use management_cluster::{ComponentVersions, ManagementCluster};
 
 use super::side::{Kind, Side};

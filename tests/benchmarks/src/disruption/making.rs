@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use certificates::{Profile, Rotated};
-use end_to_end::eventually;
-use hosted_control_plane::{PodView, key_in_use, make_secrets, until_replaced, value_to_raise};
+use base_names::{Component, ports};
+use hosted_tests::{PodView, key_in_use, make_secrets, until_replaced, value_to_raise};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::DeleteParams;
-use naming_contract::{Component, ports};
+use pki_certificates::{Profile, Rotated};
+use test_harness::eventually;
 use time::OffsetDateTime;
 use tokio::time::sleep;
 

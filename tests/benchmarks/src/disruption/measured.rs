@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use disruption::Report;
 use serde::{Deserialize, Serialize};
+use test_load::Report;
 
 /// What clients noticed of one change.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use hosted_control_plane::Stage;
+use hosted_tests::Stage;
 use management_cluster::ComponentVersions;
 
 use crate::bounded::bounded;

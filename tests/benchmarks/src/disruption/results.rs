@@ -56,7 +56,7 @@ impl Results {
     pub(crate) fn write(&self, directory: &Path) -> Result<()> {
         let mut text = serde_json::to_string_pretty(&self.changes)?;
         text.push('\n');
-        Ok(durable_files::write_public(&path(directory), text.as_bytes())?)
+        Ok(base_fs::write_public(&path(directory), text.as_bytes())?)
     }
 
     /// The place of all that was known of this change.
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn a_file_that_is_not_understood_is_left_alone() {
         let directory = tempfile::tempdir().unwrap();
-        durable_files::write_public(&directory.path().join(FILE), b"{\"unheard-of\": 1}").unwrap();
+        base_fs::write_public(&directory.path().join(FILE), b"{\"unheard-of\": 1}").unwrap();
         Results::read(directory.path()).unwrap_err();
     }
 }

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use disruption::{Mix, Settings};
-use end_to_end::{eventually, sparingly};
-use hosted_control_plane::{Load, PodView, Scene, Tenant, chart, node_of};
+use base_names::Component;
+use hosted_tests::{Load, PodView, Scene, Tenant, chart, node_of};
 use management_cluster::ComponentVersions;
-use naming_contract::Component;
 use serde::{Deserialize, Serialize};
+use test_harness::{eventually, sparingly};
+use test_load::{Mix, Settings};
 use tokio::time::{Instant, sleep};
 
 use super::change::Change;

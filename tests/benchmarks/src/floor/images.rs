@@ -1,10 +1,10 @@
 //! The images that our release runs too: what the nodes have been given.
 
 use anyhow::{Context as _, Result};
+use base_names::Component;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Api, ListParams};
 use management_cluster::ComponentVersions;
-use naming_contract::Component;
 
 /// Names of images on the nodes.
 pub(crate) struct Images(Vec<String>);

@@ -8,11 +8,11 @@ mod images;
 mod workloads;
 
 use anyhow::{Context as _, Result};
-use hosted_control_plane::{Helm, Release, Tenant};
+use base_names::objects::KUBECONFIG_KEY;
+use base_names::{Component, ReleaseObjects};
+use hosted_tests::{Helm, Release, Tenant};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::PostParams;
-use naming_contract::objects::KUBECONFIG_KEY;
-use naming_contract::{Component, ReleaseObjects};
 use serde_json::{Value, json};
 
 pub(crate) use flags::ETCD_HEALTH_PORT;
@@ -83,10 +83,10 @@ impl Floor {
         let templates = chart.path().join("templates");
         std::fs::create_dir(&templates)?;
         let about = json!({ "apiVersion": "v2", "name": NAME, "version": "0.0.0" });
-        durable_files::write_public(&chart.path().join("Chart.yaml"), about.to_string().as_bytes())?;
+        base_fs::write_public(&chart.path().join("Chart.yaml"), about.to_string().as_bytes())?;
         let objects: Vec<String> = workloads::all(&names, images).iter().map(Value::to_string).collect();
         // JSON is YAML, and never holds the braces that begin helm's own language.
-        durable_files::write_public(&templates.join("objects.yaml"), objects.join("\n---\n").as_bytes())?;
+        base_fs::write_public(&templates.join("objects.yaml"), objects.join("\n---\n").as_bytes())?;
         Ok(Self { chart })
     }
 

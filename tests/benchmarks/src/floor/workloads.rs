@@ -1,7 +1,7 @@
 //! The objects of the floor: Pods with the probes and requests that kubeadm's static Pods have
 //! (cmd/kubeadm/app/util/staticpod/utils.go), spread over nodes and stored as ours are. Pure.
 
-use naming_contract::Component;
+use base_names::Component;
 use serde_json::{Value, json};
 
 use super::flags::{self, ETCD_DATA_DIRECTORY, ETCD_PKI_DIRECTORY, PKI_DIRECTORY};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::future::try_join_all;
-use hosted_control_plane::{Helm, Release, Tenant, helm_binary};
+use hosted_tests::{Helm, Release, Tenant, helm_binary};
 
 use super::footprint::{self, Footprint};
 use super::install::Watch;

@@ -2,9 +2,9 @@
 //! Refuses to tell whose a process is by anything but the program it runs.
 
 use anyhow::{Context as _, Result};
-use hosted_control_plane::{PodView, node_of};
+use base_names::Component;
+use hosted_tests::{PodView, node_of};
 use management_cluster::ManagementCluster;
-use naming_contract::Component;
 
 use crate::{machine, memory};
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use hosted_control_plane::{Hosted, NodeNetwork, Release, Tenant};
+use hosted_tests::{Hosted, NodeNetwork, Release, Tenant};
 use management_cluster::ManagementCluster;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
-use hosted_control_plane::{NodeNetwork, Stage};
+use hosted_tests::{NodeNetwork, Stage};
 use management_cluster::ComponentVersions;
 
 use crate::bounded::bounded;
@@ -64,8 +64,8 @@ pub(crate) async fn run(arguments: &Arguments, output: &Path) -> Result<Page> {
 async fn measure(arguments: &Arguments, output: &Path) -> Result<page::Results> {
     let stage = Stage::up_where_others_were(NAME).await;
     let network = NodeNetwork::enter(&stage.cluster, 1);
-    let administrator = end_to_end::client(&stage.cluster.kubeconfig()).await;
-    let versions = ComponentVersions::of(&end_to_end::components()).await?;
+    let administrator = test_harness::client(&stage.cluster.kubeconfig()).await;
+    let versions = ComponentVersions::of(&test_harness::components()).await?;
     let images = floor::Images::loaded(&administrator, &versions).await?;
     let settle = Duration::from_secs(arguments.settle_seconds);
     let watch = |limit| Watch { cluster: &stage.cluster, network: &network, limit };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use hosted_control_plane::{Helm, Release, Tenant, helm_binary};
+use hosted_tests::{Helm, Release, Tenant, helm_binary};
 
 use super::footprint::{self, Footprint, Work};
 use super::install::Watch;

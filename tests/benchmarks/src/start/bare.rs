@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use end_to_end::{ControlPlane, Instance};
-use mutual_tls::TlsFiles;
-use naming_contract::Component;
-use process_control::{Child, Output, Signal, Spawn};
+use base_names::Component;
+use base_process::{Child, Output, Signal, Spawn};
+use net_tls::TlsFiles;
+use test_harness::{ControlPlane, Instance};
 use tokio::time::Instant;
 
 use super::cost::{self, Cost};
@@ -64,7 +64,7 @@ impl Template {
         // Administrators are bound by cluster-bootstrap, which the floor lacks; its own leaf is of system:masters.
         let leaf = state.join("instances/cluster-bootstrap-0/runtime/certificates/cluster-bootstrap-client");
         let files = TlsFiles { authority, certificate: leaf.join("tls.crt"), key: leaf.join("tls.key") };
-        let client = mutual_tls::kubernetes_client(&self.servers[0], None, &files)?;
+        let client = net_tls::kubernetes_client(&self.servers[0], None, &files)?;
         let leases_held = until_leases_held(began, &client).await?;
         for child in &mut running {
             child.signal(Signal::SIGKILL).context("cannot end a bare child")?;
@@ -123,7 +123,7 @@ fn directly(kubeconfig: &str, server: &str) -> Result<PathBuf> {
     let mut document: serde_json::Value = read?;
     document["clusters"][0]["cluster"]["server"] = server.into();
     let direct = PathBuf::from(format!("{kubeconfig}.bare"));
-    durable_files::write_private(&direct, document.to_string().as_bytes())?;
+    base_fs::write_private(&direct, document.to_string().as_bytes())?;
     Ok(direct)
 }
 

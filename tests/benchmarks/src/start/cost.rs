@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use end_to_end::{Instance, binary};
-use naming_contract::Component;
+use base_names::Component;
+use test_harness::{Instance, binary};
 
 use crate::memory;
 

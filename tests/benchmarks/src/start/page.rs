@@ -49,7 +49,7 @@ pub(crate) fn render(results: &Results) -> Page {
     for (component, memory) in &cost.memory {
         let [with_program, processor] =
             [&cost.with_program, &cost.processor].map(|of| of.get(component).copied().unwrap_or_default());
-        let name = end_to_end::supervisor_of(component);
+        let name = test_harness::supervisor_of(component);
         let _infallible = writeln!(text, "| {name} | {memory:.1} | {with_program:.1} | {processor:.2} |");
     }
     text.push_str("\n| binary | MiB |\n|---|---|\n");

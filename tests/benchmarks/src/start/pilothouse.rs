@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use end_to_end::{ControlPlane, assert_nothing_left, client, lease_holder};
+use test_harness::{ControlPlane, assert_nothing_left, client, lease_holder};
 use tokio::time::Instant;
 
 use crate::sample::Start;
@@ -37,7 +37,7 @@ pub(crate) async fn until_ready(began: Instant, servers: &[String], authority: &
     loop {
         if http.is_none() && authority.exists() {
             // Published whole by rename, so a file that exists can be used.
-            http = Some(mutual_tls::http_client(authority, None, Duration::from_secs(2))?);
+            http = Some(net_tls::http_client(authority, None, Duration::from_secs(2))?);
         }
         if let Some(http) = &http {
             for server in servers {

@@ -1,0 +1,158 @@
+//! What a user may give a component arrives in the Pods of that component, and in no others.
+
+use anyhow::{Context, Result};
+use base_names::{Component, ReleaseObjects};
+use chart_tests::{Rendered, container, strings};
+use serde_json::{Value, json};
+
+const CHART: &str = "charts/hosted-control-plane";
+const DIGEST: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+
+/// Where the values of a component are; nodes have none, and are no Pods.
+fn key(component: Component) -> &'static str {
+    match component {
+        Component::Node => "",
+        Component::Etcd => "etcd",
+        Component::KubeApiserver => "apiServer",
+        Component::KubeControllerManager => "controllerManager",
+        Component::KubeScheduler => "scheduler",
+        Component::CloudControllerManager => "cloudControllerManager",
+        Component::CertificateAuthority => "certificateAuthority",
+        Component::ClusterBootstrap => "clusterBootstrap",
+    }
+}
+
+/// Everything that can be said of the Pods of one component, with its name in it.
+fn values(component: Component) -> Value {
+    let name = component.name();
+    let mut values = json!({
+        "replicas": 1,
+        "image": {"repository": format!("example.com/{name}"), "digest": DIGEST},
+        "resources": {"requests": {"cpu": "11m", "memory": "22Mi"}, "limits": {"memory": "777Mi"}},
+        "extraEnv": [{"name": "EXTRA", "value": name}],
+        "pod": {
+            "labels": {"example.com/label": name},
+            "annotations": {"example.com/annotation": name},
+            "nodeSelector": {"example.com/pool": name},
+            "affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": []}},
+            "tolerations": [{"key": name, "operator": "Exists"}],
+            "priorityClassName": name,
+            "runtimeClassName": name,
+            "spreadOverZones": "DoNotSchedule",
+            "volumes": [{"name": "further", "emptyDir": {}}],
+            "volumeMounts": [{"name": "further", "mountPath": "/further"}],
+            "initContainers": [{"name": "sidecar", "image": name, "restartPolicy": "Always"}],
+        },
+    });
+    if component.has_child() {
+        values["extraArgs"] = json!([format!("--extra={name}")]);
+        values["supervisorImage"] =
+            json!({"repository": format!("example.com/supervisor-{name}"), "tag": "next"});
+    }
+    if component == Component::CloudControllerManager {
+        values["enabled"] = json!(true);
+        values["command"] = json!("/cloud");
+    }
+    values
+}
+
+fn with(settings: &[String]) -> Result<Rendered> {
+    Rendered::of(CHART, &[], &settings.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+#[test]
+#[ignore = "needs helm: cargo xtask test --step chart"]
+fn what_a_component_is_given_arrives_in_its_pods() -> Result<()> {
+    let mut settings = vec![r#"images.pullSecrets=["one","two"]"#.to_owned()];
+    settings.extend(Component::ALL.map(|component| format!("{}={}", key(component), values(component))));
+    let rendered = with(&settings)?;
+    for component in Component::ALL {
+        let name = component.name();
+        let (given, own) = (values(component), &ReleaseObjects::of("demo").component(component));
+        let workload = rendered.object("Deployment", own).or_else(|_| rendered.object("StatefulSet", own))?;
+        assert_eq!(workload["spec"]["replicas"], 1, "{name}");
+        let pod = rendered.pod(own)?;
+        let (spec, main) = (&pod["spec"], container(pod, name)?);
+        assert_eq!(main["image"], format!("example.com/{name}@{DIGEST}"), "{name}");
+        assert_eq!(main["resources"], given["resources"], "{name}");
+        assert_eq!(pod["metadata"]["labels"]["example.com/label"], name, "{name}");
+        assert_eq!(pod["metadata"]["annotations"]["example.com/annotation"], name, "{name}");
+        for field in ["nodeSelector", "affinity", "priorityClassName", "runtimeClassName"] {
+            assert_eq!(spec[field], given["pod"][field], "{name}: {field}");
+        }
+        assert_eq!(spec["imagePullSecrets"], json!([{"name": "one"}, {"name": "two"}]), "{name}");
+        let holds = |list: &Value, entry: &Value| list.as_array().is_some_and(|list| list.contains(entry));
+        assert!(holds(&main["env"], &given["extraEnv"][0]), "{name}: {}", main["env"]);
+        for (list, field) in [
+            (&spec["tolerations"], "tolerations"),
+            (&spec["volumes"], "volumes"),
+            (&main["volumeMounts"], "volumeMounts"),
+            (&spec["initContainers"], "initContainers"),
+        ] {
+            assert!(holds(list, &given["pod"][field][0]), "{name}: {field}: {list}");
+        }
+        let zones = spec["topologySpreadConstraints"].as_array().into_iter().flatten();
+        let mut zones = zones.filter(|spread| spread["topologyKey"] == "topology.kubernetes.io/zone");
+        assert_eq!(zones.next().context("over zones")?["whenUnsatisfiable"], "DoNotSchedule", "{name}");
+        if component.has_child() {
+            assert_eq!(strings(&main["args"]).last(), Some(&format!("--extra={name}").as_str()), "{name}");
+            let install = container(pod, "install")?;
+            assert_eq!(install["image"], format!("example.com/supervisor-{name}:next"));
+            assert_eq!(install["resources"], given["resources"], "{name}");
+        }
+    }
+    Ok(())
+}
+
+/// The arguments of a component, and where the upstream binary's own begin.
+fn arguments(rendered: &Rendered, component: Component) -> Result<(Vec<String>, usize)> {
+    let pod = rendered.pod(&ReleaseObjects::of("demo").component(component))?;
+    let arguments: Vec<String> =
+        strings(&container(pod, component.name())?["args"]).into_iter().map(str::to_owned).collect();
+    let child = arguments.iter().position(|argument| argument == "--").unwrap_or(arguments.len());
+    Ok((arguments, child))
+}
+
+#[test]
+#[ignore = "needs helm: cargo xtask test --step chart"]
+fn what_the_whole_cluster_is_given_arrives_where_it_is_needed() -> Result<()> {
+    let rendered = with(
+        &[
+            r#"featureGates={"One":true,"Two":false}"#,
+            r#"network={"serviceSubnets":["10.1.0.0/16","fd01::/112"],"podSubnets":["10.2.0.0/16","fd02::/48"],"dnsDomain":"example.internal"}"#,
+            r#"apiServer.serviceAccountIssuers=["https://one.example.com","https://two.example.com"]"#,
+        ]
+        .map(str::to_owned),
+    )?;
+    let gates = "--feature-gates=One=true,Two=false".to_owned();
+    for component in Component::ALL {
+        let wanted = [Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler]
+            .contains(&component);
+        let Ok((arguments, child)) = arguments(&rendered, component) else { continue };
+        assert_eq!(arguments[child..].contains(&gates), wanted, "{component}: {arguments:?}");
+    }
+    let services = ["--service-subnet=10.1.0.0/16", "--service-subnet=fd01::/112"];
+    let pods = ["--pod-subnet=10.2.0.0/16", "--pod-subnet=fd02::/48"];
+    let issuers = [
+        "--service-account-issuer=https://one.example.com",
+        "--service-account-issuer=https://two.example.com",
+    ];
+    for (component, wanted) in [
+        (Component::KubeApiserver, &services[..]),
+        (Component::KubeApiserver, &issuers),
+        (Component::KubeControllerManager, &services),
+        (Component::KubeControllerManager, &pods),
+        (Component::CertificateAuthority, &services),
+        (Component::CertificateAuthority, &["--cluster-domain=example.internal"]),
+    ] {
+        let (arguments, child) = arguments(&rendered, component)?;
+        let flag = wanted[0].split_once('=').context("a flag")?.0;
+        let found: Vec<&str> = arguments[..child]
+            .iter()
+            .map(String::as_str)
+            .filter(|argument| argument.split_once('=').is_some_and(|(name, _)| name == flag))
+            .collect();
+        assert_eq!(found, wanted, "{component}: in this order");
+    }
+    Ok(())
+}

@@ -1,0 +1,161 @@
+//! The chart by other hands than `helm install`'s: rendered and applied, and as a dependency of another chart.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use hosted_tests::{Helm, Hosted, Release, Tenant, chart};
+use management_cluster::ManagementCluster;
+use test_harness::component;
+
+use crate::READY_LIMIT;
+
+const LIMIT: Duration = Duration::from_secs(60);
+/// One of each: etcd, API server, both controllers, certificate-authority, cluster-bootstrap.
+const SMALL: usize = 6;
+/// In the range that Kubernetes keeps for node ports; nobody else has it here.
+const NODE_PORT: u16 = 30443;
+
+/// Somebody's platform of which a control plane is a part, in the hands of a `GitOps` controller: helm renders it and never
+/// hears of it again. Its clients come through a port of the nodes.
+pub(crate) struct Platform<'a> {
+    tenant: &'a Tenant,
+    helm: &'a Helm,
+    chart: tempfile::TempDir,
+    values: Vec<String>,
+    address: String,
+}
+
+impl<'a> Platform<'a> {
+    const NAME: &'static str = "platform";
+
+    /// `address` is that of a node.
+    pub(crate) async fn new(tenant: &'a Tenant, helm: &'a Helm, address: &str) -> Self {
+        let values = [
+            "apiServer.service.type=NodePort".to_owned(),
+            format!("apiServer.service.nodePort={NODE_PORT}"),
+            format!("apiServer.externalAddresses={{{address}}}"),
+            // Both IP families inside, and sockets that take both from outside, whichever the nodes have.
+            "network.serviceSubnets={10.96.0.0/16,fd00:96::/112}".to_owned(),
+            "network.podSubnets={10.244.0.0/16,fd00:244::/48}".to_owned(),
+            "listenAddress=::".to_owned(),
+        ];
+        let values = values.map(|value| format!("--set=hosted-control-plane.{value}")).into();
+        Self { tenant, helm, chart: parent_chart(helm).await, values, address: address.to_owned() }
+    }
+
+    /// Rendered, tried without effect, applied.
+    pub(crate) async fn install(&self) {
+        let manifests = self.rendered().await;
+        let why = apply(self.tenant, &manifests, &["--dry-run=server"]).await.unwrap_err();
+        let errors: Vec<&str> = why.lines().filter(|line| line.contains("rror from")).collect();
+        assert!(!errors.is_empty(), "{why}");
+        for error in errors {
+            let binding =
+                error.contains("rolebindings.rbac.authorization.k8s.io") && error.contains("not found");
+            assert!(binding, "before its Roles are there, only a RoleBinding may be refused: {why}");
+        }
+        assert_eq!(apply(self.tenant, &manifests, &[]).await.unwrap(), objects(&manifests));
+    }
+
+    /// What was applied once is applied again, tried without effect, without a conflict: who owns what did not change. And its
+    /// kubeconfig is of use as it is, on another node than the one that it names.
+    pub(crate) async fn works(&self, cluster: &ManagementCluster) {
+        let release = self.release();
+        release.until_ready(SMALL, READY_LIMIT).await;
+        let manifests = self.rendered().await;
+        let applied =
+            apply(self.tenant, &manifests, &["--dry-run=server"]).await.expect("a dry run is clean");
+        assert_eq!(applied, objects(&manifests));
+        println!("a server-side dry run applies all {applied} objects of {} again", Self::NAME);
+
+        let hosted = Hosted::new(cluster, self.tenant, &release, LIMIT).await;
+        let kubeconfig = format!("--kubeconfig={}", hosted.kubeconfig().display());
+        let kubeconfig = kubeconfig.as_str();
+        let server = "--output=jsonpath={.clusters[0].cluster.server}";
+        let named = cluster.node_exec(2, component("kubectl"), [kubeconfig, "config", "view", server]).await;
+        assert_eq!(named.unwrap().output, format!("https://{}:{NODE_PORT}", self.address));
+        let ready = cluster.node_exec(2, component("kubectl"), [kubeconfig, "get", "--raw=/readyz"]).await;
+        assert_eq!(ready.unwrap().output.trim(), "ok");
+        let ranges = hosted.pod_ranges_of_a_new_node("worker").await;
+        assert_eq!(ranges, r#"["10.244.0.0/24","fd00:244::/64"]"#);
+        for pod in release.pods().await {
+            assert_eq!(pod.restarts, 0, "{pod:?}");
+        }
+    }
+
+    /// What helm would call it, for looks at it.
+    pub(crate) fn release(&self) -> Release<'a> {
+        Release::new(self.tenant, self.helm, Self::NAME, &[])
+    }
+
+    /// All that was applied is deleted, as when it is taken out of the repository.
+    pub(crate) async fn remove(&self) {
+        let file = written(&self.rendered().await);
+        let line = ["delete", "--wait", "--filename", file.path().to_str().unwrap()];
+        self.tenant.kubectl(&line).await.unwrap();
+    }
+
+    async fn rendered(&self) -> String {
+        let chart = self.chart.path().display().to_string();
+        rendered(self.tenant, self.helm, Self::NAME, &chart, &self.values).await
+    }
+}
+
+/// Somebody else than helm may take over what helm installed. Without force that is refused: lists without keys, such as the
+/// sources of a projected volume, are compared with what the API made of them.
+pub(crate) async fn may_take_over(tenant: &Tenant, helm: &Helm, name: &str, values: &[String]) {
+    let manifests = rendered(tenant, helm, name, &chart().display().to_string(), values).await;
+    let how = ["--dry-run=server", "--force-conflicts"];
+    assert_eq!(apply(tenant, &manifests, &how).await.unwrap(), objects(&manifests));
+}
+
+/// Renders a release as it would be installed; `values` are further arguments of helm.
+async fn rendered(tenant: &Tenant, helm: &Helm, name: &str, chart: &str, values: &[String]) -> String {
+    let mut line = vec!["template", name, chart, "--namespace", tenant.namespace(), "--no-hooks"];
+    line.extend(values.iter().map(String::as_str));
+    let (one, other) = (helm.succeeds(&line, LIMIT).await.output, helm.succeeds(&line, LIMIT).await.output);
+    assert_eq!(one, other, "rendering twice gives the same");
+    one
+}
+
+/// What the API says when the tenant applies it.
+async fn apply(tenant: &Tenant, manifests: &str, how: &[&str]) -> Result<usize, String> {
+    let file = written(manifests);
+    let mut line = vec!["apply", "--server-side", "--filename", file.path().to_str().unwrap()];
+    line.extend(how);
+    Ok(tenant.kubectl(&line).await?.lines().count())
+}
+
+fn written(manifests: &str) -> tempfile::NamedTempFile {
+    let file = tempfile::NamedTempFile::with_suffix(".yaml").unwrap();
+    std::fs::write(file.path(), manifests).unwrap();
+    file
+}
+
+fn objects(manifests: &str) -> usize {
+    manifests.lines().filter(|line| line.starts_with("kind: ")).count()
+}
+
+/// Somebody's chart that has ours as a dependency with a condition, sets a global, and holds values-small.yaml for it.
+async fn parent_chart(helm: &Helm) -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    let ours: PathBuf = chart().canonicalize().unwrap();
+    let description = std::fs::read_to_string(ours.join("Chart.yaml")).unwrap();
+    let version = description.lines().find_map(|line| line.strip_prefix("version: ")).unwrap();
+    let parent = format!(
+        "apiVersion: v2\nname: platform\nversion: 1.0.0\ndependencies:\n  - name: hosted-control-plane\n    version: \
+         {version}\n    repository: file://{}\n    condition: hosted-control-plane.enabled\n",
+        ours.display()
+    );
+    let mut values = "global:\n  region: here\nhosted-control-plane:\n  enabled: true\n".to_owned();
+    for line in std::fs::read_to_string(ours.join("values-small.yaml")).unwrap().lines() {
+        values.extend(["  ", line, "\n"]);
+    }
+    std::fs::write(directory.path().join("Chart.yaml"), parent).unwrap();
+    std::fs::write(directory.path().join("values.yaml"), values).unwrap();
+    let path = directory.path().display().to_string();
+    helm.succeeds(&["dependency", "build", &path], LIMIT).await;
+    let without = ["template", "demo", &path, "--set=hosted-control-plane.enabled=false"];
+    assert_eq!(helm.succeeds(&without, LIMIT).await.output.trim(), "", "the condition leaves all of it out");
+    directory
+}
