@@ -1,11 +1,10 @@
-//! The architectures that images are made for, and what images, Rust and Debian call each.
-//! Refuses to build anything.
+//! The CPU architectures of the images, and their names in OCI, Rust and Debian.
 
 use std::env;
 
 use anyhow::{Result, bail, ensure};
 
-use crate::machine;
+use crate::requirements;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Architecture {
@@ -14,16 +13,16 @@ pub(crate) enum Architecture {
 }
 
 impl Architecture {
-    /// This machine's.
-    pub(crate) fn own() -> Result<Self> {
+    /// The architecture of this machine.
+    pub(crate) fn host() -> Result<Self> {
         match env::consts::ARCH {
             "x86_64" => Ok(Self::Amd64),
             "aarch64" => Ok(Self::Arm64),
-            other => bail!("images are built on x86_64 and aarch64, not on {other}"),
+            other => bail!("images can be built only on x86_64 and aarch64, not on {other}"),
         }
     }
 
-    /// In the words of images.
+    /// The OCI name.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Amd64 => "amd64",
@@ -31,7 +30,7 @@ impl Architecture {
         }
     }
 
-    /// In the words of Rust.
+    /// The Rust target.
     pub(crate) fn target(self) -> &'static str {
         match self {
             Self::Amd64 => "x86_64-unknown-linux-gnu",
@@ -39,7 +38,7 @@ impl Architecture {
         }
     }
 
-    /// What links for it on a machine of the other one. aws-lc is compiled by it, too: the crate cc knows the name.
+    /// The cross linker. The `cc` crate also compiles aws-lc with it.
     pub(crate) fn linker(self) -> &'static str {
         match self {
             Self::Amd64 => "x86_64-linux-gnu-gcc",
@@ -47,13 +46,13 @@ impl Architecture {
         }
     }
 
-    /// Refuses what this machine cannot compile for, with the remedy. That Rust has the target, cargo says itself.
-    pub(crate) fn demand_linker(self) -> Result<()> {
+    /// Fails if a cross linker is needed and missing. Cargo reports a missing Rust target itself.
+    pub(crate) fn ensure_linker(self) -> Result<()> {
         let (name, linker) = (self.name(), self.linker());
         let package = linker.trim_end_matches("-gcc").replace('_', "-");
         ensure!(
-            self == Self::own()? || machine::find(linker).is_some(),
-            "{linker} is missing, which links for {name}: install the package g++-{package}, and run `rustup target add {}`",
+            self == Self::host()? || requirements::find(linker).is_some(),
+            "the {name} linker {linker} is missing: install g++-{package} and run `rustup target add {}`",
             self.target()
         );
         Ok(())

@@ -1,5 +1,5 @@
-//! `cargo xtask bench`: builds what is measured, then starts `tests/benchmarks`; its pages go to docs/.
-//! It measures nothing itself.
+//! `cargo xtask bench`: builds the binaries, then runs tests/benchmarks, which writes its pages to
+//! docs/benchmarks.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,43 +9,44 @@ use clap::Subcommand;
 
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, DEFAULT_KUBERNETES, Release};
-use crate::machine::{self, Purpose};
+use crate::requirements::{self, Need};
 use crate::scratch::{self, Scratch};
 use crate::{checkout, images, management_cluster, products, program};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
-    what: What,
+    benchmark: Benchmark,
 }
 
 #[derive(Subcommand)]
-enum What {
-    /// A start on this machine beside a bare start of the same processes; writes docs/benchmarks.md.
+enum Benchmark {
+    /// Start time and memory on this machine, compared with the same binaries without supervisors.
     Start(Start),
-    /// `helm install` on three nodes beside the same components as plain Pods; writes docs/benchmarks-hosted.md.
+    /// `helm install` on three nodes, compared with plain Pods. Needs root.
     Hosted(Hosted),
-    /// What clients notice while a control plane changes, beside plain Pods; writes docs/benchmarks-disruption.md, or a page
-    /// in target/bench/ where the load, the values or the sides are not the usual ones.
+    /// Failed and slow requests during changes, compared with plain Pods. Needs root.
+    ///
+    /// With --rate, --set or --without-baseline, the page goes to target/bench instead of docs.
     Disruption(Disruption),
 }
 
 #[derive(clap::Args)]
 struct Start {
-    /// The Kubernetes version to measure with: 1.35, 1.36 or 1.37.
+    /// Kubernetes version: 1.35, 1.36 or 1.37.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
-    /// How often each start is measured.
+    /// Number of measurements of each start.
     #[arg(long, default_value_t = 7, value_name = "COUNT")]
     rounds: usize,
 }
 
 #[derive(clap::Args)]
 struct Hosted {
-    /// How often each installation is measured, from 1.
+    /// Number of measurements of each installation.
     #[arg(long, default_value_t = 5, value_name = "COUNT")]
     rounds: u32,
-    /// How many small control planes are installed at once; 0 leaves that out.
+    /// Number of small control planes to install at once. 0 skips this part.
     #[arg(long, default_value_t = 10, value_name = "COUNT")]
     control_planes: usize,
     #[command(flatten)]
@@ -54,47 +55,47 @@ struct Hosted {
 
 #[derive(clap::Args)]
 struct Disruption {
-    /// How often each change is measured, from 1.
+    /// Number of measurements of each change.
     #[arg(long, default_value_t = 3, value_name = "COUNT")]
     rounds: u32,
-    /// Which changes, separated by commas; all others keep their rows. A wrong name prints all that there are.
+    /// Changes to measure, separated by commas. Other changes keep their published results.
     #[arg(long, value_name = "NAMES")]
     changes: Option<String>,
-    /// Requests per second of all clients together, instead of the usual 200.
+    /// Total requests per second [default: 200].
     #[arg(long, value_name = "NUMBER")]
     rate: Option<u32>,
-    /// Values of the chart, as helm takes them, to compare settings (repeat).
+    /// Chart value to set, as in `helm --set`. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Leave the plain Pods out.
+    /// Do not measure the plain Pods.
     #[arg(long)]
-    without_floor: bool,
+    without_baseline: bool,
     #[command(flatten)]
     nodes: OnNodes,
 }
 
-/// What is measured on three nodes.
+/// Options of the benchmarks that use nodes.
 #[derive(clap::Args)]
 struct OnNodes {
-    /// Cargo's profile of what runs in Pods: `release`, or `ci`, which is built in a fraction of the time.
+    /// Cargo profile of the images: `release`, or `ci`, which builds much faster.
     #[arg(long, default_value = "release", value_name = "NAME")]
     profile: String,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    match &arguments.what {
-        What::Start(start) => start.run(),
-        What::Hosted(hosted) => hosted.run(),
-        What::Disruption(disruption) => disruption.run(),
+    match &arguments.benchmark {
+        Benchmark::Start(start) => start.run(),
+        Benchmark::Hosted(hosted) => hosted.run(),
+        Benchmark::Disruption(disruption) => disruption.run(),
     }
 }
 
 impl Start {
     fn run(&self) -> Result<()> {
         let release = Release::pinned(&self.kubernetes)?;
-        machine::prepare(Purpose::Build, &release.minimum_go())?;
+        requirements::ensure(&[Need::Protoc])?;
         let workspace = Workspace::read()?;
-        program::run(&mut products::for_this_machine(&workspace, "release"))?;
+        program::run(&mut products::release_build(&workspace))?;
         let mut bench = bench(&workspace.target_directory.join("release"), &release, &published())?;
         let scratch = Scratch::claim()?;
         program::run(bench.env(scratch::VARIABLE, scratch.path()).args([
@@ -123,43 +124,42 @@ impl Disruption {
         line.extend(rate.iter().flat_map(|rate| ["--rate", rate.as_str()]));
         line.extend(self.changes.iter().flat_map(|names| ["--changes", names.as_str()]));
         line.extend(self.set.iter().flat_map(|value| ["--set", value.as_str()]));
-        line.extend(self.without_floor.then_some("--without-floor"));
-        // What was measured in another way must not stand beside the rest.
-        let is_usual = self.rate.is_none() && self.set.is_empty() && !self.without_floor;
-        let output = if is_usual { published() } else { Workspace::read()?.target_directory.join("bench") };
+        line.extend(self.without_baseline.then_some("--without-baseline"));
+        // Results with other settings are not comparable with the published ones.
+        let is_standard = self.rate.is_none() && self.set.is_empty() && !self.without_baseline;
+        let output =
+            if is_standard { published() } else { Workspace::read()?.target_directory.join("bench") };
         self.nodes.run(&line, true, &output)
     }
 }
 
 impl OnNodes {
     fn run(&self, line: &[&str], upgrades: bool, output: &Path) -> Result<()> {
-        machine::demand_root("what runs on nodes")?;
-        // Nodes run one version.
+        requirements::ensure(&[Need::Root, Need::Protoc, Need::Images, Need::Nodes])?;
         let release = Release::pinned(DEFAULT_KUBERNETES)?;
-        machine::prepare(Purpose::Nodes, &release.minimum_go())?;
         let workspace = Workspace::read()?;
-        // The nodes are no part of what is measured.
-        program::run(&mut products::static_all(&workspace, products::TESTED))?;
+        // The management cluster is not measured, so it can use the faster build.
+        program::run(&mut products::static_build(&workspace))?;
         images::with_profile(&self.profile)?;
-        let mut bench = bench(&products::static_directory(&workspace, products::TESTED), &release, output)?;
-        management_cluster::stage(&mut bench)?;
+        let mut bench = bench(&products::static_directory(&workspace), &release, output)?;
+        management_cluster::use_nodes(&mut bench)?;
         if upgrades {
-            bench.env("PILOTHOUSE_UPGRADE_FROM", components::ensure_servers_before()?);
+            bench.env("PILOTHOUSE_UPGRADE_FROM", components::ensure_previous_servers()?);
         }
         let scratch = Scratch::claim()?;
         program::run(bench.env(scratch::VARIABLE, scratch.path()).args(line))
     }
 }
 
-/// Where the pages are that the README refers to.
+/// The folder of the published results.
 fn published() -> PathBuf {
-    checkout::root().join("docs")
+    checkout::root().join("docs/benchmarks")
 }
 
-/// tests/benchmarks with where everything is, to be completed with what is measured.
+/// The command that runs tests/benchmarks. The caller adds the benchmark and its options.
 fn bench(binaries: &Path, release: &Release, output: &Path) -> Result<Command> {
     let mut command = program::cargo();
-    command.args(["run", "--quiet", "--package", "benchmarks", "--"]);
+    command.args(["run", "--quiet", "--package", "benchmarks", "--features", "plots", "--"]);
     command.arg("--output").arg(output);
     command.env("PILOTHOUSE_COMPONENTS", components::ensure(release)?);
     command.env("PILOTHOUSE_BINARIES", binaries);

@@ -1,28 +1,22 @@
-//! Where this checkout lies and where its by-products go. It refuses to guess: a missing
-//! directory is an error that names the variable to set.
+//! The locations of the checkout and of the cache directory.
 
 use std::env;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-/// The root of the checkout: the folder above this package.
+/// The root of the checkout.
 pub(crate) fn root() -> &'static Path {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.parent().unwrap_or(package)
 }
 
-/// Where everything lies that outlives a checkout: `PILOTHOUSE_CACHE`, else the user's cache directory.
+/// The cache that all checkouts share: `PILOTHOUSE_CACHE`, or `pilothouse` in the user's cache.
 pub(crate) fn cache_directory() -> Result<PathBuf> {
-    let set = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let home = || set("HOME").map(|home| home.join(".cache"));
-    set("PILOTHOUSE_CACHE")
-        .or_else(|| set("XDG_CACHE_HOME").or_else(home).map(|cache| cache.join("pilothouse")))
-        .context(
-            "neither PILOTHOUSE_CACHE, XDG_CACHE_HOME nor HOME is set: set PILOTHOUSE_CACHE to a directory",
-        )
-        .and_then(|directory| {
-            std::path::absolute(&directory)
-                .with_context(|| format!("cannot make an absolute path of {}", directory.display()))
-        })
+    let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let home = || variable("HOME").map(|home| home.join(".cache"));
+    let directory = variable("PILOTHOUSE_CACHE")
+        .or_else(|| variable("XDG_CACHE_HOME").or_else(home).map(|cache| cache.join("pilothouse")))
+        .context("cannot find a cache directory: set PILOTHOUSE_CACHE, XDG_CACHE_HOME or HOME")?;
+    std::path::absolute(&directory).with_context(|| format!("cannot resolve {}", directory.display()))
 }

@@ -1,6 +1,5 @@
-//! `cargo xtask …`: the repository's own commands, one module each. It parses and dispatches;
-//! it refuses logic. What is demanded of a command is written in that command's module.
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command for people speaks through them")]
+//! `cargo xtask`: build, test and development commands for this repository, one module each.
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "this is a command-line tool")]
 
 mod architecture;
 mod bench;
@@ -8,11 +7,12 @@ mod cargo_metadata;
 mod chart;
 mod checkout;
 mod components;
+mod docs;
 mod images;
-mod machine;
 mod management_cluster;
 mod products;
 mod program;
+mod requirements;
 mod robustness;
 mod scratch;
 mod stopwatch;
@@ -24,9 +24,9 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// The repository's own commands.
+/// Build, test and development commands for Pilothouse.
 #[derive(Parser)]
-#[command(name = "cargo xtask", bin_name = "cargo xtask", max_term_width = 110)]
+#[command(name = "cargo xtask", bin_name = "cargo xtask", max_term_width = 100)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -34,36 +34,42 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Build the upstream binaries (Kubernetes, etcd) from pinned Go modules into the cache directory, once.
-    Components(components::Arguments),
-    /// Build everything and start a control plane on this machine: components + build + `pilothouse up`.
+    /// Build Pilothouse and start a control plane on this machine.
     Up(up::Arguments),
-    /// Run everything that must pass, as root, or single steps of it.
+    /// Print the shell exports for kubectl and pilothouse. Usage: eval "$(cargo xtask env)"
+    Env(up::EnvArguments),
+    /// Run the unit tests and the smoke suite, or other suites by name.
     Test(test::Arguments),
-    /// Measure control planes under Pilothouse beside the same components without supervisors.
-    Bench(bench::Arguments),
-    /// Faults at random moments under load, from a seed, on control planes of its own.
-    Robustness(robustness::Arguments),
-    /// Build the images of our binaries as OCI archives.
+    /// Build Kubernetes and etcd from source into the cache directory.
+    Components(components::Arguments),
+    /// Build the container images as OCI archives.
     Images(images::Arguments),
-    /// Generate what follows from the chart's values, or check the charts without a cluster.
+    /// Generate the chart's schema and values reference, or check the charts.
     Chart(chart::Arguments),
-    /// A real Kubernetes cluster on this machine, to try the chart on: up, down, kubeconfig, load-images and more.
+    /// Generate the reference pages for flags, metrics, /statusz and exit codes.
+    Docs,
+    /// Run a three-node Kubernetes cluster on this machine to try the chart. Needs root.
     ManagementCluster(management_cluster::Arguments),
-    /// Check what compilers do not: module docs, file lengths, pure cores, names, machine traces.
+    /// Benchmark Pilothouse against the same components without supervisors.
+    Bench(bench::Arguments),
+    /// Inject random faults into a control plane under load. Needs root.
+    Robustness(robustness::Arguments),
+    /// Check the repository's conventions: layers, module comments, file names and links.
     Tidy,
 }
 
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
-        Command::Components(arguments) => components::run(&arguments),
         Command::Up(arguments) => up::run(&arguments),
+        Command::Env(arguments) => up::env(&arguments),
         Command::Test(arguments) => test::run(&arguments),
-        Command::Bench(arguments) => bench::run(&arguments),
-        Command::Robustness(arguments) => robustness::run(&arguments),
+        Command::Components(arguments) => components::run(&arguments),
         Command::Images(arguments) => images::run(&arguments),
         Command::Chart(arguments) => chart::run(&arguments),
+        Command::Docs => docs::generate(),
         Command::ManagementCluster(arguments) => management_cluster::run(&arguments),
+        Command::Bench(arguments) => bench::run(&arguments),
+        Command::Robustness(arguments) => robustness::run(&arguments),
         Command::Tidy => tidy::run(),
     };
     match outcome {

@@ -1,27 +1,20 @@
-//! `cargo xtask management-cluster …`: builds what `up` needs, then becomes tests/management-cluster's own command.
-//! It refuses to interpret that command's flags, but for what has to be built for them.
+//! `cargo xtask management-cluster`: builds what the test nodes need, then runs the tool in
+//! tests/support/management-cluster.
 
 use std::ffi::OsString;
-use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, DEFAULT_KUBERNETES, Release, Tools};
-use crate::machine::{self, Purpose};
+use crate::requirements::{self, Need};
 use crate::{checkout, images, products, program};
 
-/// Its binary.
-const NAME: &str = "management-cluster";
-/// The flag of `up` that needs more than the others.
-const ENFORCE_POLICIES: &str = "--enforce-policies";
-
-/// `up`, `down`, `kubeconfig`, `status`, `load-images`, `kill-node`, `revive-node`; `--help` tells more about each.
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Arguments {
-    /// The Kubernetes version of a new cluster and its nodes: 1.35, 1.36 or 1.37.
+    /// Kubernetes version of a new cluster and its nodes: 1.35, 1.36 or 1.37.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
     /// The subcommand and its flags.
@@ -31,48 +24,43 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let release = Release::pinned(&arguments.kubernetes)?;
-    let starts = starts(&arguments.words);
-    let enforces = starts && arguments.words.iter().any(|word| word == ENFORCE_POLICIES);
-    let purpose = match (starts, enforces) {
-        (false, _) => Purpose::Build,
-        (true, false) => Purpose::Nodes,
-        (true, true) => Purpose::Policies,
-    };
-    if starts {
-        machine::demand_root("a management cluster")?;
-    }
-    machine::prepare(purpose, &release.minimum_go())?;
+    let starts = starts_cluster(&arguments.words);
+    let enforces_policies = starts && arguments.words.iter().any(|word| word == "--enforce-policies");
+    requirements::ensure(match (starts, enforces_policies) {
+        (false, _) => &[Need::Protoc],
+        (true, false) => &[Need::Root, Need::Protoc, Need::Nodes],
+        (true, true) => &[Need::Root, Need::Protoc, Need::Nodes, Need::Policies],
+    })?;
     let workspace = Workspace::read()?;
-    program::run(products::static_all(&workspace, products::TESTED).arg("--quiet"))?;
-    let mut command = program::program(products::static_directory(&workspace, products::TESTED).join(NAME));
-    // Relative paths among the flags are meant from where the user stands.
-    command.current_dir(std::env::current_dir().context("cannot tell the current directory")?);
+    program::run(products::static_build(&workspace).arg("--quiet"))?;
+    let tool = products::static_directory(&workspace).join("management-cluster");
+    let mut command = program::in_current_directory(tool);
     if starts {
         command.env("PILOTHOUSE_COMPONENTS", components::ensure(&release)?);
         command.env("PILOTHOUSE_NODE_TOOLS", components::ensure_node(&release)?);
-        if enforces {
-            command.env("PILOTHOUSE_POLICY_TOOLS", components::ensure_tools(Tools::Policies)?);
-        }
     }
-    command.args(&arguments.words);
-    let line = program::line(&command);
-    Err(command.exec()).with_context(|| format!("cannot start `{line}`"))
+    if enforces_policies {
+        command.env("PILOTHOUSE_POLICY_TOOLS", components::ensure_tools(Tools::Policies)?);
+    }
+    Err(program::exec(command.args(&arguments.words)))
 }
 
-/// What tests and benches of the chart on nodes are told, beside where the binaries are: what nodes run, both Helms, our images,
-/// and where upstream's are kept.
-pub(crate) fn stage(command: &mut Command) -> Result<()> {
+/// Builds the node binaries and Helm, and tells `command` where they and the images are.
+pub(crate) fn use_nodes(command: &mut Command) -> Result<()> {
     command.env("PILOTHOUSE_NODE_TOOLS", components::ensure_tools(Tools::Node)?);
-    let tools = components::ensure_tools(Tools::Chart)?;
-    command.env("PILOTHOUSE_HELM", tools.join("helm-4"));
-    command.env("PILOTHOUSE_HELM_3", tools.join("helm-3"));
     command.env("PILOTHOUSE_IMAGES", images::default_output(&Workspace::read()?));
     command.env("PILOTHOUSE_IMAGE_CACHE", checkout::cache_directory()?.join("images"));
+    use_helm(command)
+}
+
+/// Builds Helm 3 and 4, and tells `command` where they are.
+pub(crate) fn use_helm(command: &mut Command) -> Result<()> {
+    let tools = components::ensure_tools(Tools::Chart)?;
+    command.env("PILOTHOUSE_HELM", tools.join("helm-4")).env("PILOTHOUSE_HELM_3", tools.join("helm-3"));
     Ok(())
 }
 
-/// Only `up` needs binaries, and not when only its help is wanted.
-fn starts(words: &[OsString]) -> bool {
+fn starts_cluster(words: &[OsString]) -> bool {
     words.first().is_some_and(|word| word == "up")
         && !words.iter().any(|word| word == "--help" || word == "-h")
 }
@@ -82,11 +70,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_start_builds_everything() {
+    fn only_up_builds_the_upstream_binaries() {
         let words = |line: &[&str]| line.iter().map(OsString::from).collect::<Vec<_>>();
-        assert!(starts(&words(&["up", "--nodes", "2"])));
-        assert!(!starts(&words(&["up", "--help"])));
-        assert!(!starts(&words(&["down"])));
-        assert!(!starts(&words(&[])));
+        assert!(starts_cluster(&words(&["up", "--nodes", "2"])));
+        assert!(!starts_cluster(&words(&["up", "--help"])));
+        assert!(!starts_cluster(&words(&["down"])));
+        assert!(!starts_cluster(&words(&[])));
     }
 }

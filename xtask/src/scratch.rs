@@ -1,5 +1,6 @@
-//! One directory for all temporary files of a run, gone when the run ends, and those of killed runs before it, each with whoever
-//! still works in it. Refuses to touch the directory of a run that still lives: it holds a lock on a file in there.
+//! The temporary directory of a test run. When the run finishes, the directory is removed and the
+//! processes that still use it are killed. A lock file marks a live run, so that the next run can
+//! clean up after one that was killed.
 
 use std::fs::{File, TryLockError};
 use std::io;
@@ -13,12 +14,12 @@ use nix::unistd::Pid;
 
 use crate::stopwatch::Stopwatch;
 
-/// By which a run tells what it starts where temporary files go.
+/// The variable that passes the directory to child processes and identifies them later.
 pub(crate) const VARIABLE: &str = "TMPDIR";
 const PREFIX: &str = "pilothouse-run-";
 const LOCK: &str = "lock";
-/// Who was killed is gone in milliseconds, unless the kernel waits for a disk.
-const END_LIMIT: Duration = Duration::from_secs(10);
+/// A killed process exits within milliseconds, unless it is waiting for a disk.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// This run's directory.
 pub(crate) struct Scratch {
@@ -27,20 +28,20 @@ pub(crate) struct Scratch {
 }
 
 impl Scratch {
-    /// Makes one beside the temporary directories of others.
+    /// Creates the directory and removes those of killed runs.
     pub(crate) fn claim() -> Result<Self> {
         Self::claim_in(&std::env::temp_dir())
     }
 
     fn claim_in(parent: &Path) -> Result<Self> {
         for left in left_behind(parent)? {
-            eprintln!("removing {}, left behind by a killed run", left.display());
+            eprintln!("Removing {}, which a killed run left behind", left.display());
             remove(&left)?;
         }
         let directory = tempfile::Builder::new()
             .prefix(PREFIX)
             .tempdir_in(parent)
-            .with_context(|| format!("cannot make a directory in {}", parent.display()))?;
+            .with_context(|| format!("cannot create a directory in {}", parent.display()))?;
         let path = directory.path().join(LOCK);
         let lock = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
         lock.lock().with_context(|| format!("cannot lock {}", path.display()))?;
@@ -52,16 +53,16 @@ impl Scratch {
     }
 }
 
-/// A test that was killed could not take its nodes along: who is left ends with the run.
+/// Also kills leftover processes, because a killed test cannot stop its own nodes.
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(error) = remove(self.path()) {
-            eprintln!("left to the next run: {error:#}");
+            eprintln!("warning: cleanup failed and the next run will retry it: {error:#}");
         }
     }
 }
 
-/// One without a lock file may have been made by a run that has not come to it yet: it is empty and left alone.
+/// Skips directories without a lock file: a run that is just starting has not created it yet.
 fn left_behind(parent: &Path) -> Result<Vec<PathBuf>> {
     let entries = std::fs::read_dir(parent).with_context(|| format!("cannot list {}", parent.display()))?;
     let ours = |path: &PathBuf| {
@@ -77,16 +78,16 @@ fn left_behind(parent: &Path) -> Result<Vec<PathBuf>> {
 fn remove(directory: &Path) -> Result<()> {
     let stopwatch = Stopwatch::start();
     loop {
-        end_processes_of(directory)?;
+        kill_processes_of(directory)?;
         match delete(directory) {
-            // Containers end a moment after their node, and may write until then.
-            Err(_not_empty) if stopwatch.elapsed() < END_LIMIT => std::thread::yield_now(),
+            // Containers exit shortly after their node and may write until then.
+            Err(_not_empty) if stopwatch.elapsed() < CLEANUP_TIMEOUT => std::thread::yield_now(),
             deleted => return deleted.with_context(|| format!("cannot remove {}", directory.display())),
         }
     }
 }
 
-/// The lock last: should this be cut short, what is left would otherwise look like a run that is just beginning.
+/// Deletes the lock file last. After an interruption, the next run still recognizes the leftovers.
 fn delete(directory: &Path) -> io::Result<()> {
     let entries = match std::fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -106,17 +107,17 @@ fn delete(directory: &Path) -> io::Result<()> {
     std::fs::remove_dir_all(directory)
 }
 
-/// Kills whoever was started for that run. Nodes and detached control planes have a session of their own and outlive Ctrl-C; what
-/// they hold (namespaces, mounts, cgroups) would be in the next run's way.
-fn end_processes_of(directory: &Path) -> Result<()> {
+/// Kills the processes that the run started. Nodes and detached control planes survive Ctrl-C, and
+/// their namespaces, mounts and cgroups would block the next run.
+fn kill_processes_of(directory: &Path) -> Result<()> {
     let stopwatch = Stopwatch::start();
     loop {
         let left = processes_of(directory);
         if left.is_empty() {
             return Ok(());
         }
-        if stopwatch.elapsed() > END_LIMIT {
-            bail!("processes of a run that is over do not end: {left:?}; they use {}", directory.display());
+        if stopwatch.elapsed() > CLEANUP_TIMEOUT {
+            bail!("processes {left:?} still use {} and do not exit after SIGKILL", directory.display());
         }
         for process in left {
             let _gone = kill(process, Signal::SIGKILL);
@@ -125,7 +126,7 @@ fn end_processes_of(directory: &Path) -> Result<()> {
     }
 }
 
-/// By the environment with which they were started; none that have ended and are not reaped yet.
+/// Finds processes by their initial environment. Zombies have none and are not listed.
 fn processes_of(directory: &Path) -> Vec<Pid> {
     let wanted = [VARIABLE.as_bytes(), b"=", directory.as_os_str().as_bytes()].concat();
     let belongs = |pid: &i32| {
@@ -145,8 +146,8 @@ mod tests {
 
     use super::*;
 
-    /// Somebody who ends with this test at the latest. The kernel tells a process' environment a moment after its start, and
-    /// certainly when it answers.
+    /// Starts a process that exits with the test. Waits for an echo, because /proc shows the
+    /// environment only after the exec.
     fn works_for(directory: &Path) -> Child {
         let mut command = Command::new("cat");
         command.env(VARIABLE, directory).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -157,23 +158,23 @@ mod tests {
     }
 
     #[test]
-    fn what_a_killed_run_left_is_removed_and_what_a_living_one_uses_is_not() {
+    fn leftovers_of_a_killed_run_are_removed_and_a_live_run_is_not_touched() {
         let parent = tempfile::tempdir().unwrap();
         let living = Scratch::claim_in(parent.path()).unwrap();
         let killed = parent.path().join("pilothouse-run-killed");
         std::fs::create_dir_all(killed.join("state")).unwrap();
         File::create(killed.join(LOCK)).unwrap();
         let (mut left, mut used) = (works_for(&killed), works_for(living.path()));
-        let somebodys = parent.path().join("somebodys");
-        std::fs::create_dir(&somebodys).unwrap();
+        let unrelated = parent.path().join("unrelated");
+        std::fs::create_dir(&unrelated).unwrap();
 
         let second = Scratch::claim_in(parent.path()).unwrap();
-        assert!(living.path().is_dir() && second.path().is_dir() && somebodys.is_dir());
+        assert!(living.path().is_dir() && second.path().is_dir() && unrelated.is_dir());
         assert!(!killed.exists());
         assert_eq!(left.wait().unwrap().signal(), Some(Signal::SIGKILL as i32));
-        assert_eq!(used.try_wait().unwrap(), None, "a living run's go on");
+        assert_eq!(used.try_wait().unwrap(), None, "the process of a live run must survive");
         drop(living);
-        assert_eq!(used.wait().unwrap().signal(), Some(Signal::SIGKILL as i32), "until it is over");
+        assert_eq!(used.wait().unwrap().signal(), Some(Signal::SIGKILL as i32), "killed with its run");
         let gone = second.path().to_owned();
         drop(second);
         assert!(!gone.exists());

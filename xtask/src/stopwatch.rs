@@ -1,20 +1,13 @@
-//! How long something took, for people, and a sign of life while it takes long.
-#![expect(
-    clippy::disallowed_types,
-    reason = "tokio's pausable clock is for supervisors; this one times builds"
-)]
+//! Measures and prints elapsed time, and reports progress during long builds.
+#![expect(clippy::disallowed_types, reason = "xtask has no tokio runtime")]
 
 use std::fmt;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-/// Started when made; printed as seconds or minutes.
+/// Displays the time since its creation.
 #[derive(Clone, Copy)]
-#[expect(
-    clippy::disallowed_types,
-    reason = "tokio's pausable clock is for supervisors; this one times builds"
-)]
 pub(crate) struct Stopwatch(std::time::Instant);
 
 impl Stopwatch {
@@ -33,7 +26,7 @@ impl fmt::Display for Stopwatch {
     }
 }
 
-/// "0.4 s", "31 s", "4 min 12 s": as many digits as people read.
+/// Formats a duration as "0.4 s", "31 s" or "4 min 12 s".
 pub(crate) fn seconds(duration: Duration) -> String {
     match duration.as_secs() {
         0..10 => format!("{:.1} s", duration.as_secs_f64()),
@@ -42,10 +35,10 @@ pub(crate) fn seconds(duration: Duration) -> String {
     }
 }
 
-/// Runs `work` and calls `sign_of_life` every `interval` until it is done.
-pub(crate) fn with_signs_of_life<T>(
+/// Runs `work` and calls `report` at every `interval` until it returns.
+pub(crate) fn with_progress<T>(
     interval: Duration,
-    sign_of_life: impl Fn(Stopwatch) + Send,
+    report: impl Fn(Stopwatch) + Send,
     work: impl FnOnce() -> T,
 ) -> T {
     let stopwatch = Stopwatch::start();
@@ -53,7 +46,7 @@ pub(crate) fn with_signs_of_life<T>(
     thread::scope(|scope| {
         scope.spawn(move || {
             while matches!(is_done.recv_timeout(interval), Err(RecvTimeoutError::Timeout)) {
-                sign_of_life(stopwatch);
+                report(stopwatch);
             }
         });
         let result = work();
@@ -67,23 +60,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_read_well() {
+    fn durations_are_formatted_by_size() {
         assert_eq!(seconds(Duration::from_millis(449)), "0.4 s");
         assert_eq!(seconds(Duration::from_secs(31)), "31 s");
         assert_eq!(seconds(Duration::from_secs(252)), "4 min 12 s");
     }
 
     #[test]
-    fn signs_of_life_come_while_the_work_runs_and_only_then() {
+    fn progress_is_reported_only_while_the_work_runs() {
         let (sign, signs) = mpsc::channel();
-        with_signs_of_life(
+        with_progress(
             Duration::from_millis(1),
             move |_| {
                 let _ = sign.send(());
             },
             || signs.recv_timeout(Duration::from_mins(1)).unwrap(),
         );
-        // The sender ended with the work: nothing can print after it.
+        // The sender was dropped with the work, so no report can follow.
         while signs.try_recv().is_ok() {}
         assert_eq!(signs.try_recv(), Err(mpsc::TryRecvError::Disconnected));
     }

@@ -1,58 +1,107 @@
-//! `cargo xtask up`: from a fresh clone to a running control plane. It builds, then becomes
-//! `pilothouse up`; it refuses to interpret that command's flags.
+//! `cargo xtask up` and `cargo xtask env`: from a fresh clone to a running control plane.
 
 use std::ffi::OsString;
-use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, DEFAULT_KUBERNETES, Release};
-use crate::machine::{self, Purpose};
+use crate::requirements::{self, Need};
 use crate::{products, program};
 
-/// Flags are those of `pilothouse up`, passed on unchanged. With `--components DIR` among them, nothing upstream is
-/// built.
+/// The exit code of `pilothouse download` when a host cannot be reached (`EX_UNAVAILABLE`).
+const UNREACHABLE: i32 = 69;
+
 #[derive(clap::Args)]
-#[command(disable_help_flag = true)]
 pub(crate) struct Arguments {
-    /// The Kubernetes version to build: 1.35, 1.36 or 1.37. Must come before all other flags.
+    /// Kubernetes version: 1.35, 1.36 or 1.37.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
-    /// Anything that `pilothouse up` takes; `--help` shows it.
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "FLAGS OF pilothouse up")]
+    /// Build Kubernetes and etcd from source without trying to download them. Needs Go.
+    #[arg(long, env = "PILOTHOUSE_FROM_SOURCE", value_parser = clap::builder::BoolishValueParser::new())]
+    from_source: bool,
+    /// Download Kubernetes and etcd from this mirror instead of the official hosts.
+    #[arg(long, value_name = "URL")]
+    mirror: Option<String>,
+    /// Flags for `pilothouse up`, such as --detach. Put them after the options below. They are
+    /// listed in docs/reference/flags.md.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "FLAGS")]
+    flags: Vec<OsString>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct EnvArguments {
+    /// Flags for `pilothouse env`, such as --name.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "FLAGS")]
     flags: Vec<OsString>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let release = Release::pinned(&arguments.kubernetes)?;
-    machine::prepare(Purpose::Build, &release.minimum_go())?;
+    arguments.check_order()?;
+    requirements::ensure(&[Need::Protoc])?;
     let workspace = Workspace::read()?;
-    // As the tests run them: what makes a release smaller would double the time until somebody sees anything.
-    program::run(&mut products::for_this_machine(&workspace, products::TESTED))?;
-    let built = workspace.target_directory.join(products::TESTED);
-    let mut pilothouse = program::program(built.join("pilothouse"));
-    // Relative paths among the flags are meant from where the user stands.
-    pilothouse.current_dir(std::env::current_dir().context("cannot tell the current directory")?);
-    pilothouse.arg("up");
-    if needs_components(&arguments.flags) {
-        pilothouse.arg("--components").arg(components::ensure(&release)?);
+    program::run(&mut products::debug_build(&workspace))?;
+    let pilothouse = pilothouse(&workspace);
+    let mut up = program::in_current_directory(&pilothouse);
+    up.arg("up");
+    if !["--components", "--help", "-h"].into_iter().any(|flag| arguments.passes_on(flag)) {
+        let downloaded =
+            if arguments.from_source { None } else { arguments.download(&pilothouse, &release)? };
+        up.arg("--components").arg(downloaded.map_or_else(|| components::ensure_minimal(&release), Ok)?);
     }
-    pilothouse.args(&arguments.flags);
-    let line = program::line(&pilothouse);
-    Err(pilothouse.exec()).with_context(|| format!("cannot start `{line}`"))
+    Err(program::exec(up.args(&arguments.flags)))
 }
 
-/// Not when the user brings components, nor when only the help is wanted.
-fn needs_components(flags: &[OsString]) -> bool {
-    !flags.iter().any(|flag| {
-        let flag = flag.to_string_lossy();
-        flag == "--components" || flag.starts_with("--components=") || flag == "--help" || flag == "-h"
-    })
+pub(crate) fn env(arguments: &EnvArguments) -> Result<()> {
+    let pilothouse = pilothouse(&Workspace::read()?);
+    ensure!(pilothouse.exists(), "{} is not built yet: run `cargo xtask up` first", pilothouse.display());
+    Err(program::exec(program::in_current_directory(pilothouse).arg("env").args(&arguments.flags)))
+}
+
+fn pilothouse(workspace: &Workspace) -> PathBuf {
+    products::debug_directory(workspace).join("pilothouse")
+}
+
+impl Arguments {
+    /// Whether `flag` is among the flags for `pilothouse up`.
+    fn passes_on(&self, flag: &str) -> bool {
+        self.flags.iter().any(|word| word.to_string_lossy().split('=').next() == Some(flag))
+    }
+
+    /// Everything after the first unknown flag goes to `pilothouse up`, where xtask's own options
+    /// would have no effect on the build.
+    fn check_order(&self) -> Result<()> {
+        match ["--kubernetes", "--from-source", "--mirror"].into_iter().find(|flag| self.passes_on(flag)) {
+            Some(flag) => bail!("put {flag} before the flags for `pilothouse up`"),
+            None => Ok(()),
+        }
+    }
+
+    /// Downloads the release binaries and returns their directory, or `None` if the official hosts
+    /// cannot be reached. Any other failure, such as a wrong checksum, is an error.
+    fn download(&self, pilothouse: &Path, release: &Release) -> Result<Option<PathBuf>> {
+        let mut command = program::in_current_directory(pilothouse);
+        command.args(["download", "--kubernetes", &release.kubernetes_version]);
+        command.args(self.mirror.iter().flat_map(|mirror| ["--mirror", mirror]));
+        let output = command.stderr(Stdio::inherit()).output().context("cannot run `pilothouse download`")?;
+        match output.status.code() {
+            Some(0) => Ok(Some(String::from_utf8(output.stdout)?.trim_end().into())),
+            Some(UNREACHABLE) if self.mirror.is_none() => {
+                eprintln!("Building {release} from source instead.");
+                Ok(None)
+            }
+            _ => bail!("the download failed: run the command again, or build with --from-source"),
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use clap::Parser;
 
     use super::*;
@@ -63,29 +112,47 @@ mod tests {
         up: Arguments,
     }
 
-    fn flags(line: &[&str]) -> Vec<OsString> {
-        Line::try_parse_from([&["up"], line].concat()).unwrap().up.flags
+    fn parse(line: &[&str]) -> Arguments {
+        Line::try_parse_from([&["up"], line].concat()).unwrap().up
     }
 
     #[test]
-    fn flags_are_passed_on_as_they_stand() {
-        for line in [&["--name", "a", "--etcd", "1"][..], &["--detach"], &["--help"], &[]] {
-            assert_eq!(flags(line), line);
+    fn flags_are_passed_on_unchanged() {
+        for line in [&["--name", "a", "--etcd", "1"][..], &["--detach"], &["--detach", "--help"], &[]] {
+            assert_eq!(parse(line).flags, line);
         }
     }
 
     #[test]
-    fn the_version_is_ours_when_it_comes_first() {
-        let parsed = Line::try_parse_from(["up", "--kubernetes", "1.36", "--detach"]).unwrap().up;
-        assert_eq!(parsed.kubernetes, "1.36");
-        assert_eq!(parsed.flags, ["--detach"]);
+    fn own_options_come_first() {
+        let first = parse(&["--kubernetes", "1.36", "--from-source", "--detach"]);
+        first.check_order().unwrap();
+        assert_eq!((first.kubernetes.as_str(), first.from_source), ("1.36", true));
+        assert_eq!(first.flags, ["--detach"]);
+        let error = parse(&["--detach", "--kubernetes=1.36"]).check_order().unwrap_err();
+        assert_eq!(error.to_string(), "put --kubernetes before the flags for `pilothouse up`");
     }
 
     #[test]
-    fn components_of_the_user_are_not_built_again() {
-        assert!(needs_components(&flags(&["--name", "a"])));
-        assert!(!needs_components(&flags(&["--components", "somewhere"])));
-        assert!(!needs_components(&flags(&["--components=somewhere"])));
-        assert!(!needs_components(&flags(&["--help"])));
+    fn a_components_directory_is_recognized_in_both_forms() {
+        assert!(!parse(&["--name", "a"]).passes_on("--components"));
+        assert!(parse(&["--components", "somewhere"]).passes_on("--components"));
+        assert!(parse(&["--components=somewhere"]).passes_on("--components"));
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "a fixture in a temporary directory")]
+    fn only_unreachable_official_hosts_fall_back_to_the_source_build() {
+        let directory = tempfile::tempdir().unwrap();
+        let download = |line: &[&str], script: &str| {
+            let fake = directory.path().join("fake-pilothouse");
+            std::fs::write(&fake, format!("#!/bin/sh\n{script}\n")).unwrap();
+            std::fs::set_permissions(&fake, std::fs::Permissions::from_mode(0o755)).unwrap();
+            parse(line).download(&fake, &Release::pinned(DEFAULT_KUBERNETES).unwrap())
+        };
+        assert_eq!(download(&[], "echo /cache/dir").unwrap(), Some("/cache/dir".into()));
+        assert_eq!(download(&[], "exit 69").unwrap(), None);
+        download(&[], "exit 1").unwrap_err();
+        download(&["--mirror", "http://127.0.0.1:1"], "exit 69").unwrap_err();
     }
 }

@@ -1,5 +1,5 @@
-//! Builds one binary with `go build`, checks that it tells the version it should, and only then
-//! gives it its name: what lies under a name in the cache is whole and right.
+//! Builds one upstream binary with `go build`. The binary gets its final name in the cache only
+//! after it has reported the expected version.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -11,9 +11,9 @@ use anyhow::{Context, Result, bail};
 use super::cache::create_directory;
 use super::recipe::Recipe;
 use crate::program;
-use crate::stopwatch::{Stopwatch, with_signs_of_life};
+use crate::stopwatch::{Stopwatch, with_progress};
 
-/// Builds the recipe's binary to `place`.
+/// Builds the recipe's binary at `place`. Progress lines start with `title`.
 pub(crate) fn build(recipe: &Recipe, place: &Path, title: &str) -> Result<()> {
     let directory = place.parent().with_context(|| format!("{} has no directory", place.display()))?;
     create_directory(directory)?;
@@ -21,7 +21,7 @@ pub(crate) fn build(recipe: &Recipe, place: &Path, title: &str) -> Result<()> {
     eprintln!("{title}: building");
     let stopwatch = Stopwatch::start();
     let still_building = |elapsed: Stopwatch| eprintln!("{title}: still building, {elapsed}");
-    with_signs_of_life(Duration::from_secs(30), still_building, || {
+    with_progress(Duration::from_secs(30), still_building, || {
         if recipe.copied_from.is_empty() {
             program::output(&mut go_build(recipe, &incoming)).map(drop)
         } else {
@@ -40,33 +40,35 @@ fn go_build(recipe: &Recipe, target: &Path) -> Command {
     let mut command = go();
     command.current_dir(&recipe.folder);
     command.args(["build", "-trimpath", "-buildvcs=false", "-mod=readonly", "-tags", recipe.tags]);
-    // The linker is told to drop what debuggers need, so the compiler need not make it.
+    // The linker drops debug information, so the compiler does not need to generate it.
     command.arg("-gcflags=all=-dwarf=false");
     command.arg("-ldflags").arg(&recipe.linker_flags).arg("-o").arg(target).arg(&recipe.package);
     command
 }
 
-/// Copies a folder of a module, which lies read-only and may be cleaned away where Go keeps it.
+/// Copies a folder out of Go's module cache, which is read-only and may be cleaned at any time.
 fn copy(recipe: &Recipe, target: &Path) -> Result<()> {
     let source = module_directory(&recipe.folder, recipe.copied_from)?.join(&recipe.package);
-    // Of a run that was killed.
+    // A killed run may have left a partial copy.
     let _absent = fs::remove_dir_all(target);
     let mut command = program::program("cp");
     command.args(["--recursive", "--no-preserve=mode", "--"]).arg(source).arg(target);
     program::output(&mut command).map(drop)
 }
 
-/// Where Go keeps a module that a folder's go.mod pins; downloads it if it is not there: a binary in our cache outlives it.
+/// The directory of a module that the go.mod in `folder` pins. Downloads the module if needed.
 pub(crate) fn module_directory(folder: &Path, module: &str) -> Result<PathBuf> {
     let mut download = go();
     download.current_dir(folder).args(["mod", "download", "-json", module]);
-    let told: serde_json::Value = serde_json::from_str(&program::output(&mut download)?)
-        .with_context(|| format!("go mod download of {module} printed something else than JSON"))?;
-    let directory = told["Dir"].as_str();
-    Ok(directory.with_context(|| format!("go mod download tells no directory of {module}: {told}"))?.into())
+    let module_info: serde_json::Value = serde_json::from_str(&program::output(&mut download)?)
+        .with_context(|| format!("cannot parse the output of `go mod download {module}`"))?;
+    let directory = module_info["Dir"].as_str();
+    Ok(directory
+        .with_context(|| format!("`go mod download {module}` reported no directory: {module_info}"))?
+        .into())
 }
 
-/// Go with nothing inherited that would change what comes out; proxies and caches stay the user's.
+/// Overrides the settings that would change the binary. The user's proxy and caches still apply.
 fn go() -> Command {
     let mut command = program::program("go");
     command.envs([("CGO_ENABLED", "0"), ("GOTOOLCHAIN", "local"), ("GOFLAGS", ""), ("GOWORK", "off")]);
@@ -75,7 +77,7 @@ fn go() -> Command {
 
 fn check_version(recipe: &Recipe, binary: &Path) -> Result<()> {
     let arguments: &[&str] = match recipe.name.as_str() {
-        // They tell their version nowhere, or not where nobody calls them as kubelets do.
+        // These have no command that prints the version.
         "helm-unittest" | "cilium-cni" => return Ok(()),
         _ if !recipe.copied_from.is_empty() => return Ok(()),
         "kubectl" => &["version", "--client"],
@@ -85,17 +87,17 @@ fn check_version(recipe: &Recipe, binary: &Path) -> Result<()> {
         "coredns" => &["-version"],
         _ => &["--version"],
     };
-    let said = program::everything_said(Command::new(binary).args(arguments))?;
-    let words = said.split_whitespace();
-    let version = |word: &str| word.trim_start_matches("CoreDNS-").trim_start_matches('v') == recipe.version;
-    if !words.into_iter().any(version) {
-        bail!("{} was built from {} but says: {}", recipe.name, recipe.version, said.trim_end());
+    let output = program::combined_output(Command::new(binary).args(arguments))?;
+    let is_version =
+        |word: &str| word.trim_start_matches("CoreDNS-").trim_start_matches('v') == recipe.version;
+    if !output.split_whitespace().any(is_version) {
+        bail!("{} was built from {} but reports: {}", recipe.name, recipe.version, output.trim_end());
     }
     Ok(())
 }
 
 fn publish(incoming: &Path, place: &Path) -> Result<()> {
-    // Synced first: after a power cut the name must not stand for an empty file.
+    // Without the sync, a power failure could leave an empty file under the final name.
     File::open(incoming)
         .and_then(|file| file.sync_all())
         .and_then(|()| fs::rename(incoming, place))
@@ -110,8 +112,8 @@ mod tests {
     use super::*;
 
     #[expect(clippy::disallowed_methods, reason = "a fixture in a temporary directory")]
-    fn saying(directory: &Path, version: &str) -> PathBuf {
-        let binary = directory.join("says-a-version");
+    fn fake_binary(directory: &Path, version: &str) -> PathBuf {
+        let binary = directory.join("fake-apiserver");
         fs::write(&binary, format!("#!/bin/sh\n[ \"$1\" = --version ] && echo 'Kubernetes {version}'\n"))
             .unwrap();
         fs::set_permissions(&binary, fs::Permissions::from_mode(0o755)).unwrap();
@@ -132,11 +134,12 @@ mod tests {
     }
 
     #[test]
-    fn a_binary_of_another_version_is_refused() {
+    fn a_binary_of_another_version_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
-        check_version(&recipe(), &saying(directory.path(), "v1.37.2")).unwrap();
-        let error = check_version(&recipe(), &saying(directory.path(), "v1.37.20")).unwrap_err().to_string();
-        assert_eq!(error, "kube-apiserver was built from 1.37.2 but says: Kubernetes v1.37.20");
+        check_version(&recipe(), &fake_binary(directory.path(), "v1.37.2")).unwrap();
+        let error =
+            check_version(&recipe(), &fake_binary(directory.path(), "v1.37.20")).unwrap_err().to_string();
+        assert_eq!(error, "kube-apiserver was built from 1.37.2 but reports: Kubernetes v1.37.20");
     }
 
     #[test]

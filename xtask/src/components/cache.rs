@@ -1,5 +1,5 @@
-//! Where built binaries lie: one directory per project, version and fingerprint, never changed once
-//! a binary is in it, and one directory of links per set. Two runs do not collide: the second waits.
+//! The cache of upstream binaries. `built/` has one directory per project, version and fingerprint.
+//! `sets/` has one directory of links per set. A lock allows one build at a time.
 
 use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::symlink;
@@ -15,7 +15,7 @@ pub(crate) struct Cache {
     root: PathBuf,
 }
 
-/// Released when dropped, by the kernel also when we are killed.
+/// Released when dropped or when the process exits.
 #[must_use]
 pub(crate) struct Lock(#[expect(dead_code, reason = "held, never read")] File);
 
@@ -24,12 +24,12 @@ impl Cache {
         Ok(Self { root: checkout::cache_directory()?.join("components") })
     }
 
-    /// Where the binary of a recipe belongs.
+    /// The path of a recipe's binary.
     pub(crate) fn binary(&self, recipe: &Recipe) -> PathBuf {
         self.root.join("built").join(&recipe.built_in).join(&recipe.name)
     }
 
-    /// The directory with links to all binaries of a set; its name tells every fingerprint in it.
+    /// The directory of links for a set. Its name contains the fingerprint of every member.
     pub(crate) fn set_directory(&self, set: &ComponentSet) -> PathBuf {
         let mut prints: Vec<_> =
             set.recipes.iter().filter_map(|recipe| recipe.built_in.rsplit('-').next()).collect();
@@ -37,7 +37,7 @@ impl Cache {
         self.root.join("sets").join(format!("{}-{}", set.name, prints.join("-")))
     }
 
-    /// Waits until no other run builds.
+    /// Waits until no other process is building.
     pub(crate) fn lock(&self) -> Result<Lock> {
         let path = self.root.join("lock");
         create_directory(&self.root)?;
@@ -45,7 +45,7 @@ impl Cache {
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                eprintln!("another process builds components: waiting for its lock on {}", path.display());
+                eprintln!("Waiting for another build to release {}", path.display());
                 file.lock().with_context(|| format!("cannot lock {}", path.display()))?;
             }
             Err(TryLockError::Error(error)) => {
@@ -56,7 +56,7 @@ impl Cache {
     }
 }
 
-/// Makes the set's directory of links, or finishes a half-made one.
+/// Creates the set's directory of links, or completes a partial one.
 pub(crate) fn link_set(directory: &Path, recipes: &[Recipe]) -> Result<()> {
     create_directory(directory)?;
     for recipe in recipes {
@@ -70,18 +70,19 @@ pub(crate) fn link_set(directory: &Path, recipes: &[Recipe]) -> Result<()> {
     }
     Ok(())
 }
-/// Whether every link of the set is there and leads to what was built.
+
+/// Whether every link of the set exists and leads to a binary.
 pub(crate) fn is_complete(directory: &Path, recipes: &[Recipe]) -> bool {
     recipes.iter().all(|recipe| directory.join(&recipe.name).exists())
 }
 
-/// Puts copies of a set's binaries into a directory of the user's choice.
+/// Copies the binaries of a set into `output`.
 pub(crate) fn copy_out(set: &Path, output: &Path) -> Result<()> {
     create_directory(output)?;
     for name in super::names(set)? {
         let (source, target) = (set.join(&name), output.join(&name));
         let incoming = output.join(format!(".{name}.{}", std::process::id()));
-        // By way of a rename, because a binary that runs cannot be written over.
+        // A running binary cannot be overwritten, but it can be replaced by a rename.
         fs::copy(&source, &incoming)
             .and_then(|_| fs::rename(&incoming, &target))
             .with_context(|| format!("cannot copy {} to {}", source.display(), target.display()))?;
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_leads_to_the_binaries_of_its_own_fingerprints() {
+    fn a_set_links_to_the_binaries_with_its_fingerprints() {
         let directory = tempfile::tempdir().unwrap();
         let cache = Cache { root: directory.path().into() };
         let kept = ComponentSet {
@@ -146,11 +147,11 @@ mod tests {
         assert_eq!(super::super::names(&output).unwrap(), ["etcd", "kubectl"]);
         assert!(fs::symlink_metadata(output.join("etcd")).unwrap().is_file());
         fs::remove_file(cache.binary(&recipes[0])).unwrap();
-        assert!(!is_complete(&set, &recipes), "a link to nothing is no binary");
+        assert!(!is_complete(&set, &recipes), "a dangling link must not count");
     }
 
     #[test]
-    fn the_lock_keeps_others_out_until_it_is_dropped() {
+    fn the_lock_is_exclusive_until_it_is_dropped() {
         let directory = tempfile::tempdir().unwrap();
         let cache = Cache { root: directory.path().join("components") };
         let lock = cache.lock().unwrap();

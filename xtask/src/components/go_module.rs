@@ -1,5 +1,4 @@
-//! What a go.mod pins: the language version, module versions and the programs to build (its `tool`
-//! directives). It reads only the three directives it needs; `go build` is the judge of the file.
+//! Reads the `go`, `require` and `tool` directives of a go.mod. `go build` validates the rest.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,9 +7,9 @@ use anyhow::{Context, Result};
 
 pub(crate) struct GoModule {
     pub(crate) folder: PathBuf,
-    /// The `go` directive: the oldest Go that builds it.
+    /// The `go` directive: the minimum Go version.
     pub(crate) go: String,
-    /// Import paths of programs, in the file's order.
+    /// The import paths of the programs to build, in the order of the file.
     pub(crate) tools: Vec<String>,
     requirements: Vec<(String, String)>,
 }
@@ -41,7 +40,7 @@ impl GoModule {
             }
         }
         if module.go.is_empty() {
-            anyhow::bail!("no `go` directive: write the oldest Go version that builds it");
+            anyhow::bail!("the `go` directive is missing: add the minimum Go version");
         }
         Ok(module)
     }
@@ -107,7 +106,7 @@ replace (
     }
 
     #[test]
-    fn what_is_not_pinned_is_an_error_that_names_it() {
+    fn the_error_for_a_missing_pin_names_the_module() {
         let module = GoModule::parse(Path::new("folder"), TEXT).unwrap();
         let error = module.version_of("example.test/absent").unwrap_err().to_string();
         assert_eq!(error, "folder/go.mod does not require example.test/absent");

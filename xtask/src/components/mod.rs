@@ -1,5 +1,7 @@
-//! `cargo xtask components`: the upstream binaries of one Kubernetes version, built once from the
-//! Go modules pinned in tests/support/upstream/, kept outside the checkout. Downloads nothing but modules.
+//! `cargo xtask components`: builds upstream binaries from the Go modules that are pinned in
+//! tests/support/upstream, and caches them outside the checkout.
+//!
+//! Each `ensure` function builds the missing binaries of a set and returns the set's directory.
 
 mod build;
 mod cache;
@@ -16,28 +18,28 @@ pub(crate) use build::module_directory;
 pub(crate) use release::Release;
 pub(crate) use set::Tools;
 
-use crate::machine::{self, Purpose};
+use crate::requirements;
 use crate::stopwatch::Stopwatch;
 use cache::Cache;
 use set::ComponentSet;
 
-/// The newest version that the checkout pins.
+/// The newest pinned version.
 pub(crate) const DEFAULT_KUBERNETES: &str = "1.37";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// The Kubernetes version: 1.35, 1.36 or 1.37, or the exact patch version that is pinned.
+    /// Kubernetes version: 1.35, 1.36, 1.37, or the pinned patch version.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
-    /// Build tools instead of a control plane. Only a node's are of a Kubernetes version.
+    /// Build a set of test tools instead of the control plane components.
     #[arg(long, value_enum, value_name = "PURPOSE")]
     tools: Option<Tools>,
-    /// Also put the binaries themselves (not links into the cache) into this directory.
+    /// Also copy the binaries into this directory.
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
 }
 
-/// Builds what is missing; the last line on standard output is the directory with all binaries.
+/// Prints the directory that holds the binaries to stdout.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let release = Release::pinned(&arguments.kubernetes)?;
     let mut directory = match arguments.tools {
@@ -45,7 +47,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         Some(tools) => {
             ensure!(
                 arguments.kubernetes == DEFAULT_KUBERNETES,
-                "these tools are of no Kubernetes version: leave --kubernetes out"
+                "--kubernetes applies only to `--tools node`: remove it"
             );
             ensure_tools(tools)?
         }
@@ -59,50 +61,52 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Builds what is missing and gives the directory with all binaries, for `pilothouse up --components`. When all is
-/// built, it takes a fraction of a second.
+/// The binaries that `pilothouse up` needs.
+pub(crate) fn ensure_minimal(release: &Release) -> Result<PathBuf> {
+    build_set(&ComponentSet::minimal(release)?)
+}
+
+/// All control plane binaries of a release, including etcdctl and the fake cloud controller manager.
 pub(crate) fn ensure(release: &Release) -> Result<PathBuf> {
     build_set(&ComponentSet::of_release(release)?)
 }
 
-/// The same for every pinned release before the newest, oldest first.
+/// All control plane binaries of each older release, oldest first.
 pub(crate) fn ensure_older() -> Result<Vec<PathBuf>> {
     Release::older()?.iter().map(ensure).collect()
 }
 
-/// The same for the servers alone of the release before the newest, with the newest's etcd: what an upgrade of Kubernetes
-/// replaces.
-pub(crate) fn ensure_servers_before() -> Result<PathBuf> {
+/// The servers of the previous Kubernetes release with the newest etcd: the start of an upgrade.
+pub(crate) fn ensure_previous_servers() -> Result<PathBuf> {
     let before = Release::older()?.pop().context("only one release is pinned")?;
     let release = before.with_etcd_of(Release::pinned(DEFAULT_KUBERNETES)?);
     build_set(&ComponentSet::of_servers(&release)?)
 }
 
-/// The same for what nodes of a release run.
+/// The node binaries of a release.
 pub(crate) fn ensure_node(release: &Release) -> Result<PathBuf> {
     build_set(&ComponentSet::of_node(release)?)
 }
 
-/// The same for nodes of every pinned release before the newest, oldest first.
+/// The node binaries of each older release, oldest first.
 pub(crate) fn ensure_older_nodes() -> Result<Vec<PathBuf>> {
     Release::older()?.iter().map(ensure_node).collect()
 }
 
-/// The same for the tools of a purpose.
+/// A set of test tools.
 pub(crate) fn ensure_tools(tools: Tools) -> Result<PathBuf> {
     build_set(&ComponentSet::of_tools(tools)?)
 }
 
 fn build_set(set: &ComponentSet) -> Result<PathBuf> {
-    let ComponentSet { title: of, recipes, minimum_go, .. } = set;
-    machine::prepare(Purpose::Components, minimum_go)?;
+    let ComponentSet { title: set_title, recipes, minimum_go, .. } = set;
     let cache = Cache::open()?;
     let directory = cache.set_directory(set);
-    // Looked at without the lock: nobody waits for another version's build to use what is there.
+    // Checked without the lock, so that a cached set does not wait for the build of another one.
     if cache::is_complete(&directory, recipes) {
-        eprintln!("{} components of {of}: all built before", recipes.len());
         return Ok(directory);
     }
+    requirements::ensure_go(minimum_go)?;
     let _lock = cache.lock()?;
     let stopwatch = Stopwatch::start();
     let mut built = 0;
@@ -117,7 +121,7 @@ fn build_set(set: &ComponentSet) -> Result<PathBuf> {
         }
     }
     cache::link_set(&directory, recipes)?;
-    eprintln!("{} components of {of}: {built} built in {stopwatch}", recipes.len());
+    eprintln!("{set_title}: built {built} binaries in {stopwatch}");
     Ok(directory)
 }
 

@@ -1,5 +1,4 @@
-//! How each binary is built: its Go package, flags, and the fingerprint of all that decides what
-//! comes out. It builds nothing.
+//! How each upstream binary is built: its Go package, its flags, and a fingerprint of all inputs.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -11,13 +10,12 @@ use sha2::{Digest, Sha256};
 use super::go_module::GoModule;
 use super::release::{Release, pins};
 
-/// Where Kubernetes keeps the version that `--version` and /version tell.
+/// The packages whose variables `--version` and /version report.
 const VERSION_PACKAGES: [&str; 2] = ["k8s.io/component-base/version", "k8s.io/client-go/pkg/version"];
 
-/// The tags of upstream's own release builds: without them the linker keeps gRPC's tracing, and with it all methods.
-const KUBERNETES_TAGS: &str = "selinux,notest,grpcnotrace";
-
-const NO_SERVERS: [&str; 2] = ["kubectl", "cloud-controller-manager"];
+/// The tags of upstream's release builds. Without them the linker keeps gRPC tracing, which turns
+/// off the removal of unused methods.
+pub(super) const KUBERNETES_TAGS: &str = "selinux,notest,grpcnotrace";
 
 #[derive(Clone)]
 pub(crate) struct Recipe {
@@ -26,23 +24,23 @@ pub(crate) struct Recipe {
     pub(crate) version: String,
     /// The folder of the go.mod.
     pub(crate) folder: PathBuf,
-    /// An import path or, for our fake cloud controller manager, a file; for a copy, the folder below the module.
+    /// An import path, the main.go of one of our own programs, or the folder to copy.
     pub(crate) package: String,
-    /// The module of which a folder is copied as it is, where nothing is to be built.
+    /// If set, `package` is a folder of this module and is copied instead of built.
     pub(crate) copied_from: &'static str,
     pub(crate) linker_flags: String,
     pub(crate) tags: &'static str,
-    /// The directory below the cache's that holds it: project, version and fingerprint.
+    /// The name of its directory in the cache: project, version and fingerprint.
     pub(crate) built_in: String,
 }
 
-/// One Go module of which some programs are wanted, and how they are told their version.
+/// A pinned Go module that provides tools, and how their version is set.
 pub(crate) struct Source {
     /// The folder below tests/support/upstream/.
     pub(crate) folder: &'static str,
-    /// The module whose version counts; empty for a program of our own.
+    /// The module that determines the version. Empty for one of our own programs.
     pub(crate) module: &'static str,
-    /// The version of a program of our own, in the folder's main.go.
+    /// The version of one of our own programs.
     pub(crate) own_version: &'static str,
     /// The variable that holds the version, if the linker must set it.
     pub(crate) version_variable: &'static str,
@@ -50,14 +48,14 @@ pub(crate) struct Source {
     pub(crate) kubernetes_variables: &'static [&'static str],
     pub(crate) is_kubernetes: bool,
     pub(crate) tags: &'static str,
-    /// The only binary's name, where upstream's does not tell which one it is.
+    /// A new name for the module's only binary, if two modules would use the same name.
     pub(crate) binary: &'static str,
-    /// A folder of the module that its programs read when they run.
+    /// A folder of the module that its programs read at run time.
     pub(crate) data: &'static str,
 }
 
 impl Source {
-    /// A folder, with nothing special about it.
+    /// A source with default settings.
     pub(crate) const fn folder(folder: &'static str) -> Self {
         Self {
             folder,
@@ -91,7 +89,7 @@ impl Source {
 }
 
 impl Recipe {
-    /// Every program of a module that is pinned for a purpose of its own.
+    /// The recipes for all programs of a source.
     pub(crate) fn of_source(source: &Source, module: &GoModule) -> Result<Vec<Self>> {
         let own = source.module.is_empty();
         let version = if own { source.own_version.to_owned() } else { module.version_of(source.module)? };
@@ -124,17 +122,17 @@ impl Recipe {
         Ok(recipes)
     }
 
-    /// Every binary of a release, the quick ones first.
+    /// All binaries of a release, fastest build first.
     pub(crate) fn all(release: &Release) -> Result<Vec<Self>> {
         let mut recipes = etcd(release)?;
         recipes.extend(kubernetes(release)?);
         Ok(recipes)
     }
 
-    /// The same without what no control plane runs in Pods of its own accord: kubectl, and our fake.
-    pub(crate) fn servers(release: &Release) -> Result<Vec<Self>> {
+    /// The binaries of a release, except those in `excluded`.
+    pub(crate) fn all_except(release: &Release, excluded: &[&str]) -> Result<Vec<Self>> {
         let mut recipes = Self::all(release)?;
-        recipes.retain(|recipe| !NO_SERVERS.contains(&recipe.name.as_str()));
+        recipes.retain(|recipe| !excluded.contains(&recipe.name.as_str()));
         Ok(recipes)
     }
 }
@@ -157,7 +155,7 @@ fn kubernetes(release: &Release) -> Result<Vec<Recipe>> {
     let fingerprint = fingerprint(&inputs, &format!("{linker_flags} {KUBERNETES_TAGS}"))?;
     let built_in = format!("kubernetes-{version}-{fingerprint}");
     let mut recipes = recipes(module, version, &linker_flags, KUBERNETES_TAGS, &built_in);
-    // Built within the same module, so that its framework is always of the API server's version.
+    // The fake is built inside this module, so that it always matches the API server's version.
     recipes.push(Recipe {
         name: "cloud-controller-manager".to_owned(),
         version: version.clone(),
@@ -191,7 +189,7 @@ fn recipes(
     module.tools.iter().map(recipe).collect()
 }
 
-/// The last element of the import path that is not a major version; two are named otherwise.
+/// The last element of the import path that is not a major version, with two exceptions.
 fn binary_name(package: &str) -> String {
     match package {
         "go.etcd.io/etcd/server/v3" => return "etcd".to_owned(),
@@ -227,7 +225,7 @@ fn fingerprint(files: &[&PathBuf], flags: &str) -> Result<String> {
     let mut hash = Sha256::new();
     for file in files {
         let content = read(file)?;
-        // The length keeps content from moving between two files unseen.
+        // With the length, moving bytes from one file to the next changes the hash.
         hash.update(content.len().to_be_bytes());
         hash.update(content);
     }
@@ -249,14 +247,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn binaries_are_named_as_upstream_names_them() {
+    fn binaries_have_their_upstream_names() {
         assert_eq!(binary_name("k8s.io/kubernetes/cmd/kube-apiserver"), "kube-apiserver");
         assert_eq!(binary_name("go.etcd.io/etcd/etcdctl/v3"), "etcdctl");
         assert_eq!(binary_name("go.etcd.io/etcd/server/v3"), "etcd");
     }
 
     #[test]
-    fn a_release_has_all_that_a_control_plane_needs() {
+    fn a_release_has_all_control_plane_binaries() {
         let recipes = Recipe::all(&Release::pinned("1.37").unwrap()).unwrap();
         let names: Vec<_> = recipes.iter().map(|recipe| recipe.name.as_str()).collect();
         for name in [
@@ -274,15 +272,15 @@ mod tests {
     }
 
     #[test]
-    fn an_upgrade_begins_with_old_servers_and_the_etcd_that_stays() {
+    fn an_upgrade_starts_with_old_servers_and_the_newest_etcd() {
         let (older, newer) = (Release::pinned("1.36").unwrap(), Release::pinned("1.37").unwrap());
         let (kubernetes, etcd) = (older.kubernetes_version.clone(), newer.etcd_version.clone());
-        let recipes = Recipe::servers(&older.with_etcd_of(newer)).unwrap();
+        let recipes = super::super::ComponentSet::of_servers(&older.with_etcd_of(newer)).unwrap().recipes;
         let (kubernetes, etcd) = (kubernetes.as_str(), etcd.as_str());
-        let told: Vec<_> =
+        let versions: Vec<_> =
             recipes.iter().map(|recipe| (recipe.name.as_str(), recipe.version.as_str())).collect();
         assert_eq!(
-            told,
+            versions,
             [
                 ("etcdctl", etcd),
                 ("etcdutl", etcd),

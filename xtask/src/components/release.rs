@@ -1,5 +1,5 @@
-//! Which Kubernetes versions can be asked for, and the etcd each runs with. Versions themselves
-//! stand in the go.mod files alone; here is only which folders belong together.
+//! The supported Kubernetes versions and the etcd version of each. Patch versions are pinned only
+//! in the go.mod files.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -8,10 +8,10 @@ use anyhow::{Result, bail};
 
 use super::go_module::GoModule;
 use crate::checkout;
-use crate::machine::compare_versions;
+use crate::requirements::compare_versions;
 
-/// The minors, oldest first, the etcd folder of each (the etcd that upstream's own kubeadm of that minor runs), and the folder of
-/// what its nodes run.
+/// Minor version, etcd folder and node folder, oldest first. The etcd version is the one that
+/// kubeadm installs for that minor version.
 const MINORS: [(&str, &str, &str); 3] = [
     ("1.35", "etcd-3.6", "kubernetes-node-1.35"),
     ("1.36", "etcd-3.6", "kubernetes-node-1.36"),
@@ -34,7 +34,7 @@ impl Release {
         let version = asked.trim_start_matches('v');
         let Some((minor, etcd_folder, node_folder)) = folders(version) else {
             let known: Vec<_> = MINORS.iter().map(|(minor, ..)| *minor).collect();
-            bail!("no components for Kubernetes {asked}: ask for one of {}", known.join(", "));
+            bail!("Kubernetes {asked} is not supported: use one of {}", known.join(", "));
         };
         let kubernetes = GoModule::read(&pins().join(format!("kubernetes-{minor}")))?;
         let etcd = GoModule::read(&pins().join(etcd_folder))?;
@@ -42,24 +42,24 @@ impl Release {
         let etcd_version = etcd.version_of("go.etcd.io/etcd/server/v3")?;
         if version != minor && version != kubernetes_version {
             bail!(
-                "Kubernetes {version} is not pinned: ask for {kubernetes_version}, \
+                "Kubernetes {version} is not pinned: use {kubernetes_version}, \
                  or change tests/support/upstream/kubernetes-{minor}/go.mod"
             );
         }
         Ok(Self { kubernetes, kubernetes_version, etcd, etcd_version, node_folder })
     }
 
-    /// Those before the newest, oldest first: with them upgrades begin.
+    /// All releases except the newest, oldest first.
     pub(crate) fn older() -> Result<Vec<Self>> {
         MINORS[..MINORS.len() - 1].iter().map(|(minor, ..)| Self::pinned(minor)).collect()
     }
 
-    /// This Kubernetes with the etcd of another release.
+    /// This Kubernetes version with the etcd version of another release.
     pub(crate) fn with_etcd_of(self, other: Self) -> Self {
         Self { etcd: other.etcd, etcd_version: other.etcd_version, ..self }
     }
 
-    /// The oldest Go that builds all of it.
+    /// The minimum Go version that builds both projects.
     pub(crate) fn minimum_go(&self) -> String {
         let (kubernetes, etcd) = (&self.kubernetes.go, &self.etcd.go);
         if compare_versions(kubernetes, etcd).is_lt() { etcd.clone() } else { kubernetes.clone() }
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_minor_is_pinned_to_a_patch_of_its_own() {
+    fn every_minor_version_is_pinned_to_a_matching_patch() {
         for (minor, etcd_folder, _) in MINORS {
             let release = Release::pinned(minor).unwrap();
             assert!(release.kubernetes_version.starts_with(&format!("{minor}.")), "{release}");
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn upgrades_begin_with_every_minor_but_the_newest() {
+    fn the_older_releases_are_all_but_the_newest_in_order() {
         let newest = Release::pinned(super::super::DEFAULT_KUBERNETES).unwrap();
         let older = Release::older().unwrap();
         assert_eq!(older.len(), MINORS.len() - 1);
@@ -108,17 +108,17 @@ mod tests {
     }
 
     #[test]
-    fn the_exact_version_may_be_asked_for() {
+    fn the_pinned_patch_version_is_accepted() {
         let pinned = Release::pinned("1.37").unwrap().kubernetes_version;
         assert_eq!(Release::pinned(&format!("v{pinned}")).unwrap().kubernetes_version, pinned);
     }
 
     #[test]
-    fn what_is_not_pinned_is_refused_with_what_is() {
-        let refusal = |asked| Release::pinned(asked).err().unwrap().to_string();
-        assert!(refusal("1.30").ends_with("ask for one of 1.35, 1.36, 1.37"));
-        assert!(refusal("1.370").starts_with("no components"));
+    fn an_unknown_version_is_rejected_with_the_known_ones() {
+        let error = |asked| Release::pinned(asked).err().unwrap().to_string();
+        assert!(error("1.30").ends_with("use one of 1.35, 1.36, 1.37"));
+        assert!(error("1.370").contains("is not supported"));
         let pinned = Release::pinned("1.37").unwrap().kubernetes_version;
-        assert!(refusal("1.37.999").contains(&format!("ask for {pinned}")));
+        assert!(error("1.37.999").contains(&format!("use {pinned}")));
     }
 }

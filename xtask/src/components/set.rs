@@ -1,39 +1,37 @@
-//! What is built together: the control plane of a release, or the tools of a purpose. It says which Go modules a set
-//! consists of and where they keep their version. It builds nothing.
+//! The sets of binaries that are built together, and the Go modules that each set comes from.
 
 use anyhow::Result;
 
 use super::DEFAULT_KUBERNETES;
 use super::go_module::GoModule;
-use super::recipe::{Recipe, Source};
+use super::recipe::{KUBERNETES_TAGS, Recipe, Source};
 use super::release::{Release, pins};
-use crate::machine::compare_versions;
+use crate::requirements::compare_versions;
 
-/// Binaries that are wanted together in one directory.
+/// Binaries that are linked into one directory.
 pub(crate) struct ComponentSet {
-    /// For people.
+    /// The name in progress messages.
     pub(crate) title: String,
-    /// The beginning of its directory's name.
+    /// The prefix of the directory's name.
     pub(crate) name: String,
     pub(crate) recipes: Vec<Recipe>,
     pub(crate) minimum_go: String,
 }
 
-/// Tools that a release of a control plane does not need.
+/// Tools that only tests need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Tools {
-    /// What a node runs: kubelet, kube-proxy, containerd, CNI plugins; and the cluster DNS.
+    /// kubelet, kube-proxy, containerd, the CNI plugins and CoreDNS.
     Node,
-    /// What checks and installs the chart: helm-3, helm-4, helm-unittest, kubeconform.
+    /// Helm 3, Helm 4, helm-unittest and kubeconform.
     Chart,
-    /// What enforces network policies on a node: Cilium's agent and CNI plugin, and its programs for the kernel as source.
+    /// Cilium's agent, CNI plugin and BPF sources, to enforce network policies.
     Policies,
 }
 
 const PAUSE_VERSION: &str = "1.0.0";
-const KUBERNETES_TAGS: &str = "selinux,notest,grpcnotrace";
 
-/// What nodes of every version run. Quick ones first.
+/// The node binaries that are the same for every Kubernetes version.
 const NODE: [Source; 2] = [
     Source {
         module: "github.com/containernetworking/plugins",
@@ -67,7 +65,7 @@ const CHART: [Source; 4] = [
     Source {
         module: "helm.sh/helm/v3",
         version_variable: "helm.sh/helm/v3/internal/version.version",
-        // Otherwise it takes itself for one of Kubernetes 1.20 and refuses charts that need a newer one.
+        // Without these, Helm assumes Kubernetes 1.20 and rejects charts that need a newer version.
         kubernetes_variables: &["helm.sh/helm/v3/pkg/chartutil", "helm.sh/helm/v3/pkg/lint/rules"],
         binary: "helm-3",
         ..Source::folder("helm-3")
@@ -88,7 +86,7 @@ const POLICIES: [Source; 1] = [Source {
 }];
 
 impl ComponentSet {
-    /// All that a control plane of this release consists of.
+    /// All control plane binaries of a release.
     pub(crate) fn of_release(release: &Release) -> Result<Self> {
         Ok(Self {
             title: release.to_string(),
@@ -98,27 +96,34 @@ impl ComponentSet {
         })
     }
 
-    /// What an upgrade from this release replaces.
-    pub(crate) fn of_servers(release: &Release) -> Result<Self> {
-        let whole = Self::of_release(release)?;
+    /// The binaries that `pilothouse up` needs.
+    pub(crate) fn minimal(release: &Release) -> Result<Self> {
         Ok(Self {
-            title: format!("{release}, its servers alone"),
-            name: format!("{}-servers", whole.name),
-            recipes: Recipe::servers(release)?,
-            ..whole
+            name: format!("minimal-{}", release.kubernetes_version),
+            recipes: Recipe::all_except(release, &["etcdctl", "cloud-controller-manager"])?,
+            ..Self::of_release(release)?
         })
     }
 
-    /// The tools of a purpose; a node's are the newest release's.
+    /// The binaries that the upstream images of a release contain.
+    pub(crate) fn of_servers(release: &Release) -> Result<Self> {
+        Ok(Self {
+            name: format!("{}-servers", release.kubernetes_version),
+            recipes: Recipe::all_except(release, &["kubectl", "cloud-controller-manager"])?,
+            ..Self::of_release(release)?
+        })
+    }
+
+    /// A set of test tools. Node binaries are those of the newest release.
     pub(crate) fn of_tools(tools: Tools) -> Result<Self> {
         match tools {
             Tools::Node => Self::of_node(&Release::pinned(DEFAULT_KUBERNETES)?),
-            Tools::Chart => Self::of_sources("the chart's tools", "chart", CHART.iter()),
-            Tools::Policies => Self::of_sources("what enforces policies", "policies", POLICIES.iter()),
+            Tools::Chart => Self::of_sources("Chart tools", "chart", CHART.iter()),
+            Tools::Policies => Self::of_sources("Cilium", "policies", POLICIES.iter()),
         }
     }
 
-    /// What a node of this release runs.
+    /// The node binaries of a release.
     pub(crate) fn of_node(release: &Release) -> Result<Self> {
         let kubernetes = Source {
             module: "k8s.io/kubernetes",
@@ -126,7 +131,7 @@ impl ComponentSet {
             tags: KUBERNETES_TAGS,
             ..Source::folder(release.node_folder)
         };
-        let title = format!("a node of Kubernetes {}", release.kubernetes_version);
+        let title = format!("Node binaries for Kubernetes {}", release.kubernetes_version);
         Self::of_sources(&title, "node", [&PAUSE].into_iter().chain(&NODE).chain([&kubernetes, &CLUSTER_DNS]))
     }
 
@@ -153,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_hold_what_they_promise() {
+    fn tool_sets_contain_the_documented_binaries() {
         assert_eq!(names(Tools::Chart), ["kubeconform", "helm-4", "helm-3", "helm-unittest"]);
         assert_eq!(names(Tools::Policies), ["bpf", "cilium-agent", "cilium-cni"]);
         let node = names(Tools::Node);
@@ -168,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_of_its_control_planes_version() {
+    fn the_kubelet_has_the_version_of_its_control_plane() {
         let newest = Release::pinned(DEFAULT_KUBERNETES).unwrap();
         for release in Release::older().unwrap().iter().chain([&newest]) {
             let set = ComponentSet::of_node(release).unwrap();

@@ -1,8 +1,7 @@
-//! The static binaries and the builder's context made of them, as linux/ARCHITECTURE/NAME.
-//! Refuses a binary that is not static: it would not start in an image that holds nothing else.
+//! Builds the static binaries and copies them into the build context of images/Dockerfile.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -10,43 +9,44 @@ use anyhow::{Context, Result};
 use super::static_binary;
 use crate::architecture::Architecture;
 use crate::cargo_metadata::{Package, Workspace};
-use crate::stopwatch::Stopwatch;
 use crate::{products, program};
 
-/// A binary in the context.
-pub(super) struct Binary {
-    pub(super) name: String,
-    pub(super) version: String,
-    pub(super) size: u64,
-}
-
-/// Builds them, checks each and lays them out.
-pub(super) fn lay_out(
-    workspace: &Workspace,
+/// Builds and checks each binary and adds it to `context`. Returns each package with the size of
+/// its binary in bytes.
+pub(super) fn prepare_context<'a>(
+    workspace: &'a Workspace,
     profile: &str,
     architecture: Architecture,
     context: &Path,
-) -> Result<Vec<Binary>> {
-    let folder = context.join("linux").join(architecture.name());
-    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let stopwatch = Stopwatch::start();
-    program::run(&mut products::static_in_pods(workspace, profile, architecture))?;
-    eprintln!("static binaries ({profile}) built in {stopwatch}");
-    let built = products::static_directory_for(workspace, profile, architecture.target());
-    products::in_pods(workspace).map(|package| lay_out_one(package, architecture, &built, &folder)).collect()
+) -> Result<Vec<(&'a Package, u64)>> {
+    program::run(&mut products::image_build(workspace, profile, architecture))?;
+    let directory = workspace.target_directory.join(architecture.target()).join(profile);
+    let prepare = |package: &'a Package| {
+        let binary = directory.join(&package.name);
+        let content = fs::read(&binary).with_context(|| format!("cannot read {}", binary.display()))?;
+        static_binary::check(&content, architecture)
+            .with_context(|| format!("cannot put {} into an image", binary.display()))?;
+        add_to_context(&binary, &package.name, architecture, context)?;
+        Ok((package, content.len() as u64))
+    };
+    products::in_pods(workspace).map(prepare).collect()
 }
 
-fn lay_out_one(package: &Package, architecture: Architecture, built: &Path, folder: &Path) -> Result<Binary> {
-    let binary = built.join(&package.name);
-    let content = fs::read(&binary).with_context(|| format!("cannot read {}", binary.display()))?;
-    static_binary::demand(&content, architecture.name())
-        .with_context(|| format!("{} cannot be an image", binary.display()))?;
-    let place = folder.join(&package.name);
-    // By way of a rename: an image built at the same time sees a whole file.
-    let incoming = folder.join(format!(".{}.{}", package.name, std::process::id()));
-    fs::copy(&binary, &incoming)
-        .and_then(|_| fs::set_permissions(&incoming, fs::Permissions::from_mode(0o755)))
-        .and_then(|()| fs::rename(&incoming, &place))
-        .with_context(|| format!("cannot copy {} to {}", binary.display(), place.display()))?;
-    Ok(Binary { name: package.name.clone(), version: package.version.clone(), size: content.len() as u64 })
+/// Creates the image's root filesystem: the binary, and a link to it named `entrypoint`.
+pub(super) fn add_to_context(
+    binary: &Path,
+    name: &str,
+    architecture: Architecture,
+    context: &Path,
+) -> Result<()> {
+    let root = context.join("linux").join(architecture.name()).join(name);
+    // The rename keeps a concurrent build from seeing a partial file.
+    let partial = context.join(format!(".{name}.{}", std::process::id()));
+    let link = root.join("entrypoint");
+    fs::create_dir_all(&root)
+        .and_then(|()| fs::copy(binary, &partial))
+        .and_then(|_| fs::set_permissions(&partial, fs::Permissions::from_mode(0o755)))
+        .and_then(|()| fs::rename(&partial, root.join(name)))
+        .and_then(|()| if link.is_symlink() { Ok(()) } else { symlink(name, &link) })
+        .with_context(|| format!("cannot copy {} to {}", binary.display(), root.display()))
 }

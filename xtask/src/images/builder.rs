@@ -1,31 +1,32 @@
-//! buildah with a storage of its own, gone when dropped: Dockerfile and context in, OCI archives out.
-//! Refuses to touch the user's own images and containers.
+//! Builds images with buildah and writes them as OCI archives. buildah gets temporary storage, so
+//! the user's own images and containers are not touched.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::provenance::Provenance;
+use super::source_commit::SourceCommit;
 use crate::{checkout, program};
 
-/// One image to be built.
-pub(super) struct Order<'order> {
-    /// The stage of the Dockerfile, which is the binary's name.
-    pub(super) name: &'order str,
+/// The image to build.
+pub(super) struct ImageSpec<'a> {
+    /// The name of the binary.
+    pub(super) name: &'a str,
+    pub(super) description: &'a str,
     /// `amd64` or `arm64`.
-    pub(super) architecture: &'order str,
-    /// The full name with tag that the archive says.
-    pub(super) reference: &'order str,
-    pub(super) version: &'order str,
-    pub(super) provenance: &'order Provenance,
+    pub(super) architecture: &'a str,
+    /// The image name with its tag.
+    pub(super) reference: &'a str,
+    pub(super) version: &'a str,
+    pub(super) commit: &'a SourceCommit,
 }
 
-/// What became of it.
+/// The result of a build.
 pub(super) struct Built {
-    /// The digest of the manifest: the image's identity.
+    /// The digest of the manifest.
     pub(super) digest: String,
-    /// Bytes of the archive, whose layer is compressed.
+    /// The size of the archive in bytes. Its layer is compressed.
     pub(super) archive_size: u64,
 }
 
@@ -34,36 +35,38 @@ pub(super) struct Builder {
 }
 
 impl Builder {
-    /// `storage` is made anew, and removed at the end.
+    /// Creates an empty `storage` directory, which is removed on drop.
     pub(super) fn open(storage: PathBuf) -> Result<Self> {
         remove(&storage)?;
         std::fs::create_dir_all(&storage).with_context(|| format!("cannot create {}", storage.display()))?;
         Ok(Self { storage })
     }
 
-    /// Builds one stage of images/Dockerfile from `context` and writes it to `archive`.
-    pub(super) fn build(&self, order: &Order<'_>, context: &Path, archive: &Path) -> Result<Built> {
+    /// Builds images/Dockerfile with `context` and writes the image to `archive`.
+    pub(super) fn build(&self, image: &ImageSpec<'_>, context: &Path, archive: &Path) -> Result<Built> {
         let dockerfile = checkout::root().join("images/Dockerfile");
         let mut build = self.buildah("build");
-        // Nothing is run in the image, so chroot needs no more rights than any other; it works inside containers.
+        // The Dockerfile runs no command, so chroot isolation is enough. It also works in containers.
         build.args(["--quiet", "--isolation", "chroot", "--identity-label=false", "--format", "oci"]);
-        build.args(["--platform", &format!("linux/{}", order.architecture)]);
-        build.args(["--timestamp", &order.provenance.epoch.to_string()]);
+        build.args(["--platform", &format!("linux/{}", image.architecture)]);
+        build.args(["--timestamp", &image.commit.epoch.to_string()]);
         for (name, value) in [
-            ("TARGETARCH", order.architecture),
-            ("VERSION", order.version),
-            ("REVISION", &order.provenance.revision),
-            ("CREATED", &order.provenance.created()),
+            ("TARGETARCH", image.architecture),
+            ("NAME", image.name),
+            ("DESCRIPTION", image.description),
+            ("VERSION", image.version),
+            ("REVISION", &image.commit.revision),
+            ("CREATED", &image.commit.created()),
         ] {
             build.args(["--build-arg", &format!("{name}={value}")]);
         }
-        build.args(["--target", order.name, "--tag", order.reference, "--file"]).arg(dockerfile).arg(context);
+        build.args(["--tag", image.reference, "--file"]).arg(dockerfile).arg(context);
         program::output(&mut build)?;
-        self.write(order.reference, archive)
+        self.write(image.reference, archive)
     }
 
     fn write(&self, reference: &str, archive: &Path) -> Result<Built> {
-        // buildah adds to an archive that is there.
+        // buildah would append to an existing archive.
         remove_file(archive)?;
         let digest_file = self.storage.join("digest");
         let mut push = self.buildah("push");
@@ -72,16 +75,16 @@ impl Builder {
         program::output(&mut push)?;
         let digest = std::fs::read_to_string(&digest_file)
             .with_context(|| format!("cannot read {}", digest_file.display()))?;
-        let size = archive.metadata().with_context(|| format!("cannot look at {}", archive.display()))?.len();
+        let size = archive.metadata().with_context(|| format!("cannot read {}", archive.display()))?.len();
         Ok(Built { digest: digest.trim().to_owned(), archive_size: size })
     }
 
     fn buildah(&self, subcommand: &str) -> Command {
         let mut command = program::program("buildah");
         command.arg("--root").arg(self.storage.join("root")).arg("--runroot").arg(self.storage.join("run"));
-        // vfs needs no mounts and no kernel module, and these images are one small file each.
+        // vfs needs no mounts or kernel modules, and it is fast enough for one small file.
         command.args(["--storage-driver", "vfs", "--log-level", "error", subcommand]);
-        // A user's storage.conf may name options that only another driver takes.
+        // The user's storage.conf may set options that vfs rejects.
         command.env("CONTAINERS_STORAGE_CONF", "/dev/null").env("TMPDIR", &self.storage);
         command
     }
@@ -90,7 +93,7 @@ impl Builder {
 impl Drop for Builder {
     fn drop(&mut self) {
         if let Err(error) = remove(&self.storage) {
-            eprintln!("note: {error:#}");
+            eprintln!("warning: {error:#}");
         }
     }
 }
@@ -115,45 +118,48 @@ fn remove_file(file: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
-    use crate::machine;
+    use crate::architecture::Architecture;
+    use crate::images::binaries::add_to_context;
 
     const NAME: &str = "etcd-supervisor";
 
-    /// A context with a file that stands for the binary; the builder copies it and never looks into it.
-    fn built(directory: &Path, epoch: u64) -> String {
-        let binaries = directory.join("context/linux/amd64");
-        fs::create_dir_all(&binaries).unwrap();
-        fs::copy(checkout::root().join("LICENSE"), binaries.join(NAME)).unwrap();
+    /// Builds an image with a text file in place of the binary and returns its digest.
+    fn build(directory: &Path, epoch: u64) -> String {
+        let context = directory.join("context");
+        add_to_context(&checkout::root().join("LICENSE"), NAME, Architecture::Amd64, &context).unwrap();
         let builder = Builder::open(directory.join("storage")).unwrap();
-        let provenance = Provenance { epoch, revision: "0123".to_owned() };
-        let order = Order {
+        let image = ImageSpec {
             name: NAME,
+            description: "A test image",
             architecture: "amd64",
-            reference: "docker.io/pilothouse/etcd-supervisor:0.1.0",
+            reference: "localhost/etcd-supervisor:0.1.0",
             version: "0.1.0",
-            provenance: &provenance,
+            commit: &SourceCommit { epoch, revision: "0123".to_owned() },
         };
         let archive = directory.join("image.tar");
-        let built = builder.build(&order, &directory.join("context"), &archive).unwrap();
+        let built = builder.build(&image, &context, &archive).unwrap();
         assert_eq!(built.archive_size, archive.metadata().unwrap().len());
+
+        let format = "--format={{.OCIv1.Config.User}} {{.OCIv1.Config.Entrypoint}} {{.OCIv1.Config.Labels}}";
+        let config =
+            program::output(builder.buildah("inspect").args(["--type=image", format, image.reference]))
+                .unwrap();
+        assert!(config.starts_with("65532:65532 [/entrypoint] "), "{config}");
+        for label in ["title:etcd-supervisor", "description:A test image", "version:0.1.0"] {
+            assert!(config.contains(&format!("org.opencontainers.image.{label}")), "{config}");
+        }
         built.digest
     }
 
-    /// Different folders, storages, file times and moments; only what is in the context and the epoch count.
     #[test]
-    fn the_same_input_gives_the_same_digest() {
-        if machine::find("buildah").is_none() {
-            // `cargo xtask test` installs it or refuses; a bare `cargo test` on a machine without it must not fail.
-            return;
-        }
+    #[ignore = "needs buildah: run by the install suite"]
+    fn the_digest_depends_only_on_the_context_and_the_commit() {
         let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let digest = built(one.path(), 1_700_000_000);
+        let digest = build(one.path(), 1_700_000_000);
         assert!(digest.starts_with("sha256:") && digest.len() == 71, "{digest}");
-        assert_eq!(built(two.path(), 1_700_000_000), digest);
-        assert_ne!(built(two.path(), 1_700_000_001), digest, "the epoch is part of the image");
-        assert!(!one.path().join("storage").exists(), "the storage is gone");
+        assert_eq!(build(two.path(), 1_700_000_000), digest);
+        assert_ne!(build(two.path(), 1_700_000_001), digest, "the epoch is part of the image");
+        assert!(!one.path().join("storage").exists(), "the storage must be removed");
     }
 }

@@ -1,132 +1,146 @@
-//! `cargo xtask test`: everything that must pass, as named steps in a fixed order. It stops at the
-//! first that fails, and tells every step's time.
+//! `cargo xtask test`: runs test suites by name and reports the result and time of each (ADR 31).
 
-mod ahead;
-mod licences;
-mod steps;
+mod lint;
+mod suites;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
+use clap::builder::{PossibleValue, PossibleValuesParser};
+
+pub(crate) use suites::use_static_binaries;
 
 use crate::components::{DEFAULT_KUBERNETES, Release};
-use crate::machine::{self, Purpose};
+use crate::requirements;
 use crate::scratch::Scratch;
 use crate::stopwatch::Stopwatch;
-use ahead::Ahead;
-use steps::{AS_ROOT, FAULTS_ON_NODES, ON_REQUEST, Run, STEPS, Step};
+use suites::{Context, SUITES, Suite};
+
+const ALL: &str = "all";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// The Kubernetes version for the end-to-end tests, and of the API server to which `chart` installs: 1.35, 1.36 or 1.37.
+    /// Suites to run, separated by commas. The times are for 2 cores and warm caches.
+    #[arg(
+        long = "suite",
+        value_name = "NAME",
+        value_delimiter = ',',
+        default_value = "unit,smoke",
+        value_parser = suite_names(),
+    )]
+    suites: Vec<String>,
+    /// Kubernetes version: 1.35, 1.36 or 1.37. Suites that use nodes always run the newest.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
-    /// Run only this step; may be given several times. `caches` (all compiling, no test) and `hosted-faults` run only when
-    /// they are asked for.
-    #[arg(long = "step", value_name = "NAME", value_parser = STEPS.map(|step| step.name))]
-    steps: Vec<String>,
-    /// Only compile what the steps need: how a run calls itself.
-    #[arg(long, hide = true)]
-    ahead: bool,
+    /// Arguments for the test binaries, such as part of a test name.
+    #[arg(last = true, value_name = "TEST ARGUMENTS")]
+    harness_options: Vec<String>,
+}
+
+fn suite_names() -> PossibleValuesParser {
+    let suites = SUITES.iter().map(|suite| PossibleValue::new(suite.name).help(suite.help));
+    PossibleValuesParser::new(suites.chain([PossibleValue::new(ALL).help("Every suite above")]))
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let release = Release::pinned(&arguments.kubernetes)?;
-    let chosen = chosen(&arguments.steps);
-    if arguments.ahead {
-        return ahead::work(&release, &chosen);
+    let suites = select(&arguments.suites);
+    requirements::ensure(&suites.iter().flat_map(|suite| suite.needs).copied().collect::<Vec<_>>())?;
+    if suites.iter().any(|suite| suite.needs_go) {
+        requirements::ensure_go(&release.minimum_go())?;
     }
-    let with_policies = chosen.iter().any(|step| step.name == FAULTS_ON_NODES);
-    if let Some(step) = chosen.iter().find(|step| AS_ROOT.contains(&step.name)) {
-        machine::demand_root(&format!("the step {}", step.name))?;
-    }
-    machine::prepare(if with_policies { Purpose::Policies } else { Purpose::Tests }, &release.minimum_go())?;
     let scratch = Scratch::claim()?;
-    let run = Run { release, scratch: scratch.path() };
-    let _ahead = Ahead::begin(&run, &chosen)?;
-    let report = run_steps(&chosen, |step| (step.run)(&run));
-    eprint!("\n{}", report.table());
-    println!("{}", report.closing_line());
-    match report.failure {
-        Some((name, error)) => bail!("step {name}: {error:#}"),
-        None => Ok(()),
-    }
+    let context = Context::new(release, scratch.path(), &arguments.harness_options)?;
+    let outcomes = run_suites(&suites, |suite| (suite.run)(&context));
+    println!("\n{}", summary(&outcomes));
+    let failed: Vec<_> =
+        outcomes.iter().filter(|outcome| !outcome.passed).map(|outcome| outcome.name).collect();
+    ensure!(failed.is_empty(), "to repeat what failed, run: cargo xtask test --suite {}", failed.join(","));
+    Ok(())
 }
 
-fn chosen(names: &[String]) -> Vec<Step> {
-    let wanted = |step: &Step| match names {
-        [] => !ON_REQUEST.contains(&step.name),
-        names => names.iter().any(|name| name == step.name),
-    };
-    STEPS.into_iter().filter(wanted).collect()
+/// The named suites, fastest first.
+fn select(names: &[String]) -> Vec<&'static Suite> {
+    SUITES.iter().filter(|suite| names.iter().any(|name| name == suite.name || name == ALL)).collect()
 }
 
-#[derive(Default)]
-struct Report {
-    passed: Vec<(&'static str, String)>,
-    failure: Option<(&'static str, anyhow::Error)>,
-    not_run: Vec<&'static str>,
+struct Outcome {
+    name: &'static str,
+    passed: bool,
+    time: String,
 }
 
-fn run_steps(steps: &[Step], run: impl Fn(&Step) -> Result<()>) -> Report {
-    let mut report = Report::default();
-    for step in steps {
-        if report.failure.is_some() {
-            report.not_run.push(step.name);
-            continue;
-        }
-        eprintln!("\n=== {}: {}", step.name, step.purpose);
+/// Continues after a failure, so that one run shows every failing suite.
+fn run_suites(suites: &[&Suite], run: impl Fn(&Suite) -> Result<()>) -> Vec<Outcome> {
+    let run_one = |suite: &&Suite| {
+        eprintln!("\n=== {}: {}", suite.name, suite.help);
         let stopwatch = Stopwatch::start();
-        match run(step) {
-            Ok(()) => {
-                eprintln!("=== {}: passed in {stopwatch}", step.name);
-                report.passed.push((step.name, stopwatch.to_string()));
-            }
-            Err(error) => {
-                eprintln!("=== {}: failed after {stopwatch}", step.name);
-                report.failure = Some((step.name, error));
-            }
-        }
-    }
-    report
+        let result = run(suite).inspect_err(|error| eprintln!("=== {} failed: {error:#}", suite.name));
+        Outcome { name: suite.name, passed: result.is_ok(), time: stopwatch.to_string() }
+    };
+    suites.iter().map(run_one).collect()
 }
 
-impl Report {
-    fn table(&self) -> String {
-        let passed = self.passed.iter().map(|(name, time)| format!("{name:12} passed   {time}\n"));
-        let failed = self.failure.iter().map(|(name, _)| format!("{name:12} FAILED\n"));
-        let not_run = self.not_run.iter().map(|name| format!("{name:12} not run\n"));
-        passed.chain(failed).chain(not_run).collect()
-    }
-
-    fn closing_line(&self) -> String {
-        format!("{} passed, {} failed", self.passed.len(), usize::from(self.failure.is_some()))
-    }
+fn summary(outcomes: &[Outcome]) -> String {
+    let row = |outcome: &Outcome| {
+        format!("{:12} {}   {}", outcome.name, if outcome.passed { "passed" } else { "FAILED" }, outcome.time)
+    };
+    let passed = outcomes.iter().filter(|outcome| outcome.passed).count();
+    let total = format!("suites: {passed} passed, {} failed", outcomes.len() - passed);
+    outcomes.iter().map(row).chain([total]).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use clap::Parser;
 
-    #[test]
-    fn the_first_failure_ends_the_run_and_is_counted() {
-        let report = run_steps(&chosen(&[]), |step| {
-            anyhow::ensure!(step.name != "tidy", "a finding");
-            Ok(())
-        });
-        assert_eq!(report.closing_line(), "1 passed, 1 failed");
-        assert_eq!(report.failure.as_ref().unwrap().0, "tidy");
-        assert_eq!(report.passed.len() + 1 + report.not_run.len(), chosen(&[]).len());
-        assert!(report.table().contains("tidy         FAILED\n"), "{}", report.table());
+    use super::*;
+    use crate::requirements::Need;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        test: Arguments,
+    }
+
+    fn selected(line: &[&str]) -> Vec<&'static Suite> {
+        select(&Line::try_parse_from([&["test"], line].concat()).unwrap().test.suites)
+    }
+
+    fn names(suites: &[&Suite]) -> Vec<&'static str> {
+        suites.iter().map(|suite| suite.name).collect()
     }
 
     #[test]
-    fn steps_run_in_their_own_order_however_they_are_asked_for() {
-        let names = chosen(&["tidy".to_owned(), "format".to_owned()])
-            .iter()
-            .map(|step| step.name)
-            .collect::<Vec<_>>();
-        assert_eq!(names, ["format", "tidy"]);
-        assert_eq!(chosen(&[]).len(), STEPS.len() - ON_REQUEST.len());
-        let there_is = |name: &&str| STEPS.iter().any(|step| step.name == *name);
-        assert!(ON_REQUEST.iter().chain(&AS_ROOT).all(there_is));
+    fn the_default_suites_need_only_protoc_and_go() {
+        let suites = selected(&[]);
+        assert_eq!(names(&suites), ["unit", "smoke"]);
+        assert!(suites.iter().all(|suite| suite.needs == [Need::Protoc]));
+    }
+
+    #[test]
+    fn suites_run_in_a_fixed_order() {
+        assert_eq!(
+            names(&selected(&["--suite", "chart,unit", "--suite", "lint"])),
+            ["unit", "lint", "chart"]
+        );
+        assert_eq!(selected(&["--suite", "all"]).len(), SUITES.len());
+    }
+
+    #[test]
+    fn the_help_of_a_suite_says_whether_it_needs_root_and_go() {
+        for suite in &SUITES {
+            assert_eq!(suite.help.contains("root"), suite.needs.contains(&Need::Root), "{}", suite.name);
+            assert_eq!(suite.help.contains("Go"), suite.needs_go, "{}", suite.name);
+        }
+    }
+
+    #[test]
+    fn a_failed_suite_is_counted_and_later_suites_still_run() {
+        let outcomes = run_suites(&selected(&[]), |suite| {
+            ensure!(suite.name != "unit", "a test failed");
+            Ok(())
+        });
+        let summary = summary(&outcomes);
+        assert!(summary.starts_with("unit         FAILED"), "{summary}");
+        assert!(summary.ends_with("\nsuites: 1 passed, 1 failed"), "{summary}");
     }
 }

@@ -1,4 +1,4 @@
-//! Rule: no file or folder has a name that says nothing of what it owns.
+//! Rule: the name of a file or folder says what is inside.
 
 use super::Finding;
 use super::tree::Tree;
@@ -12,7 +12,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
             let stem = element.split_once('.').map_or(element, |(stem, _)| stem);
             if BANNED.contains(&stem) {
                 findings
-                    .push(Finding::new(path, format!("`{stem}` says nothing: name it after what it owns")));
+                    .push(Finding::new(path, format!("`{stem}` is too vague: name it after its content")));
             }
         }
     }
@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn empty_names_are_found_in_files_and_folders() {
+    fn vague_names_of_files_and_folders_are_reported() {
         let tree = Tree::of(&[
             ("crates/one/src/utils.rs", ""),
             ("crates/common/src/lib.rs", ""),
@@ -34,7 +34,7 @@ mod tests {
     }
 
     #[test]
-    fn full_names_that_contain_them_pass() {
+    fn longer_names_that_contain_these_words_pass() {
         let tree =
             Tree::of(&[("bin/controller-manager-supervisor/src/main.rs", ""), ("docs/utilities.md", "")]);
         assert_eq!(check(&tree), []);

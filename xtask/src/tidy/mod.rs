@@ -1,14 +1,13 @@
-//! `cargo xtask tidy`: what compilers do not check, one module per rule. Rules are pure functions over
-//! a tree of texts; only `tree` reads the disk.
+//! `cargo xtask tidy`: checks the repository's conventions, with one module per rule.
 
-mod dependency_direction;
-mod file_length;
+mod adr_numbers;
 mod file_names;
-mod machine_traces;
+mod layers;
+mod links;
+mod local_paths;
 mod module_docs;
-mod numbered_decisions;
-mod pure_cores;
-mod rooms;
+mod no_io;
+mod packages;
 mod rust_source;
 mod tree;
 
@@ -20,7 +19,7 @@ use crate::cargo_metadata::Workspace;
 use crate::checkout;
 use tree::Tree;
 
-/// One broken rule at one place, with the remedy in the message.
+/// A violation of a rule. The message includes the remedy.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
     path: String,
@@ -49,24 +48,24 @@ impl fmt::Display for Finding {
 
 const TREE_RULES: [fn(&Tree) -> Vec<Finding>; 7] = [
     module_docs::check,
-    file_length::check,
+    links::check,
     file_names::check,
-    pure_cores::check,
-    rooms::check,
-    machine_traces::check,
-    numbered_decisions::check,
+    no_io::check,
+    packages::check,
+    local_paths::check,
+    adr_numbers::check,
 ];
 
 pub(crate) fn run() -> Result<()> {
     let tree = Tree::read(checkout::root())?;
     let mut findings: Vec<Finding> = TREE_RULES.iter().flat_map(|rule| rule(&tree)).collect();
-    findings.extend(dependency_direction::check(&Workspace::read()?));
+    findings.extend(layers::check(&Workspace::read()?, &tree));
     findings.sort_by(|left, right| (&left.path, left.line).cmp(&(&right.path, right.line)));
     for finding in &findings {
         eprintln!("{finding}");
     }
     if !findings.is_empty() {
-        bail!("{} findings: each line above says what to change", findings.len());
+        bail!("{} problems, listed above", findings.len());
     }
     eprintln!("{} files are tidy", tree.len());
     Ok(())

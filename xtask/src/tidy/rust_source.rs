@@ -1,7 +1,6 @@
-//! Rust text without its comments and the contents of its strings, so that rules about code do not
-//! trip over prose. It knows tokens only as far as that needs; lines stay where they are.
+//! Removes comments and string literals from Rust source, so that rules see only code.
 
-/// The code alone: everything else becomes spaces.
+/// Replaces comments and literals with spaces. Line numbers stay the same.
 pub(crate) fn code(text: &str) -> String {
     let mut code = String::with_capacity(text.len());
     let mut rest = text;
@@ -64,7 +63,7 @@ fn string(text: &str) -> usize {
     text.len()
 }
 
-/// `r"…"` and `r#"…"#`; nothing when it is an identifier that begins with r.
+/// The length of `r"…"` or `r#"…"#`, or 0 for an identifier that starts with r.
 fn raw_string(text: &str) -> usize {
     let hashes = text[1..].bytes().take_while(|byte| *byte == b'#').count();
     let opening = 1 + hashes;
@@ -76,7 +75,7 @@ fn raw_string(text: &str) -> usize {
     content.find(&end).map_or(text.len(), |at| opening + 1 + at + end.len())
 }
 
-/// A character literal; nothing when it is a lifetime.
+/// The length of a character literal, or 0 for a lifetime.
 fn character(text: &str) -> usize {
     let mut characters = text.char_indices().skip(1);
     match (characters.next(), characters.next()) {
@@ -99,14 +98,14 @@ mod tests {
     }
 
     #[test]
-    fn comments_go_and_lines_stay() {
+    fn comments_are_removed_and_lines_are_kept() {
         let text = "a // tokio\n/* tokio /* nested */ kube */ b\nc";
         assert_eq!(words(text), ["a", "b", "c"]);
         assert_eq!(code(text).lines().count(), 3);
     }
 
     #[test]
-    fn contents_of_strings_go() {
+    fn strings_are_removed() {
         assert_eq!(words(r#"x = "a \" tokio" ;"#), ["x", "=", ";"]);
         assert_eq!(words(r##"x = r#"a " tokio"# ;"##), ["x", "=", ";"]);
         assert_eq!(words("x = b\"tokio\" ;"), ["x", "=", "b", ";"]);

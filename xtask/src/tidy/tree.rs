@@ -1,4 +1,4 @@
-//! The checkout as texts by path. It leaves out what git and builds own and what is not text.
+//! Loads the text files of the checkout.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,10 +6,10 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-/// Never ours, whatever lies in them.
+/// Folders that hold no sources.
 const SKIPPED: [&str; 2] = [".git", "target"];
 
-/// Paths below the root, with slashes, and their texts.
+/// The content of each file by its relative path.
 #[derive(Default)]
 pub(crate) struct Tree(BTreeMap<String, String>);
 
@@ -30,7 +30,7 @@ impl Tree {
                 self.read_folder(&entry.path(), &format!("{path}/"))?;
             } else if kind.is_file() {
                 let bytes = fs::read(entry.path()).with_context(|| format!("cannot read {path}"))?;
-                // What is not UTF-8 is a picture or a binary: no rule here reads those.
+                // Files that are not UTF-8 are pictures or binaries, which no rule checks.
                 if let Ok(text) = String::from_utf8(bytes) {
                     self.0.insert(path, text);
                 }
@@ -47,8 +47,8 @@ impl Tree {
         self.files().filter(|(path, _)| has_extension(path, "rs"))
     }
 
-    pub(crate) fn has(&self, path: &str) -> bool {
-        self.0.contains_key(path)
+    pub(crate) fn text(&self, path: &str) -> Option<&str> {
+        self.0.get(path).map(String::as_str)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     #[expect(clippy::disallowed_methods, reason = "fixtures in a temporary directory")]
-    fn texts_are_read_and_the_rest_is_left_out() {
+    fn only_text_files_outside_git_and_target_are_read() {
         let root = tempfile::tempdir().unwrap();
         for folder in ["crates/one/src", ".git", "target/debug", ".ci"] {
             fs::create_dir_all(root.path().join(folder)).unwrap();

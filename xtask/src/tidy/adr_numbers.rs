@@ -1,4 +1,4 @@
-//! Rule: decisions are numbered from 0001 without gaps or doubles, so that a number cites exactly one.
+//! Rule: ADRs are numbered from 0001 without gaps or duplicates.
 
 use super::Finding;
 use super::tree::Tree;
@@ -41,12 +41,12 @@ mod tests {
     }
 
     #[test]
-    fn a_row_from_one_passes() {
+    fn consecutive_numbers_from_one_pass() {
         assert!(findings(&["README.md", "0001-one-etcd.md", "0002-two.md"]).is_empty());
     }
 
     #[test]
-    fn gaps_doubles_and_other_names_do_not() {
+    fn gaps_duplicates_and_other_names_are_reported() {
         assert_eq!(
             findings(&["0001-one.md", "0003-three.md", "0004-four.md"]),
             ["number 0003 where 0002 is next"]

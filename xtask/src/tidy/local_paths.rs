@@ -1,10 +1,10 @@
-//! Rule: no committed text tells of the machine it was written on: no absolute paths of it, and no
-//! host names of package registries, which differ between machines and belong in their settings.
+//! Rule: no file contains an absolute path of a developer's machine or the host name of a package
+//! registry. Both differ between machines.
 
 use super::Finding;
 use super::tree::Tree;
 
-/// Written in two pieces, so that this file does not break its own rule.
+/// Each name is split in two, so that this file passes its own rule.
 const HOSTS: [&str; 8] = [
     concat!("crates", ".io"),
     concat!("proxy.golang", ".org"),
@@ -18,7 +18,7 @@ const HOSTS: [&str; 8] = [
 
 const PATHS: [&str; 2] = [concat!("/wo", "rk/"), concat!("/ro", "ot/")];
 
-/// Cargo writes the default registry into it by itself, on every machine the same.
+/// Cargo writes the default registry into this file, the same on every machine.
 const GENERATED: [&str; 1] = ["Cargo.lock"];
 
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
@@ -26,15 +26,11 @@ pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     for (path, text) in tree.files().filter(|(path, _)| !GENERATED.contains(path)) {
         for (index, line) in text.lines().enumerate() {
             if let Some(host) = HOSTS.into_iter().find(|host| line.contains(host)) {
-                findings.push(Finding::at(
-                    path,
-                    index + 1,
-                    format!("names the registry host {host}: leave it out"),
-                ));
+                findings.push(Finding::at(path, index + 1, format!("remove the registry host {host}")));
             }
             if let Some(trace) = PATHS.into_iter().find(|trace| has_absolute(line, trace)) {
                 let message =
-                    format!("holds {trace}, a path of one machine: make it relative or an argument");
+                    format!("{trace} exists only on one machine: use a relative path or an argument");
                 findings.push(Finding::at(path, index + 1, message));
             }
         }
@@ -42,7 +38,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Whether the path begins there, rather than going on from something ("frame/work/").
+/// Whether `path` starts an absolute path in this line, unlike "frame/work/".
 fn has_absolute(line: &str, path: &str) -> bool {
     line.match_indices(path).any(|(start, _)| {
         let before = line[..start].chars().next_back();

@@ -1,0 +1,222 @@
+//! The test suites. Each suite builds what it needs, so it can run alone.
+//!
+//! A suite with real binaries is one test target with `test = false`, which plain `cargo test`
+//! skips. Inside such a target, `#[ignore]` marks the tests of the nightly suite.
+
+use std::env;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::lint;
+use crate::cargo_metadata::Workspace;
+use crate::components::{self, DEFAULT_KUBERNETES, Release, Tools};
+use crate::requirements::Need::{self, Faults, Images, Nodes, Policies, Protoc, Root};
+use crate::{chart, images, management_cluster, products, program, requirements, scratch};
+
+pub(super) struct Suite {
+    pub(super) name: &'static str,
+    /// What the suite checks, how long it takes and what it needs. Shown by `--help`.
+    pub(super) help: &'static str,
+    pub(super) needs: &'static [Need],
+    pub(super) needs_go: bool,
+    pub(super) run: fn(&Context<'_>) -> Result<()>,
+}
+
+pub(super) static SUITES: [Suite; 10] = [
+    Suite {
+        name: "unit",
+        help: "Unit and property tests, the same as `cargo test`. 3 min",
+        needs: &[Protoc],
+        needs_go: false,
+        run: unit,
+    },
+    Suite {
+        name: "smoke",
+        help: "Start, failover and restart of a real control plane. 2 min, needs Go",
+        needs: &[Protoc],
+        needs_go: true,
+        run: smoke,
+    },
+    Suite {
+        name: "lint",
+        help: "Formatting, conventions, clippy, rustdoc and licenses. 4 min",
+        needs: &[Protoc],
+        needs_go: false,
+        run: |context| lint::run(&context.workspace),
+    },
+    Suite {
+        name: "chart",
+        help: "Helm chart checks that need no nodes. 2 min, needs Go",
+        needs: &[Protoc],
+        needs_go: true,
+        run: chart,
+    },
+    Suite {
+        name: "install",
+        help: "The README's Helm commands on real nodes. 3 min, needs root and Go",
+        needs: &[Root, Protoc, Images, Nodes],
+        needs_go: true,
+        run: install,
+    },
+    Suite {
+        name: "etcd",
+        help: "Membership, defragmentation and recovery with real etcd. 8 min, needs root and Go",
+        needs: &[Root, Protoc, Faults],
+        needs_go: true,
+        run: |context| context.run(&mut context.local("etcd")?, &[]),
+    },
+    Suite {
+        name: "e2e",
+        help: "Failover, rotation and bad input on one machine. 15 min, needs root and Go",
+        needs: &[Root, Protoc, Faults],
+        needs_go: true,
+        run: |context| context.run(&mut context.local("e2e")?, &[]),
+    },
+    Suite {
+        name: "robustness",
+        help: "Seeded random faults under load. 6 min, needs root and Go",
+        needs: &[Root, Protoc, Faults],
+        needs_go: true,
+        run: |context| context.run(&mut context.local("robustness")?, &[]),
+    },
+    Suite {
+        name: "hosted",
+        help: "Install, reconfigure and upgrade the chart on real nodes. 15 min, needs root and Go",
+        needs: &[Root, Protoc, Images, Nodes],
+        needs_go: true,
+        run: hosted,
+    },
+    Suite {
+        name: "nightly",
+        help: "Long fault tests, all versions and all rounds. 3 h, needs root and Go",
+        needs: &[Root, Protoc, Images, Nodes, Faults, Policies],
+        needs_go: true,
+        run: nightly,
+    },
+];
+
+/// The module of the `hosted` target that makes up the `install` suite.
+const README_TESTS: &str = "readme::";
+/// The component directories of older versions, oldest first.
+const UPGRADE_FROM: &str = "PILOTHOUSE_UPGRADE_FROM";
+
+/// The settings that all suites of a run share.
+pub(super) struct Context<'a> {
+    release: Release,
+    workspace: Workspace,
+    /// The directory for the temporary files of tests.
+    scratch: &'a Path,
+    test_arguments: &'a [String],
+}
+
+fn unit(context: &Context<'_>) -> Result<()> {
+    program::run(context.cargo_test().args(["--quiet", "--"]).args(context.test_arguments))
+}
+
+fn smoke(context: &Context<'_>) -> Result<()> {
+    context.run(&mut context.with_debug_binaries("smoke")?, &[])
+}
+
+fn chart(context: &Context<'_>) -> Result<()> {
+    chart::check()?;
+    let mut command = context.with_debug_binaries("chart")?;
+    management_cluster::use_helm(&mut command)?;
+    context.run(&mut command, &[])
+}
+
+fn install(context: &Context<'_>) -> Result<()> {
+    // xtask's own ignored test checks that image builds are reproducible.
+    program::run(context.cargo_test().args(["--bin", "xtask", "--", "--ignored"]))?;
+    context.run(&mut context.on_nodes("hosted")?, &[README_TESTS])
+}
+
+fn hosted(context: &Context<'_>) -> Result<()> {
+    let mut command = context.on_nodes("hosted")?;
+    command.env(UPGRADE_FROM, components::ensure_previous_servers()?);
+    context.run(&mut command, &["--skip", README_TESTS])
+}
+
+fn nightly(context: &Context<'_>) -> Result<()> {
+    let older = env::join_paths(components::ensure_older()?)?;
+    let mut e2e = context.with_static_binaries("e2e", &Release::pinned(DEFAULT_KUBERNETES)?)?;
+    e2e.env(UPGRADE_FROM, &older).env("PILOTHOUSE_ROUNDS", "full");
+    let mut nodes = context.on_nodes("nodes")?;
+    let mut hosted = context.on_nodes("hosted")?;
+    hosted.env(UPGRADE_FROM, &older);
+    hosted.env("PILOTHOUSE_POLICY_TOOLS", components::ensure_tools(Tools::Policies)?);
+    hosted.env("PILOTHOUSE_OLDER_NODE_TOOLS", env::join_paths(components::ensure_older_nodes()?)?);
+    // All three targets run even if one fails.
+    let results = [
+        context.run(&mut e2e, &["--include-ignored"]),
+        context.run(&mut nodes, &[]),
+        context.run(&mut hosted, &["--ignored"]),
+    ];
+    results.into_iter().collect()
+}
+
+/// Builds the static binaries and tells `command` where they and the upstream binaries are.
+///
+/// Tests with a wrong clock use the debug binaries, because a static binary cannot preload
+/// libfaketime.
+pub(crate) fn use_static_binaries(
+    command: &mut Command,
+    workspace: &Workspace,
+    release: &Release,
+) -> Result<()> {
+    program::run(&mut products::static_build(workspace))?;
+    program::run(&mut products::debug_build(workspace))?;
+    command.env("PILOTHOUSE_COMPONENTS", components::ensure(release)?);
+    command.env("PILOTHOUSE_BINARIES", products::static_directory(workspace));
+    command.env("PILOTHOUSE_PRELOADABLE_BINARIES", products::debug_directory(workspace));
+    command.envs(requirements::libfaketime().map(|library| ("PILOTHOUSE_FAKE_CLOCK", library)));
+    Ok(())
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn new(release: Release, scratch: &'a Path, test_arguments: &'a [String]) -> Result<Self> {
+        Ok(Self { release, workspace: Workspace::read()?, scratch, test_arguments })
+    }
+
+    /// Always selects the whole workspace. Fewer packages would mean other features and a rebuild.
+    fn cargo_test(&self) -> Command {
+        let mut command = program::cargo();
+        command.args(["test", "--workspace", "--no-fail-fast"]).env(scratch::VARIABLE, self.scratch);
+        command
+    }
+
+    fn with_debug_binaries(&self, target: &str) -> Result<Command> {
+        program::run(&mut products::debug_build(&self.workspace))?;
+        let mut command = self.cargo_test();
+        command.args(["--test", target]);
+        command.env("PILOTHOUSE_COMPONENTS", components::ensure_minimal(&self.release)?);
+        command.env("PILOTHOUSE_BINARIES", products::debug_directory(&self.workspace));
+        Ok(command)
+    }
+
+    fn with_static_binaries(&self, target: &str, release: &Release) -> Result<Command> {
+        let mut command = self.cargo_test();
+        use_static_binaries(command.args(["--test", target]), &self.workspace, release)?;
+        Ok(command)
+    }
+
+    /// A test target that runs control planes directly on this machine.
+    fn local(&self, target: &str) -> Result<Command> {
+        self.with_static_binaries(target, &self.release)
+    }
+
+    /// A test target that runs the images on test nodes.
+    fn on_nodes(&self, target: &str) -> Result<Command> {
+        let mut command = self.with_static_binaries(target, &Release::pinned(DEFAULT_KUBERNETES)?)?;
+        images::with_profile(products::TEST_PROFILE)?;
+        management_cluster::use_nodes(&mut command)?;
+        Ok(command)
+    }
+
+    /// Runs one test at a time: a second control plane on two cores would cause timeouts.
+    fn run(&self, command: &mut Command, selection: &[&str]) -> Result<()> {
+        command.args(["--", "--test-threads=1", "--nocapture"]);
+        program::run(command.args(selection).args(self.test_arguments))
+    }
+}
