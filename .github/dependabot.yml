@@ -1,0 +1,15 @@
+# The Go modules in tests/support/upstream pin Kubernetes and etcd. Update them by hand, as the
+# README in that folder describes.
+version: 2
+updates:
+  - package-ecosystem: cargo
+    directory: /
+    schedule:
+      interval: weekly
+    groups:
+      compatible:
+        update-types: [minor, patch]
+  - package-ecosystem: github-actions
+    directories: [/, /.github/actions/setup]
+    schedule:
+      interval: monthly

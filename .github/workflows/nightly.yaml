@@ -1,0 +1,30 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  suite:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 330
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [etcd, e2e, robustness, hosted, nightly]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - name: Run the ${{ matrix.suite }} suite
+        env:
+          SUITE: ${{ matrix.suite }}
+        run: sudo --preserve-env env "PATH=$PATH" cargo --locked xtask test --suite "$SUITE"
+      - name: Make the cache readable for the runner
+        if: always()
+        run: sudo chown --recursive "$USER" "$PILOTHOUSE_CACHE"
