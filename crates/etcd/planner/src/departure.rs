@@ -4,15 +4,15 @@
 
 use std::time::Duration;
 
-use crate::quorum::{decides, quorum, tolerated_losses};
+use crate::quorum::{has_quorum, quorum, tolerated_losses};
 
 /// So long ago a member may have served last and still count as serving: when a leader dies or freezes nobody serves for
 /// the second or two of an election, which the member must not leave in the middle of.
-pub const ELECTION_LIMIT: Duration = Duration::from_secs(5);
+pub const ELECTION_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// A peer, as seen by a member that was asked to stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PeerAtDeparture {
+pub struct PeerState {
     /// Its name.
     pub name: String,
     /// Whether its etcd answers as a voter.
@@ -37,9 +37,9 @@ pub enum PeerIntent {
     },
 }
 
-impl PeerAtDeparture {
+impl PeerState {
     /// It will stop as well, though it may not have been told yet: nobody wants any member any more.
-    pub fn goes_too(&mut self) {
+    pub fn assume_stopping(&mut self) {
         if self.intent.comes_back() {
             self.intent = PeerIntent::Leaves { runs: self.serves };
         }
@@ -56,8 +56,8 @@ impl PeerIntent {
 
 /// How the member itself does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SelfAtDeparture {
-    /// Whether it has a quorum behind it, or had one within [`ELECTION_LIMIT`].
+pub struct LocalState {
+    /// Whether it has a quorum behind it, or had one within [`ELECTION_GRACE_PERIOD`].
     pub serves: bool,
     /// Whether it leads.
     pub leads: bool,
@@ -67,40 +67,40 @@ pub struct SelfAtDeparture {
 
 /// The answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Departure {
+pub enum ShutdownDecision {
     /// Send the SIGTERM.
-    Go,
+    Proceed,
     /// Not yet, for this reason.
-    Hold(String),
+    Delay(String),
     /// All stop, and this is the leader: it would try for 7 s to hand leadership to members that are going. Once they
     /// are gone it stops at once. Not worth waiting for long.
-    LetOthersGoFirst,
+    WaitForFollowers,
 }
 
 /// Decides for `me` among `peers` (the other members that should exist). A member that serves nobody costs nothing by
 /// going. Of several that leave or restart together, the first by name goes first; the others count on it to come back.
 #[must_use]
-pub fn departure(me: &str, own: SelfAtDeparture, peers: &[PeerAtDeparture]) -> Departure {
+pub fn plan_shutdown(me: &str, own: LocalState, peers: &[PeerState]) -> ShutdownDecision {
     if !peers.iter().any(|peer| peer.intent.comes_back()) {
         let others_are_going = peers.iter().any(|peer| peer.intent == PeerIntent::Leaves { runs: true });
-        return if own.leads && others_are_going { Departure::LetOthersGoFirst } else { Departure::Go };
+        return if own.leads && others_are_going { ShutdownDecision::WaitForFollowers } else { ShutdownDecision::Proceed };
     }
     if !own.serves || no_wait_helps(own, peers) {
-        return Departure::Go;
+        return ShutdownDecision::Proceed;
     }
-    let remaining = |peer: &PeerAtDeparture| {
+    let remaining = |peer: &PeerState| {
         let goes = matches!(peer.intent, PeerIntent::Leaves { .. } | PeerIntent::Restarts);
         peer.serves && (!goes || peer.name.as_str() > me)
     };
     match enough_remain(own.voters, peers, remaining) {
-        Ok(()) => Departure::Go,
-        Err(why) => Departure::Hold(why),
+        Ok(()) => ShutdownDecision::Proceed,
+        Err(why) => ShutdownDecision::Delay(why),
     }
 }
 
-/// Whether a member among `peers` can be spared for as long as a restart takes, or why not. Stricter than [`departure`],
+/// Whether a member among `peers` can be spared for as long as a restart takes, or why not. Stricter than [`plan_shutdown`],
 /// which ends with a grace period: who does not answer, who stops and who restarts does not count, and nobody is given up.
-pub fn can_be_spared(own: SelfAtDeparture, peers: &[PeerAtDeparture]) -> Result<(), String> {
+pub fn check_restart(own: LocalState, peers: &[PeerState]) -> Result<(), String> {
     // One that has no quorum behind it takes none away.
     if !own.serves || no_wait_helps(own, peers) {
         return Ok(());
@@ -109,17 +109,17 @@ pub fn can_be_spared(own: SelfAtDeparture, peers: &[PeerAtDeparture]) -> Result<
 }
 
 /// One or two members lose their quorum by every restart, however long it waits.
-fn no_wait_helps(own: SelfAtDeparture, peers: &[PeerAtDeparture]) -> bool {
+fn no_wait_helps(own: LocalState, peers: &[PeerState]) -> bool {
     tolerated_losses(own.voters.max(peers.len() + 1)) == 0
 }
 
 fn enough_remain(
     voters: usize,
-    peers: &[PeerAtDeparture],
-    remains: impl Fn(&PeerAtDeparture) -> bool,
+    peers: &[PeerState],
+    remains: impl Fn(&PeerState) -> bool,
 ) -> Result<(), String> {
     let (remaining, missing): (Vec<_>, Vec<_>) = peers.iter().partition(|peer| remains(peer));
-    if decides(remaining.len(), voters) {
+    if has_quorum(remaining.len(), voters) {
         return Ok(());
     }
     let missing: Vec<&str> = missing.iter().map(|peer| peer.name.as_str()).collect();
@@ -137,31 +137,31 @@ mod tests {
 
     use super::*;
 
-    fn peer(name: &str, serves: bool, intent: PeerIntent) -> PeerAtDeparture {
-        PeerAtDeparture { name: name.into(), serves, intent }
+    fn peer(name: &str, serves: bool, intent: PeerIntent) -> PeerState {
+        PeerState { name: name.into(), serves, intent }
     }
 
     const LEAVES: PeerIntent = PeerIntent::Leaves { runs: true };
     const LEFT: PeerIntent = PeerIntent::Leaves { runs: false };
-    const SERVES: SelfAtDeparture = SelfAtDeparture { serves: true, leads: false, voters: 3 };
-    const LEADS: SelfAtDeparture = SelfAtDeparture { leads: true, ..SERVES };
-    const HELPLESS: SelfAtDeparture = SelfAtDeparture { serves: false, ..SERVES };
+    const SERVES: LocalState = LocalState { serves: true, leads: false, voters: 3 };
+    const LEADS: LocalState = LocalState { leads: true, ..SERVES };
+    const HELPLESS: LocalState = LocalState { serves: false, ..SERVES };
 
     #[test]
     fn holds_only_for_those_who_are_expected_back() {
-        assert_eq!(departure("a", SERVES, &[]), Departure::Go, "a single member has nobody to protect");
+        assert_eq!(plan_shutdown("a", SERVES, &[]), ShutdownDecision::Proceed, "a single member has nobody to protect");
         let (up_b, up_c) = (peer("b", true, PeerIntent::Stays), peer("c", true, PeerIntent::Stays));
-        assert_eq!(departure("a", SERVES, &[up_b.clone(), up_c.clone()]), Departure::Go);
+        assert_eq!(plan_shutdown("a", SERVES, &[up_b.clone(), up_c.clone()]), ShutdownDecision::Proceed);
         let restarting_c = peer("c", false, PeerIntent::Stays);
-        assert!(matches!(departure("a", SERVES, &[up_b.clone(), restarting_c]), Departure::Hold(_)));
+        assert!(matches!(plan_shutdown("a", SERVES, &[up_b.clone(), restarting_c]), ShutdownDecision::Delay(_)));
         let dead_c = peer("c", false, PeerIntent::Unknown);
-        assert!(matches!(departure("a", SERVES, &[up_b, dead_c.clone()]), Departure::Hold(_)));
+        assert!(matches!(plan_shutdown("a", SERVES, &[up_b, dead_c.clone()]), ShutdownDecision::Delay(_)));
         let leaving_b = peer("b", true, LEAVES);
-        assert_eq!(departure("a", SERVES, &[leaving_b, dead_c.clone()]), Departure::Go, "all stop");
+        assert_eq!(plan_shutdown("a", SERVES, &[leaving_b, dead_c.clone()]), ShutdownDecision::Proceed, "all stop");
         let helpless_b = peer("b", false, PeerIntent::Stays);
         assert_eq!(
-            departure("a", HELPLESS, &[helpless_b, dead_c]),
-            Departure::Go,
+            plan_shutdown("a", HELPLESS, &[helpless_b, dead_c]),
+            ShutdownDecision::Proceed,
             "there is no quorum to lose"
         );
     }
@@ -169,38 +169,38 @@ mod tests {
     #[test]
     fn nobody_is_held_back_for_members_that_will_be_told_to_stop() {
         let mut peers = [peer("b", true, PeerIntent::Stays), peer("c", false, PeerIntent::Unknown)];
-        assert!(matches!(departure("a", SERVES, &peers), Departure::Hold(_)));
-        peers.iter_mut().for_each(PeerAtDeparture::goes_too);
-        assert_eq!(departure("a", SERVES, &peers), Departure::Go);
-        assert_eq!(departure("a", LEADS, &peers), Departure::LetOthersGoFirst);
+        assert!(matches!(plan_shutdown("a", SERVES, &peers), ShutdownDecision::Delay(_)));
+        peers.iter_mut().for_each(PeerState::assume_stopping);
+        assert_eq!(plan_shutdown("a", SERVES, &peers), ShutdownDecision::Proceed);
+        assert_eq!(plan_shutdown("a", LEADS, &peers), ShutdownDecision::WaitForFollowers);
     }
 
     #[test]
     fn when_all_stop_the_leader_goes_last() {
         let going = [peer("b", true, LEAVES), peer("c", false, LEFT)];
-        assert_eq!(departure("a", LEADS, &going), Departure::LetOthersGoFirst);
-        assert_eq!(departure("a", SERVES, &going), Departure::Go);
+        assert_eq!(plan_shutdown("a", LEADS, &going), ShutdownDecision::WaitForFollowers);
+        assert_eq!(plan_shutdown("a", SERVES, &going), ShutdownDecision::Proceed);
         assert_eq!(
-            departure("a", LEADS, &[peer("b", false, LEFT), peer("c", false, PeerIntent::Unknown)]),
-            Departure::Go
+            plan_shutdown("a", LEADS, &[peer("b", false, LEFT), peer("c", false, PeerIntent::Unknown)]),
+            ShutdownDecision::Proceed
         );
-        assert_eq!(departure("a", LEADS, &[]), Departure::Go);
+        assert_eq!(plan_shutdown("a", LEADS, &[]), ShutdownDecision::Proceed);
     }
 
     #[test]
     fn of_two_that_leave_the_first_by_name_goes() {
         let stays = peer("c", true, PeerIntent::Stays);
-        assert_eq!(departure("a", SERVES, &[peer("b", true, LEAVES), stays.clone()]), Departure::Go);
-        assert!(matches!(departure("b", SERVES, &[peer("a", true, LEAVES), stays]), Departure::Hold(_)));
+        assert_eq!(plan_shutdown("a", SERVES, &[peer("b", true, LEAVES), stays.clone()]), ShutdownDecision::Proceed);
+        assert!(matches!(plan_shutdown("b", SERVES, &[peer("a", true, LEAVES), stays]), ShutdownDecision::Delay(_)));
     }
 
     #[test]
     fn of_one_that_restarts_and_one_that_stops_the_first_by_name_goes() {
         let (dead_c, back_c) = (peer("c", false, PeerIntent::Unknown), peer("c", true, PeerIntent::Stays));
         let restarting = |name| peer(name, true, PeerIntent::Restarts);
-        assert!(matches!(departure("a", SERVES, &[restarting("b"), dead_c]), Departure::Hold(_)));
-        assert_eq!(departure("a", SERVES, &[restarting("b"), back_c.clone()]), Departure::Go);
-        assert!(matches!(departure("b", SERVES, &[restarting("a"), back_c]), Departure::Hold(_)));
+        assert!(matches!(plan_shutdown("a", SERVES, &[restarting("b"), dead_c]), ShutdownDecision::Delay(_)));
+        assert_eq!(plan_shutdown("a", SERVES, &[restarting("b"), back_c.clone()]), ShutdownDecision::Proceed);
+        assert!(matches!(plan_shutdown("b", SERVES, &[restarting("a"), back_c]), ShutdownDecision::Delay(_)));
     }
 
     #[test]
@@ -210,34 +210,34 @@ mod tests {
         };
         let mut growing = stay(&["b", "c"]);
         growing.extend(["d", "e"].map(|name| peer(name, false, PeerIntent::Unknown)));
-        assert_eq!(departure("a", SERVES, &growing), Departure::Go, "two of three remain");
-        assert_eq!(can_be_spared(SERVES, &growing), Ok(()));
-        let shrinking = SelfAtDeparture { voters: 5, ..SERVES };
+        assert_eq!(plan_shutdown("a", SERVES, &growing), ShutdownDecision::Proceed, "two of three remain");
+        assert_eq!(check_restart(SERVES, &growing), Ok(()));
+        let shrinking = LocalState { voters: 5, ..SERVES };
         assert!(
-            matches!(departure("a", shrinking, &stay(&["b", "c"])), Departure::Hold(_)),
+            matches!(plan_shutdown("a", shrinking, &stay(&["b", "c"])), ShutdownDecision::Delay(_)),
             "two of five remain"
         );
-        assert!(can_be_spared(shrinking, &stay(&["b", "c"])).is_err());
+        assert!(check_restart(shrinking, &stay(&["b", "c"])).is_err());
     }
 
     #[test]
     fn nobody_restarts_unforced_without_a_quorum_of_others() {
         let (up_b, up_c) = (peer("b", true, PeerIntent::Stays), peer("c", true, PeerIntent::Stays));
-        assert_eq!(can_be_spared(SERVES, &[up_b.clone(), up_c]), Ok(()));
+        assert_eq!(check_restart(SERVES, &[up_b.clone(), up_c]), Ok(()));
         for absent in [PeerIntent::Unknown, PeerIntent::Stays, LEFT] {
-            assert!(can_be_spared(LEADS, &[up_b.clone(), peer("c", false, absent)]).is_err(), "{absent:?}");
+            assert!(check_restart(LEADS, &[up_b.clone(), peer("c", false, absent)]).is_err(), "{absent:?}");
         }
         for going in [PeerIntent::Restarts, LEAVES] {
-            assert!(can_be_spared(SERVES, &[up_b.clone(), peer("c", true, going)]).is_err(), "{going:?}");
+            assert!(check_restart(SERVES, &[up_b.clone(), peer("c", true, going)]).is_err(), "{going:?}");
         }
         let silent = ["b", "c"].map(|name| peer(name, false, PeerIntent::Unknown));
-        assert!(can_be_spared(SERVES, &silent).is_err(), "who is silent may serve all the same");
-        assert_eq!(can_be_spared(HELPLESS, &silent), Ok(()), "there is no quorum to lose");
-        let of_two = SelfAtDeparture { voters: 2, ..SERVES };
-        assert_eq!(can_be_spared(SelfAtDeparture { voters: 1, ..SERVES }, &[]), Ok(()));
-        assert_eq!(can_be_spared(of_two, std::slice::from_ref(&up_b)), Ok(()), "waiting helps nobody");
-        assert_eq!(departure("a", of_two, std::slice::from_ref(&up_b)), Departure::Go);
-        assert!(can_be_spared(of_two, &[up_b, peer("c", false, PeerIntent::Stays)]).is_err(), "it grows");
+        assert!(check_restart(SERVES, &silent).is_err(), "who is silent may serve all the same");
+        assert_eq!(check_restart(HELPLESS, &silent), Ok(()), "there is no quorum to lose");
+        let of_two = LocalState { voters: 2, ..SERVES };
+        assert_eq!(check_restart(LocalState { voters: 1, ..SERVES }, &[]), Ok(()));
+        assert_eq!(check_restart(of_two, std::slice::from_ref(&up_b)), Ok(()), "waiting helps nobody");
+        assert_eq!(plan_shutdown("a", of_two, std::slice::from_ref(&up_b)), ShutdownDecision::Proceed);
+        assert!(check_restart(of_two, &[up_b, peer("c", false, PeerIntent::Stays)]).is_err(), "it grows");
     }
 
     proptest! {
@@ -251,8 +251,8 @@ mod tests {
             let peers: Vec<_> =
                 states.iter().map(|(serves, intent)| peer("any", *serves, intents[*intent])).collect();
             let serving = peers.iter().filter(|peer| peer.serves).count();
-            if can_be_spared(SelfAtDeparture { voters, ..SERVES }, &peers).is_ok() {
-                prop_assert!(voters.max(peers.len() + 1) <= 2 || decides(serving, voters));
+            if check_restart(LocalState { voters, ..SERVES }, &peers).is_ok() {
+                prop_assert!(voters.max(peers.len() + 1) <= 2 || has_quorum(serving, voters));
             }
         }
 
@@ -260,14 +260,14 @@ mod tests {
         fn while_a_majority_can_stay_never_so_many_go_at_once_that_it_is_lost(
             leaves in proptest::collection::vec(any::<bool>(), 3..=5)
         ) {
-            let peers = |me: usize| -> Vec<PeerAtDeparture> {
+            let peers = |me: usize| -> Vec<PeerState> {
                 (0..leaves.len()).filter(|other| *other != me)
                     .map(|other| peer(&format!("etcd-{other}"), true, if leaves[other] { LEAVES } else { PeerIntent::Stays })).collect()
             };
             prop_assume!(leaves.iter().any(|leaves| !leaves));
             let gone = (0..leaves.len())
-                .filter(|me| leaves[*me] && departure(&format!("etcd-{me}"), SelfAtDeparture { voters: leaves.len(), ..SERVES }, &peers(*me)) == Departure::Go).count();
-            prop_assert!(decides(leaves.len() - gone, leaves.len()));
+                .filter(|me| leaves[*me] && plan_shutdown(&format!("etcd-{me}"), LocalState { voters: leaves.len(), ..SERVES }, &peers(*me)) == ShutdownDecision::Proceed).count();
+            prop_assert!(has_quorum(leaves.len() - gone, leaves.len()));
         }
     }
 }

@@ -4,7 +4,6 @@
 #![doc = include_str!("../README.md")]
 
 mod caretaker;
-mod client;
 mod defragmentation;
 mod departure;
 #[cfg(test)]
@@ -14,33 +13,27 @@ mod observation;
 mod planner;
 pub mod quorum;
 pub mod recovery;
-mod rejoin_lock;
-mod snapshot;
 mod surplus;
 mod update;
 
-pub use caretaker::{CARETAKER_PATIENCE, Care, Caretaker, ClusterView};
-pub use client::{Alarmed, DEFRAGMENT_LIMIT, EtcdError, MemberClient, MemberStatus, told};
+pub use caretaker::{LEARNER_STALL_TIMEOUT, LearnerAction, LearnerMonitor, ClusterView};
 pub use defragmentation::{
-    COMPACT_AGAIN, DISK_RESERVE, DatabaseSpace, Defragmentation, DefragmentationPolicy, Defragmenter,
-    LEAST_CALM, MemberSpace, NEAR_QUOTA_FREE_PERCENT, NEAR_QUOTA_PERCENT, Need, Order, STILL_FULL_PERCENT,
-    SpaceView, USUAL_CALM, USUAL_FREE_BYTES, USUAL_FREE_PERCENT, room,
+    COMPACTION_INTERVAL, DISK_RESERVE, DatabaseSpace, DefragmentationPlan, DefragmentationPolicy, Defragmenter,
+    MIN_STABLE_PERIOD, MemberSpace, NEAR_QUOTA_FREE_PERCENT, NEAR_QUOTA_PERCENT, DefragmentationReason, DefragmentationAction, STILL_FULL_PERCENT,
+    SpaceView, DEFAULT_STABLE_PERIOD, DEFAULT_MIN_FREE_BYTES, DEFAULT_MIN_FREE_PERCENT, has_disk_space,
 };
 pub use departure::{
-    Departure, ELECTION_LIMIT, PeerAtDeparture, PeerIntent, SelfAtDeparture, can_be_spared, departure,
+    ShutdownDecision, ELECTION_GRACE_PERIOD, PeerState, PeerIntent, LocalState, check_restart, plan_shutdown,
 };
 pub use ids::{ClusterId, MemberId};
 pub use observation::{
-    Crashes, Data, Identity, Line, ListedMember, LiveView, Observation, PeerReport, PeerView, Quorum, Record,
-    Volume, WantedMember,
+    Crashes, Data, Identity, RecordEntry, ListedMember, LiveView, Observation, PeerVolume, PeerView, Quorum, Record,
+    Volume, DesiredMember,
 };
-pub use planner::{AsideReason, CRASHES_BEFORE_DOUBT, RETRY_IN_DOUBT, Step, next_step};
-pub use rejoin_lock::{LOCK_TTL, RejoinLock};
-pub use snapshot::SnapshotPieces;
+pub use planner::{QuarantineReason, SUSPECT_DATA_CRASHES, SUSPECT_DATA_RETRY_INTERVAL, Step, next_step};
 pub use surplus::{
-    Fellow, LastRestart, Leaving, LeavingView, Removal, Surplus, SurplusView, Vote, leaving, removal,
-    restart_limit,
+    Leaving, LeavingView, MemberRole, Removal, SurplusMember, SurplusView, plan_leave, plan_removal,
 };
 pub use update::{
-    LEAST_SETTLE, MemberAtUpdate, PodAtUpdate, Turn, USUAL_SETTLE, Update, UpdateView, Updater, Victim,
+    MIN_SETTLE_TIME, RolloutMember, PodState, EvictionReason, DEFAULT_SETTLE_TIME, RolloutPlan, RolloutView, RolloutPlanner, EvictionTarget,
 };

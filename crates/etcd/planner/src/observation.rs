@@ -7,7 +7,7 @@ use crate::{ClusterId, MemberId};
 
 /// A member that should exist, as the supervisor was told.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WantedMember {
+pub struct DesiredMember {
     /// Its instance name.
     pub name: String,
     /// Where its peers reach it.
@@ -22,7 +22,7 @@ pub struct Observation {
     /// My name.
     pub me: String,
     /// All members that should exist, myself among them.
-    pub wanted: Vec<WantedMember>,
+    pub desired: Vec<DesiredMember>,
     /// My volume.
     pub volume: Volume,
     /// What is remembered outside the volumes.
@@ -81,13 +81,13 @@ pub enum Record {
     /// There is one.
     Present {
         /// The founders: name and peer URL.
-        founders: Vec<(String, String)>,
+        initial_members: Vec<(String, String)>,
         /// My line in it.
-        mine: Option<Line>,
+        mine: Option<RecordEntry>,
         /// The cluster that is served, once a member told it.
         cluster: Option<ClusterId>,
         /// Clusters that a recovery gave up.
-        given_up: Vec<ClusterId>,
+        abandoned: Vec<ClusterId>,
     },
     /// It cannot be read; the text says why and what to do.
     Unreadable(String),
@@ -95,7 +95,7 @@ pub enum Record {
 
 /// A member's line in the record.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Line {
+pub struct RecordEntry {
     /// The volume it had; none: unknown.
     pub volume_id: Option<String>,
     /// Whether it ever served.
@@ -144,16 +144,16 @@ pub struct PeerView {
     /// Whether its etcd answers at all, quorum or not.
     pub etcd_answers: bool,
     /// What its supervisor says.
-    pub report: PeerReport,
+    pub report: PeerVolume,
 }
 
 /// What a peer's supervisor says about its volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PeerReport {
+pub enum PeerVolume {
     /// We do not know where to ask.
-    NotAskable,
+    NoEndpoint,
     /// It did not answer, or does not know yet.
-    Silent,
+    Unresponsive,
     /// There is no data on its volume.
     Empty,
     /// There is data on its volume.
@@ -168,14 +168,14 @@ pub struct Crashes {
     /// How long ago the last one was.
     pub since_last: Duration,
     /// Whether its data was already set aside for that, so that doing it again would help nobody.
-    pub data_was_set_aside: bool,
+    pub data_was_quarantined: bool,
 }
 
 impl ListedMember {
     /// Whether this entry stands for the wanted member.
     #[must_use]
-    pub fn stands_for(&self, wanted: &WantedMember) -> bool {
-        self.peer_urls.contains(&wanted.peer_url) || self.name == wanted.name
+    pub fn matches(&self, desired: &DesiredMember) -> bool {
+        self.peer_urls.contains(&desired.peer_url) || self.name == desired.name
     }
 }
 

@@ -15,14 +15,14 @@ pub const fn tolerated_losses(voters: usize) -> usize {
 
 /// Whether `serving` of `voters` can decide.
 #[must_use]
-pub const fn decides(serving: usize, voters: usize) -> bool {
+pub const fn has_quorum(serving: usize, voters: usize) -> bool {
     voters > 0 && serving >= quorum(voters)
 }
 
 /// Whether the others can still decide after one voter that does not serve is removed. `serving` does not count it.
 #[must_use]
 pub const fn removal_is_safe(serving: usize, voters: usize) -> bool {
-    voters > 1 && decides(serving, voters - 1)
+    voters > 1 && has_quorum(serving, voters - 1)
 }
 
 #[cfg(test)]
@@ -35,7 +35,7 @@ mod tests {
     fn the_usual_sizes() {
         assert_eq!([1, 2, 3, 4, 5].map(quorum), [1, 2, 2, 3, 3]);
         assert_eq!([1, 2, 3, 4, 5].map(tolerated_losses), [0, 0, 1, 1, 2]);
-        assert!(!decides(0, 0) && !removal_is_safe(1, 1) && !removal_is_safe(0, 2));
+        assert!(!has_quorum(0, 0) && !removal_is_safe(1, 1) && !removal_is_safe(0, 2));
     }
 
     proptest! {
@@ -48,7 +48,7 @@ mod tests {
 
         #[test]
         fn removing_a_dead_voter_never_costs_the_majority(voters in 2_usize..100, serving in 0_usize..100) {
-            prop_assume!(serving < voters && decides(serving, voters));
+            prop_assume!(serving < voters && has_quorum(serving, voters));
             prop_assert!(removal_is_safe(serving, voters));
         }
     }

@@ -10,12 +10,12 @@ mod tests;
 use serde::{Deserialize, Serialize};
 
 use crate::ClusterId;
-use crate::observation::{Data, PeerReport};
-use crate::quorum::decides;
+use crate::observation::{Data, PeerVolume};
+use crate::quorum::has_quorum;
 
-pub use judgement::{Refusal, judge};
+pub use judgement::{Rejection, validate};
 pub use report::report;
-pub use steps::{Phase, RecordNow, RecoveryProgress, RecoveryStep, Verdict, next_recovery_step};
+pub use steps::{Phase, RecordState, RecoveryProgress, RecoveryStep, Verdict, next_recovery_step};
 
 /// What the new cluster begins with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ pub struct Position {
 
 /// Everything that counts, as it was seen within the last seconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Situation {
+pub struct RecoveryView {
     /// The member that was asked.
     pub me: String,
     /// Its data.
@@ -66,13 +66,13 @@ pub struct Situation {
     /// All others that should exist, or that vote as far as this one knows.
     pub others: Vec<OtherMember>,
     /// The record.
-    pub record: RecordNow,
+    pub record: RecordState,
     /// Which etcdutl there is, or why there is none.
-    pub tool: Result<String, String>,
+    pub etcdutl: Result<String, String>,
     /// What is in the snapshot file, if one was given, or why it is none.
     pub snapshot: Option<Result<SnapshotContent, String>>,
     /// What is missing on the volume for a second copy of the data.
-    pub lack_of_space: Option<String>,
+    pub space_shortage: Option<String>,
 }
 
 /// Another member, as far as it could be asked.
@@ -81,7 +81,7 @@ pub struct OtherMember {
     /// Its name.
     pub name: String,
     /// What its supervisor says about its volume.
-    pub report: PeerReport,
+    pub report: PeerVolume,
     /// Whether its etcd answers.
     pub etcd_answers: bool,
     /// Whether it serves with a quorum.
@@ -101,17 +101,17 @@ pub struct SnapshotContent {
     pub bytes: u64,
 }
 
-impl Situation {
+impl RecoveryView {
     /// Whether those that have data would be enough for a quorum, if all of it is good.
     fn has_data_of_a_quorum(&self) -> bool {
         let others = self.others.iter().filter(|other| other.has_data()).count();
-        decides(others + usize::from(self.data == Data::Present), self.others.len() + 1)
+        has_quorum(others + usize::from(self.data == Data::Present), self.others.len() + 1)
     }
 }
 
 impl OtherMember {
     /// Whether it could take part in something.
     fn has_data(&self) -> bool {
-        self.report == PeerReport::Data || self.etcd_answers
+        self.report == PeerVolume::Data || self.etcd_answers
     }
 }

@@ -1,200 +1,136 @@
-//! Members beyond the wanted number: who removes them from the cluster, and when they may stop. One at a time, the dead first, then
-//! the highest; it stops before it is removed where the others decide without it, since a stop loses no request, and is removed
-//! before it stops where they do not: that one is restarted first, to lose its clients. Pure. Refuses any step that could cost the quorum.
+//! Scale-down: decides when a surplus member may stop and when the leader's supervisor removes it.
+//!
+//! Members leave one at a time: stopped members first, then the highest ordinal. A member stops
+//! before it is removed if the others keep quorum without it, because a graceful stop fails no
+//! request. Otherwise it is removed while it runs, which can fail a few writes. No I/O.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use crate::MemberId;
-use crate::quorum::{decides, removal_is_safe};
+use crate::quorum::{has_quorum, removal_is_safe};
 
-/// A listed member that is not wanted any more.
+/// A member that etcd still lists but that is beyond the desired replica count.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Surplus {
-    /// Its id.
+pub struct SurplusMember {
+    /// The member ID.
     pub id: MemberId,
-    /// Its name.
+    /// The member name.
     pub name: String,
-    /// Whether it has no vote.
+    /// Whether the member is a learner.
     pub learner: bool,
-    /// Whether its Pod is being deleted, or gone.
-    pub going: bool,
-    /// Whether its etcd runs, or is being restarted.
+    /// Whether the member's Pod is being deleted or no longer exists.
+    pub terminating: bool,
+    /// Whether the member's etcd is running, or its supervisor is restarting it after a crash.
     pub runs: bool,
 }
 
-/// What the leading member's supervisor sees.
+/// The cluster state from which the leader's supervisor plans a removal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SurplusView {
-    /// All of them, the highest ordinal first.
-    pub surplus: Vec<Surplus>,
-    /// The member beside me, which leads.
+    /// All surplus members, highest ordinal first.
+    pub surplus: Vec<SurplusMember>,
+    /// The local member, which is the leader.
     pub me: MemberId,
-    /// How many members vote.
+    /// The number of voting members.
     pub voters: usize,
     /// The voters that answer a linearizable read.
     pub serving: BTreeSet<MemberId>,
-    /// A wanted voter that serves.
-    pub heir: Option<MemberId>,
+    /// A serving voter that stays in the cluster and can take over leadership.
+    pub successor: Option<MemberId>,
 }
 
-/// What the leading member's supervisor does about it.
+/// The next scale-down action of the leader's supervisor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Removal {
-    /// Remove it from the cluster.
+    /// Remove this member from the cluster.
     Remove(MemberId),
-    /// Hand leadership to this one, which then removes me.
-    HandOver(MemberId),
-    /// Nothing yet; waits for this.
+    /// Transfer leadership to this member, whose supervisor then removes the local member.
+    TransferLeadership(MemberId),
+    /// Wait. The text completes "waiting for ...".
     Wait(String),
-    /// Nobody is left to be removed.
-    Nobody,
+    /// No surplus member is left.
+    Done,
 }
 
-/// Decides for the leader.
+/// Returns the next scale-down action of the leader's supervisor.
 #[must_use]
-pub fn removal(view: &SurplusView) -> Removal {
-    // Without a dead voter the others are more of a majority, whoever goes next.
-    let dead = view.surplus.iter().find(|surplus| surplus.going && !surplus.runs);
-    let Some(next) = dead.or_else(|| view.surplus.first()) else { return Removal::Nobody };
-    let Surplus { id, name, learner, going, runs } = next;
+pub fn plan_removal(view: &SurplusView) -> Removal {
+    // Removing a stopped voter first gives the rest a larger margin for the next removal.
+    let stopped = view.surplus.iter().find(|surplus| surplus.terminating && !surplus.runs);
+    let Some(next) = stopped.or_else(|| view.surplus.first()) else { return Removal::Done };
+    let SurplusMember { id, name, learner, terminating, runs } = next;
     let others_serving = view.serving.iter().filter(|serving| *serving != id).count();
-    if !going {
-        return Removal::Wait(format!("{name} to be told to stop"));
+    if !terminating {
+        return Removal::Wait(format!("Pod {name} to be deleted"));
     }
     if *learner {
         return Removal::Remove(*id);
     }
-    if *runs && may_stop(others_serving, view.voters) {
+    if *runs && has_quorum(others_serving, view.voters) {
         return Removal::Wait(format!("{name} to stop"));
     }
     if !removal_is_safe(others_serving, view.voters) {
         return Removal::Wait(format!(
-            "more members that serve: without {name} {others_serving} of {} would",
+            "more serving members: removing {name} would leave {others_serving} of {} serving",
             view.voters.saturating_sub(1)
         ));
     }
-    match (*id == view.me, view.heir) {
+    match (*id == view.me, view.successor) {
         (false, _) => Removal::Remove(*id),
-        (true, Some(heir)) => Removal::HandOver(heir),
-        (true, None) => Removal::Wait("a wanted member that serves, to lead".to_owned()),
+        (true, Some(successor)) => Removal::TransferLeadership(successor),
+        (true, None) => Removal::Wait("a remaining member that can take over leadership".to_owned()),
     }
 }
 
-/// What a surplus member that was asked to stop sees.
+/// The cluster state from which a terminating surplus member decides whether to stop.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LeavingView {
-    /// Whether it is listed, and if so whether it votes.
-    pub listed: Option<Vote>,
-    /// How far its own restart is.
-    pub restart: LastRestart,
-    /// For how long its stop has been held back.
-    pub held_for: Duration,
-    /// After so long it stops whatever it waits for.
-    pub hold_limit: Duration,
-    /// The other listed members that are not wanted.
-    pub fellows: Vec<Fellow>,
-    /// How many members vote.
+    /// The local member's role, or `None` if etcd no longer lists it.
+    pub listed: Option<MemberRole>,
+    /// The name of a listed surplus member with a higher ordinal, if there is any.
+    pub higher: Option<String>,
+    /// The number of voting members.
     pub voters: usize,
-    /// How many voters but this one answer a linearizable read.
+    /// The number of other voters that answer a linearizable read.
     pub others_serving: usize,
 }
 
-/// Whether a listed member votes.
+/// The raft role of a listed member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Vote {
-    /// It does.
+pub enum MemberRole {
+    /// The member votes and counts toward quorum.
     Voter,
-    /// It does not.
+    /// The member receives the log but does not vote.
     Learner,
 }
 
-/// Another member that leaves.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fellow {
-    /// Its name.
-    pub name: String,
-    /// Whether it votes.
-    pub vote: Vote,
-    /// Whether its ordinal is the higher one.
-    pub is_higher: bool,
-    /// Whether its supervisor tells that its restart is [over](LastRestart::Over).
-    pub has_restarted: bool,
-}
-
-/// The restart of the member that goes last on the way to one.
-///
-/// Of two voters neither can stop, so it is removed while it runs, and drops all that its clients write. Only a stop makes etcd send
-/// its clients away in good order, so it stops and comes back while there are three. Nor do they return to it: they follow the
-/// leader, and a leader that stops is followed by the member that it has been connected to for longest (etcd `etcdserver/server.go`,
-/// `TryTransferLeadershipOnShutdown`), which is now the one that stays.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum LastRestart {
-    /// There was none.
-    #[default]
-    NotBegun,
-    /// It began so long ago, and the new etcd has not served yet.
-    UnderWay(Duration),
-    /// The new etcd has served.
-    Over,
-}
-
-/// What a surplus member that was asked to stop does.
+/// Whether a terminating surplus member may stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Leaving {
-    /// It stops.
+    /// Stop etcd now.
     Stop,
-    /// It stops and comes back: its [`LastRestart`].
-    Restart,
-    /// Nothing yet; it waits for this.
+    /// Keep etcd running. The text completes "waiting for ...".
     Wait(String),
 }
 
-/// How long a [`LastRestart`] may take, and how late in the hold it may begin. The other member waits for twice as long; the second
-/// half of the hold is left for both to go, since two that stop at its end take the quorum along.
+/// Decides whether a terminating surplus member may stop.
 #[must_use]
-pub fn restart_limit(hold_limit: Duration) -> Duration {
-    hold_limit / 4
-}
-
-/// Decides for a surplus member.
-#[must_use]
-pub fn leaving(view: &LeavingView) -> Leaving {
-    let LeavingView { listed, restart, held_for, hold_limit, fellows, voters, others_serving } = view;
-    if *listed != Some(Vote::Voter) {
+pub fn plan_leave(view: &LeavingView) -> Leaving {
+    let LeavingView { listed, higher, voters, others_serving } = view;
+    if *listed != Some(MemberRole::Voter) {
         return Leaving::Stop;
     }
-    let (may_stop, limit) = (may_stop(*others_serving, *voters), restart_limit(*hold_limit));
-    let voting: Vec<_> = fellows.iter().filter(|fellow| fellow.vote == Vote::Voter).collect();
-    if let ([other], 3, true) = (voting.as_slice(), voters, may_stop) {
-        match (other.is_higher, restart) {
-            (true, LastRestart::NotBegun) if *held_for < limit => return Leaving::Restart,
-            // The other one cannot stop while this one runs and does not serve.
-            (true, LastRestart::UnderWay(lasts)) if *lasts >= limit => return Leaving::Stop,
-            (false, _) if !other.has_restarted && *held_for < 2 * limit => {
-                return Leaving::Wait(format!(
-                    "{} to be restarted, which sends its clients away",
-                    other.name
-                ));
-            }
-            _ => {}
-        }
+    if let Some(higher) = higher {
+        return Leaving::Wait(format!("{higher} to leave the cluster first"));
     }
-    if let Some(Fellow { name, .. }) = fellows.iter().find(|fellow| fellow.is_higher) {
-        return Leaving::Wait(format!("{name} to leave the cluster first"));
-    }
-    if may_stop {
+    // A stopped member still counts as a voter until it is removed.
+    if has_quorum(*others_serving, *voters) {
         return Leaving::Stop;
     }
     Leaving::Wait(format!(
-        "the leader's supervisor to remove it from the cluster: of {voters} voters {others_serving} others serve, so it is \
-         needed until then"
+        "the leader's supervisor to remove this member: stopping now would break quorum ({others_serving} of \
+         {voters} voters would be serving)"
     ))
-}
-
-/// Whether the others decide while this one is down and still counts.
-fn may_stop(others_serving: usize, voters: usize) -> bool {
-    decides(others_serving, voters)
 }
 
 #[cfg(test)]

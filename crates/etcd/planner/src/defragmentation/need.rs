@@ -14,7 +14,7 @@ pub const STILL_FULL_PERCENT: u64 = 90;
 
 /// Why a member needs it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Need {
+pub enum DefragmentationReason {
     /// Much of the file is free.
     Free,
     /// The file is near its quota, and some of it is free.
@@ -27,41 +27,41 @@ pub enum Need {
 }
 
 /// Before anything is at stake.
-pub(super) fn by_need(policy: DefragmentationPolicy, database: DatabaseSpace) -> Option<Need> {
+pub(super) fn by_need(policy: DefragmentationPolicy, database: DatabaseSpace) -> Option<DefragmentationReason> {
     let free = database.free_bytes();
     let file = database.file_bytes;
     if database.quota_bytes.is_some_and(|quota| reaches(file, quota, NEAR_QUOTA_PERCENT))
         && reaches(free, file, NEAR_QUOTA_FREE_PERCENT)
         && free > 0
     {
-        return Some(Need::Quota);
+        return Some(DefragmentationReason::Quota);
     }
     let much = reaches(free, file, policy.free_percent.into());
-    (much && free > 0 && free >= policy.free_bytes).then_some(Need::Free)
+    (much && free > 0 && free >= policy.free_bytes).then_some(DefragmentationReason::Free)
 }
 
 /// While nobody can write.
-pub(super) fn for_writes(database: DatabaseSpace) -> Option<Need> {
+pub(super) fn for_writes(database: DatabaseSpace) -> Option<DefragmentationReason> {
     let full = |bytes| database.quota_bytes.is_some_and(|quota| reaches(bytes, quota, STILL_FULL_PERCENT));
     match (full(database.file_bytes), full(database.used_bytes)) {
         (false, _) => None,
-        (true, false) => Some(Need::Writes),
-        (true, true) => Some(Need::Objects),
+        (true, false) => Some(DefragmentationReason::Writes),
+        (true, true) => Some(DefragmentationReason::Objects),
     }
 }
 
 /// Whoever needs it again takes the space again by itself: twice as long a pause after each that followed soon. `deleted`:
 /// something was, since the last time.
-pub(super) fn pause(need: Need, deleted: bool, streak: u32) -> Duration {
+pub(super) fn pause(need: DefragmentationReason, deleted: bool, streak: u32) -> Duration {
     const MINUTE: u64 = 60;
     let (first, longest) = match need {
-        Need::Free => (60 * MINUTE, 24 * 60 * MINUTE),
+        DefragmentationReason::Free => (60 * MINUTE, 24 * 60 * MINUTE),
         // It may be much: etcd counts the pages of what was deleted last only after two more commits to its database, and
         // nobody writes.
-        Need::Objects if deleted => (MINUTE, 10 * MINUTE),
-        Need::Quota | Need::Objects => (10 * MINUTE, 60 * MINUTE),
+        DefragmentationReason::Objects if deleted => (MINUTE, 10 * MINUTE),
+        DefragmentationReason::Quota | DefragmentationReason::Objects => (10 * MINUTE, 60 * MINUTE),
         // It did not come to pass, or others filled it while nobody looked.
-        Need::Writes => (MINUTE, MINUTE),
+        DefragmentationReason::Writes => (MINUTE, MINUTE),
     };
     let doubled = first.saturating_mul(1_u64.checked_shl(streak).unwrap_or(u64::MAX));
     Duration::from_secs(doubled.min(longest))

@@ -8,7 +8,7 @@ use crate::generated::histories;
 
 mod deletions;
 
-const CALM: Duration = LEAST_CALM;
+const CALM: Duration = MIN_STABLE_PERIOD;
 const GIB: u64 = 1024 * MIB;
 /// How long an order may be under way before the member begins.
 const LATEST: u64 = 5;
@@ -17,7 +17,7 @@ const LATEST: u64 = 5;
 const TOLD_AFTER: u64 = 4;
 
 fn policy() -> DefragmentationPolicy {
-    DefragmentationPolicy { calm: CALM, ..DefragmentationPolicy::default() }
+    DefragmentationPolicy { stable_period: CALM, ..DefragmentationPolicy::default() }
 }
 
 fn defragmenter() -> Defragmenter {
@@ -25,10 +25,10 @@ fn defragmenter() -> Defragmenter {
 }
 
 /// Whom an order is for.
-fn member_of(order: Order) -> Option<u64> {
-    match order {
-        Order::Rewrite(id) => Some(id.0),
-        Order::Nothing | Order::Compact | Order::Disarm => None,
+fn member_of(action: DefragmentationAction) -> Option<u64> {
+    match action {
+        DefragmentationAction::Defragment(id) => Some(id.0),
+        DefragmentationAction::Nothing | DefragmentationAction::Compact | DefragmentationAction::Disarm => None,
     }
 }
 
@@ -40,7 +40,7 @@ fn member(id: u64, file_mib: u64, used_mib: u64) -> MemberSpace {
         name: format!("e-{id}"),
         votes: true,
         serves: true,
-        rewrites: false,
+        defragmenting: false,
         database: Some(database),
         disk_free_bytes: Some(10 * GIB),
     }
@@ -52,7 +52,7 @@ fn view(me: u64, members: &[MemberSpace]) -> SpaceView {
         members: members.to_vec(),
         writes_stopped: false,
         revision: 7,
-        awaits: None,
+        waiting_for: None,
     }
 }
 
@@ -60,17 +60,17 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Who is done after a time of calm, and what is told then.
+/// Who is done after a time of calm, and what is status then.
 fn after_calm(view: &SpaceView) -> (Option<u64>, String) {
     let mut defragmenter = defragmenter();
     if view.writes_stopped {
-        assert_eq!(defragmenter.look(view, Duration::ZERO).order, Order::Compact);
+        assert_eq!(defragmenter.plan(view, Duration::ZERO).action, DefragmentationAction::Compact);
         defragmenter.compacted(Some(7), Duration::ZERO);
     }
-    assert_eq!(member_of(defragmenter.look(view, Duration::ZERO).order), None, "haste");
+    assert_eq!(member_of(defragmenter.plan(view, Duration::ZERO).action), None, "haste");
     let calm = if view.writes_stopped { WRITES_CALM } else { CALM };
-    let then = defragmenter.look(view, calm);
-    (member_of(then.order), then.told.unwrap_or_default())
+    let then = defragmenter.plan(view, calm);
+    (member_of(then.action), then.status.unwrap_or_default())
 }
 
 #[test]
@@ -93,23 +93,23 @@ fn the_greatest_gain_goes_first_and_the_leader_last() {
     let members = [member(0, 900, 1), member(1, 400, 100), member(2, 100, 100)];
     assert_eq!(after_calm(&view(0, &members)).0, Some(1));
     let members = [member(0, 900, 1), member(1, 100, 100), member(2, 100, 100)];
-    let (next, told) = after_calm(&view(0, &members));
+    let (next, status) = after_calm(&view(0, &members));
     assert_eq!(next, Some(0));
-    assert_eq!(told, "next e-0, the leader and the last; goes once all have served for 6 s");
+    assert_eq!(status, "next e-0, the leader and the last; goes once all have served for 6 s");
 }
 
 #[test]
 fn nobody_goes_while_anything_is_amiss() {
     let members = [member(0, 10, 9), member(1, 400, 100), member(2, 10, 9)];
-    let refused = |change: &dyn Fn(&mut SpaceView), told: &str| {
+    let refused = |change: &dyn Fn(&mut SpaceView), status: &str| {
         let mut view = view(0, &members);
         change(&mut view);
-        assert_eq!(after_calm(&view), (None, told.to_owned()));
+        assert_eq!(after_calm(&view), (None, status.to_owned()));
     };
     refused(&|view| view.members[2].serves = false, "next e-1, waits for e-2 to serve");
     refused(&|view| view.members[0].votes = false, "next e-1, waits for e-0 to vote");
     refused(
-        &|view| view.awaits = Some("the update of the Pods".into()),
+        &|view| view.waiting_for = Some("the update of the Pods".into()),
         "next e-1, waits for the update of the Pods",
     );
     refused(
@@ -142,12 +142,12 @@ fn calm_begins_anew_with_every_trouble() {
     sick.members[0].serves = false;
     let mut defragmenter = defragmenter();
     for (at, seen) in [(0, &well), (5, &sick), (6, &well), (11, &well)] {
-        assert_eq!(member_of(defragmenter.look(seen, seconds(at)).order), None, "at {at}");
+        assert_eq!(member_of(defragmenter.plan(seen, seconds(at)).action), None, "at {at}");
     }
-    defragmenter.rest();
-    assert_eq!(member_of(defragmenter.look(&well, seconds(12)).order), None, "another led meanwhile");
-    assert_eq!(member_of(defragmenter.look(&well, seconds(18)).order), Some(1));
-    assert_eq!(defragmenter.look(&well, seconds(60)).told.unwrap(), "e-1 is being defragmented");
+    defragmenter.reset();
+    assert_eq!(member_of(defragmenter.plan(&well, seconds(12)).action), None, "another led meanwhile");
+    assert_eq!(member_of(defragmenter.plan(&well, seconds(18)).action), Some(1));
+    assert_eq!(defragmenter.plan(&well, seconds(60)).status.unwrap(), "e-1 is being defragmented");
 }
 
 #[test]
@@ -157,9 +157,9 @@ fn space_that_is_taken_again_at_once_is_given_back_less_and_less_often() {
         let mut defragmenter = defragmenter();
         let mut done = 0;
         for at in (0..10 * 24 * 3600).step_by(10) {
-            if member_of(defragmenter.look(&churning, seconds(at)).order).is_some() {
+            if member_of(defragmenter.plan(&churning, seconds(at)).action).is_some() {
                 done += 1;
-                defragmenter.ended(seconds(at));
+                defragmenter.finished(seconds(at));
             }
         }
         assert!((10..=most).contains(&done), "{done} times in ten days");
@@ -175,23 +175,23 @@ fn stopped(members: &[MemberSpace]) -> SpaceView {
 fn once_writes_have_stopped_only_full_files_are_rewritten_and_then_writes_are_let_in() {
     let mut members = [member(0, 1900, 300), member(1, 1844, 300), member(2, 1843, 100)];
     let mut defragmenter = defragmenter();
-    assert_eq!(defragmenter.look(&stopped(&members), seconds(0)).order, Order::Compact);
+    assert_eq!(defragmenter.plan(&stopped(&members), seconds(0)).action, DefragmentationAction::Compact);
     defragmenter.compacted(Some(7), seconds(1));
     let mut done = Vec::new();
     for at in 1..40 {
-        match defragmenter.look(&stopped(&members), seconds(at)).order {
-            Order::Rewrite(id) => {
+        match defragmenter.plan(&stopped(&members), seconds(at)).action {
+            DefragmentationAction::Defragment(id) => {
                 done.push((id.0, at));
-                defragmenter.ended(seconds(at));
+                defragmenter.finished(seconds(at));
                 members[usize::try_from(id.0).unwrap()] = member(id.0, 300, 300);
             }
-            Order::Disarm => {
+            DefragmentationAction::Disarm => {
                 // The third has less than 90 % of its quota of 2048 MiB.
                 assert_eq!(done, [(1, 11), (0, 22)], "the leader last");
                 return;
             }
-            Order::Nothing => {}
-            Order::Compact => panic!("again at {at}"),
+            DefragmentationAction::Nothing => {}
+            DefragmentationAction::Compact => panic!("again at {at}"),
         }
     }
     panic!("never: {done:?}");
@@ -201,13 +201,13 @@ fn once_writes_have_stopped_only_full_files_are_rewritten_and_then_writes_are_le
 fn without_a_policy_files_are_rewritten_only_once_writes_have_stopped() {
     let full = [member(0, 1900, 300)];
     let mut never = Defragmenter::new(None);
-    assert!(!never.wants(&view(0, &full), seconds(100)));
-    assert_eq!(never.look(&view(0, &full), seconds(100)).told, None);
-    assert!(never.wants(&stopped(&full), seconds(100)));
-    never.look(&stopped(&full), seconds(100));
+    assert!(!never.is_needed(&view(0, &full), seconds(100)));
+    assert_eq!(never.plan(&view(0, &full), seconds(100)).status, None);
+    assert!(never.is_needed(&stopped(&full), seconds(100)));
+    never.plan(&stopped(&full), seconds(100));
     never.compacted(Some(7), seconds(100));
-    never.look(&stopped(&full), seconds(100));
-    assert_eq!(member_of(never.look(&stopped(&full), seconds(110)).order), Some(0));
+    never.plan(&stopped(&full), seconds(100));
+    assert_eq!(member_of(never.plan(&stopped(&full), seconds(110)).action), Some(0));
 }
 
 #[test]
@@ -216,10 +216,10 @@ fn objects_that_fill_the_quota_and_a_disk_that_is_too_small_are_both_told() {
     for member in &mut members {
         member.disk_free_bytes = Some(500 * MIB);
     }
-    let (order, told) = after_calm(&stopped(&members));
-    assert_eq!(order, None);
+    let (action, status) = after_calm(&stopped(&members));
+    assert_eq!(action, None);
     assert_eq!(
-        told,
+        status,
         "the objects themselves fill the quota of 2048 MiB of e-0, e-1, e-2: delete some, or raise the quota; \
          e-0 needs it, but its disk has less than 2100 MiB free for the new file beside the old one: enlarge the volume"
     );
@@ -232,12 +232,12 @@ fn who_does_not_serve_holds_up_nobody_once_writes_have_stopped_but_who_is_rewrit
     let mut members = [member(0, 2000, 300), member(1, 2000, 300), member(2, 2000, 300)];
     members[1].serves = false;
     assert_eq!(after_calm(&stopped(&members)).0, Some(2));
-    members[1].rewrites = true;
+    members[1].defragmenting = true;
     assert_eq!(
         after_calm(&stopped(&members)),
         (None, "next e-2, waits for e-1 to be defragmented".to_owned())
     );
-    members[1].rewrites = false;
+    members[1].defragmenting = false;
     members[2].serves = false;
     assert_eq!(after_calm(&stopped(&members)), (None, "next e-0, waits for a quorum to serve".to_owned()));
 }
@@ -247,13 +247,13 @@ fn writes_are_not_let_in_before_all_that_serve_said_how_large_their_databases_ar
     let mut members = [member(0, 300, 300), member(1, 300, 300), member(2, 300, 300)];
     members[1].database = None;
     let mut defragmenter = defragmenter();
-    defragmenter.look(&stopped(&members), seconds(0));
+    defragmenter.plan(&stopped(&members), seconds(0));
     defragmenter.compacted(Some(7), seconds(0));
-    let look = defragmenter.look(&stopped(&members), seconds(10));
-    assert_eq!(look.order, Order::Nothing);
-    assert_eq!(look.told.unwrap(), "waits for e-1 to say how large its database is");
+    let look = defragmenter.plan(&stopped(&members), seconds(10));
+    assert_eq!(look.action, DefragmentationAction::Nothing);
+    assert_eq!(look.status.unwrap(), "waits for e-1 to say how large its database is");
     members[1].serves = false;
-    assert_eq!(defragmenter.look(&stopped(&members), seconds(12)).order, Order::Disarm);
+    assert_eq!(defragmenter.plan(&stopped(&members), seconds(12)).action, DefragmentationAction::Disarm);
 }
 
 #[test]
@@ -262,16 +262,16 @@ fn one_that_cannot_be_rewritten_holds_up_no_other_and_is_tried_again_after_a_min
     let mut defragmenter = defragmenter();
     let mut tried = Vec::new();
     for at in 0..90 {
-        let look = defragmenter.look(&stopped(&members), seconds(at));
-        match look.order {
-            Order::Compact => defragmenter.compacted(Some(7), seconds(at)),
-            Order::Rewrite(id) => {
+        let look = defragmenter.plan(&stopped(&members), seconds(at));
+        match look.action {
+            DefragmentationAction::Compact => defragmenter.compacted(Some(7), seconds(at)),
+            DefragmentationAction::Defragment(id) => {
                 tried.push((id.0, at));
                 // It failed.
-                defragmenter.ended(seconds(at));
+                defragmenter.finished(seconds(at));
             }
-            Order::Nothing => {}
-            Order::Disarm => panic!("all are full"),
+            DefragmentationAction::Nothing => {}
+            DefragmentationAction::Disarm => panic!("all are full"),
         }
     }
     // The third, full of what is in use, only after ten.
@@ -282,12 +282,12 @@ fn one_that_cannot_be_rewritten_holds_up_no_other_and_is_tried_again_after_a_min
 fn a_member_that_goes_or_comes_begins_the_calm_anew() {
     let mut members = [member(0, 2000, 300), member(1, 2000, 300), member(2, 2000, 300)];
     let mut defragmenter = defragmenter();
-    defragmenter.look(&stopped(&members), seconds(0));
+    defragmenter.plan(&stopped(&members), seconds(0));
     defragmenter.compacted(Some(7), seconds(0));
-    defragmenter.look(&stopped(&members), seconds(0));
+    defragmenter.plan(&stopped(&members), seconds(0));
     members[2].serves = false;
-    assert_eq!(member_of(defragmenter.look(&stopped(&members), seconds(10)).order), None);
-    assert_eq!(member_of(defragmenter.look(&stopped(&members), seconds(20)).order), Some(1));
+    assert_eq!(member_of(defragmenter.plan(&stopped(&members), seconds(10)).action), None);
+    assert_eq!(member_of(defragmenter.plan(&stopped(&members), seconds(20)).action), Some(1));
 }
 
 #[derive(Debug, Clone)]
@@ -352,27 +352,27 @@ impl Model {
     }
 
     fn rewritten(&self, member: usize) -> bool {
-        let orders = self.supervisors.iter().filter_map(|(_, order)| *order);
+        let orders = self.supervisors.iter().filter_map(|(_, action)| *action);
         orders
-            .filter(|order| order.victim == member)
-            .any(|order| (order.begins..order.ends).contains(&self.now))
+            .filter(|action| action.victim == member)
+            .any(|action| (action.begins..action.ends).contains(&self.now))
     }
 
     fn told_to_be_rewritten(&self, member: usize) -> bool {
-        let mut orders = self.supervisors.iter().filter_map(|(_, order)| *order);
-        orders.any(|order| order.victim == member && order.begins + TOLD_AFTER <= self.now)
+        let mut orders = self.supervisors.iter().filter_map(|(_, action)| *action);
+        orders.any(|action| action.victim == member && action.begins + TOLD_AFTER <= self.now)
     }
 
     fn view(&self) -> SpaceView {
         let mut view = view(self.leader as u64, &self.members);
         for (ordinal, member) in view.members.iter_mut().enumerate() {
             member.serves = !self.sick[ordinal] && !self.rewritten(ordinal);
-            member.rewrites = self.rewritten(ordinal) && self.told_to_be_rewritten(ordinal);
+            member.defragmenting = self.rewritten(ordinal) && self.told_to_be_rewritten(ordinal);
             if !member.serves {
                 member.database = None;
             }
         }
-        view.awaits = (self.other && !self.writes_stopped).then(|| "the update".to_owned());
+        view.waiting_for = (self.other && !self.writes_stopped).then(|| "the update".to_owned());
         view.writes_stopped = self.writes_stopped;
         view.revision = self.revision;
         view
@@ -381,13 +381,13 @@ impl Model {
     fn second(&mut self, delay: u64, duration: u64) {
         self.now += 1;
         for supervisor in 0..self.supervisors.len() {
-            let Some(order) = self.supervisors[supervisor].1.filter(|order| order.ends <= self.now) else {
+            let Some(action) = self.supervisors[supervisor].1.filter(|action| action.ends <= self.now) else {
                 continue;
             };
-            let database = self.members[order.victim].database.as_mut().unwrap();
+            let database = self.members[action.victim].database.as_mut().unwrap();
             database.file_bytes = database.used_bytes;
             self.supervisors[supervisor].1 = None;
-            self.supervisors[supervisor].0.ended(seconds(self.now));
+            self.supervisors[supervisor].0.finished(seconds(self.now));
             self.done += 1;
         }
         let busy = (0..self.members.len()).filter(|member| self.rewritten(*member)).count();
@@ -395,15 +395,15 @@ impl Model {
         let view = self.view();
         for (ordinal, (defragmenter, _)) in self.supervisors.iter_mut().enumerate() {
             if ordinal != self.leader {
-                defragmenter.rest();
+                defragmenter.reset();
             }
         }
-        let (defragmenter, order) = &mut self.supervisors[self.leader];
-        let victim = match defragmenter.look(&view, seconds(self.now)).order {
-            Order::Nothing => return,
-            Order::Rewrite(victim) => victim,
-            Order::Compact => return defragmenter.compacted(Some(view.revision), seconds(self.now)),
-            Order::Disarm => {
+        let (defragmenter, action) = &mut self.supervisors[self.leader];
+        let victim = match defragmenter.plan(&view, seconds(self.now)).action {
+            DefragmentationAction::Nothing => return,
+            DefragmentationAction::Defragment(victim) => victim,
+            DefragmentationAction::Compact => return defragmenter.compacted(Some(view.revision), seconds(self.now)),
+            DefragmentationAction::Disarm => {
                 let full = |member: &MemberSpace| {
                     member.serves && member.database.is_some_and(|it| for_writes(it).is_some())
                 };
@@ -412,12 +412,12 @@ impl Model {
                 return;
             }
         };
-        assert!(order.is_none(), "a second order");
+        assert!(action.is_none(), "a second order");
         let well = view.members.iter().filter(|member| member.serves && member.votes).count();
         if view.writes_stopped {
-            assert!(decides(well, view.members.len()), "{view:?}");
+            assert!(has_quorum(well, view.members.len()), "{view:?}");
         } else {
-            assert!(view.awaits.is_none() && well == view.members.len(), "{view:?}");
+            assert!(view.waiting_for.is_none() && well == view.members.len(), "{view:?}");
         }
         let victim = view.members.iter().position(|member| member.id == victim).unwrap();
         if victim == self.leader {
@@ -427,7 +427,7 @@ impl Model {
             }
         }
         let begins = self.now + delay;
-        *order = Some(Given { victim, begins, ends: begins + duration });
+        *action = Some(Given { victim, begins, ends: begins + duration });
     }
 
     fn grow(&mut self, member: usize, mib: u64) {
@@ -486,7 +486,7 @@ proptest! {
         }
         prop_assert!(model.done - before <= size + 1, "one each is enough, but for one that was under way");
         let left = model.members.iter().filter(|member| {
-            by_need(policy(), member.database.unwrap()).is_some_and(|need| size > 1 || need == Need::Quota)
+            by_need(policy(), member.database.unwrap()).is_some_and(|need| size > 1 || need == DefragmentationReason::Quota)
         });
         prop_assert_eq!(left.count(), 0);
         prop_assert!(!model.writes_stopped);

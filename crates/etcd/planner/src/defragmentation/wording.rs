@@ -22,10 +22,10 @@ pub(super) fn next(name: &str, leads: bool, calm: Duration, writes_stopped: bool
     format!("next {name}{last}; goes once all have served for {calm} s")
 }
 
-pub(super) fn awaits(name: Option<&str>, awaits: &str) -> String {
+pub(super) fn waiting_for(name: Option<&str>, waiting_for: &str) -> String {
     match name {
-        Some(name) => format!("next {name}, waits for {awaits}"),
-        None => format!("waits for {awaits}"),
+        Some(name) => format!("next {name}, waits for {waiting_for}"),
+        None => format!("waits for {waiting_for}"),
     }
 }
 

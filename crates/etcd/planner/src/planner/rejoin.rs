@@ -3,10 +3,10 @@
 
 use super::{Step, wording};
 use crate::observation::{Data, ListedMember, LiveView, Observation, Quorum};
-use crate::quorum::{decides, removal_is_safe};
+use crate::quorum::{has_quorum, removal_is_safe};
 
 pub(super) fn rejoin(seen: &Observation) -> Step {
-    let Some(live) = &seen.live else { return Step::AskPeers };
+    let Some(live) = &seen.live else { return Step::QueryPeers };
     let Some(quorum) = &live.quorum else {
         return release_or(seen, wording::no_quorum(seen, live));
     };
@@ -26,9 +26,9 @@ pub(super) fn rejoin(seen: &Observation) -> Step {
         return Step::ClearLeftovers;
     }
     match mine {
-        None => Step::AddMeAsLearner,
+        None => Step::AddSelfAsLearner,
         Some(entry) if is_my_admission(seen, entry) => Step::StartJoining(initial_cluster(seen, quorum)),
-        Some(entry) if entry.learner || may_remove(entry, quorum) => Step::RemoveMe(entry.id),
+        Some(entry) if entry.learner || may_remove(entry, quorum) => Step::RemoveSelf(entry.id),
         Some(entry) => wording::removal_unsafe(entry, quorum),
     }
 }
@@ -60,21 +60,21 @@ fn may_remove(entry: &ListedMember, quorum: &Quorum) -> bool {
 /// (`isConnectedToQuorumAfterAddingNewMemberSince`). Then a dead voter must be replaced before, and needs the lock for it.
 fn may_add(seen: &Observation, live: &LiveView, quorum: &Quorum) -> bool {
     let answers = |member: &&ListedMember| {
-        let wanted = seen.wanted.iter().find(|wanted| member.stands_for(wanted));
+        let desired = seen.desired.iter().find(|desired| member.matches(desired));
         // One that is not wanted any more votes until it is removed.
-        let name = wanted.map_or(&member.name, |wanted| &wanted.name);
+        let name = desired.map_or(&member.name, |desired| &desired.name);
         live.peers.iter().any(|peer| peer.name == *name && peer.etcd_answers)
     };
     let serving = quorum.members.iter().filter(|member| !member.learner).filter(answers).count();
-    quorum.voters() == 1 || decides(serving, quorum.voters() + 1)
+    quorum.voters() == 1 || has_quorum(serving, quorum.voters() + 1)
 }
 
 /// All members of the cluster with their peer URLs. etcd compares URLs only; a nameless entry gets the wanted name.
 fn initial_cluster(seen: &Observation, quorum: &Quorum) -> Vec<(String, String)> {
     let name = |member: &ListedMember| {
-        let wanted = seen.wanted.iter().find(|wanted| member.stands_for(wanted));
-        match wanted {
-            Some(wanted) => wanted.name.clone(),
+        let desired = seen.desired.iter().find(|desired| member.matches(desired));
+        match desired {
+            Some(desired) => desired.name.clone(),
             None if member.name.is_empty() => format!("member-{}", member.id),
             None => member.name.clone(),
         }

@@ -2,10 +2,10 @@
 //! Histories are tested in `tests/simulation`.
 
 use super::*;
-use crate::observation::{Crashes, Identity, ListedMember, LiveView, PeerView, Volume, WantedMember};
+use crate::observation::{Crashes, Identity, ListedMember, LiveView, PeerView, Volume, DesiredMember};
 
-fn wanted(name: &str) -> WantedMember {
-    WantedMember {
+fn desired(name: &str) -> DesiredMember {
+    DesiredMember {
         name: name.into(),
         peer_url: format!("https://{name}:2380"),
         client_url: format!("https://{name}:2379"),
@@ -16,7 +16,7 @@ fn wanted(name: &str) -> WantedMember {
 fn settled() -> Observation {
     Observation {
         me: "etcd-0".into(),
-        wanted: ["etcd-0", "etcd-1", "etcd-2"].map(wanted).into(),
+        desired: ["etcd-0", "etcd-1", "etcd-2"].map(desired).into(),
         volume: Volume {
             id: Some("v0".into()),
             data: Data::Present,
@@ -24,12 +24,12 @@ fn settled() -> Observation {
             full: false,
         },
         record: Record::Present {
-            founders: ["etcd-0", "etcd-1", "etcd-2"]
+            initial_members: ["etcd-0", "etcd-1", "etcd-2"]
                 .map(|name| (name.to_owned(), format!("https://{name}:2380")))
                 .into(),
-            mine: Some(Line { volume_id: Some("v0".into()), started: true }),
+            mine: Some(RecordEntry { volume_id: Some("v0".into()), started: true }),
             cluster: Some(ClusterId(1)),
-            given_up: Vec::new(),
+            abandoned: Vec::new(),
         },
         live: None,
         rejoin_lock: None,
@@ -48,7 +48,7 @@ fn listed(id: u64, name: &str) -> ListedMember {
 }
 
 fn live(members: Vec<ListedMember>) -> LiveView {
-    let peer = |name: &str| PeerView { name: name.into(), etcd_answers: true, report: PeerReport::Data };
+    let peer = |name: &str| PeerView { name: name.into(), etcd_answers: true, report: PeerVolume::Data };
     LiveView {
         quorum: Some(Quorum { cluster: ClusterId(1), members }),
         peers: vec![peer("etcd-1"), peer("etcd-2")],
@@ -59,9 +59,9 @@ fn all() -> Vec<ListedMember> {
     vec![listed(10, "etcd-0"), listed(11, "etcd-1"), listed(12, "etcd-2")]
 }
 
-fn awaits(step: &Step) -> &str {
+fn waiting_for(step: &Step) -> &str {
     match step {
-        Step::Wait { awaits, .. } => awaits,
+        Step::Wait { waiting_for, .. } => waiting_for,
         other => panic!("not a wait: {other:?}"),
     }
 }
@@ -81,27 +81,27 @@ fn data_starts_without_asking_and_without_a_record() {
 #[test]
 fn data_is_doubted_only_after_five_crashes_and_a_copy_that_never_voted_is_not_replaced_again() {
     let crashed = |count, set_aside| Observation {
-        crashes: Crashes { count, since_last: Duration::ZERO, data_was_set_aside: set_aside },
+        crashes: Crashes { count, since_last: Duration::ZERO, data_was_quarantined: set_aside },
         live: Some(live(all())),
         ..settled()
     };
-    assert_eq!(next_step(&Observation { live: None, ..crashed(1, false) }), Step::AskPeers);
+    assert_eq!(next_step(&Observation { live: None, ..crashed(1, false) }), Step::QueryPeers);
     assert_eq!(next_step(&crashed(1, false)), Step::StartExisting);
     assert_eq!(next_step(&crashed(4, false)), Step::StartExisting);
-    assert_eq!(next_step(&crashed(5, false)), Step::MoveDataAside(AsideReason::Rejected));
-    assert_eq!(next_step(&crashed(5, true)), Step::MoveDataAside(AsideReason::Rejected), "the copy ran");
+    assert_eq!(next_step(&crashed(5, false)), Step::QuarantineData(QuarantineReason::Corrupt));
+    assert_eq!(next_step(&crashed(5, true)), Step::QuarantineData(QuarantineReason::Corrupt), "the copy ran");
     let mut never_voted = crashed(5, true);
     let me = ListedMember { learner: true, ..listed(10, "etcd-0") };
     never_voted.live = Some(live(vec![me, listed(11, "etcd-1"), listed(12, "etcd-2")]));
     assert_eq!(next_step(&never_voted), Step::StartExisting);
     let mut full = crashed(5, false);
     full.volume.full = true;
-    assert_eq!(awaits(&next_step(&full)), "space on the data volume");
-    full.crashes.since_last = RETRY_IN_DOUBT;
+    assert_eq!(waiting_for(&next_step(&full)), "space on the data volume");
+    full.crashes.since_last = SUSPECT_DATA_RETRY_INTERVAL;
     assert_eq!(next_step(&full), Step::StartExisting);
     let mut removed = crashed(1, false);
     removed.live = Some(live(vec![listed(99, "etcd-0"), listed(11, "etcd-1"), listed(12, "etcd-2")]));
-    assert_eq!(next_step(&removed), Step::MoveDataAside(AsideReason::Removed));
+    assert_eq!(next_step(&removed), Step::QuarantineData(QuarantineReason::Removed));
 }
 
 #[test]
@@ -109,38 +109,38 @@ fn data_of_another_cluster_or_member_is_left_alone() {
     let mut foreign = Observation { live: Some(live(all())), ..settled() };
     foreign.crashes.count = 1;
     foreign.live.as_mut().unwrap().quorum.as_mut().unwrap().cluster = ClusterId(2);
-    assert_eq!(awaits(&next_step(&foreign)), "peers of cluster 1, whose data is on this volume");
+    assert_eq!(waiting_for(&next_step(&foreign)), "peers of cluster 1, whose data is on this volume");
     let mut another = settled();
     another.volume.identity.as_mut().unwrap().name = "etcd-1".into();
-    assert!(matches!(next_step(&another), Step::Refuse { what, .. } if what.contains("etcd-1")));
+    assert!(matches!(next_step(&another), Step::Fail { problem, .. } if problem.contains("etcd-1")));
     let stranger = Observation {
         me: "etcd-9".into(),
         volume: Volume { identity: None, ..settled().volume },
         ..settled()
     };
-    assert!(matches!(next_step(&stranger), Step::Refuse { what, .. } if what.contains("etcd-9")));
+    assert!(matches!(next_step(&stranger), Step::Fail { problem, .. } if problem.contains("etcd-9")));
 }
 
 #[test]
 fn a_lost_member_removes_adds_and_joins_under_the_lock() {
     let mut lost = settled();
     (lost.volume.data, lost.volume.identity) = (Data::Empty, None);
-    assert_eq!(next_step(&lost), Step::AskPeers);
+    assert_eq!(next_step(&lost), Step::QueryPeers);
     lost.live = Some(live(all()));
     assert_eq!(next_step(&lost), Step::TakeRejoinLock);
     lost.rejoin_lock = Some(ClusterId(1));
-    assert_eq!(next_step(&lost), Step::RemoveMe(MemberId(10)));
+    assert_eq!(next_step(&lost), Step::RemoveSelf(MemberId(10)));
     lost.rejoin_lock = Some(ClusterId(2));
     assert_eq!(next_step(&lost), Step::TakeRejoinLock, "a lock of another cluster is none");
     lost.rejoin_lock = Some(ClusterId(1));
     lost.live = Some(live(all()[1..].to_vec()));
-    assert_eq!(next_step(&lost), Step::AddMeAsLearner);
+    assert_eq!(next_step(&lost), Step::AddSelfAsLearner);
     let admitted =
         ListedMember { learner: true, started: false, name: String::new(), ..listed(20, "etcd-0") };
     lost.live = Some(live(vec![admitted.clone(), listed(11, "etcd-1"), listed(12, "etcd-2")]));
     assert_eq!(
         next_step(&lost),
-        Step::RemoveMe(MemberId(20)),
+        Step::RemoveSelf(MemberId(20)),
         "somebody else's admission, or one of a lost volume"
     );
     lost.volume.identity =
@@ -152,7 +152,7 @@ fn a_lost_member_removes_adds_and_joins_under_the_lock() {
         listed(11, "etcd-1"),
         listed(12, "etcd-2"),
     ]));
-    assert_eq!(next_step(&lost), Step::RemoveMe(MemberId(20)), "it ran: its log is gone");
+    assert_eq!(next_step(&lost), Step::RemoveSelf(MemberId(20)), "it ran: its log is gone");
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn a_removal_needs_enough_members_that_ran() {
     lost.rejoin_lock = Some(ClusterId(1));
     let never_ran = ListedMember { started: false, ..listed(12, "etcd-2") };
     lost.live = Some(live(vec![listed(10, "etcd-0"), listed(11, "etcd-1"), never_ran]));
-    assert_eq!(awaits(&next_step(&lost)), "more started members");
+    assert_eq!(waiting_for(&next_step(&lost)), "more started members");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn one_learner_at_a_time_and_the_lock_is_given_back_meanwhile() {
     (lost.volume.data, lost.volume.identity) = (Data::Empty, None);
     let learner = ListedMember { learner: true, ..listed(12, "etcd-2") };
     lost.live = Some(live(vec![listed(10, "etcd-0"), listed(11, "etcd-1"), learner]));
-    assert_eq!(awaits(&next_step(&lost)), "learner c (etcd-2) to be promoted");
+    assert_eq!(waiting_for(&next_step(&lost)), "learner c (etcd-2) to be promoted");
     lost.rejoin_lock = Some(ClusterId(1));
     assert_eq!(next_step(&lost), Step::ReleaseRejoinLock);
 }
@@ -184,7 +184,7 @@ fn a_founder_that_crashed_founds_again_only_while_its_peers_know_it_as_one_that_
     mine.started = false;
     assert_eq!(next_step(&founder), Step::StartNew, "nobody is asked before the first start");
     founder.crashes.count = 1;
-    assert_eq!(next_step(&founder), Step::AskPeers);
+    assert_eq!(next_step(&founder), Step::QueryPeers);
     let with_me = |me: ListedMember| Observation {
         live: Some(live(vec![me, listed(11, "etcd-1"), listed(12, "etcd-2")])),
         ..founder.clone()
@@ -202,21 +202,21 @@ fn a_founder_that_crashed_founds_again_only_while_its_peers_know_it_as_one_that_
 fn a_founder_with_another_url_than_recorded_is_refused() {
     let mut moved = settled();
     moved.volume.data = Data::Empty;
-    moved.wanted[0].peer_url = "https://elsewhere:2380".into();
+    moved.desired[0].peer_url = "https://elsewhere:2380".into();
     let Record::Present { mine, .. } = &mut moved.record else { panic!() };
     *mine = None;
     assert!(
-        matches!(next_step(&moved), Step::Refuse { what, .. } if what.contains("https://elsewhere:2380"))
+        matches!(next_step(&moved), Step::Fail { problem, .. } if problem.contains("https://elsewhere:2380"))
     );
 }
 
 #[test]
 fn data_of_a_cluster_that_was_given_up_is_set_aside_without_asking_anybody() {
     let mut seen = settled();
-    let Record::Present { cluster, given_up, .. } = &mut seen.record else { panic!() };
+    let Record::Present { cluster, abandoned, .. } = &mut seen.record else { panic!() };
     *cluster = Some(ClusterId(2));
-    given_up.push(ClusterId(1));
-    assert_eq!(next_step(&seen), Step::MoveDataAside(AsideReason::GivenUp));
+    abandoned.push(ClusterId(1));
+    assert_eq!(next_step(&seen), Step::QuarantineData(QuarantineReason::Abandoned));
     seen.volume.identity =
         Some(Identity { name: "etcd-0".into(), cluster: ClusterId(2), member: MemberId(10) });
     assert_eq!(next_step(&seen), Step::StartExisting, "the data of the cluster that took its place");
@@ -229,13 +229,13 @@ fn data_for_which_no_record_vouches_starts_unless_another_cluster_serves() {
     let Record::Present { cluster, .. } = &mut of_another.record else { panic!() };
     *cluster = Some(ClusterId(2));
     for seen in [unreadable, of_another] {
-        assert_eq!(next_step(&seen), Step::AskPeers);
+        assert_eq!(next_step(&seen), Step::QueryPeers);
         let told = |served: Option<u64>| {
             let quorum = served.map(|cluster| Quorum { cluster: ClusterId(cluster), members: all() });
             next_step(&Observation { live: Some(LiveView { quorum, ..live(all()) }), ..seen.clone() })
         };
         assert_eq!(told(None), Step::StartExisting, "all were away, and the management API still is");
         assert_eq!(told(Some(1)), Step::StartExisting);
-        assert!(awaits(&told(Some(2))).contains("cluster 1"));
+        assert!(waiting_for(&told(Some(2))).contains("cluster 1"));
     }
 }

@@ -3,32 +3,32 @@
 
 use super::Step;
 use crate::ClusterId;
-use crate::observation::{Identity, ListedMember, LiveView, Observation, PeerReport, Quorum, Record};
+use crate::observation::{Identity, ListedMember, LiveView, Observation, PeerVolume, Quorum, Record};
 use crate::quorum::{quorum, tolerated_losses};
 
-fn wait(awaits: impl Into<String>, seen: impl Into<String>) -> Step {
-    Step::Wait { awaits: awaits.into(), seen: seen.into() }
+fn wait(waiting_for: impl Into<String>, seen: impl Into<String>) -> Step {
+    Step::Wait { waiting_for: waiting_for.into(), detail: seen.into() }
 }
 
 pub(super) fn volume_of_another(seen: &Observation, identity: &Identity) -> Step {
-    Step::Refuse {
-        what: format!("the volume holds the data of member {}, not of {}", identity.name, seen.me),
+    Step::Fail {
+        problem: format!("the volume holds the data of member {}, not of {}", identity.name, seen.me),
         remedy: "give each member its own --data-directory, or set --instance-name to the member that owns this one".into(),
     }
 }
 
 pub(super) fn not_a_wanted_member(seen: &Observation) -> Step {
-    let names: Vec<&str> = seen.wanted.iter().map(|member| member.name.as_str()).collect();
-    Step::Refuse {
-        what: format!("{} is none of the members ({})", seen.me, names.join(", ")),
+    let names: Vec<&str> = seen.desired.iter().map(|member| member.name.as_str()).collect();
+    Step::Fail {
+        problem: format!("{} is none of the members ({})", seen.me, names.join(", ")),
         remedy: "name it with --member NAME=PEER_URL,CLIENT_URL, or correct --instance-name".into(),
     }
 }
 
 pub(super) fn other_peer_url(seen: &Observation, recorded: &str) -> Step {
-    let mine = seen.wanted.iter().find(|member| member.name == seen.me).map_or("", |member| &member.peer_url);
-    Step::Refuse {
-        what: format!(
+    let mine = seen.desired.iter().find(|member| member.name == seen.me).map_or("", |member| &member.peer_url);
+    Step::Fail {
+        problem: format!(
             "the cluster record says that {} is reached at {recorded}, --member says {mine}",
             seen.me
         ),
@@ -70,7 +70,7 @@ pub(super) fn doubtful_and_alone(seen: &Observation) -> Step {
         "a quorum of the other members, or the next try",
         format!(
             "etcd ended {} times in a row; its data may be damaged, and no quorum could give it a fresh copy; see its own \
-             log for the reason; where a majority is damaged, `etcd-supervisor recover --despite-newer {}` beside a member \
+             log for the reason; where a majority is damaged, `etcd-supervisor recover --discard-data {}` beside a member \
              with good data says what may be lost, and begins anew only with --yes",
             seen.crashes.count, seen.me
         ),
@@ -134,16 +134,16 @@ pub(super) fn addition_unsafe(quorum: &Quorum) -> Step {
 
 pub(super) fn no_quorum(seen: &Observation, live: &LiveView) -> Step {
     // Those that are not wanted any more count until they are gone.
-    let total = seen.wanted.len().max(live.peers.len() + 1);
-    let list = |wanted: &dyn Fn(&PeerReport) -> bool| {
+    let total = seen.desired.len().max(live.peers.len() + 1);
+    let list = |desired: &dyn Fn(&PeerVolume) -> bool| {
         live.peers
             .iter()
-            .filter(|peer| wanted(&peer.report))
+            .filter(|peer| desired(&peer.report))
             .map(|peer| peer.name.as_str())
             .collect::<Vec<_>>()
     };
-    let empty = list(&|report| *report == PeerReport::Empty);
-    let silent = list(&|report| *report == PeerReport::Silent);
+    let empty = list(&|report| *report == PeerVolume::Empty);
+    let silent = list(&|report| *report == PeerVolume::Unresponsive);
     let answering: Vec<&str> =
         live.peers.iter().filter(|peer| peer.etcd_answers).map(|peer| peer.name.as_str()).collect();
     let why_me = match &seen.record {
@@ -159,9 +159,9 @@ pub(super) fn no_quorum(seen: &Observation, live: &LiveView) -> Step {
         quorum(total),
         none_or(&answering),
     );
-    for (what, names) in [("silent", &silent), ("without data", &empty)] {
+    for (problem, names) in [("silent", &silent), ("without data", &empty)] {
         if !names.is_empty() {
-            text.extend(["; ", what, ": ", &names.join(", ")]);
+            text.extend(["; ", problem, ": ", &names.join(", ")]);
         }
     }
     if empty.len() + 1 > tolerated_losses(total) {
@@ -175,7 +175,7 @@ fn way_out(seen: &Observation, live: &LiveView) -> String {
     let mut holders = Vec::new();
     let mut lost = vec![seen.me.as_str()];
     for peer in &live.peers {
-        let has_data = peer.report == PeerReport::Data || peer.etcd_answers;
+        let has_data = peer.report == PeerVolume::Data || peer.etcd_answers;
         if has_data { holders.push(peer.name.as_str()) } else { lost.push(&peer.name) }
     }
     lost.sort_unstable();
@@ -183,7 +183,7 @@ fn way_out(seen: &Observation, live: &LiveView) -> String {
     let command = if holders.is_empty() {
         format!(
             "`etcd-supervisor recover --snapshot FILE{lost}`, or, giving up every stored object (volumes of members that left \
-             may hold older data: scale up again for it), `etcd-supervisor recover --found-anew{lost}`, beside any member"
+             may hold older data: scale up again for it), `etcd-supervisor recover --force-new-empty-cluster{lost}`, beside any member"
         )
     } else {
         format!("`etcd-supervisor recover{lost}` beside {}", holders.join(" or "))

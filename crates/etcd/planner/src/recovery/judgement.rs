@@ -1,22 +1,22 @@
 //! Whether a recovery is allowed: a list of refusals, each with what can be done about it.
 //! Refuses whenever something could still come back that nobody named as lost.
 
-use super::{OtherMember, Position, RecordNow, RecoveryRequest, RecoverySource, Situation};
+use super::{OtherMember, Position, RecordState, RecoveryRequest, RecoverySource, RecoveryView};
 use crate::observation::Data;
 use crate::quorum::quorum;
 
 /// Why a recovery is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct Rejection {
     /// What is in the way.
-    pub what: String,
+    pub problem: String,
     /// What can be done.
     pub remedy: String,
 }
 
 /// All that is in the way; empty: it is allowed.
 #[must_use]
-pub fn judge(request: &RecoveryRequest, seen: &Situation) -> Vec<Refusal> {
+pub fn validate(request: &RecoveryRequest, seen: &RecoveryView) -> Vec<Rejection> {
     // While somebody serves nothing else matters.
     if let Some(serving) = serving(seen) {
         return vec![refusal(
@@ -35,16 +35,16 @@ pub fn judge(request: &RecoveryRequest, seen: &Situation) -> Vec<Refusal> {
     refusals
 }
 
-fn serving(seen: &Situation) -> Option<&str> {
+fn serving(seen: &RecoveryView) -> Option<&str> {
     if seen.serves {
         return Some(&seen.me);
     }
     seen.others.iter().find(|other| other.serves).map(|other| other.name.as_str())
 }
 
-fn names(request: &RecoveryRequest, seen: &Situation) -> Vec<Refusal> {
+fn names(request: &RecoveryRequest, seen: &RecoveryView) -> Vec<Rejection> {
     let known = |name: &String| *name == seen.me || seen.others.iter().any(|other| other.name == *name);
-    let mut refusals: Vec<Refusal> = request
+    let mut refusals: Vec<Rejection> = request
         .lost
         .iter()
         .chain(&request.despite_newer)
@@ -60,13 +60,13 @@ fn names(request: &RecoveryRequest, seen: &Situation) -> Vec<Refusal> {
     refusals
 }
 
-fn record(request: &RecoveryRequest, seen: &Situation) -> Option<Refusal> {
+fn record(request: &RecoveryRequest, seen: &RecoveryView) -> Option<Rejection> {
     match &seen.record {
-        RecordNow::Unreadable(why) => Some(refusal(
+        RecordState::Unreadable(why) => Some(refusal(
             format!("the cluster record cannot be read: {why}"),
             "it decides which cluster holds; make it readable first",
         )),
-        RecordNow::Absent if request.source == RecoverySource::Nothing => Some(refusal(
+        RecordState::Absent if request.source == RecoverySource::Nothing => Some(refusal(
             "there is no cluster record",
             "members without data and record found a cluster by themselves as soon as all of them answer",
         )),
@@ -74,7 +74,7 @@ fn record(request: &RecoveryRequest, seen: &Situation) -> Option<Refusal> {
     }
 }
 
-fn own_data(request: &RecoveryRequest, seen: &Situation) -> Option<Refusal> {
+fn own_data(request: &RecoveryRequest, seen: &RecoveryView) -> Option<Rejection> {
     let me = &seen.me;
     let has_data = seen.data == Data::Present;
     match request.source {
@@ -89,15 +89,15 @@ fn own_data(request: &RecoveryRequest, seen: &Situation) -> Option<Refusal> {
             ),
         )),
         RecoverySource::Nothing if has_data => {
-            Some(refusal(format!("{me} has data"), "leave --found-anew out to begin with that data"))
+            Some(refusal(format!("{me} has data"), "leave --force-new-empty-cluster out to begin with that data"))
         }
         _ => None,
     }
 }
 
-fn means(seen: &Situation) -> Vec<Refusal> {
+fn means(seen: &RecoveryView) -> Vec<Rejection> {
     let mut refusals = Vec::new();
-    if let Err(why) = &seen.tool {
+    if let Err(why) = &seen.etcdutl {
         refusals.push(refusal(
             why.clone(),
             "put the etcdutl of the same release beside etcd; upstream's etcd images have it",
@@ -106,13 +106,13 @@ fn means(seen: &Situation) -> Vec<Refusal> {
     if let Some(Err(why)) = &seen.snapshot {
         refusals.push(refusal(why.clone(), "give a file as `etcdctl snapshot save` writes it"));
     }
-    if let Some(lack) = &seen.lack_of_space {
+    if let Some(lack) = &seen.space_shortage {
         refusals.push(refusal(lack.clone(), "enlarge the volume, or free space on it"));
     }
     refusals
 }
 
-fn of_other(request: &RecoveryRequest, seen: &Situation, other: &OtherMember) -> Option<Refusal> {
+fn of_other(request: &RecoveryRequest, seen: &RecoveryView, other: &OtherMember) -> Option<Rejection> {
     let name = &other.name;
     // Where etcd dies at every start, the supervisor ends now and then as well: that it is silent at the moment says nothing.
     if request.source != RecoverySource::Nothing && request.despite_newer.contains(name) {
@@ -124,7 +124,7 @@ fn of_other(request: &RecoveryRequest, seen: &Situation, other: &OtherMember) ->
             format!("{name} was named as lost, and it answers and has data"),
             format!(
                 "leave it out of --lost; it may be the one to recover from instead of {}; if its data is damaged, give that up \
-                 with --despite-newer {name}",
+                 with --discard-data {name}",
                 seen.me
             ),
         )),
@@ -137,11 +137,11 @@ fn of_other(request: &RecoveryRequest, seen: &Situation, other: &OtherMember) ->
 }
 
 /// A survivor that is not chosen: what it has and the chosen one has not is lost.
-fn newer(request: &RecoveryRequest, seen: &Situation, other: &OtherMember) -> Option<Refusal> {
+fn newer(request: &RecoveryRequest, seen: &RecoveryView, other: &OtherMember) -> Option<Rejection> {
     let name = &other.name;
     if request.source != RecoverySource::OwnData {
         let or = if request.source == RecoverySource::Snapshot {
-            format!(", or give that up with --despite-newer {name}")
+            format!(", or give that up with --discard-data {name}")
         } else {
             String::new()
         };
@@ -162,14 +162,14 @@ fn newer(request: &RecoveryRequest, seen: &Situation, other: &OtherMember) -> Op
                 index(mine)
             ),
             format!(
-                "run this beside {name} instead, or give up what only it has with --despite-newer {name}"
+                "run this beside {name} instead, or give up what only it has with --discard-data {name}"
             ),
         )),
         _ => Some(refusal(
             format!("{name} has data, and it cannot be told whether it is newer"),
             format!(
                 "run this without --yes beside {name} as well, compare the revisions of both, and give up what only {name} has \
-                 with --despite-newer {name}"
+                 with --discard-data {name}"
             ),
         )),
     }
@@ -186,7 +186,7 @@ fn index(position: Position) -> String {
 
 /// Survivors that are enough for a quorum will have one by themselves. Data that is given up as damaged counts no more, unless etcd
 /// answers from it: then it had a quorum since it started, and something else keeps the members apart.
-fn majority(request: &RecoveryRequest, seen: &Situation) -> Option<Refusal> {
+fn majority(request: &RecoveryRequest, seen: &RecoveryView) -> Option<Rejection> {
     let mine = request.source == RecoverySource::OwnData && seen.data == Data::Present;
     let counts = |other: &&OtherMember| {
         other.etcd_answers || (other.has_data() && !request.despite_newer.contains(&other.name))
@@ -197,11 +197,11 @@ fn majority(request: &RecoveryRequest, seen: &Situation) -> Option<Refusal> {
         refusal(
             format!("{alive} of {voters} members answer and have data, enough for a quorum"),
             "wait until they have found each other; if they do not, look for what keeps them apart; where etcd ends at every \
-             start, or the member had left the cluster before, give its data up with --despite-newer",
+             start, or the member had left the cluster before, give its data up with --discard-data",
         )
     })
 }
 
-fn refusal(what: impl Into<String>, remedy: impl Into<String>) -> Refusal {
-    Refusal { what: what.into(), remedy: remedy.into() }
+fn refusal(problem: impl Into<String>, remedy: impl Into<String>) -> Rejection {
+    Rejection { problem: problem.into(), remedy: remedy.into() }
 }

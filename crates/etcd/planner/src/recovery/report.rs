@@ -3,8 +3,8 @@
 
 use std::fmt::Write as _;
 
-use super::{Position, RecoveryRequest, RecoverySource, Refusal, Situation};
-use crate::observation::{Data, PeerReport};
+use super::{Position, RecoveryRequest, RecoverySource, Rejection, RecoveryView};
+use crate::observation::{Data, PeerVolume};
 
 const OTHERS: &str = "Every other member joins anew as a learner, one at a time, with an empty data directory. Data of the \
      old cluster that a lost member still has is set aside on its volume when it comes back.";
@@ -13,7 +13,7 @@ const MAY_BE_SLOW: &str = "\nThe members that have data would be enough for a qu
 
 /// The report on a request and what came of judging it.
 #[must_use]
-pub fn report(request: &RecoveryRequest, seen: &Situation, refusals: &[Refusal]) -> String {
+pub fn report(request: &RecoveryRequest, seen: &RecoveryView, refusals: &[Rejection]) -> String {
     let mut text = table(request, seen);
     // Writing to a String cannot fail.
     if let Some(Ok(snapshot)) = seen.snapshot {
@@ -30,14 +30,14 @@ pub fn report(request: &RecoveryRequest, seen: &Situation, refusals: &[Refusal])
         }
     } else {
         text.push_str("\nRefused:\n");
-        for Refusal { what, remedy } in refusals {
-            let _ = writeln!(text, "- {what}; {remedy}");
+        for Rejection { problem, remedy } in refusals {
+            let _ = writeln!(text, "- {problem}; {remedy}");
         }
     }
     text
 }
 
-fn table(request: &RecoveryRequest, seen: &Situation) -> String {
+fn table(request: &RecoveryRequest, seen: &RecoveryView) -> String {
     let heads = ["MEMBER", "NAMED LOST", "SUPERVISOR", "ETCD", "DATA", "REVISION", "RAFT INDEX"];
     let mut rows = vec![heads.map(str::to_owned)];
     let mut row = |name: &str, lost: &str, supervisor, etcd, data, position: Option<Position>| {
@@ -69,10 +69,10 @@ fn table(request: &RecoveryRequest, seen: &Situation) -> String {
     );
     for other in &seen.others {
         let (supervisor, data) = match other.report {
-            PeerReport::NotAskable => ("unknown", "unknown"),
-            PeerReport::Silent => ("silent", "unknown"),
-            PeerReport::Empty => ("answers", "no"),
-            PeerReport::Data => ("answers", "yes"),
+            PeerVolume::NoEndpoint => ("unknown", "unknown"),
+            PeerVolume::Unresponsive => ("silent", "unknown"),
+            PeerVolume::Empty => ("answers", "no"),
+            PeerVolume::Data => ("answers", "yes"),
         };
         let etcd = etcd(other.serves, other.etcd_answers);
         row(&other.name, named(&other.name), supervisor, etcd, data, other.position);
@@ -91,7 +91,7 @@ fn aligned(rows: &[[String; 7]]) -> String {
     text
 }
 
-fn costs(request: &RecoveryRequest, seen: &Situation) -> String {
+fn costs(request: &RecoveryRequest, seen: &RecoveryView) -> String {
     let me = &seen.me;
     match request.source {
         RecoverySource::OwnData => {
@@ -99,11 +99,11 @@ fn costs(request: &RecoveryRequest, seen: &Situation) -> String {
                 || format!("what is in the data of {me}, whose revision cannot be told"),
                 |own| format!("revision {} of {me}", own.revision),
             );
-            let beyond = |name: &String| format!("- what {name} has beyond that, as --despite-newer says\n");
-            let given_up = request.despite_newer.iter().map(beyond).collect::<Vec<_>>().concat();
+            let beyond = |name: &String| format!("- what {name} has beyond that, as --discard-data says\n");
+            let abandoned = request.despite_newer.iter().map(beyond).collect::<Vec<_>>().concat();
             format!(
                 "\nWhat may be lost:\n\
-                 - every write after {after}, those that were acknowledged included\n{given_up}\
+                 - every write after {after}, those that were acknowledged included\n{abandoned}\
                  Nothing up to there is lost.\n\
                  \nWhat is done: etcd is ended beside {me}, its data is restored into a new cluster of which {me} is the \
                  only member, with revisions far above all that were given out, and the old data directory is set aside on \

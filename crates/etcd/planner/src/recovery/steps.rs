@@ -12,7 +12,7 @@ use crate::observation::Data;
 #[serde(rename_all = "camelCase")]
 pub enum Phase {
     /// Allowed; nothing was done.
-    Asked,
+    Requested,
     /// The new data directory is there beside the old one.
     Built,
     /// The record names the new cluster.
@@ -21,7 +21,7 @@ pub enum Phase {
 
 /// What the record says now.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RecordNow {
+pub enum RecordState {
     /// There is none.
     Absent,
     /// It can be read.
@@ -37,11 +37,11 @@ pub enum RecordNow {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// Nobody looked yet in this round.
-    NotAsked,
+    Unchecked,
     /// Nothing is in the way.
     Allowed,
     /// This is in the way.
-    Refused(String),
+    Rejected(String),
 }
 
 /// All that the next step depends on.
@@ -54,9 +54,9 @@ pub struct RecoveryProgress {
     /// How far it is.
     pub phase: Phase,
     /// The recovery that the record named when this one was allowed.
-    pub former: Option<String>,
+    pub previous: Option<String>,
     /// What the record says now.
-    pub record: RecordNow,
+    pub record: RecordState,
     /// What is in the data directory.
     pub data: Data,
     /// Whether the new data directory lies beside it.
@@ -71,8 +71,8 @@ pub struct RecoveryProgress {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RecoveryStep {
     /// Look at everybody again, and judge.
-    Judge,
-    /// Go back to [`Phase::Asked`], remove what was built, and start etcd once more on its data: what its log knows to be
+    Validate,
+    /// Go back to [`Phase::Requested`], remove what was built, and start etcd once more on its data: what its log knows to be
     /// committed must get into its database.
     LetEtcdReplay,
     /// Make the new data directory beside the old one, from scratch, and write [`Phase::Built`] last.
@@ -80,11 +80,11 @@ pub enum RecoveryStep {
     /// Make the record that of the new cluster, if it still names the former recovery.
     SwitchRecord,
     /// Write [`Phase::Switched`].
-    NoteSwitch,
+    MarkSwitched,
     /// Set the old data directory aside.
-    SetDataAside,
+    QuarantineData,
     /// Forget whom the old data belonged to, and put the new data directory in its place.
-    PutInPlace,
+    InstallData,
     /// The record cannot be read, and it may name this recovery: look again later.
     Wait(String),
     /// Give it up: remove the mark, then what was built. Nothing else was touched.
@@ -97,11 +97,11 @@ pub enum RecoveryStep {
 #[must_use]
 pub fn next_recovery_step(now: &RecoveryProgress) -> RecoveryStep {
     let holds =
-        matches!(&now.record, RecordNow::Present { recovery } if recovery.as_ref() == Some(&now.nonce));
+        matches!(&now.record, RecordState::Present { recovery } if recovery.as_ref() == Some(&now.nonce));
     match now.phase {
         Phase::Switched => after_the_switch(now),
-        _ if holds => RecoveryStep::NoteSwitch,
-        Phase::Asked | Phase::Built => before_the_switch(now),
+        _ if holds => RecoveryStep::MarkSwitched,
+        Phase::Requested | Phase::Built => before_the_switch(now),
     }
 }
 
@@ -112,16 +112,16 @@ fn after_the_switch(now: &RecoveryProgress) -> RecoveryStep {
     match (now.built, now.data) {
         // It was put in place already.
         (false, _) => RecoveryStep::Finish,
-        (true, Data::NoDirectory) => RecoveryStep::PutInPlace,
-        (true, _) => RecoveryStep::SetDataAside,
+        (true, Data::NoDirectory) => RecoveryStep::InstallData,
+        (true, _) => RecoveryStep::QuarantineData,
     }
 }
 
 fn before_the_switch(now: &RecoveryProgress) -> RecoveryStep {
     match &now.record {
         // The answer to the change may have been lost, and the change not.
-        RecordNow::Unreadable(why) if now.phase == Phase::Built => return RecoveryStep::Wait(why.clone()),
-        RecordNow::Present { recovery } if *recovery != now.former => {
+        RecordState::Unreadable(why) if now.phase == Phase::Built => return RecoveryStep::Wait(why.clone()),
+        RecordState::Present { recovery } if *recovery != now.previous => {
             return RecoveryStep::Abandon("another recovery was faster".to_owned());
         }
         _ => {}
@@ -130,8 +130,8 @@ fn before_the_switch(now: &RecoveryProgress) -> RecoveryStep {
         return RecoveryStep::LetEtcdReplay;
     }
     match &now.verdict {
-        Verdict::NotAsked => return RecoveryStep::Judge,
-        Verdict::Refused(why) => return RecoveryStep::Abandon(why.clone()),
+        Verdict::Unchecked => return RecoveryStep::Validate,
+        Verdict::Rejected(why) => return RecoveryStep::Abandon(why.clone()),
         Verdict::Allowed => {}
     }
     let nothing_to_build = now.source == RecoverySource::Nothing;

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::generated::histories;
-use crate::observation::PeerReport;
+use crate::observation::PeerVolume;
 
 fn position(revision: i64, applied: u64) -> Position {
     Position { cluster: ClusterId(1), revision, applied: Some(applied) }
@@ -13,7 +13,7 @@ fn position(revision: i64, applied: u64) -> Position {
 fn gone(name: &str) -> OtherMember {
     OtherMember {
         name: name.into(),
-        report: PeerReport::Empty,
+        report: PeerVolume::Empty,
         etcd_answers: false,
         serves: false,
         position: None,
@@ -21,17 +21,17 @@ fn gone(name: &str) -> OtherMember {
 }
 
 /// etcd-2 of three has its data, the others lost theirs.
-fn lost_majority() -> Situation {
-    Situation {
+fn lost_majority() -> RecoveryView {
+    RecoveryView {
         me: "etcd-2".into(),
         data: Data::Present,
         serves: false,
         position: Some(position(100, 120)),
-        others: vec![gone("etcd-0"), OtherMember { report: PeerReport::Silent, ..gone("etcd-1") }],
-        record: RecordNow::Present { recovery: None },
-        tool: Ok("3.7.3".into()),
+        others: vec![gone("etcd-0"), OtherMember { report: PeerVolume::Unresponsive, ..gone("etcd-1") }],
+        record: RecordState::Present { recovery: None },
+        etcdutl: Ok("3.7.3".into()),
         snapshot: None,
-        lack_of_space: None,
+        space_shortage: None,
     }
 }
 
@@ -44,16 +44,16 @@ fn with_both_named() -> RecoveryRequest {
     asks(RecoverySource::OwnData, &["etcd-0", "etcd-1"])
 }
 
-fn refused(request: &RecoveryRequest, seen: &Situation) -> String {
-    let refusals = judge(request, seen);
+fn refused(request: &RecoveryRequest, seen: &RecoveryView) -> String {
+    let refusals = validate(request, seen);
     let lines: Vec<String> =
-        refusals.iter().map(|refusal| format!("{}; {}\n", refusal.what, refusal.remedy)).collect();
+        refusals.iter().map(|refusal| format!("{}; {}\n", refusal.problem, refusal.remedy)).collect();
     lines.concat()
 }
 
 fn survivor(name: &str, revision: i64, applied: u64) -> OtherMember {
     OtherMember {
-        report: PeerReport::Data,
+        report: PeerVolume::Data,
         etcd_answers: true,
         position: Some(position(revision, applied)),
         ..gone(name)
@@ -86,7 +86,7 @@ fn nothing_is_recovered_while_anybody_serves() {
 #[test]
 fn whoever_is_named_as_lost_and_has_data_is_believed() {
     let mut seen = lost_majority();
-    seen.others[0] = OtherMember { report: PeerReport::Data, ..gone("etcd-0") };
+    seen.others[0] = OtherMember { report: PeerVolume::Data, ..gone("etcd-0") };
     assert!(refused(&with_both_named(), &seen).contains("was named as lost, and it answers"));
     seen.others[0] = OtherMember { etcd_answers: true, ..gone("etcd-0") };
     assert!(refused(&with_both_named(), &seen).contains("was named as lost, and it answers"));
@@ -103,7 +103,7 @@ fn of_two_survivors_of_five_the_newer_one_is_named() {
     seen.others[3] = survivor("etcd-1", 101, 121);
     let text = refused(&request, &seen);
     assert!(
-        text.contains("run this beside etcd-1 instead") && text.contains("--despite-newer etcd-1"),
+        text.contains("run this beside etcd-1 instead") && text.contains("--discard-data etcd-1"),
         "{text}"
     );
     request.despite_newer.push("etcd-1".into());
@@ -127,9 +127,9 @@ fn survivors_that_are_a_quorum_are_left_to_themselves() {
 }
 
 /// etcd of two of three ends at every start, and their supervisors say that there is data.
-fn damaged_majority() -> Situation {
-    let damaged = |name| OtherMember { report: PeerReport::Data, ..gone(name) };
-    Situation { others: vec![damaged("etcd-0"), damaged("etcd-1")], ..lost_majority() }
+fn damaged_majority() -> RecoveryView {
+    let damaged = |name| OtherMember { report: PeerVolume::Data, ..gone(name) };
+    RecoveryView { others: vec![damaged("etcd-0"), damaged("etcd-1")], ..lost_majority() }
 }
 
 #[test]
@@ -137,11 +137,11 @@ fn a_majority_with_damaged_data_is_given_up_by_name() {
     let mut seen = damaged_majority();
     let mut request = asks(RecoverySource::OwnData, &[]);
     request.despite_newer.push("etcd-0".into());
-    assert!(refused(&request, &seen).contains("with --despite-newer etcd-1"));
+    assert!(refused(&request, &seen).contains("with --discard-data etcd-1"));
     request.despite_newer.push("etcd-1".into());
     assert_eq!(refused(&request, &seen), "");
     assert!(report(&request, &seen, &[]).contains("only takes long, wait for it"), "it may be good data");
-    seen.others[0].report = PeerReport::Silent;
+    seen.others[0].report = PeerVolume::Unresponsive;
     assert_eq!(refused(&request, &seen), "", "its supervisor ended with its etcd, and comes back");
 
     let from_snapshot = RecoveryRequest { source: RecoverySource::Snapshot, ..request };
@@ -167,9 +167,9 @@ fn good_data_is_not_given_up_by_name_while_a_quorum_has_it() {
 #[test]
 fn what_is_missing_or_misspelt_is_told() {
     let mut seen = lost_majority();
-    seen.record = RecordNow::Unreadable("cut off".into());
-    seen.tool = Err("there is no etcdutl".into());
-    seen.lack_of_space = Some("the disk is full".into());
+    seen.record = RecordState::Unreadable("cut off".into());
+    seen.etcdutl = Err("there is no etcdutl".into());
+    seen.space_shortage = Some("the disk is full".into());
     let mut request = with_both_named();
     request.lost.push("etcd-9".into());
     request.lost.push("etcd-2".into());
@@ -206,18 +206,18 @@ fn nothing_is_founded_anew_while_anybody_has_data() {
     let request = asks(RecoverySource::Nothing, &["etcd-0", "etcd-1"]);
     assert!(refused(&request, &seen).contains("etcd-2 has data"));
     seen.data = Data::Empty;
-    seen.tool = Err("not needed".into());
+    seen.etcdutl = Err("not needed".into());
     assert_eq!(refused(&request, &seen), "");
-    seen.record = RecordNow::Absent;
+    seen.record = RecordState::Absent;
     assert!(refused(&request, &seen).contains("found a cluster by themselves"));
 }
 
 #[test]
 fn the_report_says_who_has_what_and_what_may_be_lost() {
     let (request, seen) = (with_both_named(), lost_majority());
-    insta::assert_snapshot!(report(&request, &seen, &judge(&request, &seen)));
+    insta::assert_snapshot!(report(&request, &seen, &validate(&request, &seen)));
     let request = asks(RecoverySource::OwnData, &["etcd-0"]);
-    insta::assert_snapshot!(report(&request, &seen, &judge(&request, &seen)));
+    insta::assert_snapshot!(report(&request, &seen, &validate(&request, &seen)));
 }
 
 /// A survivor's volume and mark, with a world that is hostile: crashes, an unreadable record, verdicts that change.
@@ -246,32 +246,32 @@ fn event() -> impl Strategy<Value = Event> {
 /// One step of one survivor; `crashes` ends the supervisor after the step's effect and before what it notes.
 fn take(record: &mut Option<String>, switches: &mut Vec<&'static str>, it: &mut Survivor, event: Event) {
     let Event::Step { crashes, refused, readable, .. } = event;
-    let Some((phase, former)) = it.mark.clone() else { return };
+    let Some((phase, previous)) = it.mark.clone() else { return };
     let mut now = RecoveryProgress {
         nonce: it.nonce.into(),
         source: RecoverySource::OwnData,
         phase,
-        former,
+        previous,
         record: if readable {
-            RecordNow::Present { recovery: record.clone() }
+            RecordState::Present { recovery: record.clone() }
         } else {
-            RecordNow::Unreadable("now".into())
+            RecordState::Unreadable("now".into())
         },
         data: if it.old_data || it.new_data { Data::Present } else { Data::NoDirectory },
         built: it.built,
         replayed: it.replayed,
-        verdict: Verdict::NotAsked,
+        verdict: Verdict::Unchecked,
     };
     let mut step = next_recovery_step(&now);
-    if step == RecoveryStep::Judge {
+    if step == RecoveryStep::Validate {
         let is_refused = refused || !readable;
-        now.verdict = if is_refused { Verdict::Refused("no".into()) } else { Verdict::Allowed };
+        now.verdict = if is_refused { Verdict::Rejected("no".into()) } else { Verdict::Allowed };
         step = next_recovery_step(&now);
     }
-    let note = |it: &mut Survivor, phase| it.mark = it.mark.take().map(|(_, former)| (phase, former));
+    let note = |it: &mut Survivor, phase| it.mark = it.mark.take().map(|(_, previous)| (phase, previous));
     match step {
         RecoveryStep::LetEtcdReplay => {
-            note(it, Phase::Asked);
+            note(it, Phase::Requested);
             if !crashes {
                 it.built = false;
                 it.replayed = true;
@@ -284,13 +284,13 @@ fn take(record: &mut Option<String>, switches: &mut Vec<&'static str>, it: &mut 
             }
         }
         // Somebody may have been faster since it was read.
-        RecoveryStep::SwitchRecord if *record == now.former => {
+        RecoveryStep::SwitchRecord if *record == now.previous => {
             *record = Some(it.nonce.to_owned());
             switches.push(it.nonce);
         }
-        RecoveryStep::NoteSwitch if !crashes => note(it, Phase::Switched),
-        RecoveryStep::SetDataAside => (it.old_data, it.set_aside) = (false, true),
-        RecoveryStep::PutInPlace => (it.built, it.new_data) = (false, true),
+        RecoveryStep::MarkSwitched if !crashes => note(it, Phase::Switched),
+        RecoveryStep::QuarantineData => (it.old_data, it.set_aside) = (false, true),
+        RecoveryStep::InstallData => (it.built, it.new_data) = (false, true),
         RecoveryStep::Abandon(_) => {
             it.mark = None;
             if !crashes {
@@ -298,7 +298,7 @@ fn take(record: &mut Option<String>, switches: &mut Vec<&'static str>, it: &mut 
             }
         }
         RecoveryStep::Finish if !crashes => it.mark = None,
-        RecoveryStep::Judge => panic!("judged already"),
+        RecoveryStep::Validate => panic!("judged already"),
         _ => {}
     }
     if crashes {
@@ -312,21 +312,21 @@ proptest! {
     #[test]
     fn while_no_etcd_answers_there_is_a_way_to_go_on_with_what_one_member_has(
         reports in prop::collection::vec(
-            prop::sample::select(vec![PeerReport::NotAskable, PeerReport::Silent, PeerReport::Empty, PeerReport::Data]),
+            prop::sample::select(vec![PeerVolume::NoEndpoint, PeerVolume::Unresponsive, PeerVolume::Empty, PeerVolume::Data]),
             1..7,
         )
     ) {
-        let other = |(number, report): (usize, &PeerReport)| {
+        let other = |(number, report): (usize, &PeerVolume)| {
             OtherMember { report: *report, ..gone(&format!("other-{number}")) }
         };
         let others: Vec<OtherMember> = reports.iter().enumerate().map(other).collect();
         let names = |with_data: bool| -> Vec<String> {
-            let named = others.iter().filter(|other| (other.report == PeerReport::Data) == with_data);
+            let named = others.iter().filter(|other| (other.report == PeerVolume::Data) == with_data);
             named.map(|other| other.name.clone()).collect()
         };
         let request =
             RecoveryRequest { source: RecoverySource::OwnData, lost: names(false), despite_newer: names(true) };
-        let seen = Situation { others, ..lost_majority() };
+        let seen = RecoveryView { others, ..lost_majority() };
         prop_assert_eq!(refused(&request, &seen), "");
     }
 
@@ -336,7 +336,7 @@ proptest! {
     ) {
         let fresh = |nonce| Survivor {
             nonce,
-            mark: Some((Phase::Asked, None)),
+            mark: Some((Phase::Requested, None)),
             old_data: true,
             new_data: false,
             built: false,
@@ -346,7 +346,7 @@ proptest! {
         let mut both = [fresh("one"), fresh("two")];
         let mut record = None;
         let mut switches = Vec::new();
-        let calm = (0..24).map(|turn| Event::Step { who: turn % 2, crashes: false, refused: false, readable: true });
+        let calm = (0..24).map(|reason| Event::Step { who: reason % 2, crashes: false, refused: false, readable: true });
         for event in events.into_iter().chain(calm) {
             let Event::Step { who, .. } = event;
             take(&mut record, &mut switches, &mut both[who], event);

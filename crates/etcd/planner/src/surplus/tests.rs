@@ -1,4 +1,4 @@
-//! Who stops and who is removed, in single cases and in whole clusters that shrink while members crash and leadership moves.
+//! Tests single scale-down decisions, and whole scale-downs with crashes and leader changes.
 
 use std::collections::BTreeMap;
 
@@ -6,138 +6,91 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn member(ordinal: u64, going: bool, runs: bool) -> Surplus {
-    Surplus { id: MemberId(ordinal), name: format!("etcd-{ordinal}"), learner: false, going, runs }
+fn member(ordinal: u64, terminating: bool, runs: bool) -> SurplusMember {
+    SurplusMember { id: MemberId(ordinal), name: format!("etcd-{ordinal}"), learner: false, terminating, runs }
 }
 
-fn view(surplus: Vec<Surplus>, voters: usize, serving: &[u64]) -> SurplusView {
+fn view(surplus: Vec<SurplusMember>, voters: usize, serving: &[u64]) -> SurplusView {
     let serving = serving.iter().copied().map(MemberId).collect();
-    SurplusView { surplus, me: MemberId(0), voters, serving, heir: Some(MemberId(0)) }
+    SurplusView { surplus, me: MemberId(0), voters, serving, successor: Some(MemberId(0)) }
 }
 
 #[test]
-fn who_can_stop_stops_and_who_cannot_is_removed() {
+fn member_stops_before_removal_unless_quorum_needs_it() {
     let all = [0, 1, 2, 3, 4];
-    let untold = view(vec![member(4, false, true)], 5, &all);
-    assert_eq!(removal(&untold), Removal::Wait("etcd-4 to be told to stop".into()));
+    let not_deleted = view(vec![member(4, false, true)], 5, &all);
+    assert_eq!(plan_removal(&not_deleted), Removal::Wait("Pod etcd-4 to be deleted".into()));
     let stops = view(vec![member(4, true, true), member(3, true, true)], 5, &all);
-    assert_eq!(removal(&stops), Removal::Wait("etcd-4 to stop".into()));
+    assert_eq!(plan_removal(&stops), Removal::Wait("etcd-4 to stop".into()));
     let stopped = view(vec![member(4, true, false), member(3, true, true)], 5, &all[..4]);
-    assert_eq!(removal(&stopped), Removal::Remove(MemberId(4)));
-    assert_eq!(removal(&view(vec![member(1, true, true)], 2, &[0, 1])), Removal::Remove(MemberId(1)));
+    assert_eq!(plan_removal(&stopped), Removal::Remove(MemberId(4)));
+    assert_eq!(plan_removal(&view(vec![member(1, true, true)], 2, &[0, 1])), Removal::Remove(MemberId(1)));
     let alone = view(vec![member(2, true, true)], 3, &[0, 2]);
-    assert_eq!(removal(&alone), Removal::Wait("more members that serve: without etcd-2 1 of 2 would".into()));
-    assert!(matches!(removal(&view(vec![member(0, true, true)], 1, &[0])), Removal::Wait(_)), "the last");
-    assert_eq!(removal(&view(Vec::new(), 1, &[0])), Removal::Nobody);
+    let reason = "more serving members: removing etcd-2 would leave 1 of 2 serving";
+    assert_eq!(plan_removal(&alone), Removal::Wait(reason.into()));
+    assert!(matches!(plan_removal(&view(vec![member(0, true, true)], 1, &[0])), Removal::Wait(_)), "the last");
+    assert_eq!(plan_removal(&view(Vec::new(), 1, &[0])), Removal::Done);
 }
 
 #[test]
-fn the_dead_are_removed_before_the_living() {
+fn stopped_members_are_removed_before_running_ones() {
     let surplus = vec![member(2, true, true), member(1, true, false)];
-    assert_eq!(removal(&view(surplus, 3, &[0, 2])), Removal::Remove(MemberId(1)));
+    assert_eq!(plan_removal(&view(surplus, 3, &[0, 2])), Removal::Remove(MemberId(1)));
 }
 
 #[test]
-fn a_leader_that_cannot_stop_hands_over_and_never_removes_itself() {
+fn leader_that_cannot_stop_transfers_leadership_instead_of_removing_itself() {
     let mut own = view(vec![member(1, true, true)], 2, &[0, 1]);
     own.me = MemberId(1);
-    assert_eq!(removal(&own), Removal::HandOver(MemberId(0)));
-    own.heir = None;
-    assert!(matches!(removal(&own), Removal::Wait(_)));
+    assert_eq!(plan_removal(&own), Removal::TransferLeadership(MemberId(0)));
+    own.successor = None;
+    assert!(matches!(plan_removal(&own), Removal::Wait(_)));
 }
 
-const HOLD_LIMIT: Duration = Duration::from_secs(80);
-
-fn fellow(ordinal: usize, is_higher: bool, has_restarted: bool) -> Fellow {
-    Fellow { name: format!("etcd-{ordinal}"), vote: Vote::Voter, is_higher, has_restarted }
-}
-
-fn sees(fellows: &[Fellow], voters: usize) -> LeavingView {
+fn leaving_view(higher: Option<usize>, voters: usize) -> LeavingView {
     LeavingView {
-        listed: Some(Vote::Voter),
-        hold_limit: HOLD_LIMIT,
-        fellows: fellows.to_vec(),
+        listed: Some(MemberRole::Voter),
+        higher: higher.map(|ordinal| format!("etcd-{ordinal}")),
         voters,
         others_serving: voters - 1,
-        ..LeavingView::default()
-    }
-}
-
-fn waits(view: &LeavingView) -> bool {
-    matches!(leaving(view), Leaving::Wait(_))
-}
-
-#[test]
-fn a_member_stops_when_the_others_decide_and_it_is_the_highest() {
-    let higher = [fellow(4, true, false)];
-    assert_eq!(leaving(&sees(&[fellow(3, false, false)], 5)), Leaving::Stop);
-    assert!(waits(&sees(&higher, 5)));
-    assert!(waits(&sees(&[], 2)));
-    for listed in [Some(Vote::Learner), None] {
-        assert_eq!(leaving(&LeavingView { listed, ..sees(&higher, 2) }), Leaving::Stop);
     }
 }
 
 #[test]
-fn of_the_last_two_the_lower_restarts_and_the_higher_stops_when_it_has_said_so() {
-    let lower = sees(&[fellow(2, true, false)], 3);
-    assert_eq!(leaving(&lower), Leaving::Restart);
-    assert!(waits(&LeavingView { others_serving: 1, ..lower.clone() }), "it is needed");
-    assert!(waits(&LeavingView { restart: LastRestart::Over, ..lower }));
-    assert!(waits(&sees(&[fellow(1, false, false)], 3)));
-    assert_eq!(leaving(&sees(&[fellow(1, false, true)], 3)), Leaving::Stop);
+fn highest_member_stops_when_the_others_keep_quorum() {
+    let waits = |view| matches!(plan_leave(&view), Leaving::Wait(_));
+    assert_eq!(plan_leave(&leaving_view(None, 5)), Leaving::Stop);
+    assert_eq!(plan_leave(&leaving_view(None, 3)), Leaving::Stop);
+    assert!(waits(leaving_view(Some(4), 5)));
+    assert!(waits(leaving_view(Some(2), 3)));
+    assert!(waits(leaving_view(None, 2)));
+    assert!(waits(LeavingView { others_serving: 1, ..leaving_view(None, 3) }), "quorum needs it");
+    for listed in [Some(MemberRole::Learner), None] {
+        assert_eq!(plan_leave(&LeavingView { listed, ..leaving_view(Some(4), 2) }), Leaving::Stop);
+    }
 }
 
-#[test]
-fn a_restart_that_is_late_or_does_not_end_leaves_half_of_the_hold_to_go_without_it() {
-    let (lower, higher) = (sees(&[fellow(2, true, false)], 3), sees(&[fellow(1, false, false)], 3));
-    assert!(waits(&LeavingView { held_for: HOLD_LIMIT / 4, ..lower.clone() }));
-    assert_eq!(leaving(&LeavingView { held_for: HOLD_LIMIT / 2, ..higher }), Leaving::Stop);
-    let restarts_for = |lasts| LeavingView { restart: LastRestart::UnderWay(lasts), ..lower.clone() };
-    assert!(waits(&restarts_for(HOLD_LIMIT / 5)));
-    assert_eq!(leaving(&restarts_for(HOLD_LIMIT / 4)), Leaving::Stop);
-    assert!(waits(&LeavingView { others_serving: 1, ..restarts_for(HOLD_LIMIT / 4) }), "it is needed");
-}
-
-/// A listed voter.
 #[derive(Debug, Clone, Copy)]
 struct Voter {
     runs: bool,
-    /// When it was started, in any unit.
-    since: usize,
-    restart: LastRestart,
-    /// Whether an API server is connected to it: they go to the leader when it ends.
-    has_clients: bool,
+    /// Start order: a lower number started earlier.
+    started: usize,
 }
 
-fn restarts(voter: Voter) -> bool {
-    matches!(voter.restart, LastRestart::UnderWay(_))
-}
-
-/// A cluster of voters, of which some were asked to stop, while others crash and come back.
+/// A cluster of voters that is being scaled down to `desired` members.
 #[derive(Debug, Clone)]
 struct Cluster {
-    wanted: usize,
+    desired: usize,
     members: BTreeMap<usize, Voter>,
     leader: Option<usize>,
-    /// Whether API servers look for the leader.
-    clients_roam: bool,
-    /// Whether a member was removed under its clients.
-    clients_cut: bool,
-    hand_overs: usize,
 }
 
 impl Cluster {
-    /// `oldest` was started first, then the others in a circle; each bit of `clients` is a member that has some.
-    fn new(size: usize, wanted: usize, leader: usize, oldest: usize, clients: usize) -> Self {
-        let voter = |ordinal: usize| Voter {
-            runs: true,
-            since: (ordinal + size - oldest) % size,
-            restart: LastRestart::NotBegun,
-            has_clients: clients >> ordinal & 1 == 1,
-        };
+    /// Member `oldest` started first. The others follow in ordinal order, wrapping around.
+    fn new(size: usize, desired: usize, leader: usize, oldest: usize) -> Self {
+        let voter = |ordinal: usize| Voter { runs: true, started: (ordinal + size - oldest) % size };
         let members = (0..size).map(|ordinal| (ordinal, voter(ordinal))).collect();
-        Self { wanted, members, leader: Some(leader), clients_roam: false, clients_cut: false, hand_overs: 0 }
+        Self { desired, members, leader: Some(leader) }
     }
 
     fn serving(&self) -> Vec<usize> {
@@ -145,114 +98,85 @@ impl Cluster {
     }
 
     fn has_quorum(&self) -> bool {
-        decides(self.serving().len(), self.members.len())
+        has_quorum(self.serving().len(), self.members.len())
     }
 
     fn surplus(&self) -> impl Iterator<Item = (usize, Voter)> {
-        self.members.range(self.wanted..).rev().map(|(ordinal, voter)| (*ordinal, *voter))
+        self.members.range(self.desired..).rev().map(|(ordinal, voter)| (*ordinal, *voter))
     }
 
-    fn ends(&mut self, ordinal: usize, restart: LastRestart) {
-        let voter = self.members.get_mut(&ordinal).unwrap();
-        self.clients_roam |= voter.has_clients;
-        *voter = Voter { runs: false, has_clients: false, restart, ..*voter };
+    fn stop(&mut self, ordinal: usize) {
+        self.members.get_mut(&ordinal).unwrap().runs = false;
         self.leader = self.leader.filter(|leader| *leader != ordinal);
     }
 
-    fn starts(&mut self, ordinal: usize) {
-        let since = self.members.values().map(|voter| voter.since + 1).max().unwrap();
+    fn start(&mut self, ordinal: usize) {
+        let started = self.members.values().map(|voter| voter.started + 1).max().unwrap();
         let voter = self.members.get_mut(&ordinal).unwrap();
         if !voter.runs {
-            let restart = if restarts(*voter) { LastRestart::Over } else { voter.restart };
-            *voter = Voter { runs: true, since, restart, ..*voter };
+            *voter = Voter { runs: true, started };
         }
     }
 
-    /// A new one, if one is due, is the member that has been there for longest.
+    /// Like etcd, picks the longest-running member when a new leader is needed.
     fn leader(&mut self) -> usize {
-        let oldest = self.serving().into_iter().min_by_key(|ordinal| self.members[ordinal].since).unwrap();
-        let leader = *self.leader.get_or_insert(oldest);
-        self.members.get_mut(&leader).unwrap().has_clients |= std::mem::take(&mut self.clients_roam);
-        leader
+        let oldest = self.serving().into_iter().min_by_key(|ordinal| self.members[ordinal].started).unwrap();
+        *self.leader.get_or_insert(oldest)
     }
 
-    fn seen_by_leader(&self, leader: usize) -> SurplusView {
+    fn leader_view(&self, leader: usize) -> SurplusView {
         let id = |ordinal: usize| MemberId(ordinal as u64);
         SurplusView {
-            surplus: self
-                .surplus()
-                .map(|(ordinal, voter)| member(ordinal as u64, true, voter.runs || restarts(voter)))
-                .collect(),
+            surplus: self.surplus().map(|(ordinal, voter)| member(ordinal as u64, true, voter.runs)).collect(),
             me: id(leader),
             voters: self.members.len(),
             serving: self.serving().into_iter().map(id).collect(),
-            heir: self.serving().into_iter().find(|ordinal| *ordinal < self.wanted).map(id),
+            successor: self.serving().into_iter().find(|ordinal| *ordinal < self.desired).map(id),
         }
     }
 
-    fn seen_by(&self, me: usize) -> LeavingView {
-        let others = self.surplus().filter(|(ordinal, _)| *ordinal != me);
-        let fellows: Vec<_> = others
-            .map(|(ordinal, voter)| fellow(ordinal, ordinal > me, voter.restart == LastRestart::Over))
-            .collect();
-        let view = sees(&fellows, self.members.len());
-        LeavingView { others_serving: self.serving().len() - 1, restart: self.members[&me].restart, ..view }
+    fn member_view(&self, me: usize) -> LeavingView {
+        let higher = self.surplus().map(|(ordinal, _)| ordinal).find(|ordinal| *ordinal > me);
+        LeavingView { others_serving: self.serving().len() - 1, ..leaving_view(higher, self.members.len()) }
     }
 
-    /// The supervisors of the leader and of all surplus members look at the same moment and act one after the other.
+    /// All supervisors plan from the same state, then act one after another.
     fn step(&mut self) {
         let leader = self.leader();
-        let removal = removal(&self.seen_by_leader(leader));
-        let running = self.surplus().filter(|(_, voter)| voter.runs);
-        let decided: Vec<_> =
-            running.map(|(ordinal, _)| (ordinal, leaving(&self.seen_by(ordinal)))).collect();
-        for (ordinal, leaving) in decided {
-            match leaving {
-                Leaving::Stop => self.ends(ordinal, LastRestart::NotBegun),
-                Leaving::Restart => self.ends(ordinal, LastRestart::UnderWay(Duration::ZERO)),
-                Leaving::Wait(_) => {}
-            }
-            assert!(self.has_quorum(), "a stop cost the quorum: {self:?}");
+        let removal = plan_removal(&self.leader_view(leader));
+        let running = self.surplus().filter(|(_, voter)| voter.runs).map(|(ordinal, _)| ordinal);
+        let stopping: Vec<_> =
+            running.filter(|ordinal| plan_leave(&self.member_view(*ordinal)) == Leaving::Stop).collect();
+        for ordinal in stopping {
+            self.stop(ordinal);
+            assert!(self.has_quorum(), "a stop broke quorum: {self:?}");
         }
         match removal {
             Removal::Remove(id) => {
-                let ordinal = usize::try_from(id.0).unwrap();
-                self.clients_cut |= self.members.remove(&ordinal).unwrap().has_clients;
-                assert!(self.has_quorum(), "a removal cost the quorum: {self:?}");
+                self.members.remove(&usize::try_from(id.0).unwrap()).unwrap();
+                assert!(self.has_quorum(), "a removal broke quorum: {self:?}");
             }
-            Removal::HandOver(heir) => {
-                self.hand_overs += 1;
-                self.leader = Some(usize::try_from(heir.0).unwrap());
-            }
-            Removal::Wait(_) | Removal::Nobody => {}
+            Removal::TransferLeadership(id) => self.leader = Some(usize::try_from(id.0).unwrap()),
+            Removal::Wait(_) | Removal::Done => {}
         }
     }
 
-    fn comes_to_its_end(&mut self) {
-        for round in 0..4 * self.members.len() {
-            // Some looks fall into a restart.
-            for (ordinal, voter) in self.members.clone() {
-                if ordinal < self.wanted || (restarts(voter) && round % 3 == 0) {
-                    self.starts(ordinal);
-                }
-            }
+    fn assert_completes(&mut self) {
+        for _ in 0..4 * self.members.len() {
+            (0..self.desired).for_each(|ordinal| self.start(ordinal));
             self.step();
         }
-        assert_eq!(self.serving(), (0..self.wanted).collect::<Vec<_>>());
-        assert_eq!(self.members.len(), self.wanted, "{self:?}");
+        assert_eq!(self.serving(), (0..self.desired).collect::<Vec<_>>());
+        assert_eq!(self.members.len(), self.desired, "{self:?}");
     }
 }
 
 #[test]
-fn nobody_is_removed_under_his_clients_nor_asked_to_hand_over_wherever_they_are_and_whoever_leads() {
+fn scale_down_completes_for_every_size_and_leader() {
     for size in 3..=7 {
-        for (wanted, leader) in (1..size).flat_map(|wanted| (0..size).map(move |leader| (wanted, leader))) {
-            for (oldest, clients) in (0..size).flat_map(|oldest| (0..1 << size).map(move |set| (oldest, set)))
-            {
-                let before = Cluster::new(size, wanted, leader, oldest, clients);
-                let mut cluster = before.clone();
-                cluster.comes_to_its_end();
-                assert_eq!((cluster.clients_cut, cluster.hand_overs), (false, 0), "{before:?}");
+        for (desired, leader) in (1..size).flat_map(|desired| (0..size).map(move |leader| (desired, leader))) {
+            for oldest in 0..size {
+                Cluster::new(size, desired, leader, oldest).assert_completes();
             }
         }
     }
@@ -262,18 +186,18 @@ proptest! {
     #![proptest_config(crate::generated::histories(256))]
 
     #[test]
-    fn scaling_down_never_costs_the_quorum_and_comes_to_its_end(
-        (size, wanted) in (2_usize..=7).prop_flat_map(|size| (Just(size), 1..size)),
+    fn scale_down_keeps_quorum_and_completes_despite_faults(
+        (size, desired) in (2_usize..=7).prop_flat_map(|size| (Just(size), 1..size)),
         (leader, oldest) in (0_usize..7, 0_usize..7),
         faults in proptest::collection::vec((0_usize..7, 0_u8..3), 0..30),
     ) {
-        let mut cluster = Cluster::new(size, wanted, leader % size, oldest % size, 0);
+        let mut cluster = Cluster::new(size, desired, leader % size, oldest % size);
         for (ordinal, fault) in faults {
-            // Crashes that leave a quorum; only wanted members come back, and who restarts.
+            // Only crashes that leave a quorum are applied. Only desired members restart.
             let before = cluster.clone();
             match (cluster.members.get(&ordinal).copied(), fault) {
-                (Some(_), 0) => cluster.ends(ordinal, LastRestart::NotBegun),
-                (Some(voter), 1) if ordinal < wanted || restarts(voter) => cluster.starts(ordinal),
+                (Some(_), 0) => cluster.stop(ordinal),
+                (Some(_), 1) if ordinal < desired => cluster.start(ordinal),
                 (Some(voter), 2) if voter.runs => cluster.leader = Some(ordinal),
                 _ => {}
             }
@@ -282,6 +206,6 @@ proptest! {
             }
             cluster.step();
         }
-        cluster.comes_to_its_end();
+        cluster.assert_completes();
     }
 }

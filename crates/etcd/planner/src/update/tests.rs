@@ -11,84 +11,84 @@ const SETTLE: Duration = Duration::from_secs(10);
 /// How long an eviction may be under way.
 const LATEST: Duration = Duration::from_secs(7);
 
-fn well(name: &str, revision: &str) -> MemberAtUpdate {
+fn well(name: &str, revision: &str) -> RolloutMember {
     let pod =
-        PodAtUpdate::There { uid: format!("{name}-{revision}"), revision: revision.into(), ready: true };
-    MemberAtUpdate { name: name.into(), pod, votes: true, serves: true }
+        PodState::Present { uid: format!("{name}-{revision}"), revision: revision.into(), ready: true };
+    RolloutMember { name: name.into(), pod, votes: true, serves: true }
 }
 
-fn view(me: &str, members: &[MemberAtUpdate]) -> UpdateView {
-    UpdateView {
+fn view(me: &str, members: &[RolloutMember]) -> RolloutView {
+    RolloutView {
         me: me.into(),
         revision: Some("new".into()),
         members: members.to_vec(),
         voters: members.len(),
-        changing: None,
+        membership_change: None,
     }
 }
 
-fn after_settling(view: &UpdateView) -> (String, Option<(String, Turn)>) {
-    let mut updater = Updater::new(SETTLE);
-    let first = updater.look(view, Duration::ZERO);
-    assert!(first.evict.is_none_or(|victim| victim.turn == Turn::Alone), "{:?}", first.told);
-    let then = updater.look(view, SETTLE);
-    (then.told.unwrap_or_default(), then.evict.map(|victim| (victim.name, victim.turn)))
+fn after_settling(view: &RolloutView) -> (String, Option<(String, EvictionReason)>) {
+    let mut updater = RolloutPlanner::new(SETTLE);
+    let first = updater.plan(view, Duration::ZERO);
+    assert!(first.evict.is_none_or(|victim| victim.reason == EvictionReason::OnlyMember), "{:?}", first.status);
+    let then = updater.plan(view, SETTLE);
+    (then.status.unwrap_or_default(), then.evict.map(|victim| (victim.name, victim.reason)))
 }
 
 #[test]
 fn the_highest_goes_first_and_the_leader_last() {
     let members = [well("e-0", "old"), well("e-1", "old"), well("e-2", "old")];
-    assert_eq!(after_settling(&view("e-2", &members)).1, Some(("e-1".into(), Turn::OthersServe)));
-    assert_eq!(after_settling(&view("e-1", &members)).1, Some(("e-2".into(), Turn::OthersServe)));
+    assert_eq!(after_settling(&view("e-2", &members)).1, Some(("e-1".into(), EvictionReason::OthersHealthy)));
+    assert_eq!(after_settling(&view("e-1", &members)).1, Some(("e-2".into(), EvictionReason::OthersHealthy)));
     let members = [well("e-0", "new"), well("e-1", "old"), well("e-2", "new")];
-    let (told, evict) = after_settling(&view("e-1", &members));
-    assert_eq!(evict, Some(("e-1".into(), Turn::Leader)));
-    assert!(told.starts_with("2 of 3 members at revision new; next e-1, the leader and the last"), "{told}");
+    let (status, evict) = after_settling(&view("e-1", &members));
+    assert_eq!(evict, Some(("e-1".into(), EvictionReason::Leader)));
+    assert!(status.starts_with("2 of 3 members at revision new; next e-1, the leader and the last"), "{status}");
     let all = [well("e-0", "new"), well("e-1", "new"), well("e-2", "new")];
     assert_eq!(after_settling(&view("e-1", &all)), (String::new(), None));
 }
 
 #[test]
 fn a_single_member_goes_at_once() {
-    let mut updater = Updater::new(SETTLE);
-    let update = updater.look(&view("e-0", &[well("e-0", "old")]), Duration::ZERO);
-    assert_eq!(update.evict.map(|victim| victim.turn), Some(Turn::Alone));
+    let mut updater = RolloutPlanner::new(SETTLE);
+    let update = updater.plan(&view("e-0", &[well("e-0", "old")]), Duration::ZERO);
+    assert_eq!(update.evict.map(|victim| victim.reason), Some(EvictionReason::OnlyMember));
 }
 
 #[test]
 fn who_does_not_serve_goes_first_but_never_with_the_quorum() {
-    let sick = |mut member: MemberAtUpdate| {
+    let sick = |mut member: RolloutMember| {
         member.serves = false;
         member
     };
     let members = [well("e-0", "old"), sick(well("e-1", "old")), well("e-2", "old")];
-    assert_eq!(after_settling(&view("e-0", &members)).1, Some(("e-1".into(), Turn::Sick)));
+    assert_eq!(after_settling(&view("e-0", &members)).1, Some(("e-1".into(), EvictionReason::Unhealthy)));
     let members = [well("e-0", "old"), sick(well("e-1", "new")), well("e-2", "old")];
-    let (told, evict) = after_settling(&view("e-0", &members));
+    let (status, evict) = after_settling(&view("e-0", &members));
     assert_eq!(evict, None);
-    assert_eq!(told, "1 of 3 members at revision new; next e-2, waits for e-1 to serve");
+    assert_eq!(status, "1 of 3 members at revision new; next e-2, waits for e-1 to serve");
     let members = [well("e-0", "old"), sick(well("e-1", "old")), sick(well("e-2", "old"))];
-    let (told, evict) = after_settling(&view("e-0", &members));
+    let (status, evict) = after_settling(&view("e-0", &members));
     assert_eq!(evict, None);
     assert!(
-        told.ends_with("waits for more members that serve: without it 1 would, and 2 of 3 are needed"),
-        "{told}"
+        status.ends_with("waits for more members that serve: without it 1 would, and 2 of 3 are needed"),
+        "{status}"
     );
 }
 
 #[test]
 fn nobody_goes_while_another_is_away_joins_or_leaves_or_the_set_is_behind() {
     let mut away = well("e-1", "new");
-    away.pod = PodAtUpdate::Leaving;
+    away.pod = PodState::Terminating;
     let members = [well("e-0", "old"), away.clone(), well("e-2", "old")];
-    let (told, evict) = after_settling(&view("e-0", &members));
-    assert_eq!((evict, told.contains("waits for e-1 to end and come back")), (None, true), "{told}");
-    away.pod = PodAtUpdate::Missing;
+    let (status, evict) = after_settling(&view("e-0", &members));
+    assert_eq!((evict, status.contains("waits for e-1 to end and come back")), (None, true), "{status}");
+    away.pod = PodState::Missing;
     let mut sick = well("e-2", "old");
     sick.serves = false;
     assert_eq!(after_settling(&view("e-0", &[well("e-0", "old"), away, sick])).1, None);
     let mut joining = view("e-0", &[well("e-0", "old"), well("e-1", "old"), well("e-2", "old")]);
-    joining.changing = Some("e-4 to leave".into());
+    joining.membership_change = Some("e-4 to leave".into());
     assert_eq!(after_settling(&joining).1, None);
     joining.revision = None;
     assert_eq!(after_settling(&joining).1, None);
@@ -98,13 +98,13 @@ fn nobody_goes_while_another_is_away_joins_or_leaves_or_the_set_is_behind() {
 fn another_choice_begins_anew() {
     let members = [well("e-0", "old"), well("e-1", "old"), well("e-2", "old")];
     let now = view("e-0", &members);
-    let mut updater = Updater::new(SETTLE);
-    assert_eq!(updater.look(&now, Duration::ZERO).evict, None);
+    let mut updater = RolloutPlanner::new(SETTLE);
+    assert_eq!(updater.plan(&now, Duration::ZERO).evict, None);
     let mut blip = now.clone();
     blip.members[1].serves = false;
-    assert_eq!(updater.look(&blip, SETTLE / 2).evict, None);
-    assert_eq!(updater.look(&now, SETTLE).evict, None);
-    assert!(updater.look(&now, SETTLE * 2).evict.is_some());
+    assert_eq!(updater.plan(&blip, SETTLE / 2).evict, None);
+    assert_eq!(updater.plan(&now, SETTLE).evict, None);
+    assert!(updater.plan(&now, SETTLE * 2).evict.is_some());
 }
 
 /// One member as it really is.
@@ -134,9 +134,9 @@ struct World {
     /// Whether members of this revision ever serve.
     broken: std::collections::BTreeSet<u32>,
     leader: usize,
-    updaters: Vec<Updater>,
+    updaters: Vec<RolloutPlanner>,
     /// Evictions that were decided, whether the decider was the last, and what was then the quorum's reserve.
-    under_way: Vec<(Duration, Victim)>,
+    in_progress: Vec<(Duration, EvictionTarget)>,
     faults: u32,
     next_uid: u32,
     evictions: Vec<(usize, u32)>,
@@ -169,8 +169,8 @@ impl World {
             latest: 0,
             broken: [].into(),
             leader: 0,
-            updaters: (0..size).map(|_| Updater::new(SETTLE)).collect(),
-            under_way: Vec::new(),
+            updaters: (0..size).map(|_| RolloutPlanner::new(SETTLE)).collect(),
+            in_progress: Vec::new(),
             faults: 0,
             next_uid: 100,
             evictions: Vec::new(),
@@ -187,20 +187,20 @@ impl World {
     }
 
     fn has_quorum(&self) -> bool {
-        decides(self.serving(), self.members.len())
+        has_quorum(self.serving(), self.members.len())
     }
 
     fn away(&self) -> usize {
         self.members.iter().filter(|real| real.pod.as_ref().is_none_or(|pod| pod.leaving)).count()
     }
 
-    fn view(&self, me: usize) -> UpdateView {
-        let member = |(number, real): (usize, &Real)| MemberAtUpdate {
+    fn view(&self, me: usize) -> RolloutView {
+        let member = |(number, real): (usize, &Real)| RolloutMember {
             name: format!("e-{number}"),
             pod: match &real.pod {
-                None => PodAtUpdate::Missing,
-                Some(pod) if pod.leaving => PodAtUpdate::Leaving,
-                Some(pod) => PodAtUpdate::There {
+                None => PodState::Missing,
+                Some(pod) if pod.leaving => PodState::Terminating,
+                Some(pod) => PodState::Present {
                     uid: pod.uid.to_string(),
                     revision: pod.revision.to_string(),
                     ready: pod.ready,
@@ -209,12 +209,12 @@ impl World {
             votes: true,
             serves: self.serves(number),
         };
-        UpdateView {
+        RolloutView {
             me: format!("e-{me}"),
             revision: Some(self.revision.to_string()),
             members: self.members.iter().enumerate().map(member).collect(),
             voters: self.members.len(),
-            changing: None,
+            membership_change: None,
         }
     }
 
@@ -226,11 +226,11 @@ impl World {
             && next != self.leader
         {
             self.leader = next;
-            self.updaters[next] = Updater::new(SETTLE);
+            self.updaters[next] = RolloutPlanner::new(SETTLE);
         }
     }
 
-    fn look(&mut self) -> Option<Victim> {
+    fn look(&mut self) -> Option<EvictionTarget> {
         if !self.serves(self.leader) {
             self.lead(self.leader);
         }
@@ -239,7 +239,7 @@ impl World {
         }
         let me = self.leader;
         let view = self.view(me);
-        let victim = self.updaters[me].look(&view, self.now).evict?;
+        let victim = self.updaters[me].plan(&view, self.now).evict?;
         let number: usize = victim.name[2..].parse().unwrap();
         let pod = self.members[number].pod.clone().unwrap();
         assert_ne!(pod.revision, self.revision, "{victim:?} is of the latest settings: {self:#?}");
@@ -253,7 +253,7 @@ impl World {
     }
 
     /// The API: a precondition on the UID, and no budget.
-    fn evict(&mut self, victim: &Victim) {
+    fn evict(&mut self, victim: &EvictionTarget) {
         let number: usize = victim.name[2..].parse().unwrap();
         let away = self.away();
         let Some(pod) = self.members[number].pod.as_mut() else { return };
@@ -292,10 +292,10 @@ impl World {
             }
             Event::LookAndStall => {
                 let decided = self.look().map(|victim| (self.now, victim));
-                self.under_way.extend(decided);
+                self.in_progress.extend(decided);
             }
             Event::Deliver => {
-                for (at, victim) in std::mem::take(&mut self.under_way) {
+                for (at, victim) in std::mem::take(&mut self.in_progress) {
                     if self.now.saturating_sub(at) <= LATEST {
                         self.evict(&victim);
                     }
@@ -374,7 +374,7 @@ proptest! {
             world.happen(event);
         }
         // The settings are corrected; what is under way is over.
-        world.under_way.clear();
+        world.in_progress.clear();
         world.now += Duration::from_secs(60);
         world.happen(&Event::Revise { broken: false });
         // A single member that cannot start leads nobody: its Pod waits for a hand.

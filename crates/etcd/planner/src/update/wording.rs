@@ -3,41 +3,41 @@
 
 use std::time::Duration;
 
-use super::{MemberAtUpdate, PodAtUpdate, Turn, UpdateView, Victim};
+use super::{RolloutMember, PodState, EvictionReason, RolloutView, EvictionTarget};
 use crate::quorum::quorum;
 
 pub(super) fn unseen() -> String {
     "waits for the StatefulSet's controller to see its latest settings".to_owned()
 }
 
-pub(super) fn awaits(view: &UpdateView, revision: &str, next: &str, awaits: &str) -> String {
-    format!("{}; next {next}, waits for {awaits}", progress(view, revision))
+pub(super) fn waiting_for(view: &RolloutView, revision: &str, next: &str, waiting_for: &str) -> String {
+    format!("{}; next {next}, waits for {waiting_for}", progress(view, revision))
 }
 
-pub(super) fn goes(view: &UpdateView, revision: &str, victim: &Victim, settle: Duration) -> String {
+pub(super) fn goes(view: &RolloutView, revision: &str, victim: &EvictionTarget, settle: Duration) -> String {
     let name = &victim.name;
     let seconds = settle.as_secs();
-    let next = match victim.turn {
-        Turn::Sick => {
+    let next = match victim.reason {
+        EvictionReason::Unhealthy => {
             format!("next {name}, which does not serve; goes once that has been so for {seconds} s")
         }
-        Turn::OthersServe => format!("next {name}; goes once the others have served for {seconds} s"),
-        Turn::Leader => {
+        EvictionReason::OthersHealthy => format!("next {name}; goes once the others have served for {seconds} s"),
+        EvictionReason::Leader => {
             format!("next {name}, the leader and the last; goes once the others have served for {seconds} s")
         }
-        Turn::Alone => format!("next {name}, the only one: a gap until it is back"),
+        EvictionReason::OnlyMember => format!("next {name}, the only one: a gap until it is back"),
     };
     format!("{}; {next}", progress(view, revision))
 }
 
-pub(super) fn away(member: &MemberAtUpdate) -> String {
+pub(super) fn away(member: &RolloutMember) -> String {
     match member.pod {
-        PodAtUpdate::Leaving => format!("{} to end and come back", member.name),
+        PodState::Terminating => format!("{} to end and come back", member.name),
         _ => format!("a Pod of {}", member.name),
     }
 }
 
-pub(super) fn unwell(member: &MemberAtUpdate) -> String {
+pub(super) fn unwell(member: &RolloutMember) -> String {
     let name = &member.name;
     match (member.votes, member.serves) {
         (_, false) => format!("{name} to serve"),
@@ -53,7 +53,7 @@ pub(super) fn too_few(serving: usize, voters: usize) -> String {
     )
 }
 
-fn progress(view: &UpdateView, revision: &str) -> String {
+fn progress(view: &RolloutView, revision: &str) -> String {
     let done = view.members.iter().filter(|member| member.is_of(revision)).count();
     format!("{done} of {} members at revision {revision}", view.members.len())
 }

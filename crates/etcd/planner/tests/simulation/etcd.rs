@@ -97,9 +97,9 @@ impl Applied {
 }
 
 impl Data {
-    pub(crate) fn founding(cluster: u64, id: Id, founders: &[(Id, Slot)]) -> Self {
+    pub(crate) fn founding(cluster: u64, id: Id, initial_members: &[(Id, Slot)]) -> Self {
         let entries: Vec<Entry> =
-            founders.iter().map(|(id, slot)| Entry { term: 1, change: Change::Found(*id, *slot) }).collect();
+            initial_members.iter().map(|(id, slot)| Entry { term: 1, change: Change::Found(*id, *slot) }).collect();
         Self { cluster, id, term: 1, commit: entries.len(), entries, corrupt: false }
     }
 

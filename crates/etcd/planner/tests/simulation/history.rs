@@ -117,20 +117,20 @@ proptest! {
 
     /// The same while the number of wanted members changes.
     #[test]
-    fn a_majority_heals_everything_while_the_number_of_members_changes((wanted, events) in history_of_sizes()) {
-        let mut world = live_through(World::scalable(5, wanted), &events, true)?;
+    fn a_majority_heals_everything_while_the_number_of_members_changes((desired, events) in history_of_sizes()) {
+        let mut world = live_through(World::scalable(5, desired), &events, true)?;
         let whole = calm_down(&mut world)?;
         prop_assert!(
             whole,
             "{} wanted, not whole: {:?} {:?} {:?}; {:#?}",
-            world.wanted, world.going, world.configuration(), world.volumes, tail(&world.last_steps)
+            world.desired, world.going, world.configuration(), world.volumes, tail(&world.last_steps)
         );
         prop_assert_eq!(world.missing_writes(), Vec::<u64>::new());
     }
 
     #[test]
-    fn nothing_is_founded_twice_while_the_number_of_members_changes((wanted, events) in history_of_sizes()) {
-        let mut world = live_through(World::scalable(5, wanted), &events, false)?;
+    fn nothing_is_founded_twice_while_the_number_of_members_changes((desired, events) in history_of_sizes()) {
+        let mut world = live_through(World::scalable(5, desired), &events, false)?;
         calm_down(&mut world)?;
     }
 }
@@ -170,7 +170,7 @@ fn a_founder_that_never_started_belongs_to_no_majority_after_its_record() {
     assert_eq!(world.configuration().unwrap().1.members.len(), 4);
     world.happen(Event::LoseRecord, true);
     world.happen(Event::Step(0), true);
-    assert_eq!(world.record.as_ref().map(|record| record.founders), Some(3));
+    assert_eq!(world.record.as_ref().map(|record| record.initial_members), Some(3));
     world.happen(Event::Scale(5), true);
     world.happen(Event::LoseVolume(2), true);
     assert!(world.etcds.data[2].is_some(), "the model let go of a majority: {:?}", world.configuration());
@@ -210,9 +210,9 @@ fn a_lost_voter_goes_before_removed_members_that_cannot_be_added_yet() {
 fn members_that_were_scaled_away_come_back_with_old_data_and_join_anew() {
     let mut world = World::scalable(5, 5);
     assert!(calm_down(&mut world).unwrap());
-    for wanted in [1, 5, 3, 5] {
-        world.happen(Event::Scale(wanted), true);
-        assert!(calm_down(&mut world).unwrap(), "{wanted} wanted: {:#?}", tail(&world.last_steps));
+    for desired in [1, 5, 3, 5] {
+        world.happen(Event::Scale(desired), true);
+        assert!(calm_down(&mut world).unwrap(), "{desired} wanted: {:#?}", tail(&world.last_steps));
         assert!(world.etcds.data.iter().all(Option::is_some), "nothing was deleted");
     }
     assert!(world.missing_writes().is_empty());
@@ -226,7 +226,7 @@ fn recover_the_first(world: &mut World) {
     let old = world.etcds.data[0].replace(Data::founding(token, id, &[(id, 0)]));
     world.volumes[0].identity = None;
     let lines = [(0, (world.volumes[0].id.clone(), true))].into();
-    world.record = Some(Record { token, founders: 1, lines, given_up: old.map(|old| old.cluster) });
+    world.record = Some(Record { token, initial_members: 1, lines, abandoned: old.map(|old| old.cluster) });
 }
 
 /// Their claims were kept while nobody wanted them, and two of three are a quorum of the cluster that was given up.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use etcd_planner::{
-    AsideReason, Care, ClusterId, ClusterView, Crashes, Data, Identity, Line, ListedMember, LiveView,
-    MemberId, Observation, PeerReport, PeerView, Quorum, Record, Step, Volume, WantedMember, next_step,
+    QuarantineReason, LearnerAction, ClusterId, ClusterView, Crashes, Data, Identity, RecordEntry, ListedMember, LiveView,
+    MemberId, Observation, PeerVolume, PeerView, Quorum, Record, Step, Volume, DesiredMember, next_step,
 };
 
 use crate::etcd::{self, Applied, Change, Process, Slot};
@@ -29,7 +29,7 @@ impl World {
     pub(crate) fn step(&mut self, slot: Slot, parts: usize, majority_stays: bool) {
         if self.going[slot] {
             self.step_going(slot, parts, majority_stays);
-        } else if slot >= self.wanted || self.paused {
+        } else if slot >= self.desired || self.paused {
             // It has no Pod.
         } else if self.supervisors[slot].is_none() {
             self.supervisors[slot] = Some(Supervisor::default());
@@ -43,14 +43,14 @@ impl World {
     /// How many members this one believes to be wanted.
     fn known(&self, slot: Slot) -> Option<usize> {
         if self.record_readable {
-            return Some(self.wanted);
+            return Some(self.desired);
         }
         self.volumes[slot].known.filter(|_| self.etcds.data[slot].is_some())
     }
 
     /// Decides now what it does at its next step. It goes by what it saw then, its lock included.
     pub(crate) fn look(&mut self, slot: Slot) {
-        if self.going[slot] || slot >= self.wanted || self.supervisors[slot].is_none() {
+        if self.going[slot] || slot >= self.desired || self.supervisors[slot].is_none() {
             return;
         }
         let late = if !self.etcds.runs(slot) {
@@ -80,19 +80,19 @@ impl World {
     fn decide(&mut self, slot: Slot) -> Option<Step> {
         self.known(slot)?;
         if self.record_readable {
-            self.volumes[slot].known = Some(self.wanted);
+            self.volumes[slot].known = Some(self.desired);
         }
         let mut seen = self.observe(slot);
         let read = self.record.as_ref().filter(|_| self.record_readable);
-        let read = read.map(|record| (record.token, record.founders));
+        let read = read.map(|record| (record.token, record.initial_members));
         if let Some(supervisor) = self.supervisors[slot].as_mut() {
             supervisor.read = read.or(supervisor.read);
         }
         let mut step = next_step(&seen);
-        if step == Step::AskPeers {
+        if step == Step::QueryPeers {
             seen.live = Some(self.ask_peers(slot));
             step = next_step(&seen);
-            assert_ne!(step, Step::AskPeers, "asking twice: {seen:?}");
+            assert_ne!(step, Step::QueryPeers, "asking twice: {seen:?}");
         }
         let holder = self.configuration().and_then(|(_, applied)| applied.lock);
         if let Some(supervisor) = self.supervisors[slot].as_mut() {
@@ -113,19 +113,19 @@ impl World {
             (_, false) => Record::Unreadable("in the simulation".into()),
             (None, true) => Record::Absent,
             (Some(record), true) => Record::Present {
-                founders: (0..record.founders).map(|slot| (name(slot), url(slot))).collect(),
+                initial_members: (0..record.initial_members).map(|slot| (name(slot), url(slot))).collect(),
                 mine: record
                     .lines
                     .get(&slot)
-                    .map(|(volume_id, started)| Line { volume_id: volume_id.clone(), started: *started }),
+                    .map(|(volume_id, started)| RecordEntry { volume_id: volume_id.clone(), started: *started }),
                 cluster: None,
-                given_up: record.given_up.map(ClusterId).into_iter().collect(),
+                abandoned: record.abandoned.map(ClusterId).into_iter().collect(),
             },
         };
         Observation {
             me: name(slot),
-            wanted: (0..self.known(slot).unwrap_or_default())
-                .map(|slot| WantedMember { name: name(slot), peer_url: url(slot), client_url: String::new() })
+            desired: (0..self.known(slot).unwrap_or_default())
+                .map(|slot| DesiredMember { name: name(slot), peer_url: url(slot), client_url: String::new() })
                 .collect(),
             volume: Volume {
                 id: volume.id.clone(),
@@ -146,7 +146,7 @@ impl World {
             crashes: Crashes {
                 count: volume.crashes,
                 since_last: if self.patience_over { Duration::from_secs(3600) } else { Duration::ZERO },
-                data_was_set_aside: volume.set_aside,
+                data_was_quarantined: volume.set_aside,
             },
         }
     }
@@ -160,9 +160,9 @@ impl World {
                 quorum = self.etcds.linearizable(peer).map(|(cluster, applied)| answer(cluster, &applied));
             }
             let report = match (reached && self.supervisors[peer].is_some(), &self.etcds.data[peer]) {
-                (false, _) => PeerReport::Silent,
-                (true, None) => PeerReport::Empty,
-                (true, Some(_)) => PeerReport::Data,
+                (false, _) => PeerVolume::Unresponsive,
+                (true, None) => PeerVolume::Empty,
+                (true, Some(_)) => PeerVolume::Data,
             };
             peers.push(PeerView { name: name(peer), etcd_answers: reached && self.etcds.runs(peer), report });
         }
@@ -172,7 +172,7 @@ impl World {
     fn act(&mut self, slot: Slot, step: &Step, parts: usize, is_late: bool) {
         match step {
             Step::Wait { .. } => {}
-            Step::AskPeers | Step::Refuse { .. } => self.violations.push(format!("{}: {step:?}", name(slot))),
+            Step::QueryPeers | Step::Fail { .. } => self.violations.push(format!("{}: {step:?}", name(slot))),
             Step::PrepareVolume => {
                 if parts >= 1 {
                     self.volumes[slot].id = None;
@@ -188,23 +188,23 @@ impl World {
             Step::WriteVolumeId => self.write_volume_id(slot),
             Step::CreateRecord => {
                 let token = self.fresh();
-                let (founders, lines) = (self.wanted, [].into());
-                self.record.get_or_insert(world::Record { token, founders, lines, given_up: None });
+                let (initial_members, lines) = (self.desired, [].into());
+                self.record.get_or_insert(world::Record { token, initial_members, lines, abandoned: None });
             }
             Step::RewriteRecord => self.rewrite_record(slot),
-            Step::RecordMyLine => {
+            Step::WriteRecordEntry => {
                 let id = self.volumes[slot].id.clone();
                 if let Some(record) = self.record.as_mut() {
                     record.lines.entry(slot).or_insert((id, false));
                 }
             }
             Step::ClearLeftovers => self.volumes[slot].leftovers = false,
-            Step::MoveDataAside(reason) => {
+            Step::QuarantineData(reason) => {
                 self.etcds.data[slot] = None;
                 self.volumes[slot].directory = false;
                 if parts >= 2 {
                     self.volumes[slot].crashes = 0;
-                    self.volumes[slot].set_aside |= *reason == AsideReason::Rejected;
+                    self.volumes[slot].set_aside |= *reason == QuarantineReason::Corrupt;
                 }
             }
             Step::TakeRejoinLock => {
@@ -219,8 +219,8 @@ impl World {
                     supervisor.lock_in = None;
                 }
             }
-            Step::RemoveMe(id) => self.remove_me(slot, id.0, is_late),
-            Step::AddMeAsLearner => {
+            Step::RemoveSelf(id) => self.remove_me(slot, id.0, is_late),
+            Step::AddSelfAsLearner => {
                 let id = self.etcds.fresh_id();
                 self.must_hold_lock(slot);
                 if let Some(cluster) = self.through_others(slot, &Change::AddLearner(id, slot))
@@ -305,10 +305,10 @@ impl World {
 
     fn rewrite_record(&mut self, slot: Slot) {
         let token = self.fresh();
-        let lines = (0..self.wanted)
+        let lines = (0..self.desired)
             .map(|line| (line, (if line == slot { self.volumes[slot].id.clone() } else { None }, true)))
             .collect();
-        self.record.get_or_insert(world::Record { token, founders: self.wanted, lines, given_up: None });
+        self.record.get_or_insert(world::Record { token, initial_members: self.desired, lines, abandoned: None });
     }
 
     fn start_new(&mut self, slot: Slot, parts: usize) {
@@ -339,9 +339,9 @@ impl World {
         if let Some(other) = self.etcds.data.iter().flatten().find(|data| data.cluster != token) {
             self.violations.push(format!("{} founds {token} beside {}", name(slot), other.cluster));
         }
-        let founders: Vec<(u64, Slot)> =
+        let initial_members: Vec<(u64, Slot)> =
             (0..count).map(|founder| (Self::founder_id(token, founder), founder)).collect();
-        self.etcds.data[slot] = Some(etcd::Data::founding(token, id, &founders));
+        self.etcds.data[slot] = Some(etcd::Data::founding(token, id, &initial_members));
         self.etcds.processes[slot] = Some(Process::default());
         self.took_part.insert((slot, id));
     }
@@ -361,8 +361,8 @@ impl World {
             self.volumes[slot].leftovers = true;
             return;
         }
-        let mut wanted: Vec<Slot> = members.iter().map(|(_, url)| slot_of(url)).collect();
-        wanted.sort_unstable();
+        let mut desired: Vec<Slot> = members.iter().map(|(_, url)| slot_of(url)).collect();
+        desired.sort_unstable();
         let fitting = (0..self.size)
             .filter(|peer| self.etcds.reach(slot, *peer) && self.etcds.runs(*peer))
             .find_map(|peer| {
@@ -371,7 +371,7 @@ impl World {
                 let mut listed: Vec<Slot> = applied.members.values().map(|member| member.slot).collect();
                 listed.sort_unstable();
                 let mine = applied.members.iter().find(|(_, member)| member.slot == slot)?;
-                (listed == wanted).then_some((data.cluster, *mine.0))
+                (listed == desired).then_some((data.cluster, *mine.0))
             });
         if let Some((cluster, id)) = fitting {
             self.etcds.data[slot] = Some(etcd::Data::joining(cluster, id));
@@ -440,7 +440,7 @@ impl World {
     /// What the caretaker beside the leader does for learners; it asks those that are wanted how far they are.
     fn care(&mut self, slot: Slot, leads: bool) {
         let Some((cluster, applied)) = self.etcds.linearizable(slot) else { return };
-        let progress = (0..self.wanted)
+        let progress = (0..self.desired)
             .filter(|peer| *peer != slot && self.etcds.reach(slot, *peer) && self.etcds.runs(*peer));
         let progress: BTreeMap<MemberId, u64> = progress
             .filter_map(|peer| self.etcds.data[peer].as_ref())
@@ -448,14 +448,14 @@ impl World {
             .collect();
         let Some(me) = self.etcds.data[slot].as_ref().map(|data| MemberId(data.id)) else { return };
         let members = if leads { answer(cluster, &applied).members } else { Vec::new() };
-        let (leader, arrived) = (leads.then_some(me), BTreeMap::new());
-        let view = ClusterView { me, leader, members, applied: progress, arrived };
+        let (leader, received_bytes) = (leads.then_some(me), BTreeMap::new());
+        let view = ClusterView { me, leader, members, applied: progress, received_bytes };
         let now = self.now;
         let Some(supervisor) = self.supervisors[slot].as_mut() else { return };
-        for care in supervisor.caretaker.look(&view, now) {
+        for care in supervisor.caretaker.plan(&view, now) {
             match care {
-                Care::Promote(learner) => self.etcds.propose(slot, Change::Promote(learner.0), u8::MAX),
-                Care::RemoveStalled(learner) => self.etcds.propose(slot, Change::Remove(learner.0), u8::MAX),
+                LearnerAction::Promote(learner) => self.etcds.propose(slot, Change::Promote(learner.0), u8::MAX),
+                LearnerAction::RemoveStalled(learner) => self.etcds.propose(slot, Change::Remove(learner.0), u8::MAX),
             };
         }
     }

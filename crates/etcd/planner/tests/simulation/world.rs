@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use etcd_planner::quorum::{quorum, tolerated_losses};
-use etcd_planner::{CARETAKER_PATIENCE, Caretaker, LastRestart, Removal, Step};
+use etcd_planner::{LEARNER_STALL_TIMEOUT, LearnerMonitor, Removal, Step};
 
 use crate::etcd::{Applied, Change, Data, Etcds, Id, Slot};
 
@@ -37,9 +37,7 @@ pub(crate) struct Supervisor {
     /// Whether the lock was its own in truth when it decided last.
     pub(crate) held_lock: bool,
     /// What it remembers of learners while its child runs.
-    pub(crate) caretaker: Caretaker,
-    /// How far its restart before it leaves is.
-    pub(crate) restart: LastRestart,
+    pub(crate) caretaker: LearnerMonitor,
 }
 
 #[derive(Debug, Clone)]
@@ -52,10 +50,10 @@ pub(crate) enum Late {
 pub(crate) struct Record {
     pub(crate) token: u64,
     /// The first so many slots.
-    pub(crate) founders: usize,
+    pub(crate) initial_members: usize,
     pub(crate) lines: BTreeMap<Slot, (Option<String>, bool)>,
     /// The cluster that a recovery gave up.
-    pub(crate) given_up: Option<u64>,
+    pub(crate) abandoned: Option<u64>,
 }
 
 #[derive(Debug, Clone)]
@@ -64,7 +62,7 @@ pub(crate) struct World {
     /// How many members there can be.
     pub(crate) size: usize,
     /// How many there should be: the first so many slots.
-    pub(crate) wanted: usize,
+    pub(crate) desired: usize,
     /// Whether none is wanted for a while, and the same ones again after it.
     pub(crate) paused: bool,
     /// Whose Pods are being deleted.
@@ -136,10 +134,10 @@ impl World {
     }
 
     /// Members of whom not all are wanted at first.
-    pub(crate) fn scalable(size: usize, wanted: usize) -> Self {
+    pub(crate) fn scalable(size: usize, desired: usize) -> Self {
         Self {
             size,
-            wanted,
+            desired,
             paused: false,
             going: vec![false; size],
             lost: vec![None; size],
@@ -207,11 +205,11 @@ impl World {
             Event::Write(slot, to) => drop(self.write(slot % self.size, to)),
             Event::LockExpires => self.lock_expires(false),
             Event::LockIsLost => self.lock_expires(true),
-            Event::FiveMinutes => self.now += CARETAKER_PATIENCE,
+            Event::FiveMinutes => self.now += LEARNER_STALL_TIMEOUT,
             Event::RecordReadable(readable) => self.record_readable = readable,
             Event::LoseRecord => self.lose_record(majority_stays),
             Event::Patience(over) => self.patience_over = over,
-            Event::Scale(wanted) => self.lose(wanted.min(self.size), majority_stays, Self::scale),
+            Event::Scale(desired) => self.lose(desired.min(self.size), majority_stays, Self::scale),
             Event::Pause => self.pause(),
             Event::ClaimsKept(kept) => self.claims_kept = kept,
             Event::GraceEnds(slot) => self.lose(slot % self.size, majority_stays, |world, slot| {
@@ -263,7 +261,7 @@ impl World {
         self.etcds.kill(slot);
         if let Some(supervisor) = self.supervisors[slot].as_mut() {
             self.volumes[slot].crashes += 1;
-            (supervisor.late, supervisor.caretaker) = (None, Caretaker::default());
+            (supervisor.late, supervisor.caretaker) = (None, LearnerMonitor::default());
         }
     }
 
@@ -336,10 +334,10 @@ impl World {
 
     /// Whether no more than a minority lost what it had, so that the others must be able to heal everything.
     pub(crate) fn majority_is_intact(&self) -> bool {
-        let founders = self.record.as_ref().map_or(self.wanted, |record| record.founders);
-        let impaired = (0..founders).filter(|slot| !self.is_intact(*slot)).count();
+        let initial_members = self.record.as_ref().map_or(self.desired, |record| record.initial_members);
+        let impaired = (0..initial_members).filter(|slot| !self.is_intact(*slot)).count();
         let Some((cluster, applied)) = self.configuration() else {
-            return impaired <= tolerated_losses(founders);
+            return impaired <= tolerated_losses(initial_members);
         };
         let able = |(id, member): &(&Id, &crate::etcd::Listed)| {
             self.has_pod(member.slot)
@@ -348,9 +346,9 @@ impl World {
         applied.voters().filter(able).count() >= quorum(applied.voters().count())
     }
 
-    /// Whether there is a Pod that can run it. One that is being deleted can until its last child ends.
+    /// Whether a Pod can run the member. A terminating Pod can until its etcd exits.
     fn has_pod(&self, slot: Slot) -> bool {
-        slot < self.wanted || self.going[slot] && self.runs_or_returns(slot)
+        slot < self.desired || self.going[slot] && self.etcds.runs(slot)
     }
 
     fn holds(&self, slot: Slot, cluster: u64, id: Id) -> bool {
@@ -361,10 +359,10 @@ impl World {
 
     fn can_still_found(&self, slot: Slot, id: Id) -> bool {
         let volume = &self.volumes[slot];
-        let untouched = slot < self.wanted && !self.took_part.contains(&(slot, id));
+        let untouched = slot < self.desired && !self.took_part.contains(&(slot, id));
         // A record that was lost and written anew has other founders and another token: nobody founds by it any more.
         let is_founder =
-            |record: &Record| slot < record.founders && id == Self::founder_id(record.token, slot);
+            |record: &Record| slot < record.initial_members && id == Self::founder_id(record.token, slot);
         let line_fits = self.record.as_ref().filter(|record| is_founder(record)).is_some_and(|record| {
             match record.lines.get(&slot) {
                 None => true,
@@ -429,12 +427,12 @@ impl World {
     /// With a promise of progress only once all have started: a record lost while founding can only be waited for.
     fn lose_record(&mut self, majority_stays: bool) {
         let all_started = self.record.as_ref().is_some_and(|record| {
-            (0..self.wanted).all(|slot| record.lines.get(&slot).is_some_and(|(_, started)| *started))
+            (0..self.desired).all(|slot| record.lines.get(&slot).is_some_and(|(_, started)| *started))
         });
         let somebody_has_data = self.etcds.data.iter().any(Option::is_some);
         // Members with data that are not wanted any more are known by the record alone, and so are volumes that come back to them.
-        let others_have_data = self.etcds.data[self.wanted..].iter().any(Option::is_some)
-            || self.lost[self.wanted..].iter().any(Option::is_some);
+        let others_have_data = self.etcds.data[self.desired..].iter().any(Option::is_some)
+            || self.lost[self.desired..].iter().any(Option::is_some);
         if !others_have_data
             && !self.founding_is_decided()
             && (!majority_stays && somebody_has_data || all_started)
@@ -454,13 +452,13 @@ impl World {
     /// All members are voters that ran, and a write succeeds.
     pub(crate) fn is_whole(&mut self) -> bool {
         let Some((cluster, applied)) = self.configuration() else { return false };
-        let whole = (0..self.wanted).all(|slot| {
+        let whole = (0..self.desired).all(|slot| {
             self.etcds.runs(slot)
                 && applied.members.iter().any(|(id, member)| {
                     member.slot == slot && !member.learner && member.started && self.holds(slot, cluster, *id)
                 })
         });
-        whole && applied.members.len() == self.wanted && self.write(0, u8::MAX)
+        whole && applied.members.len() == self.desired && self.write(0, u8::MAX)
     }
 
     /// Every acknowledged write is among what was committed, in every cluster that ever committed one.

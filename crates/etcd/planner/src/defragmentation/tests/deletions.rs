@@ -19,20 +19,20 @@ fn who_deletes_objects_does_not_wait_for_the_pause_of_a_full_quota() {
         }
         let mut view = stopped(&members);
         view.revision = if deleted { 8 } else { 7 };
-        match defragmenter.look(&view, seconds(at)).order {
-            Order::Compact => {
+        match defragmenter.plan(&view, seconds(at)).action {
+            DefragmentationAction::Compact => {
                 compactions.push(at);
                 defragmenter.compacted(Some(view.revision), seconds(at));
             }
-            Order::Rewrite(id) => {
+            DefragmentationAction::Defragment(id) => {
                 done.push((id.0, at));
-                defragmenter.ended(seconds(at));
+                defragmenter.finished(seconds(at));
                 if at >= 50 {
                     members[usize::try_from(id.0).unwrap()] = member(id.0, 300, 300);
                 }
             }
-            Order::Nothing => {}
-            Order::Disarm => break,
+            DefragmentationAction::Nothing => {}
+            DefragmentationAction::Disarm => break,
         }
     }
     assert_eq!(compactions, [0, 34]);
@@ -49,19 +49,19 @@ fn deletions_without_an_end_keep_nobody_waiting() {
     for at in 0..3600 {
         let mut view = stopped(&members);
         view.revision = 7 + i64::try_from(at).unwrap();
-        match defragmenter.look(&view, seconds(at)).order {
-            Order::Compact => {
+        match defragmenter.plan(&view, seconds(at)).action {
+            DefragmentationAction::Compact => {
                 compactions.push(at);
                 defragmenter.compacted(Some(view.revision), seconds(at));
             }
-            Order::Rewrite(id) => {
+            DefragmentationAction::Defragment(id) => {
                 done.entry(id.0).or_default().push(at);
                 let settled = compactions.last().is_some_and(|compacted| at - compacted >= 4);
                 assert!(settled, "at {at}, before a compaction was seen");
-                defragmenter.ended(seconds(at));
+                defragmenter.finished(seconds(at));
             }
-            Order::Nothing => {}
-            Order::Disarm => panic!("all are full"),
+            DefragmentationAction::Nothing => {}
+            DefragmentationAction::Disarm => panic!("all are full"),
         }
     }
     assert!(compactions.windows(2).all(|two| two[1] - two[0] >= 10), "{compactions:?}");
