@@ -1,5 +1,5 @@
-//! A clock of our processes that can be set while they run: libfaketime looks into a file each time that it is asked for the
-//! date. Refuses to touch how fast time goes, and the clock of the machine.
+//! Shifts the wall clock of running Pilothouse processes. libfaketime reads the offset from a file
+//! on every call. Monotonic clocks and the machine's clock are not affected.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,18 +11,18 @@ pub(crate) struct Clock {
     file: PathBuf,
 }
 
-/// It is right again when this is dropped.
+/// Keeps the clock ahead until it is dropped.
 pub(crate) struct Ahead(PathBuf);
 
 impl Clock {
-    /// A right one, whose file lies beside the state directory.
-    pub(crate) fn beside(state: &Path) -> Self {
+    /// A clock without an offset, whose file is next to the state directory.
+    pub(crate) fn next_to(state: &Path) -> Self {
         let file = state.with_extension("clock");
         set(&file, Duration::ZERO).expect("a file can be written");
         Self { file }
     }
 
-    /// What processes are started with that go by it.
+    /// The environment for processes that use this clock.
     pub(crate) fn environment(&self) -> [(String, String); 4] {
         let text = |path: &Path| path.display().to_string();
         [
@@ -42,7 +42,7 @@ impl Clock {
 
 impl Drop for Ahead {
     fn drop(&mut self) {
-        // It is gone when the run has failed meanwhile; a second panic would end it before anything is cleaned up.
+        // The file is gone if the run has failed. A panic during unwinding would prevent cleanup.
         let _right = set(&self.0, Duration::ZERO);
     }
 }

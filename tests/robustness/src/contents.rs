@@ -1,5 +1,5 @@
-//! Whether what the API shows is what each member of etcd has: a list may come out of an API server's cache, which could show
-//! what etcd has lost.
+//! Compares the API with each etcd member, because an API server's cache could still show data
+//! that etcd has lost.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,17 +11,17 @@ use test_harness::client;
 
 use crate::members::credentials;
 
-/// Differences that are told; one fault makes many.
-const TOLD: usize = 10;
+/// The maximum number of differences to report. One fault causes many.
+const MAX_REPORTED: usize = 10;
 
-/// Names, and the revision of the last change of each.
+/// Object names and their last modification revisions.
 type Objects = BTreeMap<String, i64>;
 
-/// Reads the ConfigMaps of a namespace from the API, and at the revision of that list from each member, by a linearizable
-/// read. What somebody writes meanwhile is not in either. Gives how many there are.
+/// Lists a namespace's ConfigMaps through the API, and compares them with a linearizable read from
+/// each member at the list's revision. Returns the number of objects.
 ///
 /// # Errors
-/// What differs, or why it cannot be read.
+/// Describes the differences or the failed read.
 pub(crate) async fn same_in_etcd(
     kubeconfig: &Path,
     namespace: &str,
@@ -41,9 +41,9 @@ pub(crate) async fn same_in_etcd(
         let found = in_etcd(state, member, url, namespace, revision)
             .await
             .map_err(|error| format!("{member} at revision {revision}: {error}"))?;
-        let told = differences(&shown, &found);
-        if !told.is_empty() {
-            return Err(format!("{member} at revision {revision}: {}", told.join("; ")));
+        let reported = differences(&shown, &found);
+        if !reported.is_empty() {
+            return Err(format!("{member} at revision {revision}: {}", reported.join("; ")));
         }
     }
     Ok(shown.len())
@@ -66,20 +66,20 @@ async fn in_etcd(
 }
 
 fn differences(shown: &Objects, found: &Objects) -> Vec<String> {
-    let mut told: Vec<String> = shown
+    let mut reported: Vec<String> = shown
         .iter()
         .filter_map(|(name, revision)| match found.get(name) {
-            None => Some(format!("{name} of revision {revision} is missing")),
+            None => Some(format!("{name} at revision {revision} is missing")),
             Some(other) if other != revision => {
-                Some(format!("{name} is of revision {other}, the API says {revision}"))
+                Some(format!("{name} has revision {other} in etcd and {revision} in the API"))
             }
             Some(_) => None,
         })
         .collect();
     let hidden = found.keys().filter(|name| !shown.contains_key(*name));
-    told.extend(hidden.map(|name| format!("the API does not show {name}")));
-    told.truncate(TOLD);
-    told
+    reported.extend(hidden.map(|name| format!("the API does not show {name}")));
+    reported.truncate(MAX_REPORTED);
+    reported
 }
 
 #[cfg(test)]
@@ -91,12 +91,16 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_is_older_or_hidden_differs() {
+    fn reports_missing_outdated_and_hidden_objects() {
         let shown = objects(&[("a", 5), ("b", 6), ("c", 7)]);
         assert_eq!(differences(&shown, &shown), [""; 0]);
         assert_eq!(
             differences(&shown, &objects(&[("a", 5), ("b", 4), ("d", 8)])),
-            ["b is of revision 4, the API says 6", "c of revision 7 is missing", "the API does not show d"]
+            [
+                "b has revision 4 in etcd and 6 in the API",
+                "c at revision 7 is missing",
+                "the API does not show d"
+            ]
         );
     }
 }

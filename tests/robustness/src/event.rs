@@ -1,10 +1,9 @@
-//! What can befall a control plane, and what its operator can do meanwhile: as values that are written into plans (JSON) and
-//! told to people. Refuses to do any of it.
+//! The faults and operator actions of a plan, with their JSON and display formats. No I/O.
 
 use std::fmt;
 use std::time::Duration;
 
-use pki_certificates::Rotated;
+use pki_certificates::RotationTarget;
 use serde::{Deserialize, Serialize};
 
 use crate::milliseconds;
@@ -15,117 +14,117 @@ use crate::milliseconds;
 pub enum Process {
     /// The upstream component.
     Child,
-    /// Ours.
+    /// The Pilothouse supervisor.
     Supervisor,
 }
 
-/// Something that befalls the control plane, or that its operator does meanwhile.
+/// A fault or an operator action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Event {
-    /// SIGKILL of these in the same instant.
+    /// Sends SIGKILL to all of these processes at once.
     Kill(Vec<(String, Process)>),
-    /// SIGSTOP, and SIGCONT after a while if it still lives.
+    /// Sends SIGSTOP to a process, and later SIGCONT.
     Freeze {
         /// The instance.
         instance: String,
         /// Which of its processes.
         process: Process,
-        /// For how long.
+        /// The duration of the fault.
         #[serde(with = "milliseconds", rename = "milliseconds")]
         lasts: Duration,
     },
-    /// SIGTERM of a supervisor, as for a new Pod.
+    /// Sends SIGTERM to a supervisor, as when its Pod is replaced.
     Stop(String),
-    /// All data of a member of etcd is deleted, and its processes are killed. All members have theirs when it happens.
+    /// Kills an etcd member and deletes its data. Waits until all members are ready first.
     LoseVolume(String),
-    /// Nobody reaches the port that a member has for its peers, while it reaches theirs: it hears them, and they do not hear it.
+    /// A one-way partition: a member's peer port is unreachable, but it can still reach its peers.
     CutOff {
         /// The member.
         member: String,
-        /// For how long.
+        /// The duration of the fault.
         #[serde(with = "milliseconds", rename = "milliseconds")]
         lasts: Duration,
     },
-    /// A member and its peers do not reach each other, whoever opened the connection.
+    /// A full partition between a member and its peers.
     Isolate {
         /// The member.
         member: String,
-        /// For how long.
+        /// The duration of the fault.
         #[serde(with = "milliseconds", rename = "milliseconds")]
         lasts: Duration,
     },
-    /// The network between members of etcd is bad.
+    /// Packet loss between etcd members.
     Loss {
-        /// How many of hundred packets it loses.
+        /// The percentage of packets that are dropped.
         percent: u32,
-        /// For how long.
+        /// The duration of the fault.
         #[serde(with = "milliseconds", rename = "milliseconds")]
         lasts: Duration,
     },
-    /// The network between members of etcd is slow.
+    /// Packet delay between etcd members.
     Delay {
-        /// How long each packet takes.
+        /// The one-way delay.
         #[serde(with = "milliseconds", rename = "packetMilliseconds")]
         packet: Duration,
-        /// For how long.
+        /// The duration of the fault.
         #[serde(with = "milliseconds", rename = "milliseconds")]
         lasts: Duration,
     },
-    /// The volume of a member, which is small, has no space left.
+    /// Fills the small volume.
     FillVolume {
-        /// The member: always the same one.
+        /// The member with the small volume.
         member: String,
-        /// For how long.
+        /// The duration of the fault.
         #[serde(with = "milliseconds", rename = "milliseconds")]
         lasts: Duration,
     },
-    /// The disk of a member is slow.
+    /// Throttles the small volume.
     SlowVolume {
-        /// The member: always the same one.
+        /// The member with the small volume.
         member: String,
-        /// How many writes a second it takes.
+        /// The allowed writes per second.
         writes: u32,
-        /// For how long.
+        /// The duration of the fault.
         #[serde(with = "milliseconds", rename = "milliseconds")]
         lasts: Duration,
     },
-    /// SIGSTOP of all that has one number, supervisors and all, as of a machine that stands still: dead to others, and back.
-    Standstill {
+    /// Freezes all processes of the instances with the same ordinal, like a stalled machine.
+    Stall {
         /// The instances.
         instances: Vec<String>,
-        /// For how long.
+        /// The duration of the fault.
         #[serde(with = "milliseconds", rename = "milliseconds")]
         lasts: Duration,
     },
-    /// The clock of all processes of ours is ahead. Upstream's, which are static programs of Go, keep the right one.
+    /// Moves the clock of all Pilothouse processes ahead. The static Go binaries are not affected.
     ClockAhead {
-        /// By how much.
+        /// The offset.
         #[serde(with = "milliseconds", rename = "aheadMilliseconds")]
         ahead: Duration,
-        /// For how long.
+        /// The duration of the fault.
         #[serde(with = "milliseconds", rename = "milliseconds")]
         lasts: Duration,
     },
-    /// An operator wants another key, or other CAs; whoever has that under way already says so, and goes on.
-    Rotate(Rotated),
-    /// An operator restarts one API server after the other, each when all are ready.
+    /// Requests a key or CA rotation. The request fails harmlessly if one is in progress.
+    Rotate(RotationTarget),
+    /// Restarts the API servers one at a time, each when all are ready.
     RollApiServers,
-    /// An operator stops the whole control plane, and starts it again as soon as it has stopped.
+    /// Stops the whole control plane and restarts it immediately.
     DownAndUp,
-    /// An operator has the database of a member rewritten.
+    /// Defragments a member.
     Defragment(String),
-    /// An operator saves what a member has.
+    /// Saves a snapshot of a member.
     Snapshot(String),
 }
 
 impl Event {
-    /// The instances that it names.
+    /// The instances that the event refers to.
     #[must_use]
     pub fn instances(&self) -> Vec<&String> {
         match self {
             Self::Kill(victims) => victims.iter().map(|(instance, _)| instance).collect(),
-            Self::Standstill { instances, .. } => instances.iter().collect(),
+            Self::Stall { instances, .. } => instances.iter().collect(),
             Self::Freeze { instance: one, .. }
             | Self::CutOff { member: one, .. }
             | Self::Isolate { member: one, .. }
@@ -169,32 +168,35 @@ impl fmt::Display for Event {
             Self::Stop(instance) => write!(formatter, "stop {instance}"),
             Self::LoseVolume(member) => write!(formatter, "lose all data of {member}"),
             Self::CutOff { member, lasts } => {
-                write!(formatter, "let the peers of {member} not hear it for {lasts:.1?}")
+                write!(formatter, "block the peer port of {member} for {lasts:.1?}")
             }
             Self::Isolate { member, lasts } => {
-                write!(formatter, "cut {member} off from its peers for {lasts:.1?}")
+                write!(formatter, "partition {member} from its peers for {lasts:.1?}")
             }
             Self::Loss { percent, lasts } => {
-                write!(formatter, "lose {percent} % of what members send each other for {lasts:.1?}")
+                write!(formatter, "drop {percent}% of etcd peer packets for {lasts:.1?}")
             }
             Self::Delay { packet, lasts } => {
-                write!(formatter, "let what members send each other take {packet:.1?} for {lasts:.1?}")
+                write!(formatter, "delay etcd peer packets by {packet:.1?} for {lasts:.1?}")
             }
             Self::FillVolume { member, lasts } => {
-                write!(formatter, "leave no space on the volume of {member} for {lasts:.1?}")
+                write!(formatter, "fill the volume of {member} for {lasts:.1?}")
             }
             Self::SlowVolume { member, writes, lasts } => {
-                write!(formatter, "let the disk of {member} take {writes} writes a second for {lasts:.1?}")
+                write!(
+                    formatter,
+                    "throttle the disk of {member} to {writes} writes per second for {lasts:.1?}"
+                )
             }
-            Self::Standstill { instances, lasts } => {
-                write!(formatter, "let {} stand still for {lasts:.1?}", instances.join(", "))
+            Self::Stall { instances, lasts } => {
+                write!(formatter, "stall {} for {lasts:.1?}", instances.join(", "))
             }
             Self::ClockAhead { ahead, lasts } => {
-                write!(formatter, "set our clock {ahead:.0?} ahead for {lasts:.1?}")
+                write!(formatter, "set the supervisors' clock {ahead:.0?} ahead for {lasts:.1?}")
             }
-            Self::Rotate(what) => write!(formatter, "replace {}", what.all_of_them()),
+            Self::Rotate(what) => write!(formatter, "rotate {}", what.plural()),
             Self::RollApiServers => formatter.write_str("restart API servers one after the other"),
-            Self::DownAndUp => formatter.write_str("stop all, and start it again"),
+            Self::DownAndUp => formatter.write_str("stop and restart the control plane"),
             Self::Defragment(member) => write!(formatter, "defragment {member}"),
             Self::Snapshot(member) => write!(formatter, "save a snapshot of {member}"),
         }

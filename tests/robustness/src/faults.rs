@@ -1,48 +1,48 @@
-//! How each event is made to befall a running control plane.
-//! Refuses to signal a pid that may be somebody else's by now.
+//! Applies events to a running control plane. Signals go through process handles, so that a reused
+//! pid is never hit.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use base_process::{ProcessHandle, Signal};
-use pki_certificates::Rotated;
+use pki_certificates::RotationTarget;
 use test_harness::{ControlPlane, Instance, eventually, open_process};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::changes::Changes;
 use crate::clock::Clock;
 use crate::event::{Event, Process};
-use crate::network::Wrong;
+use crate::network::NetworkFault;
+use crate::operations::Operations;
 use crate::plan::SMALL;
-use crate::slow_network::Slow;
+use crate::slow_network::PacketDelay;
 use crate::small_volume::SmallVolume;
 
-/// Whoever is to lose his data waits so long until all members have theirs.
-const WHOLE_LIMIT: Duration = Duration::from_secs(120);
-/// A process that is just being started again.
-const THERE_LIMIT: Duration = Duration::from_secs(30);
+/// How long a volume loss waits for all members to be ready.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
+/// Allows for a process that is restarting.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What goes wrong for a while; it is over when this is dropped.
+/// The temporary faults in effect. Dropping this ends all of them.
 #[derive(Default)]
-pub(crate) struct Passing(JoinSet<()>);
+pub(crate) struct ActiveFaults(JoinSet<()>);
 
-impl Passing {
-    /// Waits until all of it is over.
-    pub(crate) async fn over(&mut self) {
+impl ActiveFaults {
+    /// Waits until all faults have ended.
+    pub(crate) async fn finish(&mut self) {
         while self.0.join_next().await.is_some() {}
     }
 
-    fn add(&mut self, wrong: impl Send + 'static, lasts: Duration) {
+    fn add(&mut self, fault: impl Send + 'static, lasts: Duration) {
         self.0.spawn(async move {
             sleep(lasts).await;
-            drop(wrong);
+            drop(fault);
         });
     }
 }
 
-/// Goes on when it is dropped.
+/// A frozen process. It resumes when this is dropped.
 struct Stopped(ProcessHandle);
 
 impl Drop for Stopped {
@@ -51,27 +51,27 @@ impl Drop for Stopped {
     }
 }
 
-/// What events are made with.
-pub(crate) struct Means {
-    /// Where the members of etcd listen for each other, by name.
+/// The resources that events act on.
+pub(crate) struct Targets {
+    /// The peer port of each etcd member.
     pub(crate) peer_ports: BTreeMap<String, u16>,
-    /// Where they listen for clients, by name.
+    /// The client URL of each etcd member.
     pub(crate) client_urls: BTreeMap<String, String>,
     /// The volume of [`SMALL`].
     pub(crate) small: SmallVolume,
-    /// What our processes go by, in plans that set it.
+    /// The supervisors' clock, if the plan changes it.
     pub(crate) clock: Option<Clock>,
 }
 
-/// Gives what is being replaced from now on.
-pub(crate) async fn befall(
+/// Applies one event. Returns the rotation that it started, if any.
+pub(crate) async fn apply(
     plane: &mut ControlPlane,
     event: &Event,
-    means: &Means,
-    passing: &mut Passing,
-    changes: &mut Changes,
-) -> Option<Rotated> {
-    let Means { peer_ports, client_urls, small, clock } = means;
+    targets: &Targets,
+    faults: &mut ActiveFaults,
+    operations: &mut Operations,
+) -> Option<RotationTarget> {
+    let Targets { peer_ports, client_urls, small, clock } = targets;
     match event {
         Event::Kill(victims) => {
             let instances = instances(plane).await;
@@ -84,7 +84,7 @@ pub(crate) async fn befall(
         Event::Freeze { instance, process, lasts } => {
             let handle = open(&instances(plane).await, instance, *process)?;
             let _gone = handle.signal(Signal::SIGSTOP);
-            passing.add(Stopped(handle), *lasts);
+            faults.add(Stopped(handle), *lasts);
         }
         Event::Stop(instance) => {
             if let Some(handle) = open(&instances(plane).await, instance, Process::Supervisor) {
@@ -92,106 +92,108 @@ pub(crate) async fn befall(
             }
         }
         Event::LoseVolume(member) => {
-            passing.over().await;
-            changes.up_again(plane).await;
+            faults.finish().await;
+            operations.up_again(plane).await;
             let elsewhere = plane.state_directory().with_extension("lost");
             let graveyard = if member == SMALL { small.graveyard() } else { elsewhere };
             lose_volume(plane, member, |data| empty(data, &graveyard)).await;
         }
-        Event::FillVolume { lasts, .. } => passing.add(small.fill(), *lasts),
-        Event::SlowVolume { writes, lasts, .. } => passing.add(small.slow(*writes), *lasts),
-        Event::Standstill { instances: still, lasts } => {
+        Event::FillVolume { lasts, .. } => faults.add(small.fill(), *lasts),
+        Event::SlowVolume { writes, lasts, .. } => faults.add(small.slow(*writes), *lasts),
+        Event::Stall { instances: still, lasts } => {
             let running = instances(plane).await;
             for handle in still.iter().flat_map(|name| both(&running, name)) {
                 let _gone = handle.signal(Signal::SIGSTOP);
-                passing.add(Stopped(handle), *lasts);
+                faults.add(Stopped(handle), *lasts);
             }
         }
-        Event::CutOff { member, lasts } => passing.add(Wrong::lossy(&[peer_ports[member]], 100), *lasts),
+        Event::CutOff { member, lasts } => {
+            faults.add(NetworkFault::lossy(&[peer_ports[member]], 100), *lasts)
+        }
         Event::Isolate { member, lasts } => {
             let running = instances(plane).await;
             let processes: Vec<u32> = both(&running, member).iter().map(ProcessHandle::pid).collect();
             let others = peer_ports.iter().filter(|(name, _)| *name != member);
             let others: Vec<u16> = others.map(|(_, port)| *port).collect();
             let directory = plane.state_directory().with_extension("cut");
-            passing.add(Wrong::cut(&processes, peer_ports[member], &others, &directory), *lasts);
+            faults.add(NetworkFault::cut(&processes, peer_ports[member], &others, &directory), *lasts);
         }
         Event::Loss { percent, lasts } => {
             let ports: Vec<u16> = peer_ports.values().copied().collect();
-            passing.add(Wrong::lossy(&ports, *percent), *lasts);
+            faults.add(NetworkFault::lossy(&ports, *percent), *lasts);
         }
         Event::Delay { packet, lasts } => {
-            passing.add(Slow::new(peer_ports.values().copied(), *packet), *lasts);
+            faults.add(PacketDelay::new(peer_ports.values().copied(), *packet), *lasts);
         }
         Event::ClockAhead { ahead, lasts } => {
-            let clock = clock.as_ref().expect("a plan that sets it has one");
-            passing.add(clock.ahead(*ahead), *lasts);
+            let clock = clock.as_ref().expect("a plan with clock events has a clock");
+            faults.add(clock.ahead(*ahead), *lasts);
         }
         Event::Rotate(what) => {
             let (code, output, error) = plane.command(&["rotate", subcommand(*what)]).await;
             println!("  {code}: {}", [output, error].concat().trim());
             return (code == 0).then_some(*what);
         }
-        Event::RollApiServers => changes.roll(),
-        Event::DownAndUp => changes.down(),
-        Event::Defragment(member) => changes.defragment(member, &client_urls[member]),
-        Event::Snapshot(member) => changes.snapshot(member, &client_urls[member]),
+        Event::RollApiServers => operations.roll(),
+        Event::DownAndUp => operations.down(),
+        Event::Defragment(member) => operations.defragment(member, &client_urls[member]),
+        Event::Snapshot(member) => operations.snapshot(member, &client_urls[member]),
     }
     None
 }
 
-/// The processes of an instance that are there.
+/// The running processes of an instance.
 fn both(instances: &[Instance], name: &str) -> Vec<ProcessHandle> {
     let open = |process| open(instances, name, process);
     [Process::Supervisor, Process::Child].into_iter().filter_map(open).collect()
 }
 
-fn subcommand(what: Rotated) -> &'static str {
+fn subcommand(what: RotationTarget) -> &'static str {
     match what {
-        Rotated::ServiceAccount => "service-account-key",
-        Rotated::Encryption => "encryption-key",
-        Rotated::CertificateAuthorities => "certificate-authorities",
+        RotationTarget::ServiceAccount => "service-account-key",
+        RotationTarget::Encryption => "encryption-key",
+        RotationTarget::CertificateAuthorities => "certificate-authorities",
     }
 }
 
-/// Gives [`SMALL`] a small volume in the place of the one it has, whose data it loses by that.
+/// Replaces the volume of [`SMALL`] with a small, empty one and waits for the member to rejoin.
 pub(crate) async fn small_volume(plane: &ControlPlane) -> SmallVolume {
     let root = plane.state_directory().with_extension("small");
     let mut small = None;
     lose_volume(plane, SMALL, |data| small = Some(SmallVolume::over(data, root.clone()))).await;
-    plane.until_ready(WHOLE_LIMIT).await;
-    small.expect("it was lost")
+    plane.until_ready(RECOVERY_TIMEOUT).await;
+    small.expect("the volume was replaced")
 }
 
-/// Together with its processes, as a volume goes with its node.
+/// Kills a member's processes and calls `lose` on its data directory, as when a node is lost.
 async fn lose_volume(plane: &ControlPlane, member: &str, lose: impl FnOnce(&Path)) {
     let is_etcd = |instance: &&Instance| instance.component == "etcd";
     let all = |instances: &[Instance]| instances.iter().filter(is_etcd).all(|instance| instance.ready);
-    let instances = plane.until("all members of etcd have their data", WHOLE_LIMIT, all).await;
+    let instances = plane.until("all etcd members are ready", RECOVERY_TIMEOUT, all).await;
     let data = instances.iter().find(|instance| instance.name == *member);
     let data =
-        data.and_then(|instance| instance.data_directory.clone()).expect("etcd tells where its data is");
+        data.and_then(|instance| instance.data_directory.clone()).expect("the status has the data directory");
     for handle in both(&instances, member) {
         let _gone = handle.signal(Signal::SIGKILL);
-        handle.ended().await.expect("its end can be waited for");
+        handle.exited().await.expect("its end can be waited for");
     }
     lose(&data);
 }
 
-/// At once for who is started again meanwhile: deleting takes longer than a start.
+/// Empties a directory by renaming its entries first, since deleting takes longer than a restart.
 fn empty(directory: &Path, graveyard: &Path) {
-    std::fs::create_dir_all(graveyard).expect("a directory for what is lost");
+    std::fs::create_dir_all(graveyard).expect("creating the directory for lost data");
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let _gone = std::fs::rename(entry.path(), graveyard.join(entry.file_name()));
     }
-    std::fs::remove_dir_all(graveyard).expect("what is lost can be deleted");
+    std::fs::remove_dir_all(graveyard).expect("deleting the lost data");
 }
 
 async fn instances(plane: &ControlPlane) -> Vec<Instance> {
-    eventually("the status can be read", THERE_LIMIT, async || plane.status().await).await
+    eventually("the status can be read", STATUS_TIMEOUT, async || plane.status().await).await
 }
 
-/// None for a process that is not there: it died of an earlier fault, or there is none.
+/// Opens a process of an instance. `None` if it has no such process or an earlier fault killed it.
 pub(crate) fn open(instances: &[Instance], name: &str, process: Process) -> Option<ProcessHandle> {
     let instance = instances.iter().find(|instance| instance.name == name)?;
     let pid = match process {

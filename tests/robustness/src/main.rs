@@ -1,6 +1,6 @@
-//! `cargo xtask robustness`: runs with seeds of its own choice, or one again, or a plan that was kept.
-//! Refuses to go on after a run that broke a promise: its plan was printed, and can be kept.
-#![allow(clippy::print_stdout, reason = "a command for people speaks through standard output")]
+//! The program behind `cargo xtask robustness`. It runs seeded or saved plans, and stops at the
+//! first run that violates an invariant.
+#![allow(clippy::print_stdout, reason = "command-line output")]
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,20 +9,20 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Parser;
 use robustness::{Plan, in_own_namespaces};
 
-/// Faults at random moments under load, while keys and CAs are replaced. Needs root, for a network of its own.
+/// Inject random faults and rotations into a control plane under load. Needs root.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// The seed of the first run; the next ones follow it. A random one if it is not given
+    /// Seed of the first run; later runs count up from it [default: random]
     #[arg(long)]
     seed: Option<u64>,
-    /// How many runs
+    /// Number of runs
     #[arg(long, default_value_t = 1)]
     runs: u64,
-    /// Seconds from the first to the last fault of a run
-    #[arg(long, default_value_t = 120)]
-    seconds: u64,
-    /// Do what this file says instead: what a run printed, and tests/robustness/regressions keeps
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seconds"])]
+    /// Time from the first to the last fault of a run
+    #[arg(long, default_value = "2m", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    duration: Duration,
+    /// Replay a plan that a run printed, such as those in tests/robustness/regressions
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "duration"])]
     plan: Option<PathBuf>,
 }
 
@@ -31,18 +31,18 @@ fn main() -> Result<()> {
     let first = arguments.seed.unwrap_or_else(|| rand::random::<u32>().into());
     for run in 0..arguments.runs {
         let plan = match &arguments.plan {
-            Some(file) => kept(file)?,
-            None => Plan::new(first.wrapping_add(run), Duration::from_secs(arguments.seconds)),
+            Some(file) => saved(file)?,
+            None => Plan::new(first.wrapping_add(run), arguments.duration),
         };
         let outcome = in_own_namespaces(async || robustness::run(&plan).await);
         println!("{}", outcome.text());
-        let broken = outcome.broken();
-        if !broken.is_empty() {
+        let violations = outcome.violations();
+        if !violations.is_empty() {
             bail!(
-                "broken promises, of a plan that can be kept and repeated with --plan FILE ({}):\n{}\n{}\n{}",
+                "invariants were violated ({}); save this plan and replay it with --plan FILE:\n{}\n{}\n{}",
                 plan.about,
                 plan.text(),
-                broken.join("\n"),
+                violations.join("\n"),
                 outcome.report.text()
             );
         }
@@ -50,7 +50,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-fn kept(file: &Path) -> Result<Plan> {
+fn saved(file: &Path) -> Result<Plan> {
     let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-    Plan::read(&text).map_err(|why| anyhow!("{} is no plan: {why}", file.display()))
+    Plan::read(&text).map_err(|why| anyhow!("{} is not a valid plan: {why}", file.display()))
 }

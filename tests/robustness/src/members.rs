@@ -1,4 +1,4 @@
-//! The members of etcd as somebody beside the control plane reaches them: their flags, their URLs, credentials.
+//! Direct access to the etcd members: their URLs, ports and credentials.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,33 +7,34 @@ use base_process::Spawn;
 use net_tls::{TlsFiles, etcd_client};
 use test_harness::{Instance, component};
 
-/// Where clients reach the members, by name.
+/// The client URL of each member, by name.
 ///
 /// # Panics
-/// When one does not run.
+/// If a member is not running.
 #[must_use]
 pub fn client_urls(instances: &[Instance]) -> BTreeMap<String, String> {
     flags(instances, "advertise-client-urls")
 }
 
-/// Where the members listen for each other, by name.
+/// The peer port of each member, by name.
 ///
 /// # Panics
-/// When one does not run.
+/// If a member is not running.
 #[must_use]
 pub fn peer_ports(instances: &[Instance]) -> BTreeMap<String, u16> {
     let port = |url: String| url.rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
     flags(instances, "listen-peer-urls").into_iter().map(|(name, url)| (name, port(url))).collect()
 }
 
-/// A flag of each member, by name, as they run with it.
+/// The value of a flag on each running member, by name.
 fn flags(instances: &[Instance], flag: &str) -> BTreeMap<String, String> {
     let members = instances.iter().filter(|instance| instance.component == "etcd");
-    let value = |member: &Instance| member.child_flag(flag).expect("each has it");
+    let value = |member: &Instance| member.child_flag(flag).expect("every member has this flag");
     members.map(|member| (member.name.clone(), value(member))).collect()
 }
 
-/// What a member's supervisor shows to etcd; good for a moment, since leaves are renewed.
+/// The client credentials of a member's supervisor. Use them promptly, since they are renewed
+/// often.
 pub(crate) fn credentials(state: &Path, member: &str) -> TlsFiles {
     let runtime = state.join("instances").join(member).join("runtime");
     let leaf = runtime.join("certificates/etcd-member-client");
@@ -44,11 +45,11 @@ pub(crate) fn credentials(state: &Path, member: &str) -> TlsFiles {
     }
 }
 
-/// Whether a member hears of a leader, be it itself.
+/// Whether a member knows a leader, which may be itself.
 ///
 /// # Errors
-/// Why it cannot be asked.
-pub async fn hears_of_a_leader(state: &Path, member: &str, url: &str) -> Result<bool, String> {
+/// If the status request fails.
+pub async fn knows_a_leader(state: &Path, member: &str, url: &str) -> Result<bool, String> {
     let client = etcd_client(&[url.to_owned()], &credentials(state, member)).await;
     let mut client = client.map_err(|error| error.to_string())?;
     client.status().await.map(|status| status.leader() != 0).map_err(|error| error.to_string())
@@ -61,5 +62,5 @@ pub(crate) fn etcdctl(state: &Path, member: &str, endpoints: &str) -> Spawn {
         .arguments([format!("--endpoints={endpoints}")])
         .arguments([format!("--cacert={}", authority.display())])
         .arguments([format!("--cert={}", certificate.display()), format!("--key={}", key.display())])
-        .from_thread_that_outlives_it()
+        .allow_any_thread()
 }

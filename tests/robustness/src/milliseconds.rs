@@ -1,4 +1,4 @@
-//! Durations as whole milliseconds, for serde: exact, and read at a glance.
+//! Serializes durations as whole milliseconds.
 
 use std::time::Duration;
 

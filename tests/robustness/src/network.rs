@@ -1,5 +1,5 @@
-//! A network of its own for a run, loopback alone, and what goes wrong in it: rules of the kernel's packet filter that go with
-//! whoever holds them. Refuses to touch the network that it was started in.
+//! A private, loopback-only network namespace for a run, and nftables rules that inject faults in
+//! it.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -9,17 +9,17 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
-use test_harness::packets_dropped;
+use test_harness::nft_drop_rule;
 
-/// Numbers rules, marks, and tables of routes, of which the kernel has some up to 255.
+/// Numbers rules, marks and routing tables. The kernel reserves some table numbers up to 255.
 static RULES: AtomicU32 = AtomicU32::new(1000);
-/// After the rules of whoever wants packets to go another way, before those of the kernel.
+/// The priority of the `local` routing rule: after the fault rules and before the kernel's others.
 const LOCAL: &str = "20000";
 
-/// Does `work` in a network of its own, and with mounts that nobody else sees. Whoever is started there is there, too.
+/// Runs `work` in new network and mount namespaces, which its child processes inherit.
 ///
 /// # Panics
-/// Without the right to make these (root).
+/// Without root.
 pub fn in_own_namespaces<T: Send>(work: impl AsyncFnOnce() -> T + Send) -> T {
     let run = || {
         unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).expect("namespaces need root");
@@ -27,10 +27,11 @@ pub fn in_own_namespaces<T: Send>(work: impl AsyncFnOnce() -> T + Send) -> T {
         mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_PRIVATE, nothing)
             .expect("mounts can be kept private");
         run(&["ip", "link", "set", "lo", "up"], "");
-        // What is local would be looked up first of all, and never go another way.
+        // By default, the `local` table is consulted first, so no rule could reroute loopback
+        // traffic.
         run(&["ip", "rule", "add", "pref", LOCAL, "lookup", "local"], "");
         run(&["ip", "rule", "del", "pref", "0"], "");
-        // Its threads are made by this one, and so are in its network.
+        // The runtime's threads inherit this thread's namespaces.
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
         runtime.expect("a runtime").block_on(work())
     };
@@ -38,22 +39,22 @@ pub fn in_own_namespaces<T: Send>(work: impl AsyncFnOnce() -> T + Send) -> T {
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Another number at each call.
+/// A different number on each call.
 pub(crate) fn number() -> u32 {
     RULES.fetch_add(1, Ordering::Relaxed)
 }
 
-/// Something that is wrong with the network; it is over when this is dropped.
-pub struct Wrong {
+/// A network fault that lasts until it is dropped.
+pub struct NetworkFault {
     table: String,
     _cut: Option<Class>,
 }
 
-impl Wrong {
-    /// `percent` of the packets to and from these ports are lost.
+impl NetworkFault {
+    /// Drops `percent` of the packets to and from these ports.
     pub(crate) fn lossy(ports: &[u16], percent: u32) -> Self {
         let ports = set(ports);
-        let drop = packets_dropped(percent);
+        let drop = nft_drop_rule(percent);
         let lost = |end: &str| format!("tcp {end} {{ {ports} }} {drop}");
         let rules = [lost("sport"), lost("dport")].join("\n");
         Self::filter(
@@ -63,18 +64,18 @@ impl Wrong {
         )
     }
 
-    /// Nothing passes in either direction between the port of its own that a member has for its peers, whoever connects there,
-    /// and nothing between these processes and the ports of the others. Children that they start later are cut off, too.
-    /// `directory` is made, and goes again.
+    /// Partitions a member: drops all traffic on its peer port, and all traffic between `processes`
+    /// and the other members' peer ports. Children that the processes start later are included.
+    /// `directory` is the base name of a temporary mount point.
     ///
     /// # Panics
-    /// Where the kernel has no `net_cls`, which is of cgroup v1.
+    /// If the kernel has no cgroup v1 `net_cls` controller.
     #[must_use]
     pub fn cut(processes: &[u32], own_port: u16, others_ports: &[u16], directory: &Path) -> Self {
         let number = number();
         let class = Class::of(processes, number, directory);
-        // Connections that they opened are known by their packets, and then dropped in both directions: at the receiver, since
-        // a connection whose first packet is dropped before it was sent is never known.
+        // Mark the processes' connections on output and drop them on input, in both directions.
+        // conntrack would never record a connection whose first packet is dropped on output.
         let rules = format!(
             "chain output {{ type filter hook output priority 0
                meta cgroup {number} tcp dport {{ {} }} ct mark set {number}
@@ -90,21 +91,21 @@ impl Wrong {
     }
 
     fn filter(number: u32, chains: &str, cut: Option<Class>) -> Self {
-        let table = format!("wrong{number}");
+        let table = format!("fault{number}");
         run(&["nft", "--file", "-"], &format!("table inet {table} {{\n{chains}\n}}\n"));
         Self { table, _cut: cut }
     }
 }
 
-impl Drop for Wrong {
+impl Drop for NetworkFault {
     fn drop(&mut self) {
-        // It goes with its network at the latest; a second panic would end the run before anything is cleaned up.
-        let _gone = ended(&["nft", "delete", "table", "inet", &self.table], "");
+        // The table disappears with the namespace anyway. A panic here would prevent cleanup.
+        let _gone = try_run(&["nft", "delete", "table", "inet", &self.table], "");
     }
 }
 
-/// Processes whose packets have a number, those of connections that they opened before among them; they are let go when it is
-/// dropped.
+/// A `net_cls` cgroup that tags the packets of its processes, also on existing connections.
+/// Dropping it moves the processes back out.
 struct Class {
     hierarchy: PathBuf,
     class: PathBuf,
@@ -116,15 +117,15 @@ impl Class {
         std::fs::create_dir_all(&hierarchy).expect("a directory to mount it on");
         mount(Some("pilothouse-test"), &hierarchy, Some("cgroup"), MsFlags::empty(), Some("net_cls"))
             .expect("net_cls of cgroup v1");
-        // A mount goes with its run, but a class does not.
-        for left in test_leftovers::left_in(&hierarchy, CLASS) {
-            let _somebody_is_in_there = std::fs::remove_dir(left);
+        // The mount of a killed run disappears, but its cgroups stay.
+        for left in test_leftovers::find_orphans(&hierarchy, CLASS) {
+            let _in_use = std::fs::remove_dir(left);
         }
         let class = hierarchy.join(format!("{CLASS}{}-{number}", std::process::id()));
-        std::fs::create_dir(&class).expect("a cgroup can be made");
-        put(&class.join("net_cls.classid"), number).expect("a cgroup takes a number");
+        std::fs::create_dir(&class).expect("creating the cgroup");
+        put(&class.join("net_cls.classid"), number).expect("setting the class ID");
         for process in processes {
-            // Whoever has ended meanwhile has no connections either.
+            // A process that has exited has no connections to cut.
             let _ended = put(&class.join(PROCESSES), *process);
         }
         Self { hierarchy, class }
@@ -132,7 +133,7 @@ impl Class {
 }
 
 const PROCESSES: &str = "cgroup.procs";
-/// How the name of a class begins; then come the process that made it and its number.
+/// Prefix of a cgroup's name. The creator's pid and the class ID follow it.
 const CLASS: &str = "pilothouse-test-";
 
 fn put(file: &Path, number: u32) -> std::io::Result<()> {
@@ -144,7 +145,7 @@ impl Drop for Class {
         for process in std::fs::read_to_string(self.class.join(PROCESSES)).unwrap_or_default().lines() {
             let _ended = process.parse().map(|process| put(&self.hierarchy.join(PROCESSES), process));
         }
-        // What is left of it is empty, and lies in a mount that nobody else sees.
+        // Errors are harmless: any leftover is empty and in a private mount.
         let _gone = std::fs::remove_dir(&self.class);
         let _gone = nix::mount::umount2(&self.hierarchy, nix::mount::MntFlags::MNT_DETACH);
         let _gone = std::fs::remove_dir(&self.hierarchy);
@@ -156,13 +157,13 @@ fn set(ports: &[u16]) -> String {
 }
 
 pub(crate) fn run(line: &[&str], input: &str) {
-    let ended = ended(line, input).expect("it can be run");
-    assert!(ended.success(), "{line:?}: {ended}\n{input}");
+    let status = try_run(line, input).expect("the command starts");
+    assert!(status.success(), "{line:?}: {status}\n{input}");
 }
 
-pub(crate) fn ended(line: &[&str], input: &str) -> std::io::Result<ExitStatus> {
+pub(crate) fn try_run(line: &[&str], input: &str) -> std::io::Result<ExitStatus> {
     let mut child = Command::new(line[0]).args(&line[1..]).stdin(Stdio::piped()).spawn()?;
-    // Closed at once, so that it has all of it.
+    // Dropping stdin closes it, so that the command sees the end of its input.
     if let Some(mut stdin) = child.stdin.take() {
         stdin.write_all(input.as_bytes())?;
     }

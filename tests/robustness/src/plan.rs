@@ -1,9 +1,11 @@
-//! What is done when: made from a seed, or read from a file that a plan was written to. Pure: the same seed and names give the
-//! same plan on every machine, until there is another kind of event; a written plan stays the same for ever.
+//! A timed sequence of events, generated from a seed or parsed from JSON. No I/O.
+//!
+//! A seed gives the same plan on every machine until a new kind of event is added. A saved plan
+//! never changes its meaning.
 
 use std::time::Duration;
 
-use pki_certificates::Rotated;
+use pki_certificates::RotationTarget;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
@@ -12,23 +14,26 @@ use serde::{Deserialize, Serialize};
 use crate::event::{Event, Process};
 use crate::milliseconds;
 
-/// Between two faults. Most come while the one before still has an effect: a start takes 2 to 5 s.
+/// Milliseconds between two faults. A restart takes 2 to 5 s, so most faults overlap.
 const PAUSE: std::ops::RangeInclusive<u64> = 200..=5_000;
-/// How long a process is frozen, or a network is bad. etcd's supervisor kills a member that is silent for 10 s, others are killed after 30 s.
-const A_WHILE: std::ops::RangeInclusive<u64> = 500..=14_000;
-/// Of the packets between members, in hundred, that a bad network loses: TCP carries on, at a tenth of its pace and worse.
+/// Duration of a temporary fault, in milliseconds. A hung etcd is killed after 10 s, others after
+/// 30 s.
+const FAULT_DURATION: std::ops::RangeInclusive<u64> = 500..=14_000;
+/// Packet loss in percent. TCP still works in this range, at a tenth of its speed or less.
 const LOSS: std::ops::RangeInclusive<u32> = 5..=40;
-/// How long a packet between members takes in a slow network, in milliseconds: members elect anew after 1 s without a word of
-/// their leader, and say each other so often that it takes there and back to be slower.
+/// One-way packet delay in milliseconds. Members start an election after 1 s without a heartbeat.
+/// Heartbeats are frequent, so only the round-trip time exceeds that.
 const DELAY: std::ops::RangeInclusive<u64> = 20..=700;
-/// Writes a second that a slow disk takes: a commit needs some two, and a member without load ten in a second.
+/// Writes per second of a throttled disk. A commit needs about two, and an idle member ten per
+/// second.
 const SLOW: std::ops::RangeInclusive<u32> = 3..=40;
-/// By how much a clock is ahead, in seconds: leaves that live for 72 h are issued 5 min back, those of these runs live for 40 s.
+/// Clock offset in seconds. 72-hour certificates are backdated by 5 minutes, and the short-lived
+/// ones in these runs are valid for 40 s.
 const AHEAD: std::ops::RangeInclusive<u64> = 30..=3_600;
-/// How many processes die in the same instant, at most, when several do.
+/// The maximum number of processes that are killed at once.
 const AT_ONCE: usize = 6;
 
-/// As `pilothouse up` makes them; plans name them.
+/// The instances of a default `pilothouse up`, which plans refer to by name.
 pub const INSTANCES: [&str; 11] = [
     "certificate-authority-0",
     "etcd-0",
@@ -45,13 +50,13 @@ pub const INSTANCES: [&str; 11] = [
 /// The member whose volume is small.
 pub(crate) const SMALL: &str = "etcd-2";
 
-/// An event and how long after the one before it comes.
+/// An event and its delay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// How long after.
+    /// The time since the previous event.
     #[serde(with = "milliseconds", rename = "afterMilliseconds")]
     pub after: Duration,
-    /// What.
+    /// The event.
     #[serde(flatten)]
     pub event: Event,
 }
@@ -60,9 +65,9 @@ pub struct Step {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// Where it comes from, or what it found.
+    /// The plan's origin, or the bug that it found.
     pub about: String,
-    /// In this order.
+    /// The events, in order.
     pub steps: Vec<Step>,
 }
 
@@ -80,32 +85,32 @@ impl Plan {
         Self { about: format!("seed {seed}, {} s", length.as_secs()), steps }
     }
 
-    /// Reads what [`Self::text`] gave.
+    /// Parses the output of [`Self::text`].
     ///
     /// # Errors
-    /// That it is no plan, or names an instance that there is not.
+    /// If the text is not a plan or names an unknown instance.
     pub fn read(text: &str) -> Result<Self, String> {
         let plan: Self = serde_json::from_str(text).map_err(|error| error.to_string())?;
         let mut named = plan.steps.iter().flat_map(|step| step.event.instances());
         match named.find(|name| !INSTANCES.contains(&name.as_str())) {
-            Some(stranger) => Err(format!("there is no instance {stranger}")),
+            Some(unknown) => Err(format!("unknown instance {unknown}")),
             None => Ok(plan),
         }
     }
 
-    /// Whether it sets our clock, ahead and back.
+    /// Whether the plan has a clock event.
     #[must_use]
     pub fn sets_the_clock(&self) -> bool {
         self.steps.iter().any(|step| matches!(step.event, Event::ClockAhead { .. }))
     }
 
-    /// As it is kept in a file: JSON, a line for each event.
+    /// The plan as JSON, with one line per event.
     ///
     /// # Panics
-    /// Never: there is nothing that JSON cannot say.
+    /// Never, since every step can be serialized.
     #[must_use]
     pub fn text(&self) -> String {
-        let line = |step| serde_json::to_string(step).expect("JSON can say it");
+        let line = |step| serde_json::to_string(step).expect("steps are serializable");
         let steps: Vec<String> = self.steps.iter().map(line).collect();
         let about = serde_json::Value::from(self.about.as_str());
         format!("{{\n\"about\": {about},\n\"steps\": [\n{}\n]\n}}\n", steps.join(",\n"))
@@ -124,38 +129,38 @@ fn event(random: &mut XorShiftRng) -> Event {
             Event::Kill(several.into_iter().map(|instance| (instance, process(random))).collect())
         }
         5 | 6 => {
-            Event::Freeze { instance: one(random), process: process(random), lasts: for_a_while(random) }
+            Event::Freeze { instance: one(random), process: process(random), lasts: fault_duration(random) }
         }
         7 | 8 => Event::Stop(one(random)),
         9 => Event::LoseVolume(member(random)),
-        10 => Event::CutOff { member: member(random), lasts: for_a_while(random) },
-        11 | 12 => Event::Isolate { member: member(random), lasts: for_a_while(random) },
-        13 => Event::Loss { percent: random.random_range(LOSS), lasts: for_a_while(random) },
+        10 => Event::CutOff { member: member(random), lasts: fault_duration(random) },
+        11 | 12 => Event::Isolate { member: member(random), lasts: fault_duration(random) },
+        13 => Event::Loss { percent: random.random_range(LOSS), lasts: fault_duration(random) },
         14 => {
             let packet = Duration::from_millis(random.random_range(DELAY));
-            Event::Delay { packet, lasts: for_a_while(random) }
+            Event::Delay { packet, lasts: fault_duration(random) }
         }
-        15 => Event::FillVolume { member: SMALL.to_owned(), lasts: for_a_while(random) },
+        15 => Event::FillVolume { member: SMALL.to_owned(), lasts: fault_duration(random) },
         16 => {
             let writes = random.random_range(SLOW);
-            Event::SlowVolume { member: SMALL.to_owned(), writes, lasts: for_a_while(random) }
+            Event::SlowVolume { member: SMALL.to_owned(), writes, lasts: fault_duration(random) }
         }
         17 => {
             let numbered = one(random);
             let number = numbered.rsplit('-').next();
             let same = |instance: &&str| instance.rsplit('-').next() == number;
             let instances = INSTANCES.into_iter().filter(same).map(str::to_owned).collect();
-            Event::Standstill { instances, lasts: for_a_while(random) }
+            Event::Stall { instances, lasts: fault_duration(random) }
         }
         18 => {
             let ahead = Duration::from_secs(random.random_range(AHEAD));
-            Event::ClockAhead { ahead, lasts: for_a_while(random) }
+            Event::ClockAhead { ahead, lasts: fault_duration(random) }
         }
         19 => Event::RollApiServers,
         20 => Event::DownAndUp,
         21 => Event::Defragment(member(random)),
         22 => Event::Snapshot(member(random)),
-        _ => Event::Rotate(*Rotated::ALL.choose(random).unwrap_or(&Rotated::Encryption)),
+        _ => Event::Rotate(*RotationTarget::ALL.choose(random).unwrap_or(&RotationTarget::Encryption)),
     }
 }
 
@@ -163,8 +168,8 @@ fn chosen(random: &mut XorShiftRng, from: &[&str]) -> String {
     from.choose(random).copied().unwrap_or_default().to_owned()
 }
 
-fn for_a_while(random: &mut XorShiftRng) -> Duration {
-    Duration::from_millis(random.random_range(A_WHILE))
+fn fault_duration(random: &mut XorShiftRng) -> Duration {
+    Duration::from_millis(random.random_range(FAULT_DURATION))
 }
 
 fn process(random: &mut XorShiftRng) -> Process {
@@ -178,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_reads_like_what_is_done() {
+    fn the_json_format_is_stable() {
         let plan = Plan {
             about: "what \"it\" found".to_owned(),
             steps: vec![
@@ -190,7 +195,7 @@ mod tests {
                     after: Duration::from_secs(1),
                     event: Event::Delay { packet: Duration::from_millis(70), lasts: Duration::from_secs(3) },
                 },
-                Step { after: Duration::ZERO, event: Event::Rotate(Rotated::CertificateAuthorities) },
+                Step { after: Duration::ZERO, event: Event::Rotate(RotationTarget::CertificateAuthorities) },
                 Step { after: Duration::ZERO, event: Event::DownAndUp },
             ],
         };
@@ -210,7 +215,7 @@ mod tests {
 "#;
 
     #[test]
-    fn what_would_do_nothing_is_no_plan() {
+    fn unknown_instances_and_events_are_rejected() {
         let read = |step: &str| Plan::read(&format!(r#"{{"about": "", "steps": [{step}]}}"#));
         assert!(read(r#"{"afterMilliseconds": 1, "stop": "etcd-0"}"#).is_ok());
         assert!(read(r#"{"afterMilliseconds": 1, "stop": "etcd-3"}"#).unwrap_err().contains("etcd-3"));
@@ -220,7 +225,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn plans_last_as_long_as_asked_and_are_read_as_they_were_written(seed: u64, seconds in 1_u64..600) {
+        fn plans_are_deterministic_have_the_requested_length_and_round_trip(seed: u64, seconds in 1_u64..600) {
             let length = Duration::from_secs(seconds);
             let plan = Plan::new(seed, length);
             let lasts: Duration = plan.steps.iter().map(|step| step.after).sum();

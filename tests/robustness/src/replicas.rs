@@ -1,25 +1,25 @@
-//! Whether all members of etcd are of one cluster and hold the same, by etcd's own hash of all keys at one revision.
+//! Checks that all etcd members have the same cluster ID and the same key hash at one revision.
 
 use std::path::Path;
 use std::time::Duration;
 
-use base_process::{ChildEnding, capture};
+use base_process::{ChildExit, capture};
 use serde::Deserialize;
 
 use crate::members::etcdctl;
 
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Deserialize)]
 struct Answer {
     #[serde(rename = "Endpoint")]
     endpoint: String,
     #[serde(rename = "HashKV")]
-    said: Said,
+    result: HashKv,
 }
 
 #[derive(Debug, Deserialize)]
-struct Said {
+struct HashKv {
     header: Header,
     hash: u64,
     #[serde(default)]
@@ -32,27 +32,29 @@ struct Header {
     revision: i64,
 }
 
-/// All members' client URLs must answer; the error says what differs.
+/// Every endpoint must respond. The error describes the differences.
 pub(crate) async fn agree(state: &Path, endpoints: &[String]) -> Result<(), String> {
     let now = hashes(state, endpoints, None).await?;
-    let revision = now.iter().map(|answer| answer.said.header.revision).min().ok_or("nobody answered")?;
+    let revision =
+        now.iter().map(|answer| answer.result.header.revision).min().ok_or("no member responded")?;
     let then = hashes(state, endpoints, Some(revision)).await?;
     if then.len() != endpoints.len() {
         return Err(format!("{} of {} members answered", then.len(), endpoints.len()));
     }
     let same = |of: fn(&Answer) -> u64| then.iter().all(|answer| of(answer) == of(&then[0]));
-    let comparable = then.iter().all(|answer| answer.said.compact_revision == then[0].said.compact_revision);
-    if same(|answer| answer.said.header.cluster_id) && comparable && same(|answer| answer.said.hash) {
+    let comparable =
+        then.iter().all(|answer| answer.result.compact_revision == then[0].result.compact_revision);
+    if same(|answer| answer.result.header.cluster_id) && comparable && same(|answer| answer.result.hash) {
         return Ok(());
     }
-    let told: Vec<String> = then
+    let reported: Vec<String> = then
         .iter()
-        .map(|Answer { endpoint, said }| {
-            let Said { header, hash, compact_revision } = said;
+        .map(|Answer { endpoint, result }| {
+            let HashKv { header, hash, compact_revision } = result;
             format!("{endpoint}: cluster {:x}, {hash:x} since {compact_revision}", header.cluster_id)
         })
         .collect();
-    Err(format!("at revision {revision}: {}", told.join("; ")))
+    Err(format!("at revision {revision}: {}", reported.join("; ")))
 }
 
 async fn hashes(state: &Path, endpoints: &[String], revision: Option<i64>) -> Result<Vec<Answer>, String> {
@@ -65,9 +67,9 @@ async fn hashes(state: &Path, endpoints: &[String], revision: Option<i64>) -> Re
     if let Some(revision) = revision {
         spawn = spawn.arguments([format!("--rev={revision}")]);
     }
-    let captured = capture(&spawn, LIMIT).await.map_err(|error| error.to_string())?;
+    let captured = capture(&spawn, TIMEOUT).await.map_err(|error| error.to_string())?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    if captured.ending != ChildEnding::Exited(0) {
+    if captured.ending != ChildExit::Exited(0) {
         return Err(text(&captured.stderr));
     }
     serde_json::from_slice(&captured.stdout).map_err(|error| format!("{error}: {}", text(&captured.stdout)))

@@ -1,36 +1,37 @@
-//! One run: a control plane of its own, load, the plan's events, then the questions what came of them.
+//! One run: starts a control plane and load, applies the plan's events and checks the invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pki_certificates::Rotated;
+use pki_certificates::RotationTarget;
 use test_harness::{ControlPlane, Rotation, eventually};
 use test_load::{Disruption, Report, Settings};
 use tokio::time::{Instant, sleep};
 
-use crate::changes::Changes;
 use crate::clock::Clock;
 use crate::contents::same_in_etcd;
-use crate::faults::{Means, Passing, befall, small_volume};
+use crate::faults::{ActiveFaults, Targets, apply, small_volume};
 use crate::members::{client_urls, peer_ports};
+use crate::operations::Operations;
 use crate::plan::{INSTANCES, Plan};
 use crate::replicas;
 
 /// How long a start may take on two busy cores.
-const START_LIMIT: Duration = Duration::from_secs(120);
-/// From the last fault until all is whole again: a member may have to join anew while API servers start.
-const WHOLE_LIMIT: Duration = Duration::from_secs(120);
-/// Until whatever is being replaced is replaced: two rounds of restarts, and leaves that are certainly read anew.
-const ROTATED_LIMIT: Duration = Duration::from_secs(300);
-/// What clients outside are given to learn of new CAs, here where all of them follow their kubeconfig; and tokens.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// From the last fault until everything is ready. A member may have to rejoin while API servers
+/// start.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
+/// Covers the rotations: two rounds of restarts and the certificate reloads.
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(300);
+/// Short overlaps suffice, because all clients here reload their kubeconfig.
 const OVERLAPS: [&str; 2] = ["--certificate-authority-overlap=5s", "--service-account-key-overlap=5s"];
 const HEALTH_AGE: Duration = Duration::from_secs(3);
-const AGREE_LIMIT: Duration = Duration::from_secs(30);
-const AT_WORK_LIMIT: Duration = Duration::from_secs(60);
-/// Successes by which clients show that they are at work.
-const AT_WORK: u64 = 100;
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(30);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
+/// The number of successful requests that shows that the load is running.
+const MIN_SUCCESSES: u64 = 100;
 
-/// Everything is renewed all the time, the earlier the more often: what fails only while a leaf changes has its chance.
+/// These certificates are renewed constantly, to expose bugs that only occur during a renewal.
 const SHORT_LIVED: [&str; 6] = [
     "etcd-server",
     "etcd-peer",
@@ -41,47 +42,47 @@ const SHORT_LIVED: [&str; 6] = [
 ];
 const LIFETIME: Duration = Duration::from_secs(40);
 
-/// What came of a plan.
+/// The result of a run.
 pub struct Outcome {
-    /// What was done.
+    /// The plan that was applied.
     pub plan: Plan,
-    /// What clients noticed.
+    /// What the clients observed.
     pub report: Report,
-    /// From the last event until all was whole.
-    pub whole_after: Duration,
-    /// Keys that were replaced, and CAs, all four as one.
+    /// The time from the last event until everything was ready.
+    pub recovery_time: Duration,
+    /// The number of completed rotations. All four CAs count as one.
     pub replaced: u64,
-    /// Objects that the API shows, and each member of etcd has.
+    /// The number of objects that were compared between the API and each etcd member.
     pub objects: usize,
-    /// What else was found that must not be: members that differ, snapshots that are none.
+    /// Violations that clients cannot see, such as diverging members or unusable snapshots.
     pub found: Vec<String>,
 }
 
 impl Outcome {
-    /// What must never happen, and did; with what somebody needs to repeat it.
+    /// All invariant violations.
     #[must_use]
-    pub fn broken(&self) -> Vec<String> {
-        let mut broken = self.report.broken_promises();
-        broken.extend_from_slice(&self.found);
-        broken
+    pub fn violations(&self) -> Vec<String> {
+        let mut violations = self.report.problems();
+        violations.extend_from_slice(&self.found);
+        violations
     }
 
-    /// For people.
+    /// A one-line summary.
     #[must_use]
     pub fn text(&self) -> String {
         let report = &self.report;
         format!(
             "{}: {} events; {} requests succeeded, {} failed; longest gap of writes {:.1} s, of reads {:.1} s; \
-             controllers paused {:.1} s; whole {:.1?} after the last event; \
-             {} keys and CAs replaced; {} objects in each member; {} writes lost, {} events missed",
+             controllers paused {:.1} s; ready {:.1?} after the last event; \
+             {} rotations; {} objects in each member; {} writes lost, {} events missed",
             self.plan.about,
             self.plan.steps.len(),
             report.succeeded(),
             report.failed(),
-            report.longest_gap_of_writes.seconds,
-            report.longest_gap_of_reads.seconds,
+            report.longest_write_gap.seconds,
+            report.longest_read_gap.seconds,
             report.longest_controller_pause(),
-            self.whole_after,
+            self.recovery_time,
             self.replaced,
             self.objects,
             report.writes.lost.len(),
@@ -90,97 +91,98 @@ impl Outcome {
     }
 }
 
-/// Makes a control plane, does to it what the plan says, and looks what came of it.
+/// Starts a control plane, applies the plan and checks the result.
 ///
 /// # Panics
-/// When the control plane does not become ready before, or whole again afterwards: its logs are printed then.
+/// If the control plane is not ready before the plan or does not recover. Its logs are printed.
 pub async fn run(plan: &Plan) -> Outcome {
-    // Before anything can fail.
+    // Print the plan first, so that it can be replayed after any failure.
     println!("{}", plan.text());
     let (mut plane, clock) = started(plan).await;
     let instances = plane.status().await.expect("the status can be read");
     let names: BTreeSet<&str> = instances.iter().map(|instance| instance.name.as_str()).collect();
-    assert_eq!(names, BTreeSet::from(INSTANCES), "plans name what is there");
+    assert_eq!(names, BTreeSet::from(INSTANCES), "plans must name the actual instances");
     let (peer_ports, client_urls) = (peer_ports(&instances), client_urls(&instances));
     let small = small_volume(&plane).await;
-    let means = Means { peer_ports, client_urls, small, clock };
+    let targets = Targets { peer_ports, client_urls, small, clock };
 
     let length: Duration = plan.steps.iter().map(|step| step.after).sum();
     let settings = Settings {
-        duration: length * 3 + WHOLE_LIMIT * 2 + ROTATED_LIMIT,
-        patience: WHOLE_LIMIT,
+        duration: length * 3 + RECOVERY_TIMEOUT * 2 + ROTATION_TIMEOUT,
+        check_timeout: RECOVERY_TIMEOUT,
         ..Settings::light(plane.kubeconfig())
     };
     let load = Disruption::start(settings).await.expect("the load begins");
-    at_work(&load).await;
-    let (mut passing, mut asked) = (Passing::default(), BTreeSet::new());
-    let mut changes = Changes::of(plane.state_directory());
+    until_requests_succeed(&load).await;
+    let (mut faults, mut requested) = (ActiveFaults::default(), BTreeSet::new());
+    let mut operations = Operations::of(plane.state_directory());
     let began = Instant::now();
     for step in &plan.steps {
-        // The moment is the plan's, whatever goes on.
-        changes.until(Instant::now() + step.after, &mut plane).await;
+        // Keep to the plan's timing, even while operator actions are in progress.
+        operations.until(Instant::now() + step.after, &mut plane).await;
         println!("{:.1?}: {}", began.elapsed(), step.event);
         load.mark(&step.event.to_string());
-        asked.extend(befall(&mut plane, &step.event, &means, &mut passing, &mut changes).await);
+        requested.extend(apply(&mut plane, &step.event, &targets, &mut faults, &mut operations).await);
     }
-    passing.over().await;
-    changes.up_again(&mut plane).await;
+    faults.finish().await;
+    operations.up_again(&mut plane).await;
     let last = Instant::now();
-    let mut found = changes.over().await;
-    // Nothing can be waited for: what a health endpoint says may be so old.
+    let mut found = operations.finish().await;
+    // Health endpoints may still report the state from before the last fault.
     sleep(HEALTH_AGE).await;
-    plane.until_ready(WHOLE_LIMIT).await;
-    let whole_after = last.elapsed();
-    let replaced = rotated(&plane, &asked).await;
-    plane.until_ready(WHOLE_LIMIT).await;
-    at_work(&load).await;
-    let objects = same(&plane, load.namespace(), &means.client_urls).await.unwrap_or_else(|difference| {
+    plane.until_ready(RECOVERY_TIMEOUT).await;
+    let recovery_time = last.elapsed();
+    let replaced = rotated(&plane, &requested).await;
+    plane.until_ready(RECOVERY_TIMEOUT).await;
+    until_requests_succeed(&load).await;
+    let objects = same(&plane, load.namespace(), &targets.client_urls).await.unwrap_or_else(|difference| {
         found.push(format!("the API and etcd differ: {difference}"));
         0
     });
-    let report = load.stop().await.expect("what happened is checked");
-    let difference = agree(&plane, &means.client_urls).await;
+    let report = load.stop().await.expect("the final checks run");
+    let difference = agree(&plane, &targets.client_urls).await;
     found.extend(difference.map(|difference| format!("members differ: {difference}")));
-    Outcome { plan: plan.clone(), report, whole_after, replaced, objects, found }
+    Outcome { plan: plan.clone(), report, recovery_time, replaced, objects, found }
 }
 
-/// With the clock that the plan sets, if it does: a library between our processes and the system is no part of any other run.
+/// Starts the control plane. libfaketime is only loaded for plans that have clock events.
 async fn started(plan: &Plan) -> (ControlPlane, Option<Clock>) {
     let lifetimes = SHORT_LIVED.map(|profile| format!("--lifetime={profile}={}s", LIFETIME.as_secs()));
     let flags: Vec<&str> = lifetimes.iter().map(String::as_str).chain(OVERLAPS).collect();
     let mut plane = ControlPlane::planned(&flags);
-    let clock = plan.sets_the_clock().then(|| Clock::beside(&plane.state_directory()));
+    let clock = plan.sets_the_clock().then(|| Clock::next_to(&plane.state_directory()));
     if let Some(clock) = &clock {
         let environment = clock.environment();
         plane.set_environment(&environment.each_ref().map(|(name, value)| (name.as_str(), value.as_str())));
     }
     plane.start();
-    plane.until_ready(START_LIMIT).await;
+    plane.until_ready(START_TIMEOUT).await;
     (plane, clock)
 }
 
-/// Waits until all that was asked for is replaced, and nothing is being replaced any more; gives how much was. A clock that jumps
-/// is no excuse: waits count the time that was seen to pass.
-async fn rotated(plane: &ControlPlane, asked: &BTreeSet<Rotated>) -> u64 {
-    let told = eventually("everything is replaced", ROTATED_LIMIT, async || {
-        let told = plane.rotations().await;
-        let ended = |what: Rotated| {
-            let ended = |it: &Rotation| !it.under_way && (it.key > 1 || !asked.contains(&what));
-            told.get(what.name()).is_some_and(ended)
+/// Waits until all requested rotations have finished, and returns their number. Clock jumps do not
+/// extend the timeout, because rotations only count the time that they observed passing.
+async fn rotated(plane: &ControlPlane, requested: &BTreeSet<RotationTarget>) -> u64 {
+    let reported = eventually("all rotations finish", ROTATION_TIMEOUT, async || {
+        let reported = plane.rotations().await;
+        let ended = |what: RotationTarget| {
+            let ended = |it: &Rotation| !it.in_progress && (it.key > 1 || !requested.contains(&what));
+            reported.get(what.name()).is_some_and(ended)
         };
-        if Rotated::ALL.into_iter().all(ended) { Ok(told) } else { Err(format!("{told:#?}")) }
+        if RotationTarget::ALL.into_iter().all(ended) { Ok(reported) } else { Err(format!("{reported:#?}")) }
     })
     .await;
-    told.values().map(|rotation| rotation.key - 1).sum()
+    reported.values().map(|rotation| rotation.key - 1).sum()
 }
 
-/// A member that lags, or is being compacted at the moment, may be asked again.
+/// Compares the members. Retries, since a member may lag or be compacting.
 async fn agree(plane: &ControlPlane, client_urls: &BTreeMap<String, String>) -> Option<String> {
     let endpoints: Vec<String> = client_urls.values().cloned().collect();
     again(async || replicas::agree(&plane.state_directory(), &endpoints).await).await.err()
 }
 
-/// An API server that just restarts may be asked again; what is lost stays lost.
+/// Compares the API with etcd. Retries, since an API server may be restarting. That cannot hide a
+/// loss.
 async fn same(
     plane: &ControlPlane,
     namespace: &str,
@@ -190,20 +192,20 @@ async fn same(
     again(async || same_in_etcd(&kubeconfig, namespace, &state, client_urls).await).await
 }
 
-async fn again<T>(mut look: impl AsyncFnMut() -> Result<T, String>) -> Result<T, String> {
-    let until = Instant::now() + AGREE_LIMIT;
+async fn again<T>(mut check: impl AsyncFnMut() -> Result<T, String>) -> Result<T, String> {
+    let until = Instant::now() + COMPARE_TIMEOUT;
     loop {
-        match look().await {
+        match check().await {
             Err(_difference) if Instant::now() < until => sleep(Duration::from_secs(1)).await,
-            told => return told,
+            reported => return reported,
         }
     }
 }
 
-async fn at_work(load: &Disruption) {
-    let (before, _) = load.so_far();
-    eventually("requests succeed", AT_WORK_LIMIT, async || match load.so_far() {
-        (succeeded, _) if succeeded >= before + AT_WORK => Ok(()),
+async fn until_requests_succeed(load: &Disruption) {
+    let (before, _) = load.request_counts();
+    eventually("requests succeed", PROGRESS_TIMEOUT, async || match load.request_counts() {
+        (succeeded, _) if succeeded >= before + MIN_SUCCESSES => Ok(()),
         so_far => Err(so_far),
     })
     .await;

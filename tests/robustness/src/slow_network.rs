@@ -1,6 +1,7 @@
-//! A network that is slow: packets to and from some ports leave by a device (TUN) whose other end is held here, and are given
-//! back to the kernel when their time has come, in order. Connections do not break by that. Refuses netem, which does the same
-//! and is not in every kernel.
+//! Delays packets without breaking connections.
+//!
+//! Packets to and from the given ports are routed into a TUN device and written back in order after
+//! the delay. netem would do the same, but not every kernel has it.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -11,29 +12,30 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 use tokio_tun::Tun;
 
-use crate::network::{ended, number, run};
+use crate::network::{number, run, try_run};
 
-/// The longest packet of IP; as loopback, which the connections were made for.
+/// The maximum IP packet size. The connections were set up with loopback's MTU.
 const LONGEST: i32 = 65_535;
 
-/// It is as fast as ever when this is dropped; what is under way then is lost, and sent again by TCP.
-pub struct Slow {
+/// A packet delay that lasts until it is dropped. Packets in flight are then lost, and TCP resends
+/// them.
+pub struct PacketDelay {
     number: String,
     carrier: JoinHandle<()>,
 }
 
-impl Slow {
-    /// Packets of these ports take so long.
+impl PacketDelay {
+    /// Delays each packet to or from `ports` by `packet`.
     ///
     /// # Panics
-    /// Where the kernel has no TUN.
+    /// If the kernel has no TUN support.
     #[must_use]
     pub fn new(ports: impl IntoIterator<Item = u16>, packet: Duration) -> Self {
         let number = number().to_string();
         let device = format!("slow{number}");
         let tun = Tun::builder().name(&device).mtu(LONGEST).up().build();
-        let tun = tun.expect("a TUN device").pop().expect("one was asked for");
-        // Addresses of this machine come out of it, loopback's, and the way back is another.
+        let tun = tun.expect("a TUN device").pop().expect("one queue");
+        // Packets from the device have loopback source addresses and an asymmetric route.
         for (interface, setting, value) in [
             ("all", "rp_filter", "0"),
             (&*device, "rp_filter", "0"),
@@ -42,7 +44,7 @@ impl Slow {
         ] {
             let file = format!("/proc/sys/net/ipv4/conf/{interface}/{setting}");
             let written = File::options().write(true).open(&file);
-            written.and_then(|mut file| file.write_all(value.as_bytes())).expect("a setting of the network");
+            written.and_then(|mut file| file.write_all(value.as_bytes())).expect("setting a sysctl");
         }
         run(&["ip", "route", "add", "default", "dev", &device, "table", &number], "");
         run(&["ip", "rule", "add", "pref", &number, "fwmark", &number, "lookup", &number], "");
@@ -55,17 +57,17 @@ impl Slow {
     }
 }
 
-impl Drop for Slow {
+impl Drop for PacketDelay {
     fn drop(&mut self) {
-        // They go with their network at the latest; a second panic would end the run before anything is cleaned up.
-        let _gone = ended(&["nft", "delete", "table", "ip", &format!("slow{}", self.number)], "");
-        let _gone = ended(&["ip", "rule", "del", "pref", &self.number], "");
+        // The rules disappear with the namespace anyway. A panic here would prevent cleanup.
+        let _gone = try_run(&["nft", "delete", "table", "ip", &format!("slow{}", self.number)], "");
+        let _gone = try_run(&["ip", "rule", "del", "pref", &self.number], "");
         self.carrier.abort();
     }
 }
 
 async fn carry(tun: Tun, takes: Duration) {
-    let (send, mut under_way) = mpsc::unbounded_channel();
+    let (send, mut in_progress) = mpsc::unbounded_channel();
     let take = async {
         let mut packet = vec![0; LONGEST as usize];
         while let Ok(length) = tun.recv(&mut packet).await {
@@ -73,9 +75,9 @@ async fn carry(tun: Tun, takes: Duration) {
         }
     };
     let give = async {
-        while let Some((due, packet)) = under_way.recv().await {
+        while let Some((due, packet)) = in_progress.recv().await {
             sleep_until(due).await;
-            // One that the kernel does not take is lost, as in any network.
+            // A packet that the kernel rejects is lost, as in any network.
             let _lost = tun.send(&packet).await;
         }
     };

@@ -1,4 +1,4 @@
-//! A whole control plane under `pilothouse up`, in a directory of its own; gone when dropped, also when a test fails.
+//! Runs a control plane with `pilothouse up` in a temporary directory, and cleans up on drop.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,15 +9,17 @@ use serde::Deserialize;
 use tempfile::TempDir;
 
 use crate::environment::{binary, binary_for, component, components};
-use crate::leftovers::processes_of;
+use crate::leftovers::{assert_no_processes_left, processes_of};
 use crate::nobody::Nobody;
 use crate::ports::free_port;
 use crate::wait::eventually;
 
-/// How long a start may take on two busy cores, and with it any command: one waits for a start.
-const START_LIMIT: Duration = Duration::from_secs(120);
+/// Timeout for a start on two busy cores. It also applies to commands, since `up --detach` is one.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// How soon `pilothouse up` must exit after it starts with a permanent error.
+const FAILED_START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The smallest control plane: one of each.
+/// Arguments for the smallest control plane: one replica of each component.
 pub const SMALLEST: [&str; 4] = ["--etcd=1", "--api-servers=1", "--controller-managers=1", "--schedulers=1"];
 
 /// One row of `pilothouse status -o json`.
@@ -26,19 +28,19 @@ pub const SMALLEST: [&str; 4] = ["--etcd=1", "--api-servers=1", "--controller-ma
 pub struct Instance {
     /// The instance's name.
     pub name: String,
-    /// Its component.
+    /// The component's name.
     pub component: String,
-    /// Its supervisor's state.
+    /// The supervisor's state.
     pub state: String,
-    /// Why it is in that state.
+    /// The reason for that state.
     pub reason: String,
-    /// What the present wait last saw.
+    /// The latest result of the check that the supervisor is waiting for.
     #[serde(default)]
     pub last_observation: Option<String>,
-    /// Whether it serves its purpose.
+    /// Whether the instance is ready.
     #[serde(default)]
     pub ready: bool,
-    /// Whether it leads; null where nobody does.
+    /// Whether the instance is the leader. `None` if unknown or if the component has no leader.
     #[serde(default)]
     pub leader: Option<bool>,
     /// The child's pid.
@@ -50,44 +52,44 @@ pub struct Instance {
     /// Restarts of the child.
     #[serde(default)]
     pub restarts: u32,
-    /// Where its health endpoints are.
+    /// Base URL of the health endpoints.
     pub endpoint: String,
-    /// etcd's data.
+    /// The data directory of an etcd member.
     #[serde(default)]
     pub data_directory: Option<PathBuf>,
-    /// What only its component knows.
+    /// Component-specific status fields.
     #[serde(default)]
     pub details: BTreeMap<String, String>,
-    /// What a certificate-authority says of keys and CAs.
+    /// Key and CA rotations. Only the certificate-authority reports them.
     #[serde(default)]
     pub rotations: Vec<Rotation>,
 }
 
-/// How far the replacement of a key, or of all CAs, is; told by a certificate-authority.
+/// The progress of a key or CA rotation, as the certificate-authority reports it.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Rotation {
-    /// Of what.
+    /// The key set that is rotated.
     pub key_set: String,
-    /// The number of the key, or of the CAs, in use.
+    /// The number of the key or CA that is in use.
     pub key: u64,
-    /// What is handed out.
+    /// The generation that is being distributed.
     pub generation: u64,
-    /// Whether it has not ended.
-    pub under_way: bool,
-    /// Where it stands.
+    /// Whether the rotation is in progress.
+    pub in_progress: bool,
+    /// Description of the current stage.
     pub stage: String,
-    /// Whom it waits for.
+    /// The instances that the rotation is waiting for.
     #[serde(default)]
-    pub waits_for: Option<String>,
+    pub waiting_for: Option<String>,
 }
 
 impl Rotation {
-    /// By what is replaced.
+    /// Collects the rotations that `instances` report, by key set.
     #[must_use]
-    pub fn told_by(instances: Vec<Instance>) -> BTreeMap<String, Self> {
-        let told = instances.into_iter().flat_map(|instance| instance.rotations);
-        told.map(|rotation| (rotation.key_set.clone(), rotation)).collect()
+    pub fn reported_by(instances: Vec<Instance>) -> BTreeMap<String, Self> {
+        let reported = instances.into_iter().flat_map(|instance| instance.rotations);
+        reported.map(|rotation| (rotation.key_set.clone(), rotation)).collect()
     }
 }
 
@@ -104,25 +106,25 @@ pub struct ControlPlane {
 }
 
 impl ControlPlane {
-    /// Starts one with the default sizes and waits until everything is ready.
+    /// Starts a control plane with extra `up` arguments and waits until it is ready.
     pub async fn ready(arguments: &[&str]) -> Self {
         let plane = Self::starting(arguments);
-        plane.until_ready(START_LIMIT).await;
+        plane.until_ready(START_TIMEOUT).await;
         plane
     }
 
-    /// The same with upstream's fake cloud, and two controller managers for it.
+    /// Like [`Self::ready`], with two cloud controller managers for upstream's fake cloud provider.
     pub async fn ready_with_cloud(arguments: &[&str]) -> Self {
         let binary = component("cloud-controller-manager");
         let cloud = [
             "--cloud-controller-manager",
-            binary.to_str().expect("the path is text"),
+            binary.to_str().expect("a UTF-8 path"),
             "--cloud-controller-manager-argument=--cloud-provider=fake",
         ];
         Self::ready(&[arguments, &cloud].concat()).await
     }
 
-    /// Starts one and does not wait.
+    /// Starts a control plane without waiting for it.
     #[must_use]
     pub fn starting(arguments: &[&str]) -> Self {
         let mut plane = Self::planned(arguments);
@@ -130,7 +132,7 @@ impl ControlPlane {
         plane
     }
 
-    /// One that [`Self::start`] will start; there is no state directory yet.
+    /// Prepares a control plane for [`Self::start`]. The state directory does not exist yet.
     #[must_use]
     pub fn planned(arguments: &[&str]) -> Self {
         Self {
@@ -144,31 +146,31 @@ impl ControlPlane {
         }
     }
 
-    /// The environment of the next [`Self::start`], on top of ours; its supervisors inherit it.
+    /// Sets extra environment variables for the next [`Self::start`]. Supervisors inherit them.
     pub fn set_environment(&mut self, environment: &[(&str, &str)]) {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         self.environment = environment.iter().map(owned).collect();
     }
 
-    /// Other upstream binaries for the next [`Self::start`].
+    /// Sets the directory of upstream binaries for the next [`Self::start`].
     pub fn set_components(&mut self, directory: &Path) {
         directory.clone_into(&mut self.components);
     }
 
-    /// Lets a user without privileges run it from the next [`Self::start`] on; panics unless we are root.
-    pub fn give_to_nobody(&mut self) {
+    /// Makes every later [`Self::start`] run as the user `nobody`. Panics unless called by root.
+    pub fn run_as_nobody(&mut self) {
         let nobody = Nobody::with_binaries();
         Nobody::owns(self.directory.path());
         nobody.binaries().clone_into(&mut self.components);
         self.nobody = Some(nobody);
     }
 
-    /// Other arguments for the next [`Self::start`].
+    /// Replaces the extra `up` arguments for the next [`Self::start`].
     pub fn set_arguments(&mut self, arguments: &[&str]) {
         self.arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
     }
 
-    /// Starts `pilothouse up` (again) on the same state directory.
+    /// Starts `pilothouse up`. Every start uses the same state directory.
     pub fn start(&mut self) {
         let state = self.state_directory();
         let spawn = match &self.nobody {
@@ -189,8 +191,8 @@ impl ControlPlane {
             .fold(spawn, |spawn, (name, value)| spawn.environment(name, value))
             .output(Output::Append(self.directory.path().join("up.log")))
             .death_signal(Some(Signal::SIGTERM))
-            // The test's own thread lives as long as the test; it is not the process' main thread.
-            .from_thread_that_outlives_it();
+            // Tests do not run on the main thread, but their thread outlives the control plane.
+            .allow_any_thread();
         self.process = Some(spawn.start().expect("pilothouse up starts"));
     }
 
@@ -200,7 +202,7 @@ impl ControlPlane {
         self.directory.path().join("state")
     }
 
-    /// The port of the front.
+    /// The port of the API server proxy.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
@@ -212,29 +214,29 @@ impl ControlPlane {
         self.state_directory().join("kubeconfig")
     }
 
-    /// What `pilothouse up` printed so far.
+    /// Everything that `pilothouse up` has printed so far.
     #[must_use]
     pub fn output(&self) -> String {
         std::fs::read_to_string(self.directory.path().join("up.log")).unwrap_or_default()
     }
 
-    /// Runs `pilothouse SUBCOMMAND … --name test --state-dir …`; exit code, standard output, standard error.
+    /// Runs [`pilothouse`] against this control plane.
     pub async fn command(&self, arguments: &[&str]) -> (i32, String, String) {
         pilothouse(arguments, &self.state_directory()).await
     }
 
-    /// All instances, or why they cannot be told.
+    /// The status of all instances. The error holds the command's output.
     pub async fn status(&self) -> Result<Vec<Instance>, String> {
         let (_code, output, error) = self.command(&["status", "-o", "json"]).await;
         serde_json::from_str(&output).map_err(|problem| format!("{problem}: {output} {error}"))
     }
 
-    /// What the certificate-authority tells, by what is replaced; nothing while it is away.
+    /// The rotations by key set. Empty while the certificate-authority is down.
     pub async fn rotations(&self) -> BTreeMap<String, Rotation> {
-        Rotation::told_by(self.status().await.unwrap_or_default())
+        Rotation::reported_by(self.status().await.unwrap_or_default())
     }
 
-    /// One instance; panics if there is none.
+    /// The status of one instance. Panics if it does not exist.
     pub async fn instance(&self, name: &str) -> Instance {
         let instances = self.status().await.expect("the status can be read");
         instances
@@ -243,11 +245,15 @@ impl ControlPlane {
             .unwrap_or_else(|| panic!("no instance {name}"))
     }
 
-    /// Waits until `pilothouse status` says that all is ready; panics with the end of the log if it does not.
-    pub async fn until_ready(&self, limit: Duration) {
-        eventually("everything ready", limit, async || {
+    /// Waits until `pilothouse status` succeeds. Panics with the end of the log on timeout.
+    pub async fn until_ready(&self, timeout: Duration) {
+        eventually("everything ready", timeout, async || {
             let (code, table, error) = self.command(&["status"]).await;
-            if code == 0 { Ok(()) } else { Err(Screen(format!("{table}{error}\n{}", tail(&self.output())))) }
+            if code == 0 {
+                Ok(())
+            } else {
+                Err(Unescaped(format!("{table}{error}\n{}", tail(&self.output()))))
+            }
         })
         .await;
     }
@@ -256,27 +262,32 @@ impl ControlPlane {
     pub async fn until(
         &self,
         what: &str,
-        limit: Duration,
+        timeout: Duration,
         mut wanted: impl FnMut(&[Instance]) -> bool,
     ) -> Vec<Instance> {
-        eventually(what, limit, async || {
-            let instances = self.status().await.map_err(Screen)?;
-            if wanted(&instances) { Ok(instances) } else { Err(Screen(format!("{instances:#?}"))) }
+        eventually(what, timeout, async || {
+            let instances = self.status().await.map_err(Unescaped)?;
+            if wanted(&instances) { Ok(instances) } else { Err(Unescaped(format!("{instances:#?}"))) }
         })
         .await
     }
 
-    /// Waits until all of `before` are ready, and panics when one was started again since. A busy machine takes readiness away for
-    /// a moment; who was started again is another process for good.
-    pub async fn until_ready_as_before(&self, before: &[Instance], limit: Duration) -> Vec<Instance> {
+    /// Waits until all instances in `before` are ready, and panics if any has restarted since.
+    ///
+    /// Readiness can flap on a busy machine, so it is awaited. A restart fails immediately.
+    pub async fn until_ready_without_restarts(
+        &self,
+        before: &[Instance],
+        timeout: Duration,
+    ) -> Vec<Instance> {
         let processes = |it: &Instance| (it.supervisor_pid, it.pid, it.restarts);
-        self.until("ready, and nothing was started again", limit, |all| {
+        self.until("ready without restarts", timeout, |all| {
             let mut ready = true;
             for before in before {
-                let now = all.iter().find(|now| now.name == before.name).expect("it is still there");
-                // Who does not answer in time tells neither child nor restarts.
+                let now = all.iter().find(|now| now.name == before.name).expect("the instance still exists");
+                // The row of an unresponsive supervisor has no child pid and no restart count.
                 if [before, now].iter().all(|it| it.state != "Unresponsive") {
-                    assert_eq!(processes(now), processes(before), "{} was started again: {now:?}", now.name);
+                    assert_eq!(processes(now), processes(before), "{} restarted: {now:?}", now.name);
                 }
                 ready &= now.ready;
             }
@@ -291,26 +302,45 @@ impl ControlPlane {
         self.process.as_ref().map(Child::pid).expect("pilothouse up runs")
     }
 
-    /// Stops it in order with SIGTERM and waits for its end; gives its ending.
-    pub async fn stop(&mut self) -> base_process::ChildEnding {
+    /// Sends SIGTERM to `pilothouse up` and returns its exit status.
+    pub async fn stop(&mut self) -> base_process::ChildExit {
         let process = self.process.as_ref().expect("pilothouse up runs");
-        assert!(process.signal(Signal::SIGTERM).expect("it can be signalled"), "it has ended already");
-        self.ended().await
+        assert!(process.signal(Signal::SIGTERM).expect("sending SIGTERM"), "pilothouse up already exited");
+        self.wait_for_exit().await
     }
 
-    /// Waits for the end of `pilothouse up`, which nobody here asks for.
-    pub async fn ended(&mut self) -> base_process::ChildEnding {
+    /// Waits for `pilothouse up` to exit by itself.
+    pub async fn wait_for_exit(&mut self) -> base_process::ChildExit {
         let mut process = self.process.take().expect("pilothouse up runs");
         tokio::time::timeout(Duration::from_secs(120), process.wait())
             .await
-            .unwrap_or_else(|_elapsed| panic!("pilothouse up did not end: {}", tail(&self.output())))
-            .expect("it can be waited for")
+            .unwrap_or_else(|_elapsed| panic!("pilothouse up did not exit: {}", tail(&self.output())))
+            .expect("waiting for pilothouse up")
+    }
+
+    /// Starts the control plane and asserts that `pilothouse up` promptly exits with code 1, prints
+    /// an error that contains all of `parts`, and leaves no process behind.
+    pub async fn assert_start_fails(&mut self, parts: &[&str]) {
+        let earlier_output = self.output().len();
+        let began = tokio::time::Instant::now();
+        self.start();
+        let exit = self.wait_for_exit().await;
+        let took = began.elapsed();
+        let output = self.output().split_off(earlier_output);
+        let error = &output[output.rfind("pilothouse: ").unwrap_or_default()..];
+        println!("failed after {took:?}: {error}");
+        assert_eq!(exit, base_process::ChildExit::Exited(1), "{output}");
+        assert!(took < FAILED_START_TIMEOUT, "{took:?}: {output}");
+        for part in parts {
+            assert!(error.contains(part), "no {part:?} in {error}");
+        }
+        assert_no_processes_left(&self.state_directory(), Duration::from_secs(2)).await;
     }
 }
 
 impl Drop for ControlPlane {
     fn drop(&mut self) {
-        // The supervisors die with `pilothouse up` in order when it can; what a failed test left is killed.
+        // Kill any process that outlives `pilothouse up`, for example after a failed test.
         drop(self.process.take());
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         loop {
@@ -325,7 +355,7 @@ impl Drop for ControlPlane {
             std::thread::yield_now();
         }
         if std::thread::panicking() {
-            #[expect(clippy::print_stderr, reason = "a failed test tells what the control plane said")]
+            #[expect(clippy::print_stderr, reason = "a failed test prints the control plane's logs")]
             {
                 eprintln!("--- end of the output of pilothouse up\n{}", tail(&self.output()));
                 for entry in std::fs::read_dir(self.state_directory().join("instances"))
@@ -341,26 +371,26 @@ impl Drop for ControlPlane {
     }
 }
 
-/// Runs the `pilothouse` command on a state directory.
+/// Runs `pilothouse ARGUMENTS --name test --state-dir DIR`. Returns exit code, stdout and stderr.
 pub async fn pilothouse(arguments: &[&str], state_directory: &Path) -> (i32, String, String) {
     let spawn = Spawn::new(binary("pilothouse"))
         .arguments(arguments)
         .arguments(["--name", "test"])
         .arguments([Path::new("--state-dir"), state_directory])
-        .from_thread_that_outlives_it();
-    let captured = capture(&spawn, START_LIMIT).await.expect("pilothouse runs");
+        .allow_any_thread();
+    let captured = capture(&spawn, START_TIMEOUT).await.expect("pilothouse runs");
     let code = match captured.ending {
-        base_process::ChildEnding::Exited(code) => code,
-        base_process::ChildEnding::Signalled(signal) => 128 + signal,
+        base_process::ChildExit::Exited(code) => code,
+        base_process::ChildExit::Signaled(signal) => 128 + signal,
     };
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (code, text(&captured.stdout), text(&captured.stderr))
 }
 
-/// Prints as it is, not quoted: what a person would see on the screen.
-struct Screen(String);
+/// Text whose `Debug` output is not escaped, so that tables stay readable in panic messages.
+struct Unescaped(String);
 
-impl std::fmt::Debug for Screen {
+impl std::fmt::Debug for Unescaped {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(formatter, "\n{}", self.0)
     }

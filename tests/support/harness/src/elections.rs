@@ -1,5 +1,4 @@
-//! When members of etcd got another leader, as their own logs tell, so that nobody is asked while a test goes on.
-//! Refuses to say why: a disk that is slow for a second is enough.
+//! Reads the times of etcd leader elections from the members' logs, which adds no load to a test.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -11,10 +10,10 @@ use time::format_description::well_known::Iso8601;
 use crate::ControlPlane;
 
 impl ControlPlane {
-    /// When each term of raft first had a leader. Of logs that were rotated, only what is left.
+    /// When each raft term first had a leader. Elections in rotated logs are not included.
     #[must_use]
     pub fn elections(&self) -> BTreeMap<u64, SystemTime> {
-        let instances = std::fs::read_dir(self.state_directory().join("instances")).expect("it was started");
+        let instances = std::fs::read_dir(self.state_directory().join("instances")).expect("instances exist");
         let members = instances.flatten().filter(|it| it.file_name().to_string_lossy().starts_with("etcd-"));
         let logs = members.map(|member| std::fs::read(member.path().join("log")).unwrap_or_default());
         let mut elections = BTreeMap::new();
@@ -28,11 +27,11 @@ impl ControlPlane {
     }
 }
 
-/// Of a line that go.etcd.io/raft/v3 writes (`node.go`, `run`) when a member knows another leader than before.
+/// Parses the line that go.etcd.io/raft/v3 logs (`run` in `node.go`) when the leader changes.
 fn election(line: &str) -> Option<(u64, SystemTime)> {
     let line: Value = serde_json::from_str(line).ok()?;
-    let (said, term) = line["msg"].as_str()?.rsplit_once(" at term ")?;
-    let elected = said.contains(" elected leader ") || said.contains(" changed leader ");
+    let (message, term) = line["msg"].as_str()?.rsplit_once(" at term ")?;
+    let elected = message.contains(" elected leader ") || message.contains(" changed leader ");
     let at = OffsetDateTime::parse(line["ts"].as_str()?, &Iso8601::DEFAULT).ok()?;
     elected.then_some((term.parse().ok()?, at.into()))
 }
@@ -42,11 +41,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_is_known_by_what_raft_says_in_any_zone() {
-        // As etcd 3.7.3 writes it.
-        let line = |at: &str, said: &str| {
+    fn parses_election_log_lines_in_any_time_zone() {
+        // The format of etcd 3.7.3.
+        let line = |at: &str, message: &str| {
             let head = r#"{"level":"info","logger":"raft","caller":"v3@v3.7.0/node.go:370""#;
-            election(&format!(r#"{head},"ts":"{at}","msg":"raft.node: 8e9e05c5 {said} at term 3"}}"#))
+            election(&format!(r#"{head},"ts":"{at}","msg":"raft.node: 8e9e05c5 {message} at term 3"}}"#))
         };
         let utc = line("2026-08-02T15:04:05.123456Z", "elected leader 8e9e05c5");
         assert_eq!(utc.map(|(term, _)| term), Some(3));

@@ -1,4 +1,4 @@
-//! Where the binaries under test are. `cargo xtask test` sets the variables.
+//! Locates the binaries under test. `cargo xtask test` sets the environment variables.
 
 use std::path::PathBuf;
 
@@ -8,9 +8,9 @@ pub fn components() -> PathBuf {
     directory("PILOTHOUSE_COMPONENTS")
 }
 
-/// The same of the minor versions before, with which upgrades begin, oldest first: at least one, as far as a test needs it.
+/// The directories with the older upstream versions that upgrade tests start from, oldest first.
 #[must_use]
-pub fn components_before() -> Vec<PathBuf> {
+pub fn older_components() -> Vec<PathBuf> {
     std::env::split_paths(&path("PILOTHOUSE_UPGRADE_FROM"))
         .map(|each| checked(each, "PILOTHOUSE_UPGRADE_FROM"))
         .collect()
@@ -22,20 +22,21 @@ pub fn component(name: &str) -> PathBuf {
     components().join(name)
 }
 
-/// A binary of ours.
+/// A Pilothouse binary.
 #[must_use]
 pub fn binary(name: &str) -> PathBuf {
     directory("PILOTHOUSE_BINARIES").join(name)
 }
 
-/// A binary of ours that runs with this environment: ours are static, and no library can be loaded before such a one.
+/// A Pilothouse binary that works with `environment`. `LD_PRELOAD` needs a dynamically linked
+/// build.
 #[must_use]
 pub fn binary_for(name: &str, environment: &[(impl AsRef<str>, impl AsRef<str>)]) -> PathBuf {
     let preloads = environment.iter().any(|(name, _)| name.as_ref() == "LD_PRELOAD");
     if preloads { directory("PILOTHOUSE_PRELOADABLE_BINARIES").join(name) } else { binary(name) }
 }
 
-/// The library that shows a process another clock.
+/// The path of libfaketime.
 #[must_use]
 pub fn fake_clock() -> PathBuf {
     path("PILOTHOUSE_FAKE_CLOCK")
@@ -43,7 +44,7 @@ pub fn fake_clock() -> PathBuf {
 
 fn path(variable: &str) -> PathBuf {
     let value = std::env::var_os(variable).unwrap_or_else(|| {
-        panic!("{variable} is not set; run these tests with `cargo xtask test --step end-to-end`")
+        panic!("{variable} is not set; run this suite with `cargo xtask test --suite NAME`")
     });
     PathBuf::from(value)
 }
@@ -53,13 +54,13 @@ fn directory(variable: &str) -> PathBuf {
 }
 
 fn checked(directory: PathBuf, variable: &str) -> PathBuf {
-    assert!(directory.is_dir(), "{variable} is {}, which is no directory", directory.display());
+    assert!(directory.is_dir(), "{variable} is {}, which is not a directory", directory.display());
     directory
 }
 
-/// The binary of ours that runs a component.
+/// The name of the Pilothouse binary that runs a component.
 #[must_use]
 pub fn supervisor_of(component: &str) -> &'static str {
     let found = base_names::Component::ALL.into_iter().find(|known| known.name() == component);
-    found.unwrap_or_else(|| panic!("no component is called {component}")).supervisor()
+    found.unwrap_or_else(|| panic!("unknown component {component}")).supervisor()
 }

@@ -1,31 +1,31 @@
-//! A process that does nothing, and is not gone either.
-//! Refuses to stay so: it is thawed when dropped, also by a failed test, so that it can end.
+//! Freezes a process with SIGSTOP.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::Instance;
 
-/// A frozen process.
+/// A frozen process. It resumes when this is dropped, so that it can exit after a failed test.
 #[derive(Debug)]
 pub struct Frozen(Pid);
 
 impl Frozen {
-    /// Freezes the child of `instance`; panics if it has none.
+    /// Freezes the child of `instance`. Panics if the child is not running.
     #[must_use]
     pub fn of(instance: &Instance) -> Self {
         Self::new(instance.pid)
     }
 
-    /// Freezes the supervisor of `instance`, which then cannot replace its child; panics if it does not run.
+    /// Freezes the supervisor of `instance`, so that it cannot restart its child. Panics if the
+    /// supervisor is not running.
     #[must_use]
     pub fn supervisor_of(instance: &Instance) -> Self {
         Self::new(instance.supervisor_pid)
     }
 
     fn new(pid: Option<u32>) -> Self {
-        let pid = Pid::from_raw(pid.expect("it runs").cast_signed());
-        kill(pid, Signal::SIGSTOP).expect("it can be frozen");
+        let pid = Pid::from_raw(pid.expect("the process is running").cast_signed());
+        kill(pid, Signal::SIGSTOP).expect("sending SIGSTOP");
         Self(pid)
     }
 }

@@ -1,4 +1,4 @@
-//! The clients by which tests look into the hosted cluster.
+//! Kubernetes API clients and helpers for tests.
 
 use std::path::Path;
 
@@ -8,23 +8,23 @@ use kube::api::{Api, ObjectMeta, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 
-/// A client with the admin kubeconfig, as kubectl would use it.
+/// A client for the kubeconfig's current context. It never retries a request.
 pub async fn client(kubeconfig: &Path) -> Client {
     Client::try_from(configuration(kubeconfig).await).expect("a client")
 }
 
 async fn configuration(kubeconfig: &Path) -> Config {
     net_tls::install_provider();
-    let kubeconfig = Kubeconfig::read_from(kubeconfig).expect("the kubeconfig reads");
+    let kubeconfig = Kubeconfig::read_from(kubeconfig).expect("the kubeconfig is readable");
     let mut configuration = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
         .await
         .expect("the kubeconfig is usable");
-    // kube would repeat 429, 503 and 504 in silence: a failure that a client sees must be seen here.
+    // By default, kube silently retries 429, 503 and 504. Tests must see these failures.
     configuration.default_retry = false;
     configuration
 }
 
-/// Creates a namespace; one that exists is fine.
+/// Creates a namespace unless it exists.
 pub async fn create_namespace(client: &Client, name: &str) {
     let namespace = Namespace {
         metadata: ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() },
@@ -37,7 +37,7 @@ pub async fn create_namespace(client: &Client, name: &str) {
     }
 }
 
-/// Who holds a lease in kube-system; none if nobody does.
+/// The holder of a lease in kube-system, if any.
 pub async fn lease_holder(client: &Client, name: &str) -> Result<Option<String>, kube::Error> {
     let lease = Api::<Lease>::namespaced(client.clone(), "kube-system").get_opt(name).await?;
     Ok(lease

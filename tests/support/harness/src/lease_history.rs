@@ -1,4 +1,4 @@
-//! The history of a lease, as a watch shows it: who held it when, and whether anybody took it from a living holder.
+//! Records who held a leader lease and when.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -9,29 +9,30 @@ use kube::api::Api;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// One change of holder, or the same one who had to take the lease again. An empty holder is a cleared lease.
+/// A change of holder, or a reacquisition by the same holder. A cleared lease has an empty holder.
 #[derive(Debug, Clone)]
-pub struct Held {
-    /// When it was seen.
+pub struct LeaseTerm {
+    /// When the change was observed.
     pub at: Instant,
     /// `hostname_uuid`, or empty.
     pub holder: String,
-    /// How often the lease was taken before, also between two looks: whoever takes it counts (client-go, `leaderelection.go`).
+    /// The lease's transition count, which also covers changes between two polls. client-go
+    /// increments it on every acquisition (`leaderelection.go`).
     pub transitions: i32,
 }
 
 /// Follows one lease in kube-system until dropped.
 pub struct LeaseHistory {
     name: String,
-    held: Arc<Mutex<Vec<Held>>>,
+    held: Arc<Mutex<Vec<LeaseTerm>>>,
     task: JoinHandle<()>,
 }
 
 impl LeaseHistory {
-    /// Begins to look at the lease every 50 ms, through whichever API server answers.
+    /// Starts polling the lease every 50 ms.
     #[must_use]
     pub fn follow(client: Client, name: &str) -> Self {
-        let held: Arc<Mutex<Vec<Held>>> = Arc::default();
+        let held: Arc<Mutex<Vec<LeaseTerm>>> = Arc::default();
         let leases: Api<Lease> = Api::namespaced(client, "kube-system");
         let (seen, lease_name) = (Arc::clone(&held), name.to_owned());
         let task = tokio::spawn(async move {
@@ -42,7 +43,7 @@ impl LeaseHistory {
                     let transitions = spec.lease_transitions.unwrap_or_default();
                     let mut held = seen.lock().unwrap_or_else(PoisonError::into_inner);
                     if held.last().is_none_or(|it| it.holder != holder || it.transitions != transitions) {
-                        held.push(Held { at: Instant::now(), holder, transitions });
+                        held.push(LeaseTerm { at: Instant::now(), holder, transitions });
                     }
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -51,16 +52,16 @@ impl LeaseHistory {
         Self { name: name.to_owned(), held, task }
     }
 
-    /// All that changed so far.
+    /// All changes so far.
     #[must_use]
-    pub fn held(&self) -> Vec<Held> {
+    pub fn terms(&self) -> Vec<LeaseTerm> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The present holder; empty if none.
+    /// The current holder, or an empty string.
     #[must_use]
     pub fn holder(&self) -> String {
-        self.held().last().map(|held| held.holder.clone()).unwrap_or_default()
+        self.terms().last().map(|held| held.holder.clone()).unwrap_or_default()
     }
 
     /// The lease's name.

@@ -1,11 +1,11 @@
-//! Which processes belong to a state directory, by their arguments; none may be left behind.
+//! Finds the processes of a control plane by the state directory in their arguments.
 
 use std::path::Path;
 use std::time::Duration;
 
 use crate::wait::eventually;
 
-/// Pid and command line of every process that names `state_directory` in its arguments, zombies left out.
+/// Pid and command line of each live process that has `state_directory` in its arguments.
 #[must_use]
 pub fn processes_of(state_directory: &Path) -> Vec<(i32, String)> {
     let wanted = state_directory.display().to_string();
@@ -22,9 +22,9 @@ pub fn processes_of(state_directory: &Path) -> Vec<(i32, String)> {
         .collect()
 }
 
-/// Waits until no process of `state_directory` is left; panics with the list of those that stay.
-pub async fn assert_nothing_left(state_directory: &Path, limit: Duration) {
-    eventually("no process is left behind", limit, async || {
+/// Waits until no process of `state_directory` is left. Panics with the remaining ones on timeout.
+pub async fn assert_no_processes_left(state_directory: &Path, timeout: Duration) {
+    eventually("no process is left behind", timeout, async || {
         let left = processes_of(state_directory);
         if left.is_empty() { Ok(()) } else { Err(left) }
     })

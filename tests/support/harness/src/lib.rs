@@ -1,15 +1,16 @@
-//! What the end-to-end tests share: a control plane that cleans up after itself, clients, a writer and its checker.
-//! Refuses fakes: everything here runs the real binaries, named by `PILOTHOUSE_COMPONENTS` and `PILOTHOUSE_BINARIES`.
+//! Shared code of the test suites: a local control plane that cleans up after itself, API clients,
+//! load and fault injection.
+//!
+//! Everything runs the real binaries in `PILOTHOUSE_COMPONENTS` and `PILOTHOUSE_BINARIES`.
 #![allow(
     clippy::expect_used,
     clippy::panic,
     clippy::print_stdout,
     clippy::unwrap_used,
     clippy::missing_panics_doc,
-    reason = "test code: a broken expectation is a failed test, and measurements are printed"
+    reason = "tests fail by panicking and print their measurements"
 )]
 
-mod called_servers;
 mod child;
 mod control_plane;
 mod disk;
@@ -23,31 +24,34 @@ mod listener;
 mod namespaces;
 mod nobody;
 mod packets;
+mod permissions;
 mod ports;
-mod process;
 mod process_clock;
-mod refusal;
-mod rights;
+mod readme;
+mod rounds;
+mod upstream_calls;
 mod wait;
 mod writer;
 
-pub use called_servers::CalledServers;
+pub use child::{ChildPort, open_process};
 pub use control_plane::{ControlPlane, Instance, Rotation, SMALLEST, pilothouse};
 pub use disk::{Disk, FullDisk, SlowDisk};
 pub use environment::{
-    binary, binary_for, component, components, components_before, fake_clock, supervisor_of,
+    binary, binary_for, component, components, fake_clock, older_components, supervisor_of,
 };
 pub use frozen::Frozen;
 pub use kubernetes::{client, create_namespace, lease_holder};
-pub use lease_history::{Held, LeaseHistory};
-pub use leftovers::{assert_nothing_left, processes_of};
+pub use lease_history::{LeaseHistory, LeaseTerm};
+pub use leftovers::{assert_no_processes_left, processes_of};
 pub use listener::Listener;
-pub use namespaces::{inside_namespaces, shell};
+pub use namespaces::{reexec_in_namespaces, shell};
 pub use nobody::Nobody;
-pub use packets::packets_dropped;
+pub use packets::nft_drop_rule;
+pub use permissions::{Permission, permissions_of};
 pub use ports::free_port;
-pub use process::open_process;
 pub use process_clock::ProcessClock;
-pub use rights::{Right, rights_of};
-pub use wait::{eventually, median, sparingly};
+pub use readme::{readme_block, repository_root};
+pub use rounds::rounds;
+pub use upstream_calls::UpstreamCalls;
+pub use wait::{eventually, median, with_slow_polling};
 pub use writer::{FailedWrite, Report, Writer};

@@ -1,5 +1,5 @@
-//! What an upstream component shows to somebody who comes now, beside the leaf that its supervisor keeps on disk.
-//! Refuses connections that are open already: only a new handshake tells whether a component has taken up its leaf.
+//! Checks that a component serves its current certificate. Each check makes a new TLS handshake,
+//! because open connections keep the old certificate.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,8 +15,8 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use crate::Instance;
 use crate::wait::eventually;
 
-/// Components look at their files at each handshake, or are told by the kernel that they changed.
-const TAKEN_UP_WITHIN: Duration = Duration::from_secs(3);
+/// Components reread their certificate on each handshake or watch the file with inotify.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A TLS port of a component.
 #[derive(Debug, Clone)]
@@ -28,7 +28,7 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// All TLS ports of a child, as its own arguments tell them; none of a service.
+    /// All TLS ports in the arguments of the instance's child. Empty if it has no child.
     #[must_use]
     pub fn all_of(instance: &Instance, state_directory: &Path) -> Vec<Self> {
         if instance.pid.is_none() {
@@ -57,21 +57,20 @@ impl Listener {
         .into()
     }
 
-    /// Makes a new handshake and sees the very leaf that lies on disk, not expired; panics if it is another for longer
-    /// than a component needs to take it up.
-    pub async fn shows_what_lies_on_disk(&self) {
-        eventually(&format!("{} shows its present leaf", self.what), TAKEN_UP_WITHIN, async || {
+    /// Asserts that the port serves the certificate that is on disk, and that it is valid.
+    pub async fn assert_serves_current_certificate(&self) {
+        eventually(&format!("{} serves its current certificate", self.what), RELOAD_TIMEOUT, async || {
             let on_disk = std::fs::read(&self.certificate).map_err(|error| error.to_string())?;
             let on_disk = bundle_certificates(&on_disk).map_err(|error| error.to_string())?;
-            let shown = self.shown().await?;
-            if shown == on_disk[0] { Ok(()) } else { Err("it shows another".to_owned()) }
+            let presented = self.presented().await?;
+            if presented == on_disk[0] { Ok(()) } else { Err("a different certificate".to_owned()) }
         })
         .await;
     }
 
-    /// The leaf that it shows, checked for its CA, its time and its address.
-    async fn shown(&self) -> Result<Vec<u8>, String> {
-        // Without an identity: a server shows its leaf before it looks at ours.
+    /// The served certificate, after verifying its CA, validity period and address.
+    async fn presented(&self) -> Result<Vec<u8>, String> {
+        // No client certificate is needed: the server sends its own before it checks the client's.
         let configuration = net_tls::client_configuration(&self.bundle, None)
             .map_err(|error| base_telemetry::error_chain(&error))?;
         let connector = TlsConnector::from(Arc::new(configuration));
@@ -79,6 +78,6 @@ impl Listener {
         let name = ServerName::from(self.address.ip());
         let stream = connector.connect(name, stream).await.map_err(|error| error.to_string())?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        Ok(chain.first().ok_or("it shows no certificate")?.to_vec())
+        Ok(chain.first().ok_or("no certificate")?.to_vec())
     }
 }

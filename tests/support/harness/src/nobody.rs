@@ -1,5 +1,4 @@
-//! A user without privileges, and copies of all binaries where he may read them.
-//! Refuses to work for anybody but root, who alone can run something as another user.
+//! Runs programs as the unprivileged user `nobody`. Needs root.
 
 use std::os::unix::fs::chown;
 use std::path::Path;
@@ -10,8 +9,8 @@ use tempfile::TempDir;
 
 use crate::environment::{binary, component};
 
-/// User and group `nobody`, which own nothing.
-const NUMBER: u32 = 65534;
+/// The uid and gid of `nobody`.
+const ID: u32 = 65534;
 
 /// The user `nobody`.
 #[derive(Debug)]
@@ -20,35 +19,36 @@ pub struct Nobody {
 }
 
 impl Nobody {
-    /// Copies the binaries: checkouts and caches often lie below a home that others cannot enter.
+    /// Copies the binaries, because checkouts and caches are often in a private home directory.
     #[must_use]
     pub(crate) fn with_binaries() -> Self {
         let binaries = TempDir::with_prefix("pilothouse-test-").expect("a temporary directory");
-        let ours = Component::ALL.into_iter().filter(|component| *component != Component::Node);
-        let ours = ours.map(|component| binary(component.supervisor())).chain([binary("pilothouse")]);
-        let theirs = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"].map(component);
-        for program in ours.chain(theirs) {
+        let own = Component::ALL.into_iter().filter(|component| *component != Component::Node);
+        let own = own.map(|component| binary(component.supervisor())).chain([binary("pilothouse")]);
+        let upstream = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"].map(component);
+        for program in own.chain(upstream) {
             let name = program.file_name().expect("a file");
-            std::fs::copy(&program, binaries.path().join(name)).expect("a binary can be copied");
+            std::fs::copy(&program, binaries.path().join(name)).expect("copying a binary");
         }
         Self { binaries }
     }
 
-    /// Where the copies are.
+    /// The directory with the copied binaries.
     pub(crate) fn binaries(&self) -> &Path {
         self.binaries.path()
     }
 
-    /// Gives him a directory.
+    /// Makes `nobody` the owner of a directory.
     pub(crate) fn owns(directory: &Path) {
-        chown(directory, Some(NUMBER), Some(NUMBER)).expect("root can give a directory away");
+        chown(directory, Some(ID), Some(ID)).expect("chown needs root");
     }
 
-    /// A program of his. It ends with whoever spawns it: a change of user would make the kernel forget that.
+    /// A command that runs `program` as `nobody`. It sets the parent-death signal again, because
+    /// the kernel clears it when the uid changes.
     #[must_use]
     pub fn runs(program: &Path) -> Spawn {
         Spawn::new("/usr/bin/setpriv")
-            .arguments([format!("--reuid={NUMBER}"), format!("--regid={NUMBER}")])
+            .arguments([format!("--reuid={ID}"), format!("--regid={ID}")])
             .arguments(["--clear-groups", "--no-new-privs", "--pdeathsig=TERM"])
             .arguments([program])
     }

@@ -1,8 +1,8 @@
-//! What nft is told so that packets are lost. Refuses to say which, and where: whoever has a network of his own knows.
+//! nftables rules for packet loss.
 
-/// The end of a rule that drops so many of hundred packets, at random.
+/// The tail of an nftables rule that drops `percent` of the matching packets at random.
 #[must_use]
-pub fn packets_dropped(percent: u32) -> String {
-    // nft takes no limit that every number is below.
+pub fn nft_drop_rule(percent: u32) -> String {
+    // nft rejects a comparison that is always true.
     if percent < 100 { format!("numgen random mod 100 < {percent} drop") } else { "drop".to_owned() }
 }

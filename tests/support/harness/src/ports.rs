@@ -1,15 +1,15 @@
-//! Ports for servers that are started later. Refuses those that the kernel gives away by itself.
+//! Allocates ports for servers that start later.
 
 use std::net::TcpListener;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Below those that the kernel gives to outgoing connections and to whoever asks for any port, and below what `pilothouse up`
-/// takes by itself: somebody else could have it before the server starts.
+/// The range is below the kernel's ephemeral ports and below the ports that `pilothouse up` picks,
+/// so that no other process takes a port before its server starts.
 const LOWEST: u32 = 10_000;
 const COUNT: u32 = 10_000;
 
-/// A free port, and another one at each call; processes that run at once begin to look at different places.
+/// Returns a different free port on each call. Concurrent processes start at different offsets.
 ///
 /// # Panics
 /// When none is free.

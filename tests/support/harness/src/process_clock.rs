@@ -1,6 +1,8 @@
-//! The date that one running process sees, static programs and Go's included, before which no library can be loaded. All ask the vDSO
-//! (vdso(7)); the process gets a copy of its own, as from a debugger, that adds some seconds. Time namespaces cannot move the date.
-//! Refuses to touch steady clocks, the clock of the machine, and other processors than x86-64.
+//! Shifts the wall clock of one running process. Works on x86-64 only.
+//!
+//! `LD_PRELOAD` does not work for static and Go binaries, and time namespaces cannot shift the wall
+//! clock. All programs read the time through the vDSO (vdso(7)), so this module patches the
+//! process's private copy of it, as a debugger would. Monotonic clocks are not affected.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,7 +15,8 @@ use object::read::elf::ElfFile64;
 use object::{Endianness, Object as _, ObjectSymbol as _};
 use tokio::time::{Instant, sleep};
 
-/// What takes the place of `clock_gettime(clock: edi, time: rsi)`, in the unused end of the vDSO.
+/// The replacement for `clock_gettime(clock: edi, time: rsi)`, written to the unused end of the
+/// vDSO.
 #[rustfmt::skip]
 const REPLACEMENT: [u8; 24] = [
     0xb8, 0xe4, 0, 0, 0,          // mov eax, SYS_clock_gettime
@@ -24,38 +27,39 @@ const REPLACEMENT: [u8; 24] = [
     0x48, 0x81, 0x06, 0, 0, 0, 0, // add qword [rsi], seconds
     0xc3, 0, 0, 0,                // ret
 ];
-/// Where in it the seconds are.
+/// Offset of the seconds operand in [`REPLACEMENT`].
 const SECONDS: u64 = 16;
-/// `jmp` by a distance of 32 bits, and its length.
+/// Opcode and length of `jmp rel32`.
 const JUMP: u8 = 0xe9;
 const JUMP_LENGTH: u64 = 5;
-/// Threads stop as soon as they have a processor, unless they wait for a disk.
-const STOP_LIMIT: Duration = Duration::from_millis(500);
+/// Threads stop as soon as they are scheduled, unless they are waiting for disk I/O.
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A clock that is wrong; right again when this is dropped, or when the process becomes another program.
+/// A shifted clock. The shift ends when this is dropped or when the process calls exec.
 #[derive(Debug)]
 pub struct ProcessClock {
-    /// Of the program that ran when it was opened, whoever has the pid later.
+    /// The process's memory. The handle stays bound to it even if the pid is reused.
     memory: File,
     replacement: u64,
 }
 
 impl ProcessClock {
-    /// Sets it so many seconds ahead, or back; the process is stopped for that moment. Errors are worth another try while it lives.
+    /// Shifts the clock by `seconds`, which may be negative, and briefly stops the process to do
+    /// so. Errors can be retried while the process is alive.
     pub async fn jump(process: &ProcessHandle, seconds: i32) -> io::Result<Self> {
-        assert_eq!(std::env::consts::ARCH, "x86_64", "clocks are set by code for this processor");
+        assert_eq!(std::env::consts::ARCH, "x86_64", "the vDSO patch is x86-64 machine code");
         let pid = process.pid();
         let memory = File::options().read(true).write(true).open(format!("/proc/{pid}/mem"))?;
         let vdso = vdso(pid)?;
         let mut image = vec![0; usize::try_from(vdso.end - vdso.start).unwrap()];
         memory.read_exact_at(&mut image, vdso.start)?;
         let end = &image[image.len() - REPLACEMENT.len()..];
-        assert!(end == [0; REPLACEMENT.len()] || end[..8] == REPLACEMENT[..8], "the vDSO has no room left");
+        assert!(end == [0; REPLACEMENT.len()] || end[..8] == REPLACEMENT[..8], "no free space in the vDSO");
         let entry = vdso.start + clock_gettime(&image);
 
         let was_frozen = stopped_at(pid).is_ok();
         if !process.signal(Signal::SIGSTOP)? {
-            return Err(io::Error::other("it has ended"));
+            return Err(io::Error::other("the process has exited"));
         }
         let clock = Self { memory, replacement: vdso.end - REPLACEMENT.len() as u64 };
         let replaced = clock.replace(pid, entry, seconds).await;
@@ -65,20 +69,20 @@ impl ProcessClock {
         replaced.map(|()| clock)
     }
 
-    /// Whether the program still runs whose clock this is.
+    /// Whether the patched program is still running.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
         self.memory.read_exact_at(&mut [0], self.replacement).is_ok()
     }
 
     async fn replace(&self, pid: u32, entry: u64, seconds: i32) -> io::Result<()> {
-        let deadline = Instant::now() + STOP_LIMIT;
-        // Not `eventually`, whose pauses would be a fault of their own.
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        // `eventually` polls too slowly: a long stop would be a fault of its own.
         while stopped_at(pid).is_err() && Instant::now() < deadline {
             sleep(Duration::from_millis(1)).await;
         }
         if stopped_at(pid)?.iter().any(|at| (entry + 1..entry + JUMP_LENGTH).contains(at)) {
-            return Err(io::Error::other("a thread is in the middle of what is to be replaced"));
+            return Err(io::Error::other("a thread is executing the instructions to be patched"));
         }
         self.memory.write_all_at(&REPLACEMENT, self.replacement)?;
         self.set(seconds)?;
@@ -103,16 +107,16 @@ fn vdso(pid: u32) -> io::Result<Range<u64>> {
         let (start, end) = line.split(' ').next()?.split_once('-')?;
         Some(address(start)?..address(end)?)
     });
-    found.ok_or_else(|| io::Error::other("it has no vDSO"))
+    found.ok_or_else(|| io::Error::other("the process has no vDSO"))
 }
 
 fn clock_gettime(vdso: &[u8]) -> u64 {
     let library = ElfFile64::<Endianness>::parse(vdso).expect("the vDSO is a library");
     let found = library.dynamic_symbols().find(|symbol| symbol.name() == Ok("__vdso_clock_gettime"));
-    found.expect("the vDSO tells the time").address()
+    found.expect("the vDSO exports clock_gettime").address()
 }
 
-/// The next instruction of each thread, if all of them are stopped (`proc_pid_syscall(5)`).
+/// The instruction pointer of each thread (`proc_pid_syscall(5)`). Fails unless all are stopped.
 fn stopped_at(pid: u32) -> io::Result<Vec<u64>> {
     let of_thread = |thread: io::Result<fs::DirEntry>| {
         let thread = thread?.path();

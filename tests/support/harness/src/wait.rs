@@ -1,40 +1,43 @@
-//! Waiting for conditions with a deadline; the last thing seen is in the panic.
+//! Polls for a condition with a timeout.
 
 use std::fmt::Debug;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-const USUAL_PAUSE: Duration = Duration::from_millis(100);
-/// Looks that list Pods keep a processor busy for half of the time at the usual pace.
-const SPARING_PAUSE: Duration = Duration::from_secs(1);
+const DEFAULT_PAUSE: Duration = Duration::from_millis(100);
+/// At the default interval, polls that list Pods use half a CPU.
+const SLOW_PAUSE: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
     static PAUSE: Duration;
 }
 
-/// Does something whose waits look once a second only, however deep in it they are: for what is measured on a full machine.
-pub async fn sparingly<T>(work: impl Future<Output = T>) -> T {
-    PAUSE.scope(SPARING_PAUSE, work).await
+/// Runs `work` with every nested [`eventually`] polling once per second, so that polling does not
+/// distort measurements on a saturated machine.
+pub async fn with_slow_polling<T>(work: impl Future<Output = T>) -> T {
+    PAUSE.scope(SLOW_PAUSE, work).await
 }
 
-/// Looks every 100 ms, or [`sparingly`], until `look` gives `Ok`; panics after `limit` with what was last seen. A look that takes
-/// longer is repeated after as long a pause: it takes processor time from what is waited for.
+/// Calls `check` until it returns `Ok`, and panics with the last error on timeout.
+///
+/// Polls every 100 ms by default (see [`with_slow_polling`]). After a slower check, it pauses for
+/// as long as the check took, to leave CPU time to the system under test.
 pub async fn eventually<T, E: Debug>(
     what: &str,
-    limit: Duration,
-    mut look: impl AsyncFnMut() -> Result<T, E>,
+    timeout: Duration,
+    mut check: impl AsyncFnMut() -> Result<T, E>,
 ) -> T {
-    let deadline = Instant::now() + limit;
+    let deadline = Instant::now() + timeout;
     loop {
         let began = Instant::now();
-        match look().await {
+        match check().await {
             Ok(found) => return found,
             Err(seen) => {
-                assert!(Instant::now() < deadline, "{what}: not within {limit:?}; last seen: {seen:?}");
+                assert!(Instant::now() < deadline, "{what}: not within {timeout:?}; last seen: {seen:?}");
             }
         }
-        tokio::time::sleep(began.elapsed().max(PAUSE.try_get().unwrap_or(USUAL_PAUSE))).await;
+        tokio::time::sleep(began.elapsed().max(PAUSE.try_get().unwrap_or(DEFAULT_PAUSE))).await;
     }
 }
 

@@ -1,5 +1,5 @@
-//! A steady client: writes numbered ConfigMaps, remembers which were acknowledged, reads all of them back at the end.
-//! No hidden retries: every failure is counted with its kind, and so is the longest gap without a success.
+//! A background client that creates numbered ConfigMaps and verifies every acknowledged write.
+//! It never retries, so its report has every failure and the longest gap between successes.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -14,7 +14,7 @@ use kube::api::{Api, ListParams, ObjectMeta, PostParams};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// A writer at work.
+/// A running writer.
 pub struct Writer {
     stop: Arc<AtomicBool>,
     task: JoinHandle<Report>,
@@ -22,48 +22,50 @@ pub struct Writer {
     namespace: String,
 }
 
-/// By what a writer is known.
+/// The source of a writer's client.
 #[derive(Clone)]
 enum Credentials {
     Fixed(Client),
-    /// Read anew when the file is another, as somebody does who is given a new one.
-    In(PathBuf),
-    /// Read anew for every so many writes, as commands do that end: each time a new connection and a new handshake.
-    Often(PathBuf, u64),
+    /// A kubeconfig that is reloaded when it changes.
+    Following(PathBuf),
+    /// A kubeconfig that is reloaded every N writes, which forces a new connection and handshake.
+    Reconnecting(PathBuf, u64),
 }
 
 impl Credentials {
     async fn client(&self) -> Client {
         match self {
             Self::Fixed(client) => client.clone(),
-            Self::In(kubeconfig) | Self::Often(kubeconfig, _) => crate::client(kubeconfig).await,
+            Self::Following(kubeconfig) | Self::Reconnecting(kubeconfig, _) => {
+                crate::client(kubeconfig).await
+            }
         }
     }
 
-    fn is_used_up_after(&self, writes: u64) -> bool {
-        matches!(self, Self::Often(_, every) if writes.is_multiple_of(*every))
+    fn reconnects_after(&self, writes: u64) -> bool {
+        matches!(self, Self::Reconnecting(_, every) if writes.is_multiple_of(*every))
     }
 
-    /// What they are now, where they may change.
+    /// The kubeconfig's contents, if the writer follows changes to it.
     fn stamp(&self) -> Option<Vec<u8>> {
         match self {
-            Self::Fixed(_) | Self::Often(..) => None,
-            Self::In(kubeconfig) => std::fs::read(kubeconfig).ok(),
+            Self::Fixed(_) | Self::Reconnecting(..) => None,
+            Self::Following(kubeconfig) => std::fs::read(kubeconfig).ok(),
         }
     }
 }
 
-/// What a writer saw.
+/// The results of a writer.
 #[derive(Debug, Default)]
 pub struct Report {
     /// Names whose creation was acknowledged.
     pub acknowledged: Vec<String>,
     /// Failed writes by kind.
     pub failed: BTreeMap<String, u32>,
-    /// The failed writes one by one.
+    /// Each failed write.
     pub failures: Vec<FailedWrite>,
-    /// How many of the failed were done nevertheless, so that only the answer was lost.
-    pub done_nevertheless: usize,
+    /// The number of failed writes that were applied, so that only the response was lost.
+    pub applied_despite_error: usize,
     /// The longest time between two successes.
     pub longest_gap: Duration,
 }
@@ -71,31 +73,31 @@ pub struct Report {
 /// A write that failed.
 #[derive(Debug)]
 pub struct FailedWrite {
-    /// Of the object that was to be created.
+    /// The name of the ConfigMap.
     pub name: String,
-    /// From when until when it was on its way.
-    pub on_its_way: RangeInclusive<SystemTime>,
-    /// Why, in the words of who refused it.
-    pub said: String,
+    /// The start and end time of the request.
+    pub in_flight: RangeInclusive<SystemTime>,
+    /// The error message.
+    pub message: String,
 }
 
 impl Writer {
-    /// Begins to write into `namespace`, one write after the other, `pause` between them.
+    /// Starts sequential writes to `namespace`, with `pause` between them.
     #[must_use]
     pub fn start(client: Client, namespace: &str, pause: Duration) -> Self {
         Self::with(Credentials::Fixed(client), namespace, pause)
     }
 
-    /// The same with a kubeconfig, which it follows.
+    /// Like [`Self::start`], but reloads the kubeconfig when it changes.
     #[must_use]
     pub fn following(kubeconfig: &Path, namespace: &str, pause: Duration) -> Self {
-        Self::with(Credentials::In(kubeconfig.to_owned()), namespace, pause)
+        Self::with(Credentials::Following(kubeconfig.to_owned()), namespace, pause)
     }
 
-    /// The same with a new connection for every so many writes.
+    /// Like [`Self::start`], but opens a new connection after each `every` writes.
     #[must_use]
     pub fn reconnecting(kubeconfig: &Path, every: u64, namespace: &str, pause: Duration) -> Self {
-        Self::with(Credentials::Often(kubeconfig.to_owned(), every), namespace, pause)
+        Self::with(Credentials::Reconnecting(kubeconfig.to_owned(), every), namespace, pause)
     }
 
     fn with(credentials: Credentials, namespace: &str, pause: Duration) -> Self {
@@ -110,7 +112,7 @@ impl Writer {
             while !stopped.load(Ordering::Relaxed) {
                 number += 1;
                 let now = own.stamp();
-                if now != stamp || own.is_used_up_after(number) {
+                if now != stamp || own.reconnects_after(number) {
                     stamp = now;
                     maps = Api::namespaced(own.client().await, &own_namespace);
                 }
@@ -120,7 +122,7 @@ impl Writer {
                     data: Some(content(&name)),
                     ..ConfigMap::default()
                 };
-                let begun = SystemTime::now();
+                let started = SystemTime::now();
                 match tokio::time::timeout(Duration::from_secs(10), maps.create(&PostParams::default(), &map))
                     .await
                 {
@@ -130,26 +132,27 @@ impl Writer {
                         last_success = Instant::now();
                     }
                     Ok(Err(error)) => {
-                        report.fail(name, begun, kind(&error), base_telemetry::error_chain(&error))
+                        report.fail(name, started, kind(&error), base_telemetry::error_chain(&error));
                     }
                     Err(_elapsed) => {
-                        let said = "no answer within 10 s".to_owned();
-                        report.fail(name, begun, said.clone(), said);
+                        let message = "no answer within 10 s".to_owned();
+                        report.fail(name, started, message.clone(), message);
                     }
                 }
                 tokio::time::sleep(pause).await;
             }
-            // Nobody may have answered any more.
+            // Count an outage that lasted until the end.
             report.longest_gap = report.longest_gap.max(last_success.elapsed());
             report
         });
         Self { stop, task, credentials, namespace: namespace.to_owned() }
     }
 
-    /// Stops writing and reads everything back; panics if an acknowledged write is missing or holds something else.
+    /// Stops writing and reads everything back. Panics if an acknowledged write is missing or
+    /// changed.
     pub async fn stop_and_check(self) -> Report {
         self.stop.store(true, Ordering::Relaxed);
-        let mut report = self.task.await.expect("the writer ends");
+        let mut report = self.task.await.expect("the writer task finishes");
         let maps: Api<ConfigMap> = Api::namespaced(self.credentials.client().await, &self.namespace);
         let found = maps.list(&ListParams::default()).await.expect("the writes can be listed");
         let found = found.items.into_iter().filter_map(|map| Some((map.metadata.name?, map.data?)));
@@ -158,20 +161,20 @@ impl Writer {
         let lost: Vec<&String> = report.acknowledged.iter().filter(|name| !is_there(name)).collect();
         assert!(lost.is_empty(), "acknowledged writes are lost: {lost:?}");
         assert!(!report.acknowledged.is_empty(), "nothing was written: {report:?}");
-        report.done_nevertheless =
+        report.applied_despite_error =
             report.failures.iter().filter(|failure| found.contains_key(&failure.name)).count();
         report
     }
 }
 
 impl Report {
-    fn fail(&mut self, name: String, begun: SystemTime, kind: String, said: String) {
-        self.failures.push(FailedWrite { name, on_its_way: begun..=SystemTime::now(), said });
+    fn fail(&mut self, name: String, started: SystemTime, kind: String, message: String) {
+        self.failures.push(FailedWrite { name, in_flight: started..=SystemTime::now(), message });
         *self.failed.entry(kind).or_default() += 1;
     }
 }
 
-/// What the object of this name holds: nothing that another one holds as well.
+/// The data of the ConfigMap with this name. It is unique to the name.
 fn content(name: &str) -> BTreeMap<String, String> {
     [("written".to_owned(), format!("as {name}"))].into()
 }

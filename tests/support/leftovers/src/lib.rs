@@ -1,12 +1,15 @@
-//! What killed runs of tests and of xtask left, found by the number of the process that made it, which its name carries.
-//! Refuses to remove it, since a cgroup goes otherwise than a directory, and to depend on anything: xtask is built first of all.
+//! Finds files and directories that killed test or xtask runs left behind, by the pid in their
+//! name.
+//!
+//! Callers remove the entries, since cgroups and directories need different handling. The crate has
+//! no dependencies because xtask, which is built first, uses it.
 
 use std::path::{Path, PathBuf};
 
-/// Everything in `directory` that is named `prefix` and the number of a process that does not live, perhaps with a dash and more
-/// behind it. Where the number is somebody else's by now, it is left until he ends, too.
+/// Returns the entries of `directory` named `PREFIX<pid>` or `PREFIX<pid>-...` whose process has
+/// exited. If the pid was reused, the entry is skipped until that process exits too.
 #[must_use]
-pub fn left_in(directory: &Path, prefix: &str) -> Vec<PathBuf> {
+pub fn find_orphans(directory: &Path, prefix: &str) -> Vec<PathBuf> {
     let is_left = |path: &PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str());
         let maker = name.and_then(|name| name.strip_prefix(prefix)?.split('-').next()?.parse::<u32>().ok());
@@ -21,17 +24,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_dead_made_is_found_and_nothing_else() {
+    fn finds_only_entries_of_exited_processes() {
         let directory = tempfile::tempdir().unwrap();
         let own = format!("storage-{}", std::process::id());
-        // No process has a number above 2^22.
+        // Pids never exceed 2^22.
         let dead = ["storage-4194305", "storage-4194305-1000"];
-        for name in [own.as_str(), dead[0], dead[1], "storage-", "storage-of-somebody", "other-4194305"] {
+        for name in [own.as_str(), dead[0], dead[1], "storage-", "storage-no-pid", "other-4194305"] {
             std::fs::create_dir(directory.path().join(name)).unwrap();
         }
-        let mut found = left_in(directory.path(), "storage-");
+        let mut found = find_orphans(directory.path(), "storage-");
         found.sort();
         assert_eq!(found, dead.map(|name| directory.path().join(name)));
-        assert!(left_in(&directory.path().join("absent"), "storage-").is_empty());
+        assert!(find_orphans(&directory.path().join("absent"), "storage-").is_empty());
     }
 }

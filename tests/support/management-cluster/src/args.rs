@@ -1,5 +1,4 @@
-//! The command line. Every text here is read by people in `--help`.
-//! Refuses logic: defaults that need more than one flag are the library's.
+//! The command line. Doc comments in this file are the `--help` text.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,9 +6,9 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use management_cluster::{Binaries, NodeMonitor, Options, default_image_cache, user_directory};
 
-/// A real Kubernetes cluster on this machine, to host control planes on: nodes in namespaces, each with its own kubelet,
-/// containerd and kube-proxy; their control plane under `pilothouse up`. Needs root. Nothing can be pulled in it: load
-/// images as OCI archives. `cargo xtask management-cluster --kubernetes 1.35 up` makes one of that version.
+/// Run a Kubernetes cluster on this machine to host control planes. Each node has its own Linux
+/// namespaces, kubelet, containerd and kube-proxy. Needs root. Nodes cannot pull images, so load
+/// them as OCI archives. To choose a version: `cargo xtask management-cluster --kubernetes 1.35 up`.
 #[derive(Debug, Parser)]
 #[command(name = "management-cluster", bin_name = "cargo xtask management-cluster")]
 #[command(arg_required_else_help = true, max_term_width = 100)]
@@ -20,56 +19,56 @@ pub(crate) struct CommandLine {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Action {
-    /// Start one, in place of an earlier one of the same name; ends when all nodes are Ready and DNS answers
+    /// Start a cluster, replacing any with the same name, and wait until nodes and DNS are ready
     Up(Box<UpArguments>),
-    /// Remove it: processes, mounts, networks, cgroups, data
-    Down(Which),
-    /// Print where the administrators' kubeconfig lies
-    Kubeconfig(Which),
-    /// Print its nodes, whether each runs, and where its logs are
-    Status(Which),
-    /// Load OCI archives into every living node
+    /// Remove the cluster's processes, mounts, networks, cgroups and data
+    Down(ClusterSelector),
+    /// Print the path of the admin kubeconfig
+    Kubeconfig(ClusterSelector),
+    /// Print each node's address, state and log directory
+    Status(ClusterSelector),
+    /// Load OCI archives into every running node
     LoadImages {
-        /// The archives, as `cargo xtask images --output` writes them
+        /// Archives written by `cargo xtask images --output`
         #[arg(required = true, value_name = "FILE")]
         archives: Vec<PathBuf>,
         #[command(flatten)]
-        which: Which,
+        selector: ClusterSelector,
     },
-    /// Kill a node at once, as a power cut does; its disk stays
+    /// Kill a node immediately, like a power cut, and keep its disk
     KillNode {
-        /// Which one, from 1
+        /// Node number, starting at 1
         #[arg(value_name = "N")]
         number: u8,
         #[command(flatten)]
-        which: Which,
+        selector: ClusterSelector,
     },
-    /// Start a dead node again, with the disk that it had
+    /// Restart a killed node with its existing disk
     ReviveNode {
-        /// Which one, from 1
+        /// Node number, starting at 1
         #[arg(value_name = "N")]
         number: u8,
         #[command(flatten)]
-        which: Which,
+        selector: ClusterSelector,
     },
-    /// Be the first process of a machine
+    /// Run as the init process of a machine
     #[command(hide = true)]
     Init { specification: PathBuf },
-    /// Keep the volume pools
+    /// Recycle released volumes
     #[command(hide = true)]
     Volumes { state_directory: PathBuf },
-    /// Ask cluster DNS one question
+    /// Check that cluster DNS resolves the kubernetes Service
     #[command(hide = true)]
     AskDns,
 }
 
-/// Which cluster is meant.
+/// Selects a cluster.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Which {
-    /// Its name
+pub(crate) struct ClusterSelector {
+    /// Name of the cluster
     #[arg(long, default_value = DEFAULT_NAME, value_name = "NAME")]
     pub(crate) name: String,
-    /// Directory of all its data [default: ~/.local/state/pilothouse-management-cluster/NAME]
+    /// State directory [default: ~/.local/state/pilothouse-management-cluster/NAME]
     #[arg(long, value_name = "DIR")]
     state_dir: Option<PathBuf>,
 }
@@ -79,52 +78,52 @@ const DEFAULT_NAME: &str = "management";
 #[derive(Debug, Args)]
 pub(crate) struct UpArguments {
     #[command(flatten)]
-    pub(crate) which: Which,
-    /// Nodes, 1 to 9
+    pub(crate) selector: ClusterSelector,
+    /// Number of nodes, 1 to 9
     #[arg(long, default_value_t = 3, value_name = "COUNT")]
     nodes: u8,
-    /// Port of its API servers on 127.0.0.1 [default: a free one]
+    /// API server port on 127.0.0.1 [default: any free port]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
-    /// Volumes in the pool of each node
+    /// Number of volumes on each node
     #[arg(long, default_value_t = 8, value_name = "COUNT")]
     volumes: u32,
-    /// etcd members of its own control plane: 1, 3 or 5
+    /// Number of etcd members in the cluster's own control plane: 1, 3 or 5
     #[arg(long, default_value_t = 1, value_name = "COUNT")]
     etcd: u32,
-    /// Replicas of everything else in its own control plane
+    /// Number of replicas of the other control plane components
     #[arg(long, default_value_t = 1, value_name = "COUNT")]
     replicas: u32,
-    /// Seconds after which a silent node counts as dead [default: Kubernetes' 50]
-    #[arg(long, value_name = "SECONDS", requires = "toleration")]
-    node_grace_period: Option<u64>,
-    /// Seconds after which Pods of a dead node are replaced [default: Kubernetes' 300]
-    #[arg(long, value_name = "SECONDS", requires = "node_grace_period")]
-    toleration: Option<u64>,
-    /// One more OCI archive to load (repeat)
+    /// Time after which an unresponsive node counts as dead [default: 50s]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds, requires = "toleration")]
+    node_grace_period: Option<Duration>,
+    /// Time after which the Pods of a dead node are replaced [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds, requires = "node_grace_period")]
+    toleration: Option<Duration>,
+    /// Additional OCI archive to load (repeatable)
     #[arg(long = "image", value_name = "FILE")]
     images: Vec<PathBuf>,
-    /// Directory with pilothouse and the supervisors [default: where this program lies]
+    /// Directory with pilothouse and the supervisors [default: this program's directory]
     #[arg(long, env = "PILOTHOUSE_BINARIES", value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// Directory with the control plane's upstream binaries
     #[arg(long, env = "PILOTHOUSE_COMPONENTS", value_name = "DIR")]
     components: PathBuf,
-    /// Directory with what nodes run
+    /// Directory with kubelet, containerd and the other node binaries
     #[arg(long, env = "PILOTHOUSE_NODE_TOOLS", value_name = "DIR")]
     node_tools: PathBuf,
-    /// Enforce network policies, by Cilium, whose first build takes some minutes
+    /// Enforce network policies with Cilium, whose first build takes a few minutes
     #[arg(long, requires = "policy_tools")]
     enforce_policies: bool,
-    /// Directory with what enforces network policies
+    /// Directory with the Cilium binaries
     #[arg(long, env = "PILOTHOUSE_POLICY_TOOLS", value_name = "DIR")]
     policy_tools: Option<PathBuf>,
-    /// Where built images are kept between runs [default: ~/.cache/pilothouse/images]
+    /// Cache directory for built images [default: ~/.cache/pilothouse/images]
     #[arg(long, value_name = "DIR")]
     image_cache: Option<PathBuf>,
 }
 
-impl Which {
+impl ClusterSelector {
     pub(crate) fn directory(&self) -> PathBuf {
         let default = || {
             user_directory("XDG_STATE_HOME", ".local/state")
@@ -134,7 +133,7 @@ impl Which {
         absolute(self.state_dir.clone().unwrap_or_else(default))
     }
 
-    /// The flags by which the same cluster is meant again, with a space in front.
+    /// The flags that select this cluster, each with a leading space.
     pub(crate) fn flags(&self) -> String {
         let name = if self.name == DEFAULT_NAME { String::new() } else { format!(" --name {}", self.name) };
         let directory =
@@ -147,29 +146,32 @@ impl UpArguments {
     pub(crate) fn options(self) -> Options {
         let own = std::env::current_exe().ok().and_then(|own| Some(own.parent()?.to_owned()));
         let binaries = Binaries {
-            ours: absolute(self.binaries.or(own).unwrap_or_default()),
+            pilothouse: absolute(self.binaries.or(own).unwrap_or_default()),
             components: absolute(self.components),
             node_tools: absolute(self.node_tools),
             policy_tools: self.policy_tools.filter(|_| self.enforce_policies).map(absolute),
         };
         let image_cache = self.image_cache.unwrap_or_else(default_image_cache);
-        let monitor =
-            self.node_grace_period.zip(self.toleration).map(|(grace_period, toleration)| NodeMonitor {
-                grace_period: Duration::from_secs(grace_period),
-                toleration: Duration::from_secs(toleration),
-            });
+        let monitor = self.node_grace_period.zip(self.toleration);
+        let monitor = monitor.map(|(grace_period, toleration)| NodeMonitor { grace_period, toleration });
         Options {
-            name: self.which.name.clone(),
+            name: self.selector.name.clone(),
             nodes: self.nodes,
             port: self.port,
             volumes_per_node: self.volumes,
             control_plane: (self.etcd, self.replicas),
             node_monitor: monitor,
             images: self.images.into_iter().map(absolute).collect(),
-            tells: true,
-            ..Options::new(self.which.directory(), absolute(image_cache), binaries)
+            print_progress: true,
+            ..Options::new(self.selector.directory(), absolute(image_cache), binaries)
         }
     }
+}
+
+/// Kubernetes takes tolerations in whole seconds.
+fn whole_seconds(text: &str) -> Result<Duration, Box<dyn std::error::Error + Send + Sync>> {
+    let duration = humantime::parse_duration(text)?;
+    if duration.subsec_nanos() == 0 { Ok(duration) } else { Err("use a whole number of seconds".into()) }
 }
 
 fn absolute(path: PathBuf) -> PathBuf {

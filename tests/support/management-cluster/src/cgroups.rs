@@ -1,5 +1,4 @@
-//! The cgroups that the nodes' Pods live in: made before a kubelet starts, removed when its machine is dead.
-//! Refuses to touch any that does not carry the cluster's name.
+//! Creates and removes the cgroups of the nodes' Pods, all below one group named after the cluster.
 
 use std::fs;
 use std::io;
@@ -9,10 +8,10 @@ use std::time::Duration;
 use crate::error::{ClusterError, Result};
 
 const ROOT: &str = "/sys/fs/cgroup";
-/// Ended processes leave their cgroups a moment later.
-const REMOVAL_LIMIT: Duration = Duration::from_secs(10);
-/// As how many threads outside all Pods together count for a full machine: kubelets give theirs one for each processor, and there
-/// are three nodes of two. As one, which is the default, they stood still for 15 s while kubelets and containerds emptied a node.
+/// A process leaves its cgroup shortly after it exits.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The CPU weight of all Pods together, in threads: three nodes with two CPUs each. With the
+/// default weight of one, Pods stalled for 15 s while kubelet and containerd drained a node.
 const WEIGHT: u32 = 6;
 
 /// `/pilothouse-NAME/node-N`, as kubelet's `cgroupRoot`.
@@ -24,7 +23,7 @@ pub(crate) fn of_cluster(cluster: &str) -> String {
     format!("pilothouse-{cluster}")
 }
 
-/// Makes the group in every hierarchy.
+/// Creates the group in every hierarchy.
 pub(crate) fn make(group: &str) -> Result<()> {
     for hierarchy in hierarchies()? {
         let mut path = hierarchy.clone();
@@ -37,27 +36,28 @@ pub(crate) fn make(group: &str) -> Result<()> {
                 }
                 _ => {}
             }
-            take_over(&parent, &path)?;
+            inherit_controllers(&parent, &path)?;
         }
     }
     Ok(())
 }
 
-/// Gives the cluster's group, which is there, its share of the processors.
-pub(crate) fn weigh(cluster: &str) -> Result<()> {
-    let (name, of_a_thread) = if unified() { ("cpu.weight", 100) } else { ("cpu.shares", 1024) };
+/// Sets the CPU weight of the cluster's existing group.
+pub(crate) fn set_cpu_weight(cluster: &str) -> Result<()> {
+    let (name, per_thread) = if unified() { ("cpu.weight", 100) } else { ("cpu.shares", 1024) };
     let files = hierarchies()?.into_iter().map(|hierarchy| hierarchy.join(of_cluster(cluster)).join(name));
-    let weight = (WEIGHT * of_a_thread).to_string();
+    let weight = (WEIGHT * per_thread).to_string();
     files.filter(|file| file.is_file()).try_for_each(|file| put(&file, weight.as_bytes()))
 }
 
-/// A cpuset without processors takes no process (v1), a controller that the parent does not pass on is not there (v2).
-fn take_over(parent: &Path, child: &Path) -> Result<()> {
+/// Makes a new group usable. In v1, a cpuset needs CPUs before it accepts processes. In v2, the
+/// parent must enable each controller for its children.
+fn inherit_controllers(parent: &Path, child: &Path) -> Result<()> {
     for file in ["cpuset.cpus", "cpuset.mems"] {
         let (from, to) = (parent.join(file), child.join(file));
         if from.is_file() && fs::read_to_string(&to).is_ok_and(|value| value.trim().is_empty()) {
             let value = fs::read(&from).map_err(ClusterError::path("read", &from))?;
-            // In v2 an empty one means the parent's.
+            // In v2, an empty value inherits the parent's.
             if !unified() {
                 put(&to, &value)?;
             }
@@ -83,10 +83,10 @@ fn put(file: &Path, value: &[u8]) -> Result<()> {
         .map_err(ClusterError::path("write", file))
 }
 
-/// Removes the group and all below it, as soon as no process is left in it.
+/// Removes the group and its descendants as soon as they have no processes.
 pub(crate) async fn remove(group: &str) -> Result<()> {
     let group = group.trim_matches('/');
-    let deadline = tokio::time::Instant::now() + REMOVAL_LIMIT;
+    let deadline = tokio::time::Instant::now() + REMOVAL_TIMEOUT;
     for hierarchy in hierarchies()? {
         let path = hierarchy.join(group);
         while let Err(error) = remove_tree(&path) {
@@ -120,7 +120,7 @@ fn unified() -> bool {
     Path::new(ROOT).join("cgroup.controllers").is_file()
 }
 
-/// The one of v2, or each of v1; links such as `cpu,cpuacct` lead to others and are left out.
+/// The v2 hierarchy, or each v1 hierarchy. Symbolic links such as `cpu,cpuacct` are skipped.
 fn hierarchies() -> Result<Vec<PathBuf>> {
     if unified() {
         return Ok(vec![PathBuf::from(ROOT)]);

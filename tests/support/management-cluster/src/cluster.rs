@@ -1,5 +1,4 @@
-//! A management cluster: brought up, hurt and healed by tests, taken down.
-//! Refuses to be half there: what `up` cannot finish it removes.
+//! The handle through which tests start a management cluster, inject faults and remove it.
 
 use std::ffi::OsStr;
 use std::net::TcpListener;
@@ -11,7 +10,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::time::Instant;
 
-use crate::command::{Ran, kubectl};
+use crate::command::{CommandOutput, kubectl};
 use crate::error::{ClusterError, Result};
 use crate::images::ComponentVersions;
 use crate::layout::{Layout, NodeNumber};
@@ -19,14 +18,15 @@ use crate::machine::Machine;
 use crate::node::Node;
 use crate::options::Options;
 use crate::pods::{self, ContainerProcess};
-use crate::registry::Record;
-use crate::{images, leftovers, objects, refusals, wire};
+use crate::record::Record;
+use crate::{denials, hub, images, leftovers, objects};
 
-/// All of `up`, on two cores that do something else too.
-const READY_LIMIT: Duration = Duration::from_secs(300);
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Timeout for each wait during `up`, on two busy cores.
+const READY_TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A running cluster. Unless it was [opened](Self::open) or [left](Self::leave), it is removed when dropped.
+/// A running cluster. Dropping it removes the cluster, unless it was [opened](Self::open) or
+/// [detached](Self::detach).
 #[derive(Debug)]
 pub struct ManagementCluster {
     layout: Layout,
@@ -34,25 +34,24 @@ pub struct ManagementCluster {
     removed_on_drop: bool,
 }
 
-/// A node as it stands.
+/// The current state of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeState {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its address.
+    /// The node's IP address.
     pub address: String,
-    /// Whether its machine runs.
-    pub runs: bool,
-    /// Where its services write.
+    /// Whether the node's machine is running.
+    pub running: bool,
+    /// The directory with the logs of the node's services.
     pub logs: PathBuf,
 }
 
 impl ManagementCluster {
-    /// Makes one; returns when all nodes are Ready and cluster DNS answers. A dead earlier one of the same directory is
-    /// removed first; a living one too.
+    /// Creates a cluster and returns when all nodes are Ready and cluster DNS responds. An earlier
+    /// cluster in the same directory is removed first, even if it is running.
     pub async fn up(options: Options) -> Result<Self> {
         options.check()?;
-        let tell = |line: &str| options.tell(line);
         leftovers::remove(&options.directory, &options.name).await?;
         let layout = Layout::new(&options.directory);
         for directory in [&layout.root, &layout.root.join("machines"), &layout.manifests()] {
@@ -60,75 +59,74 @@ impl ManagementCluster {
         }
         let record = Record::new(&options, free_port(options.port)?);
         record.write(&layout)?;
-        // From here on it is removed if anything fails, or if the future is dropped.
+        // From here on, an error or a dropped future removes the cluster.
         let cluster = Self { layout, record, removed_on_drop: true };
-        let begun = Instant::now();
+        let started_at = Instant::now();
         cluster.bring_up(&options).await?;
-        tell(&format!("everything is ready after {:.0?}", begun.elapsed()));
+        options.progress(&format!("everything is ready after {:.0?}", started_at.elapsed()));
         Ok(cluster)
     }
 
-    /// The one that runs in a directory; dropping it leaves it running.
+    /// Opens the cluster that runs in `directory`. Dropping the result leaves it running.
     pub fn open(directory: &Path) -> Result<Self> {
         let layout = Layout::new(directory);
         let record = Record::read(&layout)?;
         Ok(Self { layout, record, removed_on_drop: false })
     }
 
-    /// Leaves it running when this is dropped.
-    pub fn leave(&mut self) {
+    /// Keeps the cluster running after this value is dropped.
+    pub fn detach(&mut self) {
         self.removed_on_drop = false;
     }
 
-    /// Removes it.
+    /// Removes the cluster.
     pub async fn down(mut self) -> Result<()> {
         self.removed_on_drop = false;
         leftovers::remove(&self.layout.root, &self.record.name).await
     }
 
     async fn bring_up(&self, options: &Options) -> Result<()> {
-        let wire = self.wire();
-        options.tell("starting the control plane");
-        wire::boot(&wire, &self.layout, options, &self.record).await?;
-        wire.order(&format!("start {}", wire::CONTROL_PLANE)).await?;
+        let hub = self.hub();
+        options.progress("starting the control plane");
+        hub::boot(&hub, &self.layout, options, &self.record).await?;
+        hub.send_command(&format!("start {}", hub::CONTROL_PLANE)).await?;
         let components = &options.binaries.components;
         let versions = ComponentVersions::of(components).await?;
         let mut stand_ins = images::of_nodes(&options.binaries).to_vec();
         stand_ins.extend(images::of_control_plane(components, &versions));
         stand_ins.extend(options.cloud.then(|| images::of_cloud(components, &versions)));
-        for further in &options.further_components {
-            let versions = ComponentVersions::of(further).await?;
-            images::add(&mut stand_ins, images::of_control_plane(further, &versions));
+        for extra in &options.extra_components {
+            let versions = ComponentVersions::of(extra).await?;
+            images::add(&mut stand_ins, images::of_control_plane(extra, &versions));
         }
         let mut archives = images::build_all(&stand_ins, &options.image_cache).await?;
         archives.extend(options.images.iter().cloned());
-        options.tell(&format!(
+        options.progress(&format!(
             "starting {} nodes, loading {} images into each",
             self.record.nodes,
             archives.len()
         ));
-        let (wire_now, archives) = (&wire, &archives);
-        let booted =
-            self.nodes().map(|node| async move { node.boot(&self.record, wire_now, archives).await });
+        let (hub_ref, archives) = (&hub, &archives);
+        let booted = self.nodes().map(|node| async move { node.boot(&self.record, hub_ref, archives).await });
         try_join_all(booted).await?;
-        options.tell("waiting for the API server");
+        options.progress("waiting for the API server");
         self.wait_for("the API server to be ready", async || {
             self.kubectl(["get", "--raw=/readyz"]).await.map(|_| ()).map_err(|error| error.to_string())
         })
         .await?;
-        let begun = OffsetDateTime::now_utc();
+        let started_at = OffsetDateTime::now_utc();
         let joined = self.nodes().map(|node| async move {
-            node.enrol(&self.record, &self.layout, wire_now).await?;
+            node.enrol(&self.record, &self.layout, hub_ref).await?;
             node.join(&self.record).await
         });
         try_join_all(joined).await?;
         self.apply_own_objects().await?;
-        wire.order(&format!("start {}", wire::VOLUME_KEEPER)).await?;
-        options.tell("waiting for the nodes");
+        hub.send_command(&format!("start {}", hub::VOLUME_RECYCLER)).await?;
+        options.progress("waiting for the nodes");
         for node in self.nodes() {
-            self.wait_for_node(&node, begun).await?;
+            self.wait_for_node(&node, started_at).await?;
         }
-        options.tell("waiting for cluster DNS");
+        options.progress("waiting for cluster DNS");
         self.wait_for_dns().await
     }
 
@@ -142,18 +140,18 @@ impl ManagementCluster {
             .map(|_| ())
     }
 
-    /// The administrators' kubeconfig, for use on this machine.
+    /// The admin kubeconfig, for use on the host.
     #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
         self.layout.kubeconfig()
     }
 
-    /// Its nodes.
+    /// The state of every node.
     #[must_use]
     pub fn node_states(&self) -> Vec<NodeState> {
         let state = |node: Node| NodeState {
             address: node.number.address().to_string(),
-            runs: node.machine.is_alive(),
+            running: node.machine.is_alive(),
             logs: node.machine.layout.logs(),
             name: node.machine.name,
         };
@@ -161,12 +159,15 @@ impl ManagementCluster {
     }
 
     /// Runs kubectl as administrator.
-    pub async fn kubectl(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Result<Ran> {
+    pub async fn kubectl(
+        &self,
+        arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
+    ) -> Result<CommandOutput> {
         kubectl(&self.record.binaries.components, &self.kubeconfig(), arguments).await
     }
 
-    /// Loads OCI archives into every living node. A node keeps its images when it dies and is revived; one that is dead
-    /// now does not get these.
+    /// Loads OCI archives into every running node. Nodes keep their images across restarts, but a
+    /// node that is dead now does not get these.
     pub async fn load_images(&self, archives: &[PathBuf]) -> Result<()> {
         for node in self.nodes().filter(|node| node.machine.is_alive()) {
             for archive in archives {
@@ -176,83 +177,86 @@ impl ManagementCluster {
         Ok(())
     }
 
-    /// Kills a node (1 is the first): its first process gets SIGKILL, and the kernel ends everything else at once.
+    /// Kills a node, numbered from 1. Its init gets SIGKILL, and the kernel kills all its
+    /// processes.
     pub async fn kill_node(&self, number: u8) -> Result<()> {
         self.node(number)?.machine.kill().await
     }
 
-    /// Starts a dead node again, with the disk that it had. Returns when its kubelet reports that it is Ready.
+    /// Restarts a dead node with its existing disk. Returns when its kubelet reports Ready.
     pub async fn revive_node(&self, number: u8) -> Result<()> {
         let node = self.node(number)?;
         if node.machine.is_alive() {
-            return Err(ClusterError::Node { node: node.machine.name, problem: "runs already".to_owned() });
+            return Err(ClusterError::Node {
+                node: node.machine.name,
+                problem: "is already running".to_owned(),
+            });
         }
-        let begun = OffsetDateTime::now_utc();
-        node.boot(&self.record, &self.wire(), &[]).await?;
+        let started_at = OffsetDateTime::now_utc();
+        node.boot(&self.record, &self.hub(), &[]).await?;
         node.join(&self.record).await?;
-        self.wait_for_node(&node, begun).await
+        self.wait_for_node(&node, started_at).await
     }
 
-    /// Stops the whole control plane of the management cluster, in an orderly way: its API is away until
-    /// [`Self::start_api_server`]. Nodes and Pods go on.
+    /// Gracefully stops the management cluster's whole control plane until
+    /// [`Self::start_api_server`]. Nodes and Pods keep running.
     pub async fn stop_api_server(&self) -> Result<()> {
-        self.wire().order(&format!("stop {}", wire::CONTROL_PLANE)).await.map(drop)
+        self.hub().send_command(&format!("stop {}", hub::CONTROL_PLANE)).await.map(drop)
     }
 
-    /// Starts it again, with its data, and waits until it is ready.
+    /// Restarts the control plane with its data and waits until it is ready.
     pub async fn start_api_server(&self) -> Result<()> {
-        self.wire().order(&format!("start {}", wire::CONTROL_PLANE)).await?;
+        self.hub().send_command(&format!("start {}", hub::CONTROL_PLANE)).await?;
         self.wait_for("the API server to be ready", async || {
             self.kubectl(["get", "--raw=/readyz"]).await.map(|_| ()).map_err(|error| error.to_string())
         })
         .await
     }
 
-    /// Runs a program to its end inside a node: in its namespaces, with the host's files and the node's own disk.
+    /// Runs a program in a node's namespaces, where it sees the host's files and the node's disk.
     pub async fn node_exec(
         &self,
         number: u8,
         program: impl AsRef<OsStr>,
         arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
-    ) -> Result<Ran> {
+    ) -> Result<CommandOutput> {
         self.node(number)?.machine.execute(program, arguments).await
     }
 
-    /// Runs a program to its end outside of all nodes: on the machine that carries the wire between them, with the host's
-    /// files. Only routes lead from there to nodes, and none to Services.
+    /// Runs a program on the hub, outside all nodes. It can reach nodes and Pods, but not Services.
     pub async fn outside_exec(
         &self,
         program: impl AsRef<OsStr>,
         arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
-    ) -> Result<Ran> {
-        self.wire().execute(program, arguments).await
+    ) -> Result<CommandOutput> {
+        self.hub().execute(program, arguments).await
     }
 
-    /// A living node's network, as a file to be entered with setns(2) by a thread that shall be its client.
+    /// The network namespace of a running node, as a path for setns(2).
     pub fn node_network(&self, number: u8) -> Result<PathBuf> {
         self.node(number)?.machine.network()
     }
 
-    /// The same of the machine that carries the wire: what is at home there outlives all nodes.
+    /// The network namespace of the hub, which outlives all nodes.
     pub fn outside_network(&self) -> Result<PathBuf> {
-        self.wire().network()
+        self.hub().network()
     }
 
-    /// Where a node's volumes lie, whether it lives or not, as this process reaches them.
+    /// The path at which this process can reach a node's volumes, even while the node is dead.
     pub fn volumes(&self, number: u8) -> Result<PathBuf> {
         let volumes = self.node(number)?.machine.layout.volumes();
-        Ok(PathBuf::from(format!("/proc/{}/root{}", self.wire().pid()?, volumes.display())))
+        Ok(PathBuf::from(format!("/proc/{}/root{}", self.hub().pid()?, volumes.display())))
     }
 
-    /// The processes of a Pod, with pids as the host numbers them, to be signalled from outside.
+    /// The processes of a Pod, with host pids.
     pub fn pod_processes(&self, number: u8, pod_uid: &str) -> Result<Vec<ContainerProcess>> {
         pods::processes(&self.record.name, &self.node(number)?.machine.name, pod_uid)
     }
 
-    /// What its API servers have refused to users whose names begin so, a line each. It knows of service accounts outside of
-    /// `kube-system` alone, and only with [`Options::remembers_refusals`].
-    pub fn refusals(&self, users: &str) -> Result<Vec<String>> {
-        refusals::of(&self.layout, users)
+    /// One line for each request that was denied to a user whose name starts with `users`. Needs
+    /// [`Options::audit_denials`], and covers only service accounts outside `kube-system`.
+    pub fn denied_requests(&self, users: &str) -> Result<Vec<String>> {
+        denials::of(&self.layout, users)
     }
 
     fn nodes(&self) -> impl Iterator<Item = Node> {
@@ -264,15 +268,15 @@ impl ManagementCluster {
         if self.record.numbers().contains(&number) {
             return Ok(Node::new(&self.layout, number));
         }
-        let problem = format!("does not exist: there are 1 to {}", self.record.nodes);
+        let problem = format!("does not exist: the nodes are numbered 1 to {}", self.record.nodes);
         Err(ClusterError::Node { node: number.name(), problem })
     }
 
-    fn wire(&self) -> Machine {
-        wire::machine(&self.layout)
+    fn hub(&self) -> Machine {
+        hub::machine(&self.layout)
     }
 
-    /// Asks for a lease that was renewed since, too: the condition of a node that just died is still good.
+    /// Also waits for a lease renewal after `since`, because a node that just died is still Ready.
     async fn wait_for_node(&self, node: &Node, since: OffsetDateTime) -> Result<()> {
         let name = &node.machine.name;
         let ready = "-o=jsonpath={.status.conditions[?(@.type==\"Ready\")].status}";
@@ -308,20 +312,20 @@ impl ManagementCluster {
     async fn wait_for(
         &self,
         what: &str,
-        mut look: impl AsyncFnMut() -> std::result::Result<(), String>,
+        mut check: impl AsyncFnMut() -> std::result::Result<(), String>,
     ) -> Result<()> {
-        let deadline = Instant::now() + READY_LIMIT;
+        let deadline = Instant::now() + READY_TIMEOUT;
         loop {
-            let Err(last_seen) = look().await else { return Ok(()) };
+            let Err(last_seen) = check().await else { return Ok(()) };
             if Instant::now() >= deadline {
-                return Err(ClusterError::Deadline {
+                return Err(ClusterError::Timeout {
                     what: what.to_owned(),
-                    limit: READY_LIMIT,
+                    timeout: READY_TIMEOUT,
                     last_seen,
                     logs: self.layout.root.clone(),
                 });
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -335,9 +339,9 @@ impl Drop for ManagementCluster {
 }
 
 impl Options {
-    fn tell(&self, line: &str) {
-        if self.tells {
-            #[expect(clippy::print_stderr, reason = "progress for whoever waits at a terminal")]
+    fn progress(&self, line: &str) {
+        if self.print_progress {
+            #[expect(clippy::print_stderr, reason = "progress output for the command line")]
             {
                 eprintln!("{line}");
             }
@@ -345,7 +349,7 @@ impl Options {
     }
 }
 
-/// One that is free now; its first process takes it a moment later.
+/// Returns a port that is free now. The hub's init binds it shortly afterwards.
 fn free_port(wanted: Option<u16>) -> Result<u16> {
     let address = format!("127.0.0.1:{}", wanted.unwrap_or(0));
     let taken = || ClusterError::path("listen at", &address);

@@ -1,44 +1,43 @@
-//! Running programs to their end, with errors that show the line and what it said.
-//! Refuses shells.
+//! Runs external programs. Errors include the command line and the end of its output.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_process::{ChildEnding, Spawn, capture};
+use base_process::{ChildExit, Spawn, capture};
 
 use crate::error::{ClusterError, Result};
 use crate::options::{SYSTEM_PATH, find};
 
-/// What a command that ended well wrote.
+/// The output of a successful command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ran {
+pub struct CommandOutput {
     /// Standard output.
     pub output: String,
     /// Standard error.
-    pub complaints: String,
+    pub stderr: String,
 }
 
-/// A program with its arguments, to be run to its end.
+/// A program with its arguments.
 #[derive(Debug, Clone)]
-pub(crate) struct Line {
+pub(crate) struct Command {
     program: PathBuf,
     arguments: Vec<std::ffi::OsString>,
     environment: Vec<(String, String)>,
-    limit: Duration,
+    timeout: Duration,
 }
 
-impl Line {
+impl Command {
     pub(crate) fn new(program: impl Into<PathBuf>) -> Self {
         Self {
             program: program.into(),
             arguments: Vec::new(),
             environment: Vec::new(),
-            limit: Duration::from_secs(60),
+            timeout: Duration::from_secs(60),
         }
     }
 
-    /// A program of the machine.
+    /// A program that is installed on the host.
     pub(crate) fn system(program: &str) -> Result<Self> {
         Ok(Self::new(find(program)?))
     }
@@ -53,32 +52,32 @@ impl Line {
         self
     }
 
-    pub(crate) fn limit(mut self, limit: Duration) -> Self {
-        self.limit = limit;
+    pub(crate) fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
         self
     }
 
-    /// Runs it; an error unless it ends with 0.
-    pub(crate) async fn run(self) -> Result<Ran> {
+    /// Runs the program to completion. A nonzero exit status is an error.
+    pub(crate) async fn run(self) -> Result<CommandOutput> {
         let mut spawn = Spawn::new(&self.program)
             .arguments(&self.arguments)
             .environment("PATH", SYSTEM_PATH)
-            // capture() waits for its end, and gives up the child when it is given up itself.
-            .from_thread_that_outlives_it();
+            // capture() waits for the child, and kills it if the future is dropped.
+            .allow_any_thread();
         for (name, value) in &self.environment {
             spawn = spawn.environment(name, value);
         }
-        let captured = capture(&spawn, self.limit)
+        let captured = capture(&spawn, self.timeout)
             .await
             .map_err(|source| ClusterError::Command { line: self.text(), source })?;
         let output = String::from_utf8_lossy(&captured.stdout).into_owned();
-        let complaints = String::from_utf8_lossy(&captured.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&captured.stderr).into_owned();
         match captured.ending {
-            ChildEnding::Exited(0) => Ok(Ran { output, complaints }),
+            ChildExit::Exited(0) => Ok(CommandOutput { output, stderr }),
             ending => Err(ClusterError::Failed {
                 line: self.text(),
                 ending: format!("{ending:?}"),
-                said: tail(&format!("{output}{complaints}")),
+                text: tail(&format!("{output}{stderr}")),
             }),
         }
     }
@@ -93,24 +92,24 @@ impl Line {
     }
 }
 
-fn tail(said: &str) -> String {
+fn tail(text: &str) -> String {
     const LONGEST: usize = 2000;
-    let said = said.trim();
-    let from = said.len().saturating_sub(LONGEST);
-    let from = (from..said.len()).find(|index| said.is_char_boundary(*index)).unwrap_or(said.len());
-    said[from..].to_owned()
+    let text = text.trim();
+    let from = text.len().saturating_sub(LONGEST);
+    let from = (from..text.len()).find(|index| text.is_char_boundary(*index)).unwrap_or(text.len());
+    text[from..].to_owned()
 }
 
-/// Runs kubectl with a kubeconfig; `components` is the directory it lies in.
+/// Runs the kubectl in the directory `components` with a kubeconfig.
 pub async fn kubectl(
     components: &Path,
     kubeconfig: &Path,
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
-) -> Result<Ran> {
-    Line::new(components.join("kubectl"))
+) -> Result<CommandOutput> {
+    Command::new(components.join("kubectl"))
         .arguments([OsStr::new("--kubeconfig"), kubeconfig.as_os_str()])
         .arguments(arguments)
-        .limit(Duration::from_secs(180))
+        .timeout(Duration::from_secs(180))
         .run()
         .await
 }

@@ -1,5 +1,8 @@
-//! Orders to a machine's first process: one line to a unix socket, lines back, the last of them `ok` or a refusal.
-//! Whoever may open the socket (root, by its directory) could kill the machine anyway.
+//! The control protocol of a machine's init. The client sends one line to a Unix socket. The
+//! response ends with `ok` or is an error message.
+//!
+//! There is no authentication: only root can reach the socket, and root can kill the machine
+//! anyway.
 
 use std::convert::Infallible;
 use std::io;
@@ -12,17 +15,17 @@ use tokio::net::{UnixListener, UnixStream};
 use crate::error::{ClusterError, Result};
 use crate::init::Services;
 
-/// Longest order, in bytes.
+/// Maximum length of a request, in bytes.
 const LIMIT: u64 = 1024;
 const DONE: &str = "ok";
 
 pub(crate) fn listen(socket: &Path) -> Result<UnixListener> {
-    // Of an earlier life of this machine.
+    // Remove the socket of an earlier boot.
     let _absent = std::fs::remove_file(socket);
     UnixListener::bind(socket).map_err(ClusterError::path("listen at", socket))
 }
 
-pub(crate) async fn answer_for_ever(listener: UnixListener, services: Rc<Services>) -> Infallible {
+pub(crate) async fn serve(listener: UnixListener, services: Rc<Services>) -> Infallible {
     loop {
         if let Ok((stream, _)) = listener.accept().await {
             let services = Rc::clone(&services);
@@ -41,19 +44,22 @@ async fn answer(stream: UnixStream, services: &Services) -> io::Result<()> {
         Some(("start", name)) => services.start(name).map(|()| String::new()),
         Some(("stop", name)) => services.stop(name).await.map(|()| String::new()),
         None if line.trim() == "status" => Ok(services.status()),
-        _ => Err("the orders are: start NAME, stop NAME, status".to_owned()),
+        _ => Err("unknown command; use start NAME, stop NAME or status".to_owned()),
     };
     let text = match outcome {
         Ok(text) => format!("{text}{DONE}\n"),
-        Err(refusal) => format!("{refusal}\n"),
+        Err(error) => format!("{error}\n"),
     };
     write.write_all(text.as_bytes()).await
 }
 
-/// Gives one order; the answer without its last line, or the refusal.
-pub(crate) async fn order(socket: &Path, order: &str) -> io::Result<std::result::Result<String, String>> {
+/// Sends one command. Returns the response without its last line, or init's error message.
+pub(crate) async fn send_command(
+    socket: &Path,
+    command: &str,
+) -> io::Result<std::result::Result<String, String>> {
     let mut stream = UnixStream::connect(socket).await?;
-    stream.write_all(format!("{order}\n").as_bytes()).await?;
+    stream.write_all(format!("{command}\n").as_bytes()).await?;
     let mut text = String::new();
     stream.read_to_string(&mut text).await?;
     Ok(match text.strip_suffix(&format!("{DONE}\n")) {

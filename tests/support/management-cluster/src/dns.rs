@@ -1,24 +1,23 @@
-//! One DNS question, asked as a Pod's resolver would.
-//! Refuses everything but the address of the `kubernetes` Service.
+//! Checks cluster DNS with a single query.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use crate::layout::{CLUSTER_DOMAIN, DNS_ADDRESS};
 
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 const QUESTION_ID: [u8; 2] = [0x70, 0x68];
 
-/// Whether cluster DNS, asked through its Service from the network that we are in, knows the API servers' Service.
-/// Blocks for a second at most.
+/// Whether cluster DNS resolves the `kubernetes` Service from the current network namespace.
+/// Blocks for at most a second.
 #[must_use]
-pub fn answers_for_kubernetes() -> bool {
+pub fn resolves_kubernetes_service() -> bool {
     ask(&format!("kubernetes.default.svc.{CLUSTER_DOMAIN}")).unwrap_or(false)
 }
 
 fn ask(name: &str) -> std::io::Result<bool> {
     let socket = UdpSocket::bind("0.0.0.0:0")?;
-    socket.set_read_timeout(Some(ANSWER_LIMIT))?;
+    socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     let server: SocketAddr = format!("{DNS_ADDRESS}:53").parse().map_err(std::io::Error::other)?;
     socket.connect(server)?;
     socket.send(&question(name))?;
@@ -41,7 +40,7 @@ fn question(name: &str) -> Vec<u8> {
 
 fn has_answers(message: &[u8]) -> bool {
     let [first, second, _, flags, _, _, high, low, ..] = message else { return false };
-    // The low four bits say what went wrong.
+    // The low four bits are the response code.
     let fine = flags % 16 == 0;
     fine && [*first, *second] == QUESTION_ID && (*high, *low) != (0, 0)
 }
@@ -51,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_one_to_our_question_without_an_error() {
+    fn accepts_only_a_successful_response_with_an_answer() {
         let mut message = question("kubernetes.default.svc.cluster.local");
         assert_eq!(&message[12..23], b"\x0akubernetes");
         assert!(!has_answers(&message));

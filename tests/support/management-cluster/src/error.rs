@@ -1,52 +1,51 @@
-//! What can go wrong with a management cluster, each with the thing and what to look at.
-//! Refuses to repeat causes in its own texts.
+//! The error type of this crate.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The result of nearly everything here.
+/// A result with a [`ClusterError`].
 pub type Result<T> = std::result::Result<T, ClusterError>;
 
-/// Why a management cluster is not what it should be.
+/// An error in starting or operating a management cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    /// The options contradict each other or the machine.
+    /// The options are invalid, or the host lacks a requirement.
     #[error("{0}")]
     Options(String),
-    /// There is no such cluster.
+    /// The cluster does not exist.
     #[error("no management cluster runs in {}; start one with `cargo xtask management-cluster up`", directory.display())]
     Absent {
-        /// Where it was looked for.
+        /// The state directory.
         directory: PathBuf,
     },
-    /// A node number that does not exist, or is in the wrong state.
+    /// A node does not exist or is in the wrong state.
     #[error("{node} {problem}")]
     Node {
-        /// Its name.
+        /// The node's name.
         node: String,
         /// What is wrong.
         problem: String,
     },
-    /// A file.
+    /// Reading or writing a state file failed.
     #[error(transparent)]
     File(#[from] base_fs::FileError),
-    /// A file or directory, by what the kernel said.
+    /// A system call on a path failed.
     #[error("cannot {what} {}", path.display())]
     Path {
-        /// What was to be done.
+        /// The operation, as a verb.
         what: &'static str,
-        /// To which.
+        /// The path.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// A file of ours that is not as we write it.
-    #[error("{} is not as this program writes it; `cargo xtask management-cluster down` removes everything", path.display())]
+    /// A state file is damaged.
+    #[error("{} is damaged; remove the cluster with `cargo xtask management-cluster down`", path.display())]
     Content {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: serde_json::Error,
     },
@@ -55,73 +54,73 @@ pub enum ClusterError {
     Command {
         /// The command.
         line: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: base_process::CaptureError,
     },
     /// A command failed.
-    #[error("`{line}` failed ({ending}): {said}")]
+    #[error("`{line}` failed ({ending}): {text}")]
     Failed {
         /// The command.
         line: String,
-        /// How it ended.
+        /// The exit status.
         ending: String,
-        /// The end of what it wrote.
-        said: String,
+        /// The end of the command's output.
+        text: String,
     },
-    /// A process could not be started or followed.
-    #[error("the first process of {machine} cannot be started")]
+    /// A machine could not be started.
+    #[error("cannot start the init process of {machine}")]
     Start {
-        /// Which machine.
+        /// The machine's name.
         machine: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// A machine's first process does not answer.
-    #[error("{machine} does not answer at {}; see {}", socket.display(), log.display())]
-    NoAnswer {
-        /// Which machine.
+    /// A machine's init does not respond.
+    #[error("{machine} does not respond at {}; see {}", socket.display(), log.display())]
+    NoResponse {
+        /// The machine's name.
         machine: String,
-        /// Its control socket.
+        /// The control socket.
         socket: PathBuf,
-        /// What it wrote.
+        /// The log of init.
         log: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// It answers, but with a refusal.
-    #[error("{machine} refuses `{request}`: {answer}")]
-    Refused {
-        /// Which machine.
+    /// A machine's init rejected a command.
+    #[error("{machine} rejected `{request}`: {answer}")]
+    Rejected {
+        /// The machine's name.
         machine: String,
-        /// What it was asked.
+        /// The command.
         request: String,
-        /// What it said.
+        /// The error message from init.
         answer: String,
     },
-    /// A process whose identity cannot be told.
+    /// A process could not be identified.
     #[error(transparent)]
     Identity(#[from] base_process::IdentityError),
-    /// Something did not happen in time.
-    #[error("waited {limit:?} for {what}; last seen: {last_seen}; logs are in {}", logs.display())]
-    Deadline {
-        /// For what.
+    /// A wait timed out.
+    #[error("waited {timeout:?} for {what}; last seen: {last_seen}; logs are in {}", logs.display())]
+    Timeout {
+        /// The awaited condition.
         what: String,
-        /// How long.
-        limit: Duration,
-        /// What was seen last.
+        /// The timeout.
+        timeout: Duration,
+        /// The last result of the check.
         last_seen: String,
-        /// Where to look.
+        /// The directory with the relevant logs.
         logs: PathBuf,
     },
-    /// The API of the cluster.
-    #[error("the management cluster's API does not do `{what}`")]
+    /// A request to the cluster's API failed.
+    #[error("cannot {what} in the management cluster")]
     Api {
-        /// What.
+        /// The operation, as a verb phrase.
         what: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: Box<kube::Error>,
     },

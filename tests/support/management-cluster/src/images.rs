@@ -1,6 +1,7 @@
-//! Images that cannot be pulled here: stand-ins of upstream's, by their names and paths, from the same binaries.
-//! Built FROM scratch by buildah, once for each content, kept in a cache; beside the program lies what upstream's image has
-//! of the same project. Refuses anything but static files.
+//! Builds stand-ins for upstream's images from local binaries, since nodes cannot pull images.
+//!
+//! A stand-in has the name and the file paths of the original. buildah builds it `FROM scratch`,
+//! and the archive is cached by content.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -10,44 +11,45 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256};
 
-use crate::command::Line;
+use crate::command::Command;
 use crate::error::{ClusterError, Result};
 use crate::options::Binaries;
 
-/// containerd's namespace of kubelet's images.
+/// The containerd namespace of kubelet's images.
 pub(crate) const NAMESPACE: &str = "k8s.io";
-/// What holds a Pod's namespaces open.
+/// The pause image, which holds a Pod's namespaces.
 pub(crate) const SANDBOX_IMAGE: &str = "pilothouse.test/pause:1";
 /// Cluster DNS.
 pub(crate) const DNS_IMAGE: &str = "registry.k8s.io/coredns/coredns:v1.15.0";
 
-/// Where the image of the cloud controller manager is, without its tag: `v` and the version of Kubernetes. The program is
-/// `/bin/cloud-controller-manager`, its cloud `fake`.
+/// The repository of the cloud controller manager's image. The tag is `v` and the Kubernetes
+/// version. The image contains `/bin/cloud-controller-manager`, with the cloud provider `fake`.
 pub const CLOUD_CONTROLLER_MANAGER: &str = "pilothouse.test/cloud-controller-manager";
-/// Its program, among the components of a control plane.
+/// The cloud controller manager's file name in the components directory.
 pub(crate) const CLOUD_BINARY: &str = "cloud-controller-manager";
 
-/// One image: a name, a binary, and its path inside.
+/// An image: its reference, its main binary and that binary's path in the image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StandIn {
     pub(crate) reference: String,
     binary: PathBuf,
     path: String,
     entrypoint: bool,
-    /// Further programs, in the same directory and by their own names.
-    beside: Vec<PathBuf>,
-    /// With which its file is marked, as setcap writes it: whoever may not have it may not execute the file.
+    /// More binaries for the same directory of the image.
+    extra_binaries: Vec<PathBuf>,
+    /// A file capability in setcap syntax. A process that is denied the capability cannot run the
+    /// file.
     capability: Option<&'static str>,
 }
 
-/// What every cluster needs for its own Pods.
+/// The images that the cluster's own Pods need.
 pub(crate) fn of_nodes(binaries: &Binaries) -> [StandIn; 2] {
     let image = |reference: &str, name: &str| StandIn {
         reference: reference.to_owned(),
         binary: binaries.node_tools.join(name),
         path: format!("/{name}"),
         entrypoint: true,
-        beside: Vec::new(),
+        extra_binaries: Vec::new(),
         capability: None,
     };
     [image(SANDBOX_IMAGE, "pause"), image(DNS_IMAGE, "coredns")]
@@ -61,14 +63,14 @@ pub(crate) fn of_control_plane(components: &Path, versions: &ComponentVersions) 
         binary: components.join(name),
         path: format!("{directory}/{name}"),
         entrypoint,
-        beside: Vec::new(),
+        extra_binaries: Vec::new(),
         capability: None,
     };
     let etcd_tools = ["etcdctl", "etcdutl"].map(|name| components.join(name));
     let mut images = vec![
-        // kubeadm's name for it: the version and the number of the image build.
+        // kubeadm's tag format: the version and the image build number.
         StandIn {
-            beside: etcd_tools.into(),
+            extra_binaries: etcd_tools.into(),
             ..image(format!("registry.k8s.io/etcd:{etcd}-0"), "etcd", "/usr/local/bin", false)
         },
         image(format!("registry.k8s.io/kubectl:v{kubernetes}"), "kubectl", "/bin", true),
@@ -82,9 +84,9 @@ pub(crate) fn of_control_plane(components: &Path, versions: &ComponentVersions) 
     images
 }
 
-/// Adds the images of a further version: of what is there of it, and not those that another one has as well.
-pub(crate) fn add(images: &mut Vec<StandIn>, further: Vec<StandIn>) {
-    for image in further {
+/// Adds the images of another version, skipping duplicates and those whose binary is missing.
+pub(crate) fn add(images: &mut Vec<StandIn>, extra: Vec<StandIn>) {
+    for image in extra {
         let known = images.iter().any(|known| known.reference == image.reference);
         if !known && image.binary.exists() {
             images.push(image);
@@ -92,32 +94,33 @@ pub(crate) fn add(images: &mut Vec<StandIn>, further: Vec<StandIn>) {
     }
 }
 
-/// A cloud controller manager that has no cloud, from the binaries in a directory.
+/// The image of the cloud controller manager with the fake cloud provider.
 pub(crate) fn of_cloud(components: &Path, versions: &ComponentVersions) -> StandIn {
     StandIn {
         reference: format!("{CLOUD_CONTROLLER_MANAGER}:v{}", versions.kubernetes),
         binary: components.join(CLOUD_BINARY),
         path: format!("/bin/{CLOUD_BINARY}"),
         entrypoint: false,
-        beside: Vec::new(),
+        extra_binaries: Vec::new(),
         capability: None,
     }
 }
 
-/// Versions without the v, as binaries tell them.
+/// Component versions, without a leading `v`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ComponentVersions {
-    /// Of kube-apiserver, and of all that is released with it.
+    /// The version of kube-apiserver and the other Kubernetes binaries.
     pub kubernetes: String,
-    /// Of etcd.
+    /// The version of etcd.
     pub etcd: String,
 }
 
 impl ComponentVersions {
-    /// Asks the binaries in a directory of components.
+    /// Runs the binaries in `components` to read their versions.
     pub async fn of(components: &Path) -> Result<Self> {
-        let kubernetes = Line::new(components.join("kube-apiserver")).arguments(["--version"]).run().await?;
-        let etcd = Line::new(components.join("etcd")).arguments(["--version"]).run().await?;
+        let kubernetes =
+            Command::new(components.join("kube-apiserver")).arguments(["--version"]).run().await?;
+        let etcd = Command::new(components.join("etcd")).arguments(["--version"]).run().await?;
         let word = |text: &str| {
             let first = text.lines().next().unwrap_or_default();
             first.split_whitespace().last().unwrap_or_default().trim_start_matches('v').to_owned()
@@ -126,14 +129,14 @@ impl ComponentVersions {
     }
 }
 
-/// How the name of a directory begins in which one is being built; then comes the process that does it.
+/// Prefix of a build directory's name. The builder's pid follows it.
 const BUILDING: &str = ".building-";
 
-/// Builds what is not in the cache yet; the archives of all.
+/// Builds the images that are not cached yet, and returns the archives of all.
 pub(crate) async fn build_all(images: &[StandIn], cache: &Path) -> Result<Vec<PathBuf>> {
     base_fs::create_private_directory(cache)?;
-    for left in test_leftovers::left_in(cache, BUILDING) {
-        let _in_nobodys_way = fs::remove_dir_all(left);
+    for left in test_leftovers::find_orphans(cache, BUILDING) {
+        let _harmless = fs::remove_dir_all(left);
     }
     let mut archives = Vec::new();
     for image in images {
@@ -147,9 +150,9 @@ pub(crate) async fn build_all(images: &[StandIn], cache: &Path) -> Result<Vec<Pa
 }
 
 impl StandIn {
-    /// Over all that decides what comes out.
+    /// A cache key that covers every input of the image.
     fn fingerprint(&self) -> Result<String> {
-        // Not by Rust: tests are not optimised, and half a gigabyte took each of them a quarter of a minute.
+        // aws-lc is fast in debug builds too. A Rust SHA-256 took 15 s per test for 500 MB.
         let mut hash = Context::new(&SHA256);
         let capability = self.capability.unwrap_or_default();
         let text = format!("{} {} {} {capability}", self.reference, self.path, self.entrypoint);
@@ -184,11 +187,11 @@ impl StandIn {
         format!("FROM scratch\n{copies}{entrypoint}")
     }
 
-    /// Every program and its path inside.
+    /// Each binary and its path in the image.
     fn contents(&self) -> Vec<(&Path, String)> {
         let directory = Path::new(&self.path).parent().unwrap_or(Path::new("/"));
         let mut contents = vec![(self.binary.as_path(), self.path.clone())];
-        for binary in &self.beside {
+        for binary in &self.extra_binaries {
             let name = binary.file_name().unwrap_or_default();
             contents.push((binary, directory.join(name).display().to_string()));
         }
@@ -211,7 +214,7 @@ async fn build_in(image: &StandIn, work: &Path, archive: &Path) -> Result<()> {
         fs::copy(binary, copy).map_err(ClusterError::path("copy", binary))?;
     }
     if let Some(capability) = image.capability {
-        Line::system("setcap")?
+        Command::system("setcap")?
             .arguments([capability.as_ref(), context.join("binary-0").as_os_str()])
             .run()
             .await?;
@@ -229,18 +232,18 @@ async fn build_in(image: &StandIn, work: &Path, archive: &Path) -> Result<()> {
         .arguments([format!("oci-archive:{}:{}", incoming.display(), image.reference)])
         .run()
         .await?;
-    fs::rename(&incoming, archive).map_err(ClusterError::path("put in place", archive))
+    fs::rename(&incoming, archive).map_err(ClusterError::path("create", archive))
 }
 
-/// With a storage of its own: the user's images and containers are left alone.
-fn buildah(work: &Path, subcommand: &str) -> Result<Line> {
-    Ok(Line::system("buildah")?
+/// A buildah command with private storage, so that the user's images are not affected.
+fn buildah(work: &Path, subcommand: &str) -> Result<Command> {
+    Ok(Command::system("buildah")?
         .environment("CONTAINERS_STORAGE_CONF", "/dev/null")
         .environment("TMPDIR", work.display().to_string())
         .arguments(["--root".as_ref(), work.join("root").as_os_str()])
         .arguments(["--runroot".as_ref(), work.join("run").as_os_str()])
         .arguments(["--storage-driver", "vfs", "--log-level", "error", subcommand])
-        .limit(Duration::from_secs(300)))
+        .timeout(Duration::from_secs(300)))
 }
 
 #[cfg(test)]
@@ -248,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn upstreams_images_have_upstreams_names_and_paths() {
+    fn stand_ins_have_upstream_names_and_paths() {
         let versions = ComponentVersions { kubernetes: "1.37.2".into(), etcd: "3.7.3".into() };
         let images = of_control_plane(Path::new("/components"), &versions);
         let find = |reference: &str| images.iter().find(|image| image.reference == reference).unwrap();
@@ -264,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_further_version_adds_what_is_there_of_it_once() {
+    fn another_version_adds_only_new_images_with_existing_binaries() {
         let directory = tempfile::tempdir().unwrap();
         let versions =
             |kubernetes: &str| ComponentVersions { kubernetes: kubernetes.into(), etcd: "3.7.3".into() };
@@ -280,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn another_binary_is_another_archive() {
+    fn a_changed_binary_changes_the_fingerprint() {
         let directory = tempfile::tempdir().unwrap();
         let binary = directory.path().join("pause");
         let image = StandIn {
@@ -288,7 +291,7 @@ mod tests {
             binary: binary.clone(),
             path: "/pause".to_owned(),
             entrypoint: true,
-            beside: Vec::new(),
+            extra_binaries: Vec::new(),
             capability: None,
         };
         base_fs::write_public(&binary, b"one").unwrap();

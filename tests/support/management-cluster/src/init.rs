@@ -1,8 +1,8 @@
-//! The first process of a machine: makes its namespaces its own, keeps its services, takes orders at a socket.
-//! When it ends, however, the kernel ends everything of the machine: that is how a node dies.
+//! The init process of a machine. It sets up the namespaces, runs the services and serves the
+//! control socket. When it exits, the kernel kills every process of the machine.
 
-mod front;
 mod mounts;
+mod proxy;
 mod services;
 
 use std::path::Path;
@@ -17,35 +17,35 @@ use crate::error::{ClusterError, Result};
 use crate::specification::{MachineSpecification, write_json};
 pub(crate) use services::Services;
 
-/// Runs as process 1 of a fresh process namespace until it is told to stop. Blocks; `main` has nothing else to do.
+/// Runs as PID 1 of a new PID namespace, and blocks until a stop signal arrives.
 pub fn run(specification: &Path) -> Result<()> {
     let specification = MachineSpecification::read(specification)?;
     let installed = InstalledSignals::install().map_err(|error| failed(&specification, error))?;
-    // Bound while this is still the host's network; a socket stays in the network that it was made in.
-    let front = specification.front.map(front::bind).transpose()?;
+    // Bind before leaving the host's network. A socket stays in the namespace it was created in.
+    let port_forward = specification.port_forward.map(proxy::bind).transpose()?;
     nix::sched::unshare(CloneFlags::CLONE_NEWNET).map_err(|error| failed(&specification, error))?;
     write_json(&specification.identity, &own_identity(&specification)?)?;
     mounts::make(&specification)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(ClusterError::path("make a runtime for", &specification.hostname))?;
+        .map_err(ClusterError::path("create a runtime for", &specification.hostname))?;
     let serve = async {
-        let signals = installed.attend().map_err(|error| failed(&specification, error))?;
+        let signals = installed.listen().map_err(|error| failed(&specification, error))?;
         let services = Rc::new(Services::new(&specification));
-        if let Some(front) = front {
-            tokio::task::spawn_local(front.keep()?);
+        if let Some(port_forward) = port_forward {
+            tokio::task::spawn_local(port_forward.serve_forever()?);
         }
         let listener = control::listen(&specification.control_socket)?;
         tokio::select! {
-            never = control::answer_for_ever(listener, services) => match never {},
-            _ = signals.stop_asked() => Ok(()),
+            never = control::serve(listener, services) => match never {},
+            _ = signals.stop_requested() => Ok(()),
         }
     };
     LocalSet::new().block_on(&runtime, serve)
 }
 
-/// As the host sees us: /proc is still the host's.
+/// This process's identity in the host's PID namespace. Must run before /proc is remounted.
 fn own_identity(specification: &MachineSpecification) -> Result<ProcessIdentity> {
     let own = std::fs::read_link("/proc/self").map_err(ClusterError::path("read", "/proc/self"))?;
     let pid = own.to_str().and_then(|text| text.parse().ok()).unwrap_or_default();

@@ -1,18 +1,17 @@
-//! Names, addresses and paths of a management cluster. Pure.
-//! Refuses to make anything of it.
+//! The names, addresses and paths of a management cluster. No I/O.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-/// Where the control plane and the bridge live.
-pub(crate) const WIRE: &str = "wire";
-/// The API servers as nodes and Pods reach them, and every node's gateway.
-pub(crate) const WIRE_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 90, 0, 1);
-/// All nodes and the wire.
-pub(crate) const WIRE_PREFIX: u8 = 24;
-/// All Pods.
+/// The name of the machine that runs the control plane and the bridge.
+pub(crate) const HUB: &str = "hub";
+/// The API server address for nodes and Pods, and every node's gateway.
+pub(crate) const HUB_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 90, 0, 1);
+/// The prefix length of the subnet of the hub and the nodes.
+pub(crate) const HUB_PREFIX: u8 = 24;
+/// The subnet of all Pods.
 pub(crate) const POD_SUBNET: &str = "10.244.0.0/16";
-/// All Services.
+/// The subnet of all Services.
 pub(crate) const SERVICE_SUBNET: &str = "10.96.0.0/16";
 /// Cluster DNS.
 pub(crate) const DNS_ADDRESS: &str = "10.96.0.10";
@@ -21,7 +20,7 @@ pub(crate) const CLUSTER_DOMAIN: &str = "cluster.local";
 /// The storage class of the volume pools.
 pub(crate) const STORAGE_CLASS: &str = "local";
 
-/// One node, by its number from 1.
+/// A node's number, starting at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeNumber(pub(crate) u8);
 
@@ -34,7 +33,7 @@ impl NodeNumber {
         Ipv4Addr::new(10, 90, 0, 10 + self.0)
     }
 
-    /// Its own address towards its Pods, the first of their subnet.
+    /// The Pods' gateway: the first address of the node's Pod subnet.
     pub(crate) fn pod_gateway(self) -> Ipv4Addr {
         Ipv4Addr::new(10, 244, self.0, 1)
     }
@@ -44,7 +43,7 @@ impl NodeNumber {
     }
 }
 
-/// Where everything lies below the state directory.
+/// The paths in the state directory.
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
     pub(crate) root: PathBuf,
@@ -55,7 +54,7 @@ impl Layout {
         Self { root: root.into() }
     }
 
-    /// What the cluster is; its presence says that there is one.
+    /// The cluster's record. The cluster exists if this file does.
     pub(crate) fn record(&self) -> PathBuf {
         self.root.join("management-cluster.json")
     }
@@ -78,7 +77,7 @@ impl Layout {
     }
 }
 
-/// Where the parts of one machine lie.
+/// The paths of one machine.
 #[derive(Debug, Clone)]
 pub(crate) struct MachineLayout {
     pub(crate) root: PathBuf,
@@ -89,7 +88,7 @@ impl MachineLayout {
         self.root.join("specification.json")
     }
 
-    /// Who its first process is.
+    /// The file with the process identity of the machine's init.
     pub(crate) fn identity(&self) -> PathBuf {
         self.root.join("init.json")
     }
@@ -115,31 +114,31 @@ impl MachineLayout {
         self.root.join("credentials")
     }
 
-    /// What it sees as this directory, and keeps when it dies.
+    /// The host directory that the machine sees as `inside`. It survives a restart.
     pub(crate) fn disk(&self, inside: &str) -> PathBuf {
         self.root.join("disk").join(inside.trim_start_matches('/').replace('/', "-"))
     }
 
-    /// The volumes of its pool, seen from the host.
+    /// The machine's volume pool, as a host path.
     pub(crate) fn volumes(&self) -> PathBuf {
         self.disk("/var/lib").join(VOLUMES)
     }
 
-    /// One of them.
+    /// One volume of the pool, as a host path.
     pub(crate) fn volume(&self, volume: &str) -> PathBuf {
         self.volumes().join(volume)
     }
 
-    /// The disk that they lie on, where they have one to themselves.
+    /// The image file of the dedicated volume disk, if there is one.
     pub(crate) fn volume_disk(&self) -> PathBuf {
         self.root.join("volumes.ext4")
     }
 }
 
-/// Where the pool's volumes lie below a node's /var/lib.
+/// The volume pool's directory below a node's /var/lib.
 pub(crate) const VOLUMES: &str = "volumes";
 
-/// The same as the node sees it.
+/// The volume pool's path as the node sees it.
 pub(crate) fn volumes_inside() -> PathBuf {
     Path::new("/var/lib").join(VOLUMES)
 }
@@ -149,7 +148,7 @@ pub(crate) fn volume_inside(volume: &str) -> PathBuf {
     volumes_inside().join(volume)
 }
 
-/// `node-2-volume-5` belongs to node 2.
+/// A volume's name, such as `node-2-volume-5`.
 pub(crate) fn volume_name(node: NodeNumber, index: u32) -> String {
     format!("{}-volume-{index}", node.name())
 }

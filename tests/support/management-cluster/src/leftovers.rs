@@ -1,5 +1,4 @@
-//! Removing a cluster, or what a killed run left of one: machines, cgroups, files.
-//! Refuses to kill a process that is not the first one of a machine in this very directory.
+//! Removes the machines, cgroups and files of a cluster, including one from a killed run.
 
 use std::fs;
 use std::path::Path;
@@ -10,10 +9,10 @@ use crate::cgroups;
 use crate::error::{ClusterError, Result};
 use crate::layout::Layout;
 
-/// Removes everything of the cluster `name` in `directory`. Nothing happens when there is nothing.
+/// Removes the cluster `name` in `directory`. Succeeds if there is none.
 pub async fn remove(directory: &Path, name: &str) -> Result<()> {
     let layout = Layout::new(directory);
-    end_machines(&layout).await?;
+    kill_machines(&layout).await?;
     cgroups::remove(&cgroups::of_cluster(name)).await?;
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -23,18 +22,18 @@ pub async fn remove(directory: &Path, name: &str) -> Result<()> {
     }
 }
 
-/// Every process whose command line says that it is the first of a machine here: `… init DIRECTORY/machines/…`.
-/// Records are not asked: a run that was killed may not have written them.
-async fn end_machines(layout: &Layout) -> Result<()> {
+/// Kills every process with `init DIRECTORY/machines/...` in its command line. The identity files
+/// are not used, because a killed run may not have written them.
+async fn kill_machines(layout: &Layout) -> Result<()> {
     let machines = layout.machine("").root;
-    // Until none is left: what was being started when the others were killed may have come since.
+    // Repeat until none is left, since a machine may have been starting during the scan.
     loop {
         let mut found = Vec::new();
         for entry in fs::read_dir("/proc").map_err(ClusterError::path("read", "/proc"))?.flatten() {
             let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse::<u32>().ok()) else {
                 continue;
             };
-            if is_first_process(&entry.path(), &machines)
+            if is_init(&entry.path(), &machines)
                 && let Some(identity) = ProcessIdentity::of(pid)?
                 && let Some(process) = identity.open()?
             {
@@ -47,12 +46,12 @@ async fn end_machines(layout: &Layout) -> Result<()> {
         for process in &found {
             let failed = || ClusterError::path("kill", format!("/proc/{}", process.pid()));
             process.signal(Signal::SIGKILL).map_err(failed())?;
-            process.ended().await.map_err(failed())?;
+            process.exited().await.map_err(failed())?;
         }
     }
 }
 
-fn is_first_process(process: &Path, machines: &Path) -> bool {
+fn is_init(process: &Path, machines: &Path) -> bool {
     let Ok(line) = fs::read(process.join("cmdline")) else { return false };
     let words: Vec<&[u8]> = line.split(|byte| *byte == 0).collect();
     words
@@ -60,10 +59,10 @@ fn is_first_process(process: &Path, machines: &Path) -> bool {
         .any(|pair| pair[0] == b"init" && Path::new(&*String::from_utf8_lossy(pair[1])).starts_with(machines))
 }
 
-/// The same where nothing can be awaited. What it cannot remove the next run does.
+/// A blocking [`remove`] for use in `drop`. The next run removes anything that this one cannot.
 pub(crate) fn remove_blocking(directory: &Path, name: &str) {
     let (directory, name) = (directory.to_owned(), name.to_owned());
-    // A thread of its own: the one that drops may be inside a runtime.
+    // Use a new thread, because the calling thread may be inside a runtime.
     let removal = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         if let Ok(runtime) = runtime {

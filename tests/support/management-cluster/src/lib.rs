@@ -1,13 +1,17 @@
-//! A real Kubernetes cluster on one machine, for people who try the chart and for end-to-end tests: each node a set of
-//! namespaces with its own kubelet, containerd and kube-proxy, their control plane under `pilothouse up`.
-//! Refuses to touch the host's network but for one port on 127.0.0.1, and to leave anything behind.
+//! A Kubernetes cluster on one machine, for trying the chart and for the hosted tests.
+//!
+//! Each node is a set of Linux namespaces with its own kubelet, containerd and kube-proxy. The
+//! control plane is `pilothouse up`. The only change to the host's network is one port on
+//! 127.0.0.1.
 
 mod cgroups;
 mod cluster;
 mod command;
 mod control;
+mod denials;
 mod dns;
 mod error;
+mod hub;
 mod images;
 mod init;
 mod layout;
@@ -20,20 +24,18 @@ mod objects;
 mod options;
 mod pods;
 mod policies;
-mod refusals;
-mod registry;
+mod record;
 mod specification;
 mod volume_disk;
 mod volumes;
-mod wire;
 
 pub use cluster::{ManagementCluster, NodeState};
-pub use command::{Ran, kubectl};
-pub use dns::answers_for_kubernetes;
+pub use command::{CommandOutput, kubectl};
+pub use dns::resolves_kubernetes_service;
 pub use error::{ClusterError, Result};
 pub use images::{CLOUD_CONTROLLER_MANAGER, ComponentVersions};
 pub use init::run as run_init;
 pub use leftovers::remove as remove_leftovers;
 pub use options::{Binaries, NodeMonitor, Options, default_image_cache, user_directory};
 pub use pods::ContainerProcess;
-pub use volumes::{VolumePool, keep as keep_volumes};
+pub use volumes::{VolumePool, recycle_volumes};

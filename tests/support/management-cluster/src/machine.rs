@@ -1,5 +1,5 @@
-//! One machine from outside: started, ordered about, entered, killed.
-//! Refuses to know what it is for.
+//! Controls a machine from the host: starts it, sends it commands, runs programs in it and kills
+//! it.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use base_process::{Output, ProcessIdentity, Signal, Spawn};
 
-use crate::command::{Line, Ran};
+use crate::command::{Command, CommandOutput};
 use crate::control;
 use crate::error::{ClusterError, Result};
 use crate::layout::{Layout, MachineLayout};
 use crate::options::find;
 use crate::specification::{MachineSpecification, read_json};
 
-/// Namespaces, mounts and a socket take milliseconds; this is for a machine under full load.
-const START_LIMIT: Duration = Duration::from_secs(20);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// A start takes milliseconds. This timeout allows for a fully loaded host.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Machine {
@@ -29,56 +29,56 @@ impl Machine {
         Self { name: name.to_owned(), layout: layout.machine(name) }
     }
 
-    /// Starts its first process, from the binary `init`, and waits until it takes orders.
+    /// Starts the binary `init` as the machine's PID 1 and waits until it accepts commands.
     pub(crate) async fn start(&self, init: &Path, specification: &MachineSpecification) -> Result<()> {
         let layout = &self.layout;
         for directory in [layout.logs(), layout.configuration()] {
             base_fs::create_private_directory(&directory)?;
         }
-        // Of an earlier life.
+        // Remove the files of an earlier boot.
         for stale in [layout.control_socket(), layout.identity()] {
             let _absent = std::fs::remove_file(stale);
         }
         specification.write(&layout.specification())?;
-        // --kill-child: who kills what `unshare` left waiting ends the machine too.
+        // With --kill-child, killing the `unshare` process kills the machine too.
         let child = Spawn::new(find("unshare")?)
             .arguments(["--fork", "--kill-child", "--pid", "--mount", "--uts", "--ipc", "--"])
             .arguments([init.as_os_str(), OsStr::new("init"), layout.specification().as_os_str()])
             .output(Output::Append(layout.init_log()))
             .own_session()
             .death_signal(None)
-            .from_thread_that_outlives_it()
+            .allow_any_thread()
             .start()
             .map_err(|source| ClusterError::Start { machine: self.name.clone(), source: source.into() })?;
-        // It outlives us; dropping it would kill it.
+        // The machine must outlive this process, and dropping the handle would kill it.
         std::mem::forget(child);
         let started = async {
-            while self.order("status").await.is_err() {
-                tokio::time::sleep(LOOK_EVERY).await;
+            while self.send_command("status").await.is_err() {
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        if tokio::time::timeout(START_LIMIT, started).await.is_err() {
-            self.order("status").await?;
+        if tokio::time::timeout(START_TIMEOUT, started).await.is_err() {
+            self.send_command("status").await?;
         }
         Ok(())
     }
 
-    /// Whether its first process lives.
+    /// Whether the machine's init is running.
     pub(crate) fn is_alive(&self) -> bool {
         self.identity().is_ok_and(|identity| identity.is_alive().unwrap_or(false))
     }
 
-    /// The pid of its first process, as the host numbers it.
+    /// The host pid of the machine's init.
     pub(crate) fn pid(&self) -> Result<u32> {
         let identity = self.identity()?;
         if identity.is_alive()? {
             Ok(identity.pid)
         } else {
-            Err(ClusterError::Node { node: self.name.clone(), problem: "does not run".to_owned() })
+            Err(ClusterError::Node { node: self.name.clone(), problem: "is not running".to_owned() })
         }
     }
 
-    /// Its network, as a file for setns(2).
+    /// The machine's network namespace, as a path for setns(2).
     pub(crate) fn network(&self) -> Result<PathBuf> {
         Ok(PathBuf::from(format!("/proc/{}/ns/net", self.pid()?)))
     }
@@ -87,24 +87,26 @@ impl Machine {
         read_json(&self.layout.identity())
     }
 
-    /// Kills its first process, and with it all others: sudden death. Nothing happens when it is dead.
+    /// Kills init, and with it every process of the machine. Does nothing if it is already dead.
     pub(crate) async fn kill(&self) -> Result<()> {
         let Ok(identity) = self.identity() else { return Ok(()) };
         let Some(process) = identity.open()? else { return Ok(()) };
         let failed = || ClusterError::path("kill", self.layout.identity());
         process.signal(Signal::SIGKILL).map_err(failed())?;
-        process.ended().await.map_err(failed())
+        process.exited().await.map_err(failed())
     }
 
-    /// Gives an order and returns the answer.
-    pub(crate) async fn order(&self, order: &str) -> Result<String> {
+    /// Sends a command to init and returns the response.
+    pub(crate) async fn send_command(&self, command: &str) -> Result<String> {
         let socket = self.layout.control_socket();
-        match control::order(&socket, order).await {
+        match control::send_command(&socket, command).await {
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(answer)) => {
-                Err(ClusterError::Refused { machine: self.name.clone(), request: order.to_owned(), answer })
-            }
-            Err(source) => Err(ClusterError::NoAnswer {
+            Ok(Err(answer)) => Err(ClusterError::Rejected {
+                machine: self.name.clone(),
+                request: command.to_owned(),
+                answer,
+            }),
+            Err(source) => Err(ClusterError::NoResponse {
                 machine: self.name.clone(),
                 socket,
                 log: self.layout.init_log(),
@@ -113,30 +115,30 @@ impl Machine {
         }
     }
 
-    /// A command inside all its namespaces, to be completed with arguments.
-    pub(crate) fn inside(&self, program: impl AsRef<OsStr>) -> Result<Line> {
+    /// A command that runs in all of the machine's namespaces.
+    pub(crate) fn inside(&self, program: impl AsRef<OsStr>) -> Result<Command> {
         self.within(&["--mount", "--uts", "--ipc", "--net", "--pid"], program)
     }
 
-    /// A command in its network alone.
-    pub(crate) fn in_network(&self, program: impl AsRef<OsStr>) -> Result<Line> {
+    /// A command that runs only in the machine's network namespace.
+    pub(crate) fn in_network(&self, program: impl AsRef<OsStr>) -> Result<Command> {
         self.within(&["--net"], program)
     }
 
-    fn within(&self, namespaces: &[&str], program: impl AsRef<OsStr>) -> Result<Line> {
+    fn within(&self, namespaces: &[&str], program: impl AsRef<OsStr>) -> Result<Command> {
         let pid = self.pid()?;
-        Ok(Line::system("nsenter")?
+        Ok(Command::system("nsenter")?
             .arguments(["--target", &pid.to_string()])
             .arguments(namespaces)
             .arguments([OsStr::new("--"), program.as_ref()]))
     }
 
-    /// Runs a program inside to its end.
+    /// Runs a program in the machine to completion.
     pub(crate) async fn execute(
         &self,
         program: impl AsRef<OsStr>,
         arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
-    ) -> Result<Ran> {
+    ) -> Result<CommandOutput> {
         self.inside(program)?.arguments(arguments).run().await
     }
 }

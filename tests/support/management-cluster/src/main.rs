@@ -1,6 +1,5 @@
-//! The command behind `cargo xtask management-cluster`, and the first process of every machine.
-//! Refuses logic: the library has it.
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command for people speaks through them")]
+//! The program behind `cargo xtask management-cluster`. It is also every machine's init.
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "command-line output")]
 
 mod args;
 
@@ -9,9 +8,9 @@ use std::process::ExitCode;
 use clap::Parser as _;
 use management_cluster::{ManagementCluster, Result, VolumePool};
 
-use crate::args::{Action, CommandLine, UpArguments, Which};
+use crate::args::{Action, ClusterSelector, CommandLine, UpArguments};
 
-/// As a shell tells of a command that SIGINT ended.
+/// The exit code that shells report for SIGINT.
 const INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
@@ -22,7 +21,7 @@ fn main() -> ExitCode {
             management_cluster::run_init(&specification).map(|()| ExitCode::SUCCESS)
         }
         Action::AskDns => {
-            return if management_cluster::answers_for_kubernetes() {
+            return if management_cluster::resolves_kubernetes_service() {
                 ExitCode::SUCCESS
             } else {
                 ExitCode::FAILURE
@@ -31,7 +30,7 @@ fn main() -> ExitCode {
         action => match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime.block_on(run(action)),
             Err(error) => {
-                eprintln!("management-cluster: no runtime: {error}");
+                eprintln!("management-cluster: cannot create the async runtime: {error}");
                 return ExitCode::FAILURE;
             }
         },
@@ -45,29 +44,29 @@ fn main() -> ExitCode {
 async fn run(action: Action) -> Result<ExitCode> {
     match action {
         Action::Up(arguments) => return up(*arguments).await,
-        Action::Down(which) => {
-            management_cluster::remove_leftovers(&which.directory(), &which.name).await?;
-            println!("nothing is left of the management cluster {}", which.name);
+        Action::Down(selector) => {
+            management_cluster::remove_leftovers(&selector.directory(), &selector.name).await?;
+            println!("removed the management cluster {}", selector.name);
         }
-        Action::Kubeconfig(which) => println!("{}", open(&which)?.kubeconfig().display()),
-        Action::Status(which) => {
-            for node in open(&which)?.node_states() {
-                let state = if node.runs { "runs" } else { "dead" };
+        Action::Kubeconfig(selector) => println!("{}", open(&selector)?.kubeconfig().display()),
+        Action::Status(selector) => {
+            for node in open(&selector)?.node_states() {
+                let state = if node.running { "running" } else { "dead" };
                 println!("{}  {:<12} {state}  logs: {}", node.name, node.address, node.logs.display());
             }
         }
-        Action::LoadImages { archives, which } => {
+        Action::LoadImages { archives, selector } => {
             let absolute: Vec<_> = archives
                 .iter()
                 .map(|archive| std::path::absolute(archive).unwrap_or_else(|_| archive.clone()))
                 .collect();
-            open(&which)?.load_images(&absolute).await?;
+            open(&selector)?.load_images(&absolute).await?;
         }
-        Action::KillNode { number, which } => open(&which)?.kill_node(number).await?,
-        Action::ReviveNode { number, which } => open(&which)?.revive_node(number).await?,
+        Action::KillNode { number, selector } => open(&selector)?.kill_node(number).await?,
+        Action::ReviveNode { number, selector } => open(&selector)?.revive_node(number).await?,
         Action::Volumes { state_directory } => {
             let pool = VolumePool::new(state_directory);
-            match management_cluster::keep_volumes(&pool, |error| {
+            match management_cluster::recycle_volumes(&pool, |error| {
                 eprintln!("{}", base_telemetry::error_chain(error));
             })
             .await {}
@@ -78,15 +77,15 @@ async fn run(action: Action) -> Result<ExitCode> {
 }
 
 async fn up(arguments: UpArguments) -> Result<ExitCode> {
-    let which = arguments.which.clone();
+    let selector = arguments.selector.clone();
     let starting = ManagementCluster::up(arguments.options());
     let mut cluster = tokio::select! {
         cluster = starting => cluster?,
-        // What was started is removed as the future is dropped. Whoever wrote `up && …` must not go on.
+        // Dropping the future removes the partial cluster. The nonzero code stops `up && ...`.
         _ = tokio::signal::ctrl_c() => return Ok(ExitCode::from(INTERRUPTED)),
     };
-    cluster.leave();
-    let flags = which.flags();
+    cluster.detach();
+    let flags = selector.flags();
     println!(
         "\nTo try the chart:\n  \
          export KUBECONFIG={}\n  \
@@ -98,6 +97,6 @@ async fn up(arguments: UpArguments) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn open(which: &Which) -> Result<ManagementCluster> {
-    ManagementCluster::open(&which.directory())
+fn open(selector: &ClusterSelector) -> Result<ManagementCluster> {
+    ManagementCluster::open(&selector.directory())
 }

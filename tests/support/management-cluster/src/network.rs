@@ -1,49 +1,49 @@
-//! The links between machines: a bridge in the wire, one cable to each node, routes to every node's Pods.
-//! Refuses the host's network: each link is made in two machines' networks.
+//! Connects the machines: a bridge on the hub, a veth pair to each node and routes to all Pods.
+//! No link is ever in the host's network namespace.
 
 use std::fmt::Write as _;
 
-use crate::command::Line;
+use crate::command::Command;
 use crate::error::Result;
-use crate::layout::{NodeNumber, WIRE_ADDRESS, WIRE_PREFIX};
+use crate::layout::{HUB_ADDRESS, HUB_PREFIX, NodeNumber};
 use crate::machine::Machine;
 
-const BRIDGE: &str = "wire0";
+const BRIDGE: &str = "hub0";
 
-/// Makes the bridge, and a route to each node's Pods.
-pub(crate) async fn prepare_wire(wire: &Machine, nodes: &[NodeNumber]) -> Result<()> {
+/// Creates the bridge and a route to each node's Pods.
+pub(crate) async fn prepare_hub(hub: &Machine, nodes: &[NodeNumber]) -> Result<()> {
     let mut batch = format!(
-        "link set lo up\nlink add {BRIDGE} type bridge\naddress add {WIRE_ADDRESS}/{WIRE_PREFIX} dev {BRIDGE}\n\
+        "link set lo up\nlink add {BRIDGE} type bridge\naddress add {HUB_ADDRESS}/{HUB_PREFIX} dev {BRIDGE}\n\
          link set {BRIDGE} up\n"
     );
     routes(&mut batch, nodes);
-    ip(wire, "bridge", &batch).await
+    ip(hub, "bridge", &batch).await
 }
 
-/// Plugs a node in.
+/// Connects a node to the bridge.
 pub(crate) async fn connect(
-    wire: &Machine,
+    hub: &Machine,
     node: &Machine,
     number: NodeNumber,
     all: &[NodeNumber],
     policies_enforced: bool,
 ) -> Result<()> {
     let port = format!("port-{}", number.0);
-    unplug(wire, &port).await?;
-    let (node_pid, wire_pid) = (node.pid()?.to_string(), wire.pid()?.to_string());
-    Line::system("ip")?
+    unplug(hub, &port).await?;
+    let (node_pid, hub_pid) = (node.pid()?.to_string(), hub.pid()?.to_string());
+    Command::system("ip")?
         .arguments(["link", "add", "eth0", "netns", &node_pid, "type", "veth"])
-        .arguments(["peer", "name", &port, "netns", &wire_pid])
+        .arguments(["peer", "name", &port, "netns", &hub_pid])
         .run()
         .await?;
-    ip(wire, &port, &format!("link set {port} master {BRIDGE}\nlink set {port} up\n")).await?;
+    ip(hub, &port, &format!("link set {port} master {BRIDGE}\nlink set {port} up\n")).await?;
     let mut batch = format!(
-        "link set lo up\naddress add {}/{WIRE_PREFIX} dev eth0\nlink set eth0 up\nroute add default via {WIRE_ADDRESS}\n",
+        "link set lo up\naddress add {}/{HUB_PREFIX} dev eth0\nlink set eth0 up\nroute add default via {HUB_ADDRESS}\n",
         number.address()
     );
     if policies_enforced {
-        // The plugins give it to this end of every Pod's pair of interfaces, so probes come from it. Cilium lets the node's own
-        // connections in by a mark and by their address, and knows only addresses on the cable.
+        // kubelet's probes come from the Pod gateway address. Cilium admits a node's own
+        // connections by mark and source address, and only knows the addresses on eth0.
         let _ = writeln!(batch, "address add {}/32 dev eth0", number.pod_gateway());
     }
     let others: Vec<_> = all.iter().copied().filter(|other| *other != number).collect();
@@ -51,24 +51,24 @@ pub(crate) async fn connect(
     ip(node, "network", &batch).await
 }
 
-/// The kernel takes a dead machine's network away a moment after its processes; this end of its cable may still be there.
-async fn unplug(wire: &Machine, port: &str) -> Result<()> {
-    let links = wire.in_network("ip")?.arguments(["-oneline", "link", "show"]).run().await?;
+/// Removes the hub's end of an old link. The kernel deletes a dead machine's network with a delay.
+async fn unplug(hub: &Machine, port: &str) -> Result<()> {
+    let links = hub.in_network("ip")?.arguments(["-oneline", "link", "show"]).run().await?;
     if links.output.contains(&format!(": {port}@")) {
-        // It may just have gone by itself.
-        let _gone = wire.in_network("ip")?.arguments(["link", "delete", port]).run().await;
+        // The kernel may have just removed it.
+        let _gone = hub.in_network("ip")?.arguments(["link", "delete", port]).run().await;
     }
     Ok(())
 }
 
 fn routes(batch: &mut String, nodes: &[NodeNumber]) {
     for node in nodes {
-        // Writing to a String cannot fail. `onlink` is not needed: all are neighbours.
+        // Writing to a String cannot fail. All nodes share a subnet, so `onlink` is not needed.
         let _ = writeln!(batch, "route add {} via {}", node.pod_subnet(), node.address());
     }
 }
 
-/// `name` is the batch's own: nodes are plugged into the wire at the same time.
+/// Runs a batch of ip(8) commands. `name` must be unique, because nodes connect concurrently.
 async fn ip(machine: &Machine, name: &str, batch: &str) -> Result<()> {
     let file = machine.layout.configuration().join(format!("{name}.ip"));
     base_fs::write_private(&file, batch.as_bytes())?;

@@ -1,21 +1,20 @@
-//! One node: a machine with containerd, kubelet and kube-proxy, its disk and its credentials.
-//! Refuses to share anything with another node but the kernel.
+//! A node: a machine with containerd, kubelet, kube-proxy, a disk and credentials.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::cgroups;
-use crate::command::Line;
+use crate::command::Command;
 use crate::error::{ClusterError, Result};
 use crate::images;
-use crate::layout::{Layout, NodeNumber, WIRE_ADDRESS, volume_name};
+use crate::layout::{HUB_ADDRESS, Layout, NodeNumber, volume_name};
 use crate::machine::Machine;
 use crate::network;
 use crate::node_configuration::{self, CONTAINERD_SOCKET, NodeConfiguration};
 use crate::options::{Binaries, SYSTEM_PATH};
 use crate::policies;
-use crate::registry::Record;
+use crate::record::Record;
 use crate::specification::{MachineSpecification, ServiceSpecification};
 use crate::volume_disk;
 
@@ -23,7 +22,8 @@ const CONTAINERD: &str = "containerd";
 const KUBELET: &str = "kubelet";
 const KUBE_PROXY: &str = "kube-proxy";
 
-/// Settings that kubelet would set for the whole machine (`setupKernelTunables`), with the values that it wants.
+/// The host-wide sysctls that kubelet would set (`setupKernelTunables`), with the values it
+/// expects.
 const KERNEL_SETTINGS: [(&str, &str); 6] = [
     ("vm/overcommit_memory", "1"),
     ("vm/panic_on_oom", "0"),
@@ -44,34 +44,34 @@ impl Node {
         Self { number, machine: Machine::new(layout, &number.name()) }
     }
 
-    /// Starts the machine with its disk as it is, plugs it in, starts containerd and loads images.
-    pub(crate) async fn boot(&self, record: &Record, wire: &Machine, archives: &[PathBuf]) -> Result<()> {
+    /// Starts the machine with its existing disk, connects it, starts containerd and loads images.
+    pub(crate) async fn boot(&self, record: &Record, hub: &Machine, archives: &[PathBuf]) -> Result<()> {
         let cgroup = cgroups::of_node(&record.name, &self.machine.name);
         cgroups::remove(&cgroup).await?;
         cgroups::make(&cgroup)?;
-        cgroups::weigh(&record.name)?;
+        cgroups::set_cpu_weight(&record.name)?;
         self.make_volumes(record.volumes_per_node)?;
         if let Some(size) = record.volume_disk {
-            volume_disk::make(&self.machine, wire, size).await?;
+            volume_disk::make(&self.machine, hub, size).await?;
         }
         base_fs::create_private_directory(&self.machine.layout.configuration())?;
         self.write_configuration(&record.binaries, &cgroup)?;
         self.machine.start(&record.init(), &self.specification(&record.binaries)).await?;
-        let booted = self.finish_boot(record, wire, archives).await;
+        let booted = self.finish_boot(record, hub, archives).await;
         if booted.is_err() {
-            // Half a node would count as one that runs.
+            // A half-booted node would be reported as running.
             self.machine.kill().await?;
         }
         booted
     }
 
-    async fn finish_boot(&self, record: &Record, wire: &Machine, archives: &[PathBuf]) -> Result<()> {
+    async fn finish_boot(&self, record: &Record, hub: &Machine, archives: &[PathBuf]) -> Result<()> {
         if record.volume_disk.is_some() {
             volume_disk::show(&self.machine).await?;
         }
         let enforced = record.binaries.policy_tools.is_some();
-        network::connect(wire, &self.machine, self.number, &record.numbers(), enforced).await?;
-        self.machine.order(&format!("start {CONTAINERD}")).await?;
+        network::connect(hub, &self.machine, self.number, &record.numbers(), enforced).await?;
+        self.machine.send_command(&format!("start {CONTAINERD}")).await?;
         self.wait_for_containerd(&record.binaries).await?;
         for archive in archives {
             self.load_image(&record.binaries, archive).await?;
@@ -79,16 +79,16 @@ impl Node {
         Ok(())
     }
 
-    /// Asks the control plane for credentials, keys made here, as the node that this is.
-    pub(crate) async fn enrol(&self, record: &Record, layout: &Layout, wire: &Machine) -> Result<()> {
-        wire.inside(record.binaries.ours.join("pilothouse"))?
+    /// Creates the node's keys and gets certificates for them from the control plane.
+    pub(crate) async fn enrol(&self, record: &Record, layout: &Layout, hub: &Machine) -> Result<()> {
+        hub.inside(record.binaries.pilothouse.join("pilothouse"))?
             .arguments([
                 "node-credentials",
                 &self.machine.name,
                 "--address",
                 &self.number.address().to_string(),
             ])
-            .arguments(["--server", &format!("https://{WIRE_ADDRESS}:{}", record.port)])
+            .arguments(["--server", &format!("https://{HUB_ADDRESS}:{}", record.port)])
             .arguments(["--name", &record.name, "--state-dir"])
             .arguments([layout.control_plane().as_os_str(), "--output".as_ref()])
             .arguments([self.machine.layout.credentials()])
@@ -97,26 +97,26 @@ impl Node {
         Ok(())
     }
 
-    /// Starts what makes it a node.
+    /// Starts kubelet, kube-proxy and, if enabled, the Cilium agent.
     pub(crate) async fn join(&self, record: &Record) -> Result<()> {
         let enforcer = record.binaries.policy_tools.as_ref().map(|_| policies::AGENT);
         for service in [KUBELET, KUBE_PROXY].into_iter().chain(enforcer) {
-            self.machine.order(&format!("start {service}")).await?;
+            self.machine.send_command(&format!("start {service}")).await?;
         }
         Ok(())
     }
 
-    /// Imports an archive; what is there already costs nothing.
+    /// Imports an OCI archive. Layers that are already present are skipped.
     pub(crate) async fn load_image(&self, binaries: &Binaries, archive: &Path) -> Result<()> {
         self.ctr(binaries)?
             .arguments([OsStr::new("images"), OsStr::new("import"), archive.as_os_str()])
-            .limit(Duration::from_secs(300))
+            .timeout(Duration::from_secs(300))
             .run()
             .await?;
         Ok(())
     }
 
-    fn ctr(&self, binaries: &Binaries) -> Result<Line> {
+    fn ctr(&self, binaries: &Binaries) -> Result<Command> {
         Ok(self.machine.inside(binaries.node_tools.join("ctr"))?.arguments([
             "--address",
             CONTAINERD_SOCKET,
@@ -131,9 +131,9 @@ impl Node {
         loop {
             let Err(error) = self.ctr(binaries)?.arguments(["version"]).run().await else { return Ok(()) };
             if tokio::time::Instant::now() >= deadline {
-                return Err(ClusterError::Deadline {
+                return Err(ClusterError::Timeout {
                     what: format!("containerd of {}", self.machine.name),
-                    limit: LIMIT,
+                    timeout: LIMIT,
                     last_seen: error.to_string(),
                     logs: self.machine.layout.logs(),
                 });
@@ -181,7 +181,7 @@ impl Node {
             scratch: vec!["/run".into()],
             pinned: KERNEL_SETTINGS.into_iter().chain(of_policies).map(setting).collect(),
             network_settings: vec![("/proc/sys/net/ipv4/ip_forward".into(), "1".to_owned())],
-            front: None,
+            port_forward: None,
             services: self.services(binaries),
         }
     }
@@ -205,7 +205,7 @@ impl Node {
                     format!("--kubeconfig={}", credential(cli_local::node_files::KUBELET_KUBECONFIG)),
                     format!("--hostname-override={}", self.machine.name),
                     format!("--node-ip={}", self.number.address()),
-                    // A zone each, for topology spread.
+                    // One zone per node, for topology spread constraints.
                     format!("--node-labels=topology.kubernetes.io/zone=zone-{}", self.number.0),
                 ],
             ),

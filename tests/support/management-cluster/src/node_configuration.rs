@@ -1,5 +1,4 @@
-//! What a node's programs are told: containerd, CNI, kubelet, kube-proxy. Pure.
-//! Refuses secrets: it names the files of the node's credentials.
+//! Renders a node's configuration files for containerd, CNI, kubelet and kube-proxy. No I/O.
 
 use std::path::Path;
 
@@ -11,10 +10,10 @@ use crate::layout::{CLUSTER_DOMAIN, DNS_ADDRESS, NodeNumber, POD_SUBNET};
 use crate::policies;
 
 pub(crate) const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
-/// The file of the agent that enforces policies.
+/// The configuration file of the Cilium agent.
 pub(crate) const POLICIES: &str = "policies.json";
 
-/// What differs from node to node.
+/// The settings that differ between nodes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NodeConfiguration<'a> {
     pub(crate) number: NodeNumber,
@@ -27,7 +26,7 @@ pub(crate) struct NodeConfiguration<'a> {
 }
 
 impl NodeConfiguration<'_> {
-    /// All files: name below the directory, and content.
+    /// The relative path and the content of each file.
     pub(crate) fn files(&self) -> Vec<(&'static str, String)> {
         let kubeconfig = self.credentials.join(node_files::KUBELET_KUBECONFIG);
         let policies = self.policy_tools.map(|tools| policies::configuration(tools, &kubeconfig));
@@ -58,7 +57,7 @@ sandbox = "{SANDBOX_IMAGE}"
 
 [plugins.'io.containerd.cri.v1.runtime']
 restrict_oom_score_adj = true
-# As often as a kubelet asks. Every second, which is the default, three nodes take a tenth of a core for it.
+# As often as kubelet asks. At the default of 1s, three nodes use a tenth of a core.
 stats_collect_period = "10s"
 
 [plugins.'io.containerd.cri.v1.runtime'.cni]
@@ -76,7 +75,7 @@ SystemdCgroup = false
         )
     }
 
-    /// Routed, not bridged: a Pod that reaches itself or its neighbour through a Service then needs no `br_netfilter`.
+    /// Pods are routed, not bridged, so that Service traffic within a node needs no `br_netfilter`.
     fn cni(&self) -> Value {
         let mut plugins = vec![
             json!({
@@ -117,11 +116,11 @@ SystemdCgroup = false
             "cgroupRoot": self.cgroup,
             "failCgroupV1": false,
             "failSwapOn": false,
-            // Those of the machine that carries all nodes are none of a node's business.
+            // Nodes must not create iptables chains for the shared host.
             "makeIPTablesUtilChains": false,
             "localStorageCapacityIsolation": true,
             "evictionHard": { "memory.available": "100Mi", "nodefs.available": "200Mi", "imagefs.available": "200Mi" },
-            // Nothing can be pulled again.
+            // A deleted image could not be pulled again.
             "imageGCHighThresholdPercent": 100,
             "imageGCLowThresholdPercent": 99,
             "maxPods": 200,
@@ -138,7 +137,7 @@ SystemdCgroup = false
             },
             "hostnameOverride": self.number.name(),
             "clusterCIDR": POD_SUBNET,
-            // Those settings are the whole machine's, not a network namespace's.
+            // These settings are host-wide, so zero leaves them unchanged.
             "conntrack": {
                 "maxPerCore": 0,
                 "min": 0,
@@ -147,7 +146,7 @@ SystemdCgroup = false
                 "udpTimeout": "0s",
                 "udpStreamTimeout": "0s",
             },
-            // A Service whose only endpoint is ready answers a moment later.
+            // Program a Service quickly after its first endpoint becomes ready.
             "nftables": { "minSyncPeriod": "100ms", "syncPeriod": "30s" },
         })
     }
@@ -174,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_changes_nothing_that_is_the_whole_machines() {
+    fn a_node_changes_no_host_wide_settings() {
         let files = files(None);
         let [_, _, (_, kubelet), (_, proxy), _] = files.as_slice() else { panic!("{files:?}") };
         let proxy: Value = serde_json::from_str(proxy).unwrap();
@@ -184,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_of_a_node_have_addresses_of_the_node() {
+    fn pods_get_addresses_from_their_nodes_subnet() {
         let files = files(None);
         let cni = &files[1].1;
         assert!(cni.contains("10.244.2.0/24"), "{cni}");
@@ -192,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_enforces_policies_sees_every_pod_last() {
+    fn the_policy_plugin_is_last_in_the_cni_chain() {
         let files = files(Some(Path::new("/policies")));
         assert!(files[0].1.contains(r#"bin_dirs = ["/tools", "/policies"]"#), "{}", files[0].1);
         let cni: Value = serde_json::from_str(&files[1].1).unwrap();

@@ -1,5 +1,5 @@
-//! What the management cluster itself keeps in its API: cluster DNS, the default storage class, the pools' volumes. Pure.
-//! Refuses workloads.
+//! The management cluster's own API objects: cluster DNS, the storage class and the volumes. No
+//! I/O.
 
 use serde_json::{Value, json};
 
@@ -7,14 +7,14 @@ use crate::images::DNS_IMAGE;
 use crate::layout::{CLUSTER_DOMAIN, DNS_ADDRESS, NodeNumber, STORAGE_CLASS, volume_inside, volume_name};
 use crate::policies;
 
-/// What every volume claims to hold; nothing enforces it.
+/// The declared capacity of every volume. It is not enforced.
 const VOLUME_CAPACITY: &str = "16Gi";
-/// Marks the volumes that the keeper empties and offers again.
+/// Marks the volumes that the recycler manages.
 pub(crate) const POOL_LABEL: &str = "pilothouse.test/pool";
-/// Which node a volume lies on.
+/// Names the node that holds a volume.
 pub(crate) const NODE_LABEL: &str = "pilothouse.test/node";
 
-/// Everything, as one list for `kubectl apply`.
+/// All objects, as one list for `kubectl apply`.
 pub(crate) fn all(nodes: &[NodeNumber], volumes_per_node: u32, policies_enforced: bool) -> Value {
     let mut items = if policies_enforced { policies::objects() } else { Vec::new() };
     items.push(storage_class());
@@ -33,7 +33,7 @@ fn storage_class() -> Value {
         },
         "provisioner": "kubernetes.io/no-provisioner",
         "volumeBindingMode": "WaitForFirstConsumer",
-        // Retain: nothing of Kubernetes deletes local volumes; the keeper empties them and offers them again.
+        // Kubernetes cannot delete local volumes. The recycler empties and reuses them.
         "reclaimPolicy": "Retain",
     })
 }
@@ -102,7 +102,8 @@ fn cluster_dns() -> [Value; 6] {
 }
 
 fn corefile() -> String {
-    // Above 1024, so that it needs no capability. No cache: kubeadm has none for the cluster's own names either, and there are no others.
+    // A port above 1024 needs no capability. There is no cache: kubeadm does not cache cluster
+    // names either, and no other names exist here.
     format!(
         ".:1053 {{\n  errors\n  health :8080\n  ready :8181\n  kubernetes {CLUSTER_DOMAIN} in-addr.arpa ip6.arpa {{\n    \
          pods insecure\n    ttl 5\n  }}\n  loadbalance\n}}\n"
@@ -126,7 +127,7 @@ fn deployment(metadata: &Value) -> Value {
                     "priorityClassName": "system-cluster-critical",
                     "dnsPolicy": "Default",
                     "terminationGracePeriodSeconds": 5,
-                    // Soon elsewhere when a node dies.
+                    // Move quickly when a node dies.
                     "tolerations": [tolerate("node.kubernetes.io/not-ready"), tolerate("node.kubernetes.io/unreachable")],
                     "topologySpreadConstraints": [{
                         "maxSkew": 1,

@@ -1,5 +1,4 @@
-//! What a management cluster is to be like, with the defaults that people get.
-//! Refuses what cannot work here before anything is made.
+//! The options of a management cluster, their defaults and their validation.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,68 +6,71 @@ use std::time::Duration;
 use crate::error::{ClusterError, Result};
 use crate::policies;
 
-/// Where the programs are.
+/// The directories with the programs that a cluster runs.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Binaries {
-    /// Ours: pilothouse, the supervisors and management-cluster itself.
-    pub ours: PathBuf,
-    /// The control plane's: what `cargo xtask components` prints.
+    /// Contains pilothouse, the supervisors and management-cluster.
+    pub pilothouse: PathBuf,
+    /// The upstream control plane binaries, from `cargo xtask components`.
     pub components: PathBuf,
-    /// The nodes': what `cargo xtask components --tools node` prints.
+    /// The node binaries, from `cargo xtask components --tools node`.
     pub node_tools: PathBuf,
-    /// What makes nodes enforce network policies: what `cargo xtask components --tools policies` prints. None: nothing does.
+    /// Cilium, from `cargo xtask components --tools policies`. Without it, policies are not
+    /// enforced.
     pub policy_tools: Option<PathBuf>,
 }
 
-/// How soon a dead node is noticed and its Pods replaced. Say these beside every number that you measure with them.
+/// How soon a dead node is detected and its Pods are replaced, in whole seconds. State these values
+/// with any measurement that depends on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeMonitor {
     /// kube-controller-manager's `--node-monitor-grace-period`; upstream: 50 s.
     pub grace_period: Duration,
-    /// kube-apiserver's `--default-not-ready-toleration-seconds` and `--default-unreachable-toleration-seconds`;
-    /// upstream: 300 s.
+    /// kube-apiserver's `--default-not-ready-toleration-seconds` and
+    /// `--default-unreachable-toleration-seconds`; upstream: 300 s.
     pub toleration: Duration,
 }
 
-/// A management cluster to be made.
+/// The options for [`crate::ManagementCluster::up`].
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Its name: of its cgroups, its images and its default state directory.
+    /// The cluster's name, which is used for its cgroups and its default state directory.
     pub name: String,
-    /// Everything it keeps lies here; made, and removed with it.
+    /// The state directory. It is created and removed with the cluster.
     pub directory: PathBuf,
-    /// Where images are kept between runs.
+    /// The cache directory for built images.
     pub image_cache: PathBuf,
-    /// The programs.
+    /// The programs to run.
     pub binaries: Binaries,
-    /// How many nodes, 1 to 9.
+    /// The number of nodes, 1 to 9.
     pub nodes: u8,
-    /// Its API servers' port on 127.0.0.1; a free one when none.
+    /// The API server port on 127.0.0.1. Defaults to any free port.
     pub port: Option<u16>,
     /// Volumes in the pool of each node.
     pub volumes_per_node: u32,
-    /// Size in bytes of a disk that each node has for its volumes alone, to be filled and slowed down; on the machine's when none.
+    /// The size in bytes of a dedicated volume disk per node, which tests can fill or throttle.
+    /// By default, volumes are on the host's disk.
     pub volume_disk: Option<u64>,
-    /// etcd members and replicas of everything else in its own control plane.
+    /// The number of etcd members, and of replicas of the other control plane components.
     pub control_plane: (u32, u32),
-    /// Whether it has a cloud: upstream's fake one, whose controller manager gives Services of type `LoadBalancer` their
-    /// address. The image of that program is loaded into the nodes as well.
+    /// Runs upstream's fake cloud provider, which assigns addresses to `LoadBalancer` Services.
+    /// Also loads its image into the nodes.
     pub cloud: bool,
-    /// Whether it remembers what its API servers refuse to service accounts, for [`crate::ManagementCluster::refusals`].
-    pub remembers_refusals: bool,
-    /// Shortened node monitoring, for tests; upstream's when none.
+    /// Records denied requests for [`crate::ManagementCluster::denied_requests`].
+    pub audit_denials: bool,
+    /// Faster detection of dead nodes. Defaults to upstream's timing.
     pub node_monitor: Option<NodeMonitor>,
-    /// Directories with components of other versions, whole or in part, of which images are loaded as well.
-    pub further_components: Vec<PathBuf>,
-    /// More archives to load before it counts as up.
+    /// Directories with some or all components of other versions, whose images are loaded too.
+    pub extra_components: Vec<PathBuf>,
+    /// Additional OCI archives to load during `up`.
     pub images: Vec<PathBuf>,
-    /// Whether progress is told on standard error.
-    pub tells: bool,
+    /// Prints progress to stderr.
+    pub print_progress: bool,
 }
 
-/// What no state directory may lie in: nodes have directories of their own there.
+/// Nodes mount their own directories over these, which would hide a state directory.
 const HIDDEN: [&str; 4] = ["/var/lib", "/var/log", "/run", "/var/run"];
-/// A control socket's path must fit into `sockaddr_un`, with the longest name below the directory.
+/// The longest control socket path below the state directory must fit into `sockaddr_un`.
 const LONGEST_DIRECTORY: usize = 108 - "/machines/node-9/control.socket".len() - 1;
 
 impl Options {
@@ -86,52 +88,55 @@ impl Options {
             volume_disk: None,
             control_plane: (1, 1),
             cloud: false,
-            remembers_refusals: false,
+            audit_denials: false,
             node_monitor: None,
-            further_components: Vec::new(),
+            extra_components: Vec::new(),
             images: Vec::new(),
-            tells: false,
+            print_progress: false,
         }
     }
 
     pub(crate) fn check(&self) -> Result<()> {
-        let refuse = |text: String| Err(ClusterError::Options(text));
+        let reject = |text: String| Err(ClusterError::Options(text));
         if !nix::unistd::geteuid().is_root() {
-            return refuse(
-                "a management cluster needs root: namespaces, mounts and cgroups are made".to_owned(),
+            return reject(
+                "a management cluster needs root to create namespaces, mounts and cgroups".to_owned(),
             );
         }
         if !(1..=9).contains(&self.nodes) {
-            return refuse(format!("{} nodes: take 1 to 9", self.nodes));
+            return reject(format!("cannot create {} nodes: use 1 to 9", self.nodes));
         }
         let fine = |character: char| {
             character.is_ascii_lowercase() || character.is_ascii_digit() || character == '-'
         };
         if self.name.is_empty() || self.name.len() > 30 || !self.name.chars().all(fine) {
-            return refuse(format!("name {:?}: at most 30 lower-case letters, digits and -", self.name));
+            return reject(format!(
+                "invalid name {:?}: use 1 to 30 lowercase letters, digits or -",
+                self.name
+            ));
         }
         let hidden = HIDDEN.iter().find(|hidden| self.directory.starts_with(hidden));
         if let Some(hidden) = hidden {
-            return refuse(format!(
-                "{} lies in {hidden}, which nodes have to themselves: give another state directory",
+            return reject(format!(
+                "{} is inside {hidden}, which nodes mount over: use another state directory",
                 self.directory.display()
             ));
         }
         if !self.directory.is_absolute() || self.directory.as_os_str().len() > LONGEST_DIRECTORY {
-            return refuse(format!(
-                "{}: give an absolute state directory of at most {LONGEST_DIRECTORY} bytes",
+            return reject(format!(
+                "cannot use {}: the state directory must be an absolute path of at most {LONGEST_DIRECTORY} bytes",
                 self.directory.display()
             ));
         }
         for (directory, program) in [
-            (&self.binaries.ours, "pilothouse"),
-            (&self.binaries.ours, "management-cluster"),
+            (&self.binaries.pilothouse, "pilothouse"),
+            (&self.binaries.pilothouse, "management-cluster"),
             (&self.binaries.components, "kube-apiserver"),
             (&self.binaries.node_tools, "kubelet"),
             (&self.binaries.node_tools, "containerd"),
         ] {
             if !directory.join(program).is_file() {
-                return refuse(format!("{} holds no {program}", directory.display()));
+                return reject(format!("{program} is missing from {}", directory.display()));
             }
         }
         for program in ["runc", "nsenter", "unshare", "ip", "nft", "buildah", "mount"] {
@@ -144,17 +149,14 @@ impl Options {
         find("iptables")?;
         for needed in [tools.join(policies::AGENT), Path::new(policies::COMPILER_DIRECTORY).join("clang")] {
             if !needed.is_file() {
-                return refuse(format!(
-                    "{} is missing, without which no policies are enforced",
-                    needed.display()
-                ));
+                return reject(format!("cannot enforce network policies: {} is missing", needed.display()));
             }
         }
         Ok(())
     }
 }
 
-/// A user's directory by the variable that names it, else below the home directory.
+/// The directory in the environment variable, or else `below_home` in the home directory.
 #[must_use]
 pub fn user_directory(variable: &str, below_home: &str) -> PathBuf {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
@@ -162,13 +164,13 @@ pub fn user_directory(variable: &str, below_home: &str) -> PathBuf {
     set(variable).unwrap_or_else(|| home().join(below_home))
 }
 
-/// Where built images are kept between runs, unless told otherwise.
+/// The default cache directory for built images.
 #[must_use]
 pub fn default_image_cache() -> PathBuf {
     user_directory("XDG_CACHE_HOME", ".cache").join("pilothouse/images")
 }
 
-/// A program of the machine, wherever Debian puts such.
+/// Finds a host program in [`SYSTEM_PATH`].
 pub(crate) fn find(program: &str) -> Result<PathBuf> {
     SYSTEM_PATH
         .split(':')
@@ -181,5 +183,5 @@ pub(crate) fn find(program: &str) -> Result<PathBuf> {
         })
 }
 
-/// Where nodes look for programs that are not theirs.
+/// The search path for host programs.
 pub(crate) const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

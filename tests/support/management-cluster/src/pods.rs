@@ -1,5 +1,4 @@
-//! The processes of a Pod as the host sees them: by its cgroup, so nobody in the Pod can hide.
-//! Refuses to find processes by their names alone.
+//! Lists the processes of a Pod from the host, by the Pod's cgroup.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,18 +9,18 @@ use crate::error::{ClusterError, Result};
 /// One process of a Pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerProcess {
-    /// Its pid, as the host numbers it.
+    /// The host pid.
     pub pid: u32,
-    /// The program's file name, as the kernel tells it (15 bytes at most).
+    /// The program's file name, which the kernel truncates to 15 bytes.
     pub command: String,
-    /// Its parent's pid, as the host numbers it.
+    /// The host pid of the parent.
     pub parent: u32,
 }
 
-/// All processes of the Pod with this uid on a node, but for the sandbox's.
+/// All processes of a Pod on a node, except the pause process.
 pub(crate) fn processes(cluster: &str, node: &str, pod_uid: &str) -> Result<Vec<ContainerProcess>> {
     let group = PathBuf::from("/sys/fs/cgroup");
-    // `pids` is one hierarchy of v1; in v2 there is only one.
+    // Use the `pids` hierarchy in cgroup v1, and the only hierarchy in v2.
     let hierarchy = [group.join("pids"), group].into_iter().find(|path| path.join("cgroup.procs").is_file());
     let root = hierarchy.unwrap_or_default().join(cgroups::of_node(cluster, node).trim_start_matches('/'));
     let mut pids = Vec::new();

@@ -1,26 +1,28 @@
-//! What enforces network policies, where somebody asked for it: Cilium's agent on each node, chained behind the same CNI
-//! plugins, beside the same kube-proxy. What it is told, and what it needs in the API. Pure.
-//! Refuses everything else that Cilium can do: no tunnels, no addresses, no Services, no proxy, no policies of its own kinds.
+//! The configuration and API objects for enforcing network policies with Cilium. No I/O.
+//!
+//! Cilium's agent runs on each node, chained after the usual CNI plugins. It only enforces
+//! policies: addresses, routes and Services are handled as they are without it.
 
 use std::path::Path;
 
 use serde_json::{Value, json};
 
-/// The agent, and its service on a node.
+/// The name of the agent's binary and service.
 pub(crate) const AGENT: &str = "cilium-agent";
-/// Its CNI plugin, the last of the chain.
+/// Cilium's CNI plugin, the last in the chain.
 pub(crate) const PLUGIN: &str = "cilium-cni";
-/// It compiles its programs for the kernel with the clang that it finds first, and is tested with this one.
+/// The agent compiles its eBPF programs with the first clang on its path. It is tested with this
+/// one.
 pub(crate) const COMPILER_DIRECTORY: &str = "/usr/lib/llvm-19/bin";
-/// What it sets for the whole machine, with the values that it wants.
+/// The host-wide sysctls that the agent would set, with the values it expects.
 pub(crate) const KERNEL_SETTINGS: [(&str, &str); 2] =
     [("kernel/unprivileged_bpf_disabled", "1"), ("kernel/timer_migration", "0")];
 
-/// Behind plugins that make a pair of interfaces for each Pod.
+/// The chaining mode for plugins that create a veth pair per Pod.
 const CHAINING: &str = "generic-veth";
-/// An address that it wants for an interface of its own; nothing is ever sent there.
+/// The agent requires an address for its own interface. No traffic is sent to it.
 const ROUTER_ADDRESS: &str = "169.254.90.1";
-/// Kinds that it waits for or writes: plural, kind, version, whether they are namespaced.
+/// The CRDs that the agent waits for or writes: plural, kind, version and whether it is namespaced.
 const KINDS: [(&str, &str, &str, bool); 6] = [
     ("ciliumendpoints", "CiliumEndpoint", "v2", true),
     ("ciliumidentities", "CiliumIdentity", "v2", false),
@@ -30,12 +32,12 @@ const KINDS: [(&str, &str, &str, bool); 6] = [
     ("ciliumpodippools", "CiliumPodIPPool", "v2alpha1", false),
 ];
 
-/// Its part of the CNI configuration.
+/// Cilium's entry in the CNI plugin chain.
 pub(crate) fn plugin() -> Value {
     json!({ "type": PLUGIN, "chaining-mode": CHAINING })
 }
 
-/// The agent's configuration: where its source code is, and a kubeconfig.
+/// The agent's configuration. `tools` contains its eBPF sources.
 pub(crate) fn configuration(tools: &Path, kubeconfig: &Path) -> Value {
     json!({
         "k8s-kubeconfig-path": kubeconfig.display().to_string(),
@@ -43,7 +45,7 @@ pub(crate) fn configuration(tools: &Path, kubeconfig: &Path) -> Value {
         "identity-allocation-mode": "crd",
         "enable-ipv4": true,
         "enable-ipv6": false,
-        // Addresses, routes and Services are others' business.
+        // Leave addresses, routes and Services to the other plugins and kube-proxy.
         "cni-chaining-mode": CHAINING,
         "cni-exclusive": false,
         "cni-external-routing": true,
@@ -53,13 +55,13 @@ pub(crate) fn configuration(tools: &Path, kubeconfig: &Path) -> Value {
         "enable-local-node-route": false,
         "enable-host-legacy-routing": true,
         "enable-ipv4-masquerade": false,
-        // They mark what comes from the node itself, such as kubelets' probes, which is always let in.
+        // The rules mark traffic from the node itself, such as probes, which is always allowed.
         "install-iptables-rules": true,
         "kube-proxy-replacement": false,
         "devices": "eth0",
-        // It has no ConfigMap to follow.
+        // There is no ConfigMap to watch.
         "enable-dynamic-config": false,
-        // NetworkPolicies alone.
+        // Only Kubernetes NetworkPolicies.
         "enable-cilium-network-policy": false,
         "enable-cilium-clusterwide-network-policy": false,
         "enable-l7-proxy": false,
@@ -74,7 +76,7 @@ pub(crate) fn configuration(tools: &Path, kubeconfig: &Path) -> Value {
     })
 }
 
-/// Its kinds, open: nothing but the agents writes them; and the rights of nodes to do what the agents do.
+/// Schemaless CRDs, which only the agents write, and the RBAC rules that let nodes run the agent.
 pub(crate) fn objects() -> Vec<Value> {
     let mut objects: Vec<Value> = KINDS
         .into_iter()
@@ -121,7 +123,7 @@ fn definition(plural: &str, kind: &str, version: &str, namespaced: bool) -> Valu
             }],
         },
     });
-    // Upstream's have it, but for endpoints, whose status is written with the rest.
+    // As upstream, every CRD except the namespaced CiliumEndpoint has a status subresource.
     if !namespaced {
         definition["spec"]["versions"][0]["subresources"] = json!({ "status": {} });
     }
@@ -133,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_of_its_own_is_as_upstream_has_it() {
+    fn status_subresources_match_upstream() {
         let objects = objects();
         let with_status: Vec<_> = objects
             .iter()
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn it_leaves_addresses_and_services_to_others() {
+    fn cilium_manages_neither_addresses_nor_services() {
         let configuration = configuration(Path::new("/tools"), Path::new("/kubeconfig"));
         assert_eq!(configuration["kube-proxy-replacement"], false);
         assert_eq!(configuration["ipam"], "delegated-plugin");

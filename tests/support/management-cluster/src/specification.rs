@@ -1,5 +1,4 @@
-//! What a machine's first process is told: its name, its own directories, its services. Plain data, as JSON.
-//! Refuses secrets: it names files.
+//! The JSON file that configures a machine's init: its hostname, directories and services.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,34 +11,34 @@ use crate::error::{ClusterError, Result};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MachineSpecification {
     pub(crate) hostname: String,
-    /// Where it tells who it is.
+    /// The file to which init writes its process identity.
     pub(crate) identity: PathBuf,
-    /// Where it takes orders.
+    /// The socket on which init accepts commands.
     pub(crate) control_socket: PathBuf,
-    /// Where its services write.
+    /// The directory for the services' logs.
     pub(crate) logs: PathBuf,
-    /// Directories of the host (first) that it sees in another place.
+    /// Bind mounts, as pairs of host path and path in the machine.
     pub(crate) disks: Vec<(PathBuf, PathBuf)>,
-    /// Directories that begin empty with every start.
+    /// Directories that are empty after every boot.
     pub(crate) scratch: Vec<PathBuf>,
-    /// Files of the kernel that always read the same here and cannot be changed from here: kubelet sets some that are
-    /// the whole machine's.
+    /// Files in /proc that are replaced by fixed contents, so that kubelet cannot change host-wide
+    /// settings.
     pub(crate) pinned: Vec<(PathBuf, String)>,
-    /// Network settings of its own.
+    /// Sysctls of the machine's network namespace.
     pub(crate) network_settings: Vec<(PathBuf, String)>,
-    /// A port of the host that leads into its network.
-    pub(crate) front: Option<Front>,
+    /// A host port that is forwarded into the machine's network.
+    pub(crate) port_forward: Option<PortForward>,
     pub(crate) services: Vec<ServiceSpecification>,
 }
 
-/// A port of the host, and where connections to it go.
+/// A host address and the address in the machine that it is forwarded to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Front {
+pub(crate) struct PortForward {
     pub(crate) listen: SocketAddr,
     pub(crate) forward: SocketAddr,
 }
 
-/// A process that is started when asked for, and again when it ends.
+/// A process that is started on request and restarted when it exits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ServiceSpecification {
     pub(crate) name: String,
@@ -75,7 +74,7 @@ impl ServiceSpecification {
     }
 }
 
-/// A record of ours is a few KiB.
+/// The size limit for state files, which have a few KiB.
 const LIMIT: u64 = 1024 * 1024;
 
 pub(crate) fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<T> {

@@ -1,5 +1,4 @@
-//! Keeps the volume pools: what no claim has any more is emptied and offered again.
-//! Refuses volumes that are not of a pool, and to empty one that a claim still has.
+//! The volume recycler: empties released pool volumes and makes them available again.
 
 use std::convert::Infallible;
 use std::fs;
@@ -17,8 +16,8 @@ use crate::error::{ClusterError, Result};
 use crate::layout::Layout;
 use crate::objects::{NODE_LABEL, POOL_LABEL};
 
-/// How often is looked: a claim is deleted by people and tests, and a list of a few dozen objects costs a millisecond.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Polling is cheap: listing a few dozen volumes takes about a millisecond.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pools of one cluster.
 #[derive(Debug, Clone)]
@@ -40,26 +39,26 @@ impl VolumePool {
     }
 }
 
-/// Keeps the pools for ever; troubles are told to `tell` and tried again.
-pub async fn keep(pool: &VolumePool, tell: impl Fn(&ClusterError)) -> Infallible {
+/// Recycles volumes forever. Passes each new error to `report` and retries.
+pub async fn recycle_volumes(pool: &VolumePool, report: impl Fn(&ClusterError)) -> Infallible {
     let mut last = String::new();
     loop {
-        match look(pool).await {
+        match check(pool).await {
             Ok(()) => last.clear(),
             Err(error) => {
                 let text = error.to_string();
                 if text != last {
-                    tell(&error);
+                    report(&error);
                 }
                 last = text;
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Looks again and again with one client, until something fails.
-async fn look(pool: &VolumePool) -> Result<()> {
+/// Polls with one client until an error occurs.
+async fn check(pool: &VolumePool) -> Result<()> {
     let api = |what: &str| {
         let what = what.to_owned();
         move |source: kube::Error| ClusterError::Api { what, source: Box::new(source) }
@@ -70,25 +69,26 @@ async fn look(pool: &VolumePool) -> Result<()> {
     };
     let kubeconfig = Kubeconfig::read_from(&path).map_err(unreadable)?;
     let configuration = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await;
-    let client = kube::Client::try_from(configuration.map_err(unreadable)?).map_err(api("make a client"))?;
+    let client =
+        kube::Client::try_from(configuration.map_err(unreadable)?).map_err(api("create a client"))?;
     let volumes: Api<PersistentVolume> = Api::all(client);
     loop {
         let pooled = ListParams::default().labels(POOL_LABEL);
         for volume in volumes.list(&pooled).await.map_err(api("list volumes"))? {
             if is_released(&volume) {
-                offer_again(&volumes, &volume, pool).await?;
+                recycle_volume(&volumes, &volume, pool).await?;
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Its claim was deleted; the claim's finalizer kept it until no Pod used it any more.
+/// Whether the volume's claim was deleted. The claim's finalizer ensures that no Pod still uses it.
 fn is_released(volume: &PersistentVolume) -> bool {
     volume.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Released")
 }
 
-async fn offer_again(
+async fn recycle_volume(
     volumes: &Api<PersistentVolume>,
     volume: &PersistentVolume,
     pool: &VolumePool,
@@ -97,18 +97,18 @@ async fn offer_again(
         return Ok(());
     };
     empty(&directory).map_err(ClusterError::path("empty", &directory))?;
-    // Only as it was seen: whoever bound it since keeps it.
+    // The resource version protects a volume that was bound again in the meantime.
     let patch = json!({
         "metadata": { "resourceVersion": volume.metadata.resource_version },
         "spec": { "claimRef": null },
     });
     volumes.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await.map_err(|source| {
-        ClusterError::Api { what: format!("offer {name} again"), source: Box::new(source) }
+        ClusterError::Api { what: format!("recycle volume {name}"), source: Box::new(source) }
     })?;
     Ok(())
 }
 
-/// Removes what is in it, also what begins with a dot, and gives it back to root as it was at first.
+/// Removes all contents, including hidden files, and resets the owner and mode.
 fn empty(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_of_the_last_claim_is_left() {
+    fn emptying_removes_everything() {
         let directory = tempfile::tempdir().unwrap();
         let volume = directory.path().join("volume");
         fs::create_dir_all(volume.join("member/wal")).unwrap();

@@ -1,5 +1,4 @@
-//! What a machine sees of the file system: its own disks, fresh scratch directories, its own /proc.
-//! Refuses to change a mount of the host: it runs in a mount namespace of its own.
+//! Sets up a machine's mount namespace: its disks, empty scratch directories and its own /proc.
 
 use std::path::Path;
 
@@ -14,7 +13,7 @@ pub(super) fn make(specification: &MachineSpecification) -> Result<()> {
     let hostname = &specification.hostname;
     nix::unistd::sethostname(hostname)
         .map_err(|errno| ClusterError::path("set the hostname", hostname)(errno.into()))?;
-    // Nothing of ours may reach the host, nor hold on to what the host unmounts.
+    // Mounts must not propagate to the host, but the host's unmounts must propagate here.
     on(Path::new("/"), mount(NOTHING, "/", NOTHING, MsFlags::MS_REC | MsFlags::MS_SLAVE, NOTHING))?;
     for (disk, inside) in &specification.disks {
         create(disk)?;
@@ -46,7 +45,7 @@ fn create(directory: &Path) -> Result<()> {
     std::fs::create_dir_all(directory).map_err(ClusterError::path("create", directory))
 }
 
-/// The kernel's files are written in place.
+/// Writes in place, as /proc requires.
 fn put(file: &Path, content: &str) -> Result<()> {
     use std::io::Write as _;
     std::fs::OpenOptions::new()

@@ -1,5 +1,5 @@
-//! A machine's services: started when asked for, started again when they end, stopped in an orderly way.
-//! Refuses to know what they are.
+//! A machine's service manager: starts services on request, restarts them and stops them
+//! gracefully.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,10 +12,10 @@ use tokio::sync::{Notify, watch};
 
 use crate::specification::{MachineSpecification, ServiceSpecification};
 
-/// As systemd would for kubelet.
+/// The restart delay, like that of kubelet's systemd unit.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
-/// `pilothouse` stops a control plane within this; what takes longer is killed.
-const STOP_LIMIT: Duration = Duration::from_secs(90);
+/// Long enough for `pilothouse up` to stop a control plane. A slower service is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(crate) struct Services {
     logs: PathBuf,
@@ -30,7 +30,7 @@ struct Service {
 struct Running {
     stop: Rc<Notify>,
     pid: Rc<RefCell<Option<u32>>>,
-    ended: watch::Receiver<bool>,
+    exited: watch::Receiver<bool>,
 }
 
 impl Services {
@@ -41,38 +41,38 @@ impl Services {
         Self { logs: specification.logs.clone(), all: all.collect() }
     }
 
-    /// Keeps a service from now on; nothing changes when it is kept already.
+    /// Starts a service and keeps it running. Does nothing if it is already started.
     pub(crate) fn start(&self, name: &str) -> Result<(), String> {
         let service = self.find(name)?;
         if service.running.borrow().is_some() {
             return Ok(());
         }
         let (stop, pid) = (Rc::new(Notify::new()), Rc::new(RefCell::new(None)));
-        let (tell_end, ended) = watch::channel(false);
-        let keep = keep(
+        let (exit_sender, exited) = watch::channel(false);
+        let supervise = supervise(
             spawn(&service.specification, self.logs.join(format!("{name}.log"))),
             Rc::clone(&stop),
             Rc::clone(&pid),
         );
         tokio::task::spawn_local(async move {
-            keep.await;
-            tell_end.send_replace(true);
+            supervise.await;
+            exit_sender.send_replace(true);
         });
-        *service.running.borrow_mut() = Some(Running { stop, pid, ended });
+        *service.running.borrow_mut() = Some(Running { stop, pid, exited });
         Ok(())
     }
 
-    /// Stops a service and waits for its end.
+    /// Stops a service and waits for it to exit.
     pub(crate) async fn stop(&self, name: &str) -> Result<(), String> {
         let service = self.find(name)?;
         let running = service.running.borrow_mut().take();
         let Some(mut running) = running else { return Ok(()) };
         running.stop.notify_one();
-        let _its_task_is_gone = running.ended.wait_for(|ended| *ended).await;
+        let _its_task_is_gone = running.exited.wait_for(|exited| *exited).await;
         Ok(())
     }
 
-    /// One line a service: its name and its pid, in the machine's own numbers.
+    /// One line per service, with its name and its pid in the machine's PID namespace.
     pub(crate) fn status(&self) -> String {
         self.all.iter().fold(String::new(), |text, (name, service)| {
             let pid = service.running.borrow().as_ref().and_then(|running| *running.pid.borrow());
@@ -93,13 +93,13 @@ fn spawn(service: &ServiceSpecification, log: PathBuf) -> Spawn {
     spawn
 }
 
-async fn keep(spawn: Spawn, stop: Rc<Notify>, pid: Rc<RefCell<Option<u32>>>) {
+async fn supervise(spawn: Spawn, stop: Rc<Notify>, pid: Rc<RefCell<Option<u32>>>) {
     loop {
         if let Ok(mut child) = spawn.start() {
             pid.replace(Some(child.pid()));
             tokio::select! {
                 _ = child.wait() => {}
-                () = stop.notified() => return end(child).await,
+                () = stop.notified() => return terminate(child).await,
             }
             pid.replace(None);
         }
@@ -110,9 +110,9 @@ async fn keep(spawn: Spawn, stop: Rc<Notify>, pid: Rc<RefCell<Option<u32>>>) {
     }
 }
 
-async fn end(mut child: Child) {
+async fn terminate(mut child: Child) {
     let _already_ended = child.signal(Signal::SIGTERM);
-    if tokio::time::timeout(STOP_LIMIT, child.wait()).await.is_err() {
+    if tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
         let _already_ended = child.signal(Signal::SIGKILL);
         let _ending = child.wait().await;
     }

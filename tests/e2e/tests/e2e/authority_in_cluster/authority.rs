@@ -1,0 +1,215 @@
+//! Runs the certificate-authority as a process, with the files that kubelet would mount.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base_process::{Child, ChildExit, Output, Signal, Spawn};
+use k8s_openapi::api::core::v1::Pod;
+use pki_certificates::{ErrorResponse, IssuedCertificate, Profile, certificate_path};
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use serde::Deserialize;
+use tempfile::TempDir;
+use test_harness::{binary_for, eventually, free_port};
+
+use super::TIMEOUT;
+use super::tenancy::Tenancy;
+
+/// The relevant fields of `/statusz`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Document {
+    pub(crate) state: String,
+    pub(crate) reason: String,
+    pub(crate) ready: bool,
+    #[serde(default)]
+    pub(crate) not_ready_reason: String,
+}
+
+/// A running certificate-authority. It is killed when dropped.
+pub(crate) struct Authority {
+    process: Child,
+    directory: TempDir,
+    url: String,
+    health: String,
+    tenancy: Tenancy,
+}
+
+impl Authority {
+    pub(crate) fn start(
+        tenancy: &Tenancy,
+        server: &str,
+        pod: &Pod,
+        token: &str,
+        bundle: &str,
+        arguments: &[&str],
+        environment: &[(&str, &str)],
+    ) -> Self {
+        let directory = TempDir::with_prefix("pilothouse-authority-").unwrap();
+        let credentials = directory.path().join("credentials");
+        std::fs::create_dir(&credentials).unwrap();
+        for (name, content) in [("token", token), ("ca.crt", bundle), ("namespace", &tenancy.namespace)] {
+            write(&credentials.join(name), content);
+        }
+        let [listen, health] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+        let spawn = Spawn::new(binary_for("certificate-authority", environment))
+            .arguments(["run", "--release", "demo", "--log-format", "text"])
+            .arguments(["--pod-uid", pod.metadata.uid.as_deref().unwrap()])
+            .arguments(["--instance-name", pod.metadata.name.as_deref().unwrap()])
+            .arguments(["--management-api-server", server])
+            .arguments([Path::new("--management-credentials"), &credentials])
+            .arguments(["--listen-address", &listen, "--health-address", &health])
+            .arguments(["--service-subnet", "10.128.0.0/16", "--cluster-domain", "example.internal"])
+            .arguments(["--certificate-name", "api.example.com"])
+            .arguments(arguments);
+        let process = environment
+            .iter()
+            .fold(spawn, |spawn, (name, value)| spawn.environment(*name, *value))
+            .output(Output::Append(log_file(&directory)))
+            .death_signal(Some(Signal::SIGKILL))
+            .allow_any_thread()
+            .start()
+            .unwrap();
+        Self {
+            process,
+            directory,
+            url: format!("https://{listen}"),
+            health: format!("http://{health}"),
+            tenancy: tenancy.clone(),
+        }
+    }
+
+    /// Waits until /statusz satisfies `wanted`.
+    pub(crate) async fn until(&self, what: &str, wanted: impl Fn(&Document) -> bool) -> Document {
+        eventually(what, TIMEOUT, async || {
+            let reported = match reqwest::get(format!("{}/statusz", self.health)).await {
+                Ok(answer) => answer.text().await.unwrap(),
+                Err(error) => return Err(format!("{error}\n{}", self.log())),
+            };
+            let document: Document =
+                serde_json::from_str(&reported).map_err(|error| format!("{error}: {reported}"))?;
+            if wanted(&document) { Ok(document) } else { Err(format!("{document:?}\n{}", self.log())) }
+        })
+        .await
+    }
+
+    /// Requests a certificate for a new key. The error is the HTTP status and the message.
+    pub(crate) async fn issue(&self, profile: Profile, token: &str) -> Result<String, String> {
+        let client = self.http_client().await;
+        self.issue_by(&client, profile, token).await
+    }
+
+    /// A client that trusts the published bundle.
+    pub(crate) async fn http_client(&self) -> reqwest::Client {
+        self.client(|builder| builder).await
+    }
+
+    /// Like [`Self::issue`], for an authority whose serving certificate is not valid yet.
+    pub(crate) async fn issue_unchecked(&self, profile: Profile, token: &str) -> Result<String, String> {
+        let client = self.client(|builder| builder.danger_accept_invalid_certs(true)).await;
+        self.issue_by(&client, profile, token).await
+    }
+
+    /// Sends a GET request and retries on 503.
+    pub(crate) async fn get(&self, path: &str, token: &str) -> (u16, String) {
+        let client = self.http_client().await;
+        eventually("an answer other than 503", TIMEOUT, async || {
+            match self.get_by(&client, path, token).await {
+                (503, why) => Err(why),
+                answer => Ok(answer),
+            }
+        })
+        .await
+    }
+
+    pub(crate) async fn get_by(&self, client: &reqwest::Client, path: &str, token: &str) -> (u16, String) {
+        let request = client.get(format!("{}{path}", self.url)).bearer_auth(token);
+        let answer = request.send().await.unwrap();
+        (answer.status().as_u16(), answer.text().await.unwrap())
+    }
+
+    pub(crate) async fn post_by(
+        &self,
+        client: &reqwest::Client,
+        path: &str,
+        token: &str,
+        body: String,
+    ) -> (u16, String) {
+        let request = client.post(format!("{}{path}", self.url)).bearer_auth(token).body(body);
+        let answer = request.send().await.unwrap();
+        (answer.status().as_u16(), answer.text().await.unwrap())
+    }
+
+    /// Sends SIGTERM and asserts a clean exit.
+    pub(crate) async fn stop(mut self) {
+        assert!(self.process.signal(Signal::SIGTERM).unwrap(), "already exited: {}", self.log());
+        let exit = tokio::time::timeout(TIMEOUT, self.process.wait()).await.expect("exits in time").unwrap();
+        assert_eq!(exit, ChildExit::Exited(0), "{}", self.log());
+    }
+
+    /// The anonymous resident memory of the process.
+    pub(crate) fn anonymous_kibibytes(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.pid())).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+        line.trim().trim_end_matches(" kB").parse().unwrap()
+    }
+
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(log_file(&self.directory)).unwrap_or_default()
+    }
+
+    /// Requests a certificate and retries on 503, since the management API may be slow.
+    pub(crate) async fn issue_by(
+        &self,
+        client: &reqwest::Client,
+        profile: Profile,
+        token: &str,
+    ) -> Result<String, String> {
+        eventually("an answer other than 503", TIMEOUT, async || {
+            match self.issue_once(client, profile, token).await {
+                Err(why) if why.starts_with("503") => Err(why),
+                answer => Ok(answer),
+            }
+        })
+        .await
+    }
+
+    pub(crate) async fn issue_once(
+        &self,
+        client: &reqwest::Client,
+        profile: Profile,
+        token: &str,
+    ) -> Result<String, String> {
+        let mut parameters = CertificateParams::default();
+        parameters.distinguished_name = DistinguishedName::new();
+        let request = parameters.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap();
+        let (status, body) = self.post_by(client, &certificate_path(profile), token, request).await;
+        if status == 200 {
+            return Ok(serde_json::from_str::<IssuedCertificate>(&body).unwrap().certificate);
+        }
+        let rejection: ErrorResponse = serde_json::from_str(&body).unwrap();
+        assert!(!body.contains(token), "the error response contains the token");
+        Err(format!("{} {}; {}", status, rejection.error, rejection.remedy))
+    }
+
+    async fn client(
+        &self,
+        change: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
+    ) -> reqwest::Client {
+        let bundle = self.tenancy.bundle("cluster.crt").await;
+        let roots = reqwest::Certificate::from_pem_bundle(bundle.as_bytes()).unwrap();
+        let builder = reqwest::Client::builder().tls_certs_only(roots).timeout(Duration::from_secs(10));
+        change(builder.no_proxy()).build().unwrap()
+    }
+}
+
+fn log_file(directory: &TempDir) -> PathBuf {
+    directory.path().join("log")
+}
+
+fn write(path: &Path, content: &str) {
+    use std::io::Write as _;
+    use std::os::unix::fs::OpenOptionsExt as _;
+    let mut options = std::fs::OpenOptions::new();
+    let mut file = options.write(true).create_new(true).mode(0o600).open(path).unwrap();
+    file.write_all(content.as_bytes()).unwrap();
+}

@@ -1,0 +1,74 @@
+//! cluster-bootstrap restores its objects in the hosted cluster after they are deleted or changed.
+
+use std::time::Duration;
+
+use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
+use kube::api::{Api, DeleteParams, PostParams};
+use test_harness::{ControlPlane, SMALLEST, client, eventually};
+use tokio::time::Instant;
+
+/// The test replaces this binding with one for another role. `roleRef` is immutable, so
+/// cluster-bootstrap has to recreate the binding.
+const REPLACED: &str = "pilothouse:kubelet-clients";
+/// This binding grants the administrators' permissions, which the test itself uses.
+const DELETED: &str = "pilothouse:cluster-admins";
+const EDITED: &str = "pilothouse:cloud-controller-manager";
+/// cluster-bootstrap reconciles every 5 s.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edited_replaced_and_deleted_rbac_objects_are_restored() {
+    let plane = ControlPlane::ready(&SMALLEST).await;
+    let client = client(&plane.kubeconfig()).await;
+    let (roles, bindings) = (Api::<ClusterRole>::all(client.clone()), Api::<ClusterRoleBinding>::all(client));
+    let wanted = Snapshot::now(&roles, &bindings).await.unwrap();
+
+    let mut role = roles.get(EDITED).await.unwrap();
+    role.rules = role.rules.map(|rules| rules.into_iter().skip(1).collect());
+    roles.replace(EDITED, &PostParams::default(), &role).await.unwrap();
+
+    let mut binding = bindings.get(REPLACED).await.unwrap();
+    binding.metadata = kube::core::ObjectMeta { name: Some(REPLACED.to_owned()), ..Default::default() };
+    binding.role_ref.name = "view".to_owned();
+    // cluster-bootstrap may recreate the binding between the two requests.
+    let replaced = eventually("another binding in its place", REPAIR_TIMEOUT, async || {
+        let _gone = bindings.delete(REPLACED, &DeleteParams::default()).await;
+        bindings.create(&PostParams::default(), &binding).await
+    })
+    .await;
+    assert_eq!(replaced.role_ref.name, "view");
+
+    bindings.delete(DELETED, &DeleteParams::default()).await.unwrap();
+    let done = Instant::now();
+    eventually("all objects are restored", REPAIR_TIMEOUT, async || {
+        let found = Snapshot::now(&roles, &bindings).await.map_err(|error| error.to_string())?;
+        if found == wanted { Ok(()) } else { Err(format!("{found:#?} instead of {wanted:#?}")) }
+    })
+    .await;
+    println!("roles and bindings were back after {:?}", done.elapsed());
+    let now = bindings.get(REPLACED).await.unwrap();
+    assert_ne!(now.metadata.uid, replaced.metadata.uid, "the binding was recreated: {now:#?}");
+}
+
+/// The contents of the three objects.
+#[derive(Debug, PartialEq)]
+struct Snapshot {
+    role: ClusterRole,
+    bindings: [ClusterRoleBinding; 2],
+}
+
+impl Snapshot {
+    async fn now(roles: &Api<ClusterRole>, bindings: &Api<ClusterRoleBinding>) -> Result<Self, kube::Error> {
+        let mut role = roles.get(EDITED).await?;
+        let mut bindings = [bindings.get(REPLACED).await?, bindings.get(DELETED).await?];
+        let metadata = bindings.iter_mut().map(|binding| &mut binding.metadata).chain([&mut role.metadata]);
+        for metadata in metadata {
+            // These fields change when an object is recreated.
+            metadata.uid = None;
+            metadata.resource_version = None;
+            metadata.creation_timestamp = None;
+            metadata.managed_fields = None;
+        }
+        Ok(Self { role, bindings })
+    }
+}

@@ -1,0 +1,73 @@
+//! Operator mistakes: a second `up`, misused tokens, and flags that upstream rejects.
+
+use std::fs;
+use std::time::Duration;
+
+use base_process::ChildExit;
+use test_harness::{ControlPlane, SMALLEST, components, eventually};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
+    let plane = ControlPlane::ready(&SMALLEST).await;
+    let before = plane.status().await.unwrap();
+    let components = components();
+    let up = ["up", "--components", components.to_str().unwrap()];
+    let detached = [&up[..], &["--detach"]].concat();
+    for arguments in [&up[..], &detached] {
+        let (code, _, error) = plane.command(arguments).await;
+        let holder = format!("process id {}", plane.pid());
+        assert!(code == 1 && error.contains(&holder) && error.contains("pilothouse down"), "{code}: {error}");
+    }
+    plane.until_ready_without_restarts(&before, Duration::from_secs(30)).await;
+
+    let supervisor = plane.instance("kube-scheduler-0").await.supervisor_pid.unwrap();
+    let authority = argument_of(supervisor, "--authority-url");
+    let own =
+        fs::read_to_string(plane.state_directory().join("instances/kube-scheduler-0/caller-token")).unwrap();
+    let ask = async |path: &str, token: &str| {
+        net_tls::install_provider();
+        let trust = plane.state_directory().join("trust/cluster.crt");
+        let client = net_tls::http_client(&trust, None, Duration::from_secs(10)).unwrap();
+        let answer = client.get(format!("{authority}{path}")).bearer_auth(token.trim()).send().await.unwrap();
+        (answer.status().as_u16(), answer.text().await.unwrap())
+    };
+    let (code, body) = ask("/v1/certificates/scheduler-client", &own).await;
+    assert_eq!(code, 200, "{body}");
+    for forbidden in ["certificates/etcd-server", "certificates/administrator", "shared-keys/cluster-signing"]
+    {
+        let (code, body) = ask(&format!("/v1/{forbidden}"), &own).await;
+        assert!(code == 403 && body.contains("kube-scheduler may not have"), "{forbidden}: {code}: {body}");
+    }
+
+    let mut other = ControlPlane::starting(&SMALLEST);
+    let token = other.state_directory().join("instances/kube-scheduler-0/caller-token");
+    let foreign = eventually("another control plane's token", Duration::from_secs(30), async || {
+        fs::read_to_string(&token).map_err(|error| error.to_string())
+    })
+    .await;
+    assert_eq!(other.stop().await, ChildExit::Exited(0));
+    let (code, body) = ask("/v1/certificates/scheduler-client", &foreign).await;
+    assert!(code == 401 && body.contains("not known") && body.contains("remedy"), "{code}: {body}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
+    let with = |argument: &'static str| [&SMALLEST[..], &[argument]].concat();
+    let mut plane = ControlPlane::planned(&with("--kube-apiserver-argument=--no-such-flag=1"));
+    plane.assert_start_fails(&["kube-apiserver", "--no-such-flag", "correct or remove"]).await;
+    let log = fs::read_to_string(plane.state_directory().join("instances/kube-apiserver-0/log")).unwrap();
+    assert_eq!(log.matches("component_runtime::run: started").count(), 1, "started once, never again: {log}");
+    plane.set_arguments(&with("--etcd-argument=--no-such-flag"));
+    plane.assert_start_fails(&["etcd", "no-such-flag", "correct or remove"]).await;
+    plane.set_arguments(&with("--kube-apiserver-argument=--secure-port=1"));
+    plane.assert_start_fails(&["--secure-port", "remove it"]).await;
+    plane.set_arguments(&with("--lifetime=etcd-server=1s"));
+    plane.assert_start_fails(&["etcd-server", "--lifetime"]).await;
+}
+
+/// The value after a flag in the command line of a process.
+fn argument_of(pid: u32, flag: &str) -> String {
+    let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap();
+    let mut words = line.split('\0').skip_while(|word| *word != flag);
+    words.nth(1).unwrap_or_else(|| panic!("no {flag} in {line}")).to_owned()
+}

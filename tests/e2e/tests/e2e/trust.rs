@@ -1,0 +1,55 @@
+//! Components that cannot reload a trust bundle restart one replica at a time, without failed
+//! requests.
+
+use std::io::Write as _;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use test_harness::{ControlPlane, Instance};
+use test_load::{Disruption, Settings};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_bundle_restarts_one_replica_at_a_time() {
+    let plane = ControlPlane::ready(&[]).await;
+    let before = plane.status().await.unwrap();
+    let run = Disruption::start(Settings::light(plane.kubeconfig())).await.expect("the load starts");
+
+    // Otherwise the certificate-authority would immediately restore its own bundle.
+    let authority = before.iter().find(|it| it.component == "certificate-authority").unwrap();
+    kill(Pid::from_raw(authority.supervisor_pid.unwrap().cast_signed()), Signal::SIGSTOP).unwrap();
+    let mut parameters = rcgen::CertificateParams::default();
+    parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let another = parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    let bundle = plane.state_directory().join("trust/etcd.crt");
+    let mut file = std::fs::OpenOptions::new().append(true).open(bundle).unwrap();
+    file.write_all(another.pem().as_bytes()).unwrap();
+
+    let readers = ["etcd", "kube-apiserver"];
+    plane
+        .until("all readers of the bundle have restarted", Duration::from_secs(90), |now| {
+            for component in readers {
+                // Judge by state: a running etcd member is briefly unready during a leadership
+                // transfer, and a slow response on a busy machine is not a restart.
+                let restarts = |it: &&Instance| !["Running", "Unresponsive"].contains(&&*it.state);
+                let away = now.iter().filter(|it| it.component == component).filter(restarts).count();
+                assert!(away <= 1, "more than one {component} is down: {now:#?}");
+            }
+            now.iter()
+                .filter(|it| readers.contains(&it.component.as_str()))
+                .all(|it| it.ready && it.restarts == 1)
+        })
+        .await;
+
+    // The certificate-authority is still frozen.
+    let ignores_the_bundle = |it: &Instance| it.pid.is_some() && !readers.contains(&&*it.component);
+    let others: Vec<Instance> = before.into_iter().filter(ignores_the_bundle).collect();
+    plane.until_ready_without_restarts(&others, Duration::from_secs(30)).await;
+    let report = run.stop().await.expect("the checks succeed");
+    println!("{}", report.text());
+    assert_eq!(report.problems(), [""; 0]);
+    // Failures during machine stalls are excused. The report above lists them.
+    let excused = report.excused_writes();
+    let failed = (report.failed_reads(), report.failed_writes(), report.failed_watches());
+    assert_eq!(failed, (0, excused, 0), "requests failed during the restarts");
+}

@@ -1,0 +1,192 @@
+//! Upgrades a local control plane through every pinned minor version and keeps its data.
+//!
+//! `up` rejects skipped and older Kubernetes versions. etcd's supervisors reject an older etcd.
+
+use std::fmt;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base_process::{ChildExit, Spawn, capture};
+use k8s_openapi::api::core::v1::Namespace;
+use kube::Api;
+use test_harness::{ControlPlane, client, components, create_namespace, eventually, older_components};
+use tokio::time::Instant;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The upstream binaries of one version.
+struct Binaries {
+    directory: PathBuf,
+    kubernetes: String,
+    etcd: String,
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: about 5 minutes, and needs the older Kubernetes versions"]
+async fn upgrades_keep_the_data_and_downgrades_are_rejected() {
+    let mut versions = Vec::new();
+    for directory in older_components().into_iter().chain([components()]) {
+        versions.push(Binaries::of(directory).await);
+    }
+    let [oldest, _, ..] = versions.as_slice() else { panic!("there is nothing to upgrade to") };
+
+    let mut plane = ControlPlane::planned(&[]);
+    begins(&mut plane, oldest).await;
+    create_namespace(&client(&plane.kubeconfig()).await, "kept").await;
+    settled(&plane, oldest).await;
+    plane.stop().await;
+    for (index, pair) in versions.windows(2).enumerate() {
+        let [before, next] = pair else { unreachable!("windows are of two") };
+        if let Some(beyond) = versions.get(index + 2) {
+            Box::pin(skipping_is_rejected(&mut plane, before, next, beyond)).await;
+        }
+        let took = begins(&mut plane, next).await;
+        println!("from {before} to {next}: everything was ready {took:.1?} after `up`");
+        kept(&plane).await;
+        settled(&plane, next).await;
+        plane.stop().await;
+        Box::pin(downgrading_is_rejected(&mut plane, before, next)).await;
+        begins(&mut plane, next).await;
+        kept(&plane).await;
+        plane.stop().await;
+    }
+}
+
+/// Starts the control plane with these binaries. Returns the time until it was ready.
+async fn begins(plane: &mut ControlPlane, with: &Binaries) -> Duration {
+    let began = Instant::now();
+    plane.set_components(&with.directory);
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+    began.elapsed()
+}
+
+/// `up` rejects an upgrade that skips a minor version.
+async fn skipping_is_rejected(
+    plane: &mut ControlPlane,
+    before: &Binaries,
+    next: &Binaries,
+    beyond: &Binaries,
+) {
+    let rejection = format!("Kubernetes {} is refused", beyond.kubernetes);
+    let remedy = format!("set {} first", series(&next.kubernetes));
+    assert_up_fails(plane, &beyond.directory, &[&rejection, &before.kubernetes, &remedy]).await;
+}
+
+/// `up` rejects a Kubernetes downgrade. Only etcd's supervisors know the version of etcd's data.
+async fn downgrading_is_rejected(plane: &mut ControlPlane, before: &Binaries, now: &Binaries) {
+    let rejection = format!("Kubernetes {} is refused", before.kubernetes);
+    assert_up_fails(plane, &before.directory, &[&rejection, &format!("has run {}", now.kubernetes)]).await;
+    // Kubernetes 1.35 and 1.36 ship with the same etcd series, which can be downgraded.
+    if series(&before.etcd) != series(&now.etcd) {
+        let mixed = mixed(now, before);
+        plane.set_components(mixed.path());
+        plane.start();
+        rejected(plane, "etcd", &["is refused", "has gone over to", "set"]).await;
+        plane.stop().await;
+    }
+}
+
+async fn assert_up_fails(plane: &mut ControlPlane, components: &Path, words: &[&str]) {
+    plane.set_components(components);
+    plane.start();
+    let exit = plane.wait_for_exit().await;
+    assert!(matches!(exit, ChildExit::Exited(code) if code != 0), "{exit:?}");
+    let reported = plane.output();
+    assert!(words.iter().all(|word| reported.contains(word)), "{words:?} are not all in {reported}");
+}
+
+/// A directory with the Kubernetes binaries of one version and the etcd binaries of another.
+fn mixed(kubernetes: &Binaries, etcd: &Binaries) -> tempfile::TempDir {
+    let mixed = tempfile::tempdir().unwrap();
+    for entry in fs::read_dir(&kubernetes.directory).unwrap() {
+        let name = entry.unwrap().file_name();
+        let from = if name.to_string_lossy().starts_with("etcd") { etcd } else { kubernetes };
+        symlink(fs::canonicalize(from.directory.join(&name)).unwrap(), mixed.path().join(&name)).unwrap();
+    }
+    mixed
+}
+
+/// The minor series of a version, such as 3.6 for 3.6.16.
+fn series(version: &str) -> &str {
+    version.rsplit_once('.').unwrap().0
+}
+
+impl Binaries {
+    /// Reads the versions of the binaries in a directory.
+    async fn of(directory: PathBuf) -> Self {
+        let kubernetes = version(&directory, "kube-apiserver").await;
+        let etcd = version(&directory, "etcd").await;
+        Self { directory, kubernetes, etcd }
+    }
+}
+
+impl fmt::Display for Binaries {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Kubernetes {} and etcd {}", self.kubernetes, self.etcd)
+    }
+}
+
+/// The version that a binary prints.
+async fn version(components: &Path, name: &str) -> String {
+    let spawn = Spawn::new(components.join(name)).arguments(["--version"]).allow_any_thread();
+    let captured = capture(&spawn, TIMEOUT).await.unwrap();
+    let printed = String::from_utf8(captured.stdout).unwrap();
+    let first = printed.lines().next().unwrap();
+    first.split_whitespace().last().unwrap().trim_start_matches('v').to_owned()
+}
+
+/// Waits until the API servers and etcd have recorded that all replicas run these versions.
+async fn settled(plane: &ControlPlane, Binaries { kubernetes, etcd, .. }: &Binaries) {
+    let record = plane.state_directory().join("version-record");
+    let began = Instant::now();
+    eventually("the version is recorded", TIMEOUT, async || {
+        let text = fs::read_to_string(&record).map_err(|error| error.to_string())?;
+        if text == *kubernetes { Ok(()) } else { Err(text) }
+    })
+    .await;
+    println!("recorded {:.1?} after everything was ready", began.elapsed());
+    let series = series(etcd);
+    plane
+        .until("all of etcd's members agree", TIMEOUT, |instances| {
+            instances
+                .iter()
+                .filter(|instance| instance.component == "etcd")
+                .all(|member| member.details.get("clusterVersion").is_some_and(|version| version == series))
+        })
+        .await;
+    for instance in plane.status().await.unwrap() {
+        if let Some(version) = instance.details.get("kubernetesVersion") {
+            assert_eq!(version, kubernetes, "{instance:?}");
+        }
+    }
+}
+
+async fn kept(plane: &ControlPlane) {
+    let namespaces: Api<Namespace> = Api::all(client(&plane.kubeconfig()).await);
+    namespaces.get("kept").await.expect("earlier data survives");
+}
+
+/// Waits until every instance of a component is Waiting, with a message that has all of `words`.
+async fn rejected(plane: &ControlPlane, component: &str, words: &[&str]) {
+    let instances = plane
+        .until("the supervisors reject the version", TIMEOUT, |instances| {
+            let mut those = instances.iter().filter(|instance| instance.component == component);
+            those.all(|instance| {
+                let seen = instance.last_observation.as_deref().unwrap_or_default();
+                instance.state == "Waiting" && words.iter().all(|word| seen.contains(word))
+            })
+        })
+        .await;
+    let one = instances.iter().find(|instance| instance.component == component).unwrap();
+    println!(
+        "{} {}: {} (saw: {})",
+        one.name,
+        one.state,
+        one.reason,
+        one.last_observation.as_deref().unwrap()
+    );
+    assert!(instances.iter().all(|instance| instance.restarts == 0), "nothing may crash: {instances:?}");
+}

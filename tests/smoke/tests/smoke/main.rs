@@ -1,0 +1,20 @@
+//! The smoke suite, which `cargo xtask test` runs after the unit tests.
+//!
+//! It uses a real etcd, API server, controller manager and scheduler. It needs neither root nor
+//! user namespaces. It checks behavior, and leaves timing to the e2e suite.
+#![allow(
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    reason = "tests fail by panicking and print their progress"
+)]
+
+mod lifecycle;
+mod quick_start;
+mod start;
+
+use std::time::Duration;
+
+/// Timeout for a start on two busy cores.
+const START_TIMEOUT: Duration = Duration::from_secs(120);

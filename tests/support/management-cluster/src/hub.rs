@@ -1,0 +1,112 @@
+//! The hub: the machine that runs the control plane, the bridge and the volume recycler.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use crate::denials;
+use crate::error::Result;
+use crate::images::CLOUD_BINARY;
+use crate::layout::{HUB, HUB_ADDRESS, Layout, SERVICE_SUBNET};
+use crate::machine::Machine;
+use crate::network;
+use crate::options::{Options, SYSTEM_PATH};
+use crate::record::Record;
+use crate::specification::{MachineSpecification, PortForward, ServiceSpecification};
+
+/// The service that runs `pilothouse up`.
+pub(crate) const CONTROL_PLANE: &str = "control-plane";
+/// The service that recycles released volumes.
+pub(crate) const VOLUME_RECYCLER: &str = "volumes";
+
+/// Starts the machine and its bridge, but none of its services.
+pub(crate) async fn boot(
+    machine: &Machine,
+    layout: &Layout,
+    options: &Options,
+    record: &Record,
+) -> Result<()> {
+    if options.audit_denials {
+        denials::prepare(layout)?;
+    }
+    machine.start(&record.init(), &specification(machine, layout, options, record)).await?;
+    network::prepare_hub(machine, &record.numbers()).await
+}
+
+pub(crate) fn machine(layout: &Layout) -> Machine {
+    Machine::new(layout, HUB)
+}
+
+fn specification(
+    machine: &Machine,
+    layout: &Layout,
+    options: &Options,
+    record: &Record,
+) -> MachineSpecification {
+    let here = |address: Ipv4Addr| SocketAddr::new(address.into(), record.port);
+    MachineSpecification {
+        hostname: format!("{}-{HUB}", record.name),
+        identity: machine.layout.identity(),
+        control_socket: machine.layout.control_socket(),
+        logs: machine.layout.logs(),
+        disks: Vec::new(),
+        scratch: vec!["/run".into()],
+        pinned: Vec::new(),
+        network_settings: vec![("/proc/sys/net/ipv4/ip_forward".into(), "1".to_owned())],
+        port_forward: Some(PortForward {
+            listen: here(Ipv4Addr::LOCALHOST),
+            forward: here(Ipv4Addr::LOCALHOST),
+        }),
+        services: vec![control_plane(layout, options, record), volume_recycler(layout, record)],
+    }
+}
+
+fn control_plane(layout: &Layout, options: &Options, record: &Record) -> ServiceSpecification {
+    let (members, replicas) = options.control_plane;
+    let flag = |name: &str, value: &dyn std::fmt::Display| [format!("--{name}"), value.to_string()];
+    let mut arguments = vec!["up".to_owned()];
+    for [name, value] in [
+        flag("name", &record.name),
+        flag("state-dir", &layout.control_plane().display()),
+        flag("components", &record.binaries.components.display()),
+        flag("etcd", &members),
+        flag("api-servers", &replicas),
+        flag("controller-managers", &replicas),
+        flag("schedulers", &replicas),
+        flag("port", &record.port),
+        flag("advertise-address", &HUB_ADDRESS),
+        flag("service-subnet", &SERVICE_SUBNET),
+    ] {
+        arguments.extend([name, value]);
+    }
+    if let Some(monitor) = options.node_monitor {
+        let toleration = monitor.toleration.as_secs();
+        arguments.extend([
+            format!(
+                "--kube-controller-manager-argument=--node-monitor-grace-period={}s",
+                monitor.grace_period.as_secs()
+            ),
+            "--kube-controller-manager-argument=--node-monitor-period=1s".to_owned(),
+            format!("--kube-apiserver-argument=--default-not-ready-toleration-seconds={toleration}"),
+            format!("--kube-apiserver-argument=--default-unreachable-toleration-seconds={toleration}"),
+        ]);
+    }
+    if options.audit_denials {
+        let arguments_of_log = denials::arguments(layout);
+        arguments.extend(arguments_of_log.map(|argument| format!("--kube-apiserver-argument={argument}")));
+    }
+    if options.cloud {
+        arguments.extend([
+            "--cloud-controller-manager".to_owned(),
+            record.binaries.components.join(CLOUD_BINARY).display().to_string(),
+            "--cloud-controller-manager-argument=--cloud-provider=fake".to_owned(),
+            // Run no node controllers: the fake cloud does not know the nodes.
+            "--cloud-controller-manager-argument=--controllers=service-lb-controller".to_owned(),
+        ]);
+    }
+    ServiceSpecification::new(CONTROL_PLANE, record.binaries.pilothouse.join("pilothouse"), arguments)
+        .environment("PATH", SYSTEM_PATH)
+}
+
+fn volume_recycler(layout: &Layout, record: &Record) -> ServiceSpecification {
+    let arguments = ["volumes".to_owned(), layout.root.display().to_string()];
+    ServiceSpecification::new(VOLUME_RECYCLER, record.init(), arguments).environment("PATH", SYSTEM_PATH)
+}
