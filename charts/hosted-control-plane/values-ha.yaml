@@ -1,8 +1,9 @@
-# A control plane that survives the loss of any node: the default sizes written out, and what production adds to them.
+# A control plane that tolerates the loss of any one node. The replica counts are the defaults.
 pods:
-  # Two replicas on one node are lost with it. Only nodes that take Pods count, and each revision by itself: a drained or dead
-  # node, or the surge of a rollout, keeps nobody waiting; a node without room does. A member of etcd often stays where its
-  # volume was made.
+  # Require a component's replicas to run on different nodes. Drained and failed nodes are not
+  # counted, and each revision is spread separately, so neither blocks scheduling. A node without
+  # free capacity can leave a Pod pending. With local storage, an etcd member stays on the node that
+  # has its volume.
   spreadOverNodes: DoNotSchedule
 etcd:
   replicas: 3

@@ -1,6 +1,7 @@
-# One of each, for development: a lost Pod is waited for, and a node is not survived. Nothing here survives the loss of
-# etcd's Pod either: with `etcd.storage.emptyDir: false` (and a storage class) it does, and with `keepStateOnUninstall: true` an
-# uninstall, too.
+# One replica of each component, for development. Deleting the etcd Pod destroys the cluster.
+#
+# To keep data across Pod deletions, set `etcd.storage.emptyDir: false`. This needs a storage class.
+# To also keep data after an uninstall, set `keepStateOnUninstall: true`.
 keepStateOnUninstall: false
 etcd:
   replicas: 1
@@ -8,15 +9,15 @@ etcd:
   storage:
     emptyDir: true
     size: 2Gi
-  # More than the others: where many of these share too few processors, all of them wait for an etcd that gets no time.
+  # etcd requests the most CPU, because all other components stall when etcd is starved.
   resources:
     requests: {cpu: 100m, memory: 48Mi}
     limits: {memory: 512Mi}
 apiServer:
   replicas: 1
-  drain:
-    delaySeconds: 1
-    watchGraceSeconds: 5
+  shutdown:
+    delay: 1s
+    watchGracePeriod: 5s
   resources:
     requests: {cpu: 50m, memory: 256Mi}
     limits: {memory: 1Gi}

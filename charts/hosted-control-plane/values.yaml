@@ -1,383 +1,420 @@
-# Values of the chart hosted-control-plane. This file is the source of values.schema.json and of the table in README.md:
-# `cargo xtask chart generate` writes both. A comment `-- text` describes the value below it; a comment `@schema {…}`
-# refines its schema: JSON Schema keywords, `like: path` (same schema as another value), `open: true` (any keys); it ends with
-# its last brace.
+# Default values for the hosted-control-plane chart.
+#
+# The "management cluster" is the cluster in which you install this chart. The "hosted cluster" is
+# the cluster whose control plane this chart runs. Durations are written like 30s, 5m, 1h30m or 7d.
+#
+# For maintainers: `cargo xtask chart generate` builds values.schema.json and
+# docs/reference/values.md from the comments in this file. See xtask/src/chart/annotated.rs.
 
-# -- Set by Helm for all charts of a parent chart; nothing in it changes this chart.
+# -- Global values that Helm passes down from a parent chart. This chart ignores them.
 # @schema {type: object, open: true}
 global: {}
 
-# -- Name of the control plane, the prefix of all its objects: a DNS label of at most 30 characters. Empty: the release's name.
+# -- Name of the control plane, used as the prefix of all object names. Must be a DNS label of at
+# most 30 characters. Defaults to the release name.
 nameOverride: ""
 
-# -- Version of kube-apiserver, kube-controller-manager and kube-scheduler: 1.35.x, 1.36.x or 1.37.x. Changing it is an upgrade:
-# one minor version at a time, and none below what all API servers have run once; the supervisors refuse anything else.
+# -- Version of kube-apiserver, kube-controller-manager and kube-scheduler: 1.35.x, 1.36.x or
+# 1.37.x. Upgrade one minor version at a time. After all API servers have run a minor version, you
+# cannot downgrade below it.
 # @schema {pattern: '^[0-9]+\.[0-9]+\.[0-9]+$'}
 kubernetesVersion: 1.37.2
 
-# -- Whether `helm uninstall` leaves what a cluster cannot be had back without: etcd's volumes, CA and key Secrets, the
-# records of etcd and of the version. A later install under the same name is then the same cluster with the same data: with at least
-# as many etcd.replicas as before, or its members are no quorum; scale down afterwards. Must be false with etcd.storage.emptyDir: what
-# is kept would be kept without the data.
+# -- Keep the cluster's state on uninstall, so that a reinstall under the same name restores the
+# cluster. The state is etcd's volumes, the CA and key Secrets, and two record ConfigMaps. Reinstall
+# with at least as many `etcd.replicas` as before, or etcd has no quorum. Must be false if
+# `etcd.storage.emptyDir` is true.
 keepStateOnUninstall: true
 
-# Where images come from. Each component can name its own.
+# Image settings for all components. Each component's `image` can override the repository and tag.
 images:
-  # -- Registry and path of our images.
+  # -- Registry and path prefix of the Pilothouse images.
   # @schema {minLength: 1}
   pilothouse: docker.io/pilothouse
-  # -- Registry and path of upstream's Kubernetes images and of etcd.
+  # -- Registry and path prefix of the upstream Kubernetes and etcd images.
   # @schema {minLength: 1}
   kubernetes: registry.k8s.io
-  # -- When the kubelet pulls an image.
+  # -- Pull policy for all images.
   # @schema {enum: [IfNotPresent, Always, Never]}
   pullPolicy: IfNotPresent
-  # -- Names of Secrets with which images are pulled.
+  # -- Names of image pull Secrets.
   # @schema {items: {type: string, minLength: 1}}
   pullSecrets: []
-  # -- How our supervisors get into the Pods of upstream's images. InitContainer: each Pod copies its own into a volume, on any
-  # node. ImageVolume: our image is the volume, so that a Pod has one container less to start and nobody can write to it; needs
-  # containerd 2.1 or CRI-O 1.33 on every node.
+  # -- Method that adds the Pilothouse supervisor binary to Pods that run upstream images.
+  # `InitContainer` copies the binary into a volume and works on any node. `ImageVolume` mounts the
+  # supervisor image read-only and starts faster. It requires containerd 2.1 or CRI-O 1.33.
   # @schema {enum: [InitContainer, ImageVolume]}
-  supervisors: InitContainer
+  supervisorDelivery: InitContainer
 
-# The network inside the hosted cluster.
+# Network settings of the hosted cluster.
 network:
-  # -- Addresses of Services: one range, or one for each IP family. Cannot be changed later.
+  # -- CIDRs for Service IPs: one, or one per IP family. Cannot be changed after installation.
   # @schema {items: {type: string, pattern: '^[0-9a-fA-F.:]+/[0-9]+$'}, minItems: 1, maxItems: 2}
   serviceSubnets: [10.96.0.0/16]
-  # -- Addresses of Pods, in the order of serviceSubnets; nodes get their ranges from them. Empty: nodes are given none. Once there
-  # are nodes, change them only to ranges that hold the nodes' own: with others kube-controller-manager does not run.
+  # -- CIDRs from which each node gets its Pod CIDR. List the IP families in the same order as in
+  # `serviceSubnets`. An empty list disables Pod CIDR allocation. If you change this value, it must
+  # still contain the Pod CIDRs of all existing nodes, or kube-controller-manager fails to start.
   # @schema {items: {type: string, pattern: '^[0-9a-fA-F.:]+/[0-9]+$'}, maxItems: 2}
   podSubnets: [10.244.0.0/16]
-  # -- DNS domain inside the hosted cluster.
+  # -- DNS domain of the hosted cluster.
   # @schema {pattern: '^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?(\.[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$'}
   dnsDomain: cluster.local
 
-# -- Feature gates of kube-apiserver, kube-controller-manager and kube-scheduler: name to true or false.
+# -- Feature gates for kube-apiserver, kube-controller-manager and kube-scheduler, for example
+# `{ContextualLogging: true}`.
 # @schema {open: boolean}
 featureGates: {}
 
 logging:
-  # -- What our processes log: a level (off, error, warn, info, debug, trace), or a level and those of single crates such as
-  # `info,supervision=debug`.
+  # -- Log level of the Pilothouse processes: off, error, warn, info, debug or trace. You can add
+  # levels for single Rust crates, for example `info,supervisor_lifecycle=debug`.
   # @schema {pattern: '^([A-Za-z0-9_:]+=)?(off|error|warn|info|debug|trace)(,([A-Za-z0-9_:]+=)?(off|error|warn|info|debug|trace))*$'}
   level: info
-  # -- How log lines of our processes look.
+  # -- Log format of the Pilothouse processes: json or text.
   # @schema {enum: [json, text]}
   format: json
 
-# Every Pod of the control plane; the Pod of `helm test` takes from it on which nodes it may run. Each component's own `pod` has
-# the same keys: what is not empty there wins, and maps such as labels are merged key by key. So a component can replace what is
-# set here, but not unset it.
+# Settings for all control plane Pods. The `helm test` Pod uses only the scheduling settings.
+#
+# Each component has a `pod` value with the same keys. Non-empty values there override the values
+# here, and maps such as labels are merged. A component cannot unset a value that is set here.
 pods:
-  # -- Labels of Pods, beside the recommended ones.
+  # -- Additional Pod labels.
   # @schema {open: string}
   labels: {}
-  # -- Annotations of Pods.
+  # -- Additional Pod annotations.
   # @schema {open: string}
   annotations: {}
-  # -- Labels that a node must have.
+  # -- Node selector for the Pods.
   # @schema {open: string}
   nodeSelector: {}
-  # -- Affinity of Pods, as in a Pod's specification.
+  # -- Affinity rules for the Pods, in the format of a Pod spec.
   # @schema {open: true}
   affinity: {}
-  # -- Tolerations of Pods, as in a Pod's specification.
+  # -- Additional tolerations for the Pods, in the format of a Pod spec.
   # @schema {items: {type: object}}
   tolerations: []
-  # -- Priority class of Pods. A control plane's should be above that of ordinary workloads.
+  # -- Priority class of the Pods. Use a higher priority than your ordinary workloads have.
   priorityClassName: ""
-  # -- How strictly Pods of a component are spread over nodes.
+  # -- Policy for spreading a component's replicas across nodes: `ScheduleAnyway` (preferred),
+  # `DoNotSchedule` (required) or `None`.
   # @schema {enum: [ScheduleAnyway, DoNotSchedule, None]}
   spreadOverNodes: ScheduleAnyway
-  # -- How strictly Pods of a component are spread over zones.
+  # -- Policy for spreading a component's replicas across zones: `ScheduleAnyway` (preferred),
+  # `DoNotSchedule` (required) or `None`.
   # @schema {enum: [ScheduleAnyway, DoNotSchedule, None]}
   spreadOverZones: ScheduleAnyway
-  # -- Runtime class of Pods.
+  # -- Runtime class of the Pods.
   runtimeClassName: ""
-  # -- Further volumes, as in a Pod's specification.
+  # -- Additional volumes, in the format of a Pod spec.
   # @schema {items: {type: object}}
   volumes: []
-  # -- Where the component's container mounts them.
+  # -- Additional volume mounts for the main container.
   # @schema {items: {type: object}}
   volumeMounts: []
-  # -- Further init containers, as in a Pod's specification; with `restartPolicy: Always` they are sidecars that outlive the drain.
+  # -- Additional init containers. Set `restartPolicy: Always` for a sidecar that keeps running
+  # until the main container has shut down.
   # @schema {items: {type: object}}
   initContainers: []
 
-# -- Annotations of ServiceAccounts.
+# -- Annotations for all ServiceAccounts.
 # @schema {open: string}
 serviceAccountAnnotations: {}
 
-# -- Seconds that stateless Pods stay bound to a node that is not ready or unreachable, before another node gets them.
-# @schema {minimum: 0}
-nodeFailureSeconds: 30
+# -- Time that a Pod stays on a not-ready or unreachable node before it is evicted. Does not apply
+# to etcd.
+# @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+nodeFailureToleration: 30s
 
-# -- IP families of Services in the management cluster. Empty: that cluster's default.
+# -- IP family policy of the chart's Services. Defaults to the management cluster's default.
 # @schema {enum: ["", SingleStack, PreferDualStack, RequireDualStack]}
 ipFamilyPolicy: ""
 
-# -- Address on which processes listen in their Pods; `::` on an IPv6 or dual-stack management cluster.
+# -- Address that the components listen on. Use `::` if the management cluster is IPv6 or
+# dual-stack.
 # @schema {enum: ["0.0.0.0", "::"]}
 listenAddress: 0.0.0.0
 
 etcd:
-  # -- Members: 1, 3 or 5. Three survive the loss of one, five of two.
+  # -- Number of etcd members: 1, 3 or 5. Three members tolerate one failure, and five tolerate two.
   # @schema {enum: [1, 3, 5]}
   replicas: 3
-  # -- Version of etcd: 3.6.x or 3.7.x. Changing it is an upgrade, refused by the supervisors below the cluster's version.
+  # -- Version of etcd: 3.6.x or 3.7.x. You cannot downgrade below etcd's current cluster version.
   # @schema {pattern: '^[0-9]+\.[0-9]+\.[0-9]+$'}
   version: 3.7.3
   image:
-    # -- Repository of the image. Empty: by `images`.
+    # -- Image repository. Defaults to the component's image in the registry set under `images`.
     repository: ""
-    # -- Tag of the image. Empty: by the component's version.
+    # -- Image tag. Defaults to the component's version.
     tag: ""
-    # -- Digest of the image (sha256:…); wins over the tag.
+    # -- Image digest (`sha256:...`). Takes precedence over the tag.
     # @schema {pattern: '^(sha256:[0-9a-f]{64})?$'}
     digest: ""
-  # -- Image of our supervisor (see `images.supervisors`).
+  # -- Override the image of the etcd supervisor.
   # @schema {like: etcd.image}
   supervisorImage: {repository: "", tag: "", digest: ""}
   storage:
-    # -- Size of a member's volume. An install does not grow volumes that were kept: etcd.quota must fit the size they have. Growing
-    # one: see below.
+    # -- Size of each member's volume. Changing this value does not resize existing volumes. See
+    # "Expand etcd's volumes" in the chart's README.
     # @schema {pattern: '^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$'}
     size: 10Gi
-    # -- Storage class of the volumes. Empty: the cluster's default. Cannot be changed later.
+    # -- Storage class of the volumes. Defaults to the management cluster's default class. Cannot be
+    # changed after installation.
     className: ""
-    # -- For development only: no volume, the data goes with the Pod. With one member that is the whole cluster. Needs
-    # keepStateOnUninstall: false. Cannot be changed later.
+    # -- Store data in an emptyDir instead of a persistent volume. For development only: deleting a
+    # Pod deletes its data. Requires `keepStateOnUninstall: false`. Cannot be changed after
+    # installation.
     emptyDir: false
-  # -- Size of the database at which etcd takes no more writes: at most 80 % of the volume, and 400Mi less than it. Up to 40 % of
-  # the volume a full file can be rewritten beside itself.
+  # -- Database size at which etcd rejects writes. It must leave 20% of the volume free, and at
+  # least 400Mi. Stay below 40% of the volume to leave space for defragmenting a full database.
   # @schema {pattern: '^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$'}
   quota: 4Gi
-  # Rewriting of members' database files, which never shrink by themselves: one member at a time, the leader last.
+  # etcd's database file only shrinks when it is defragmented. Members are defragmented one at a
+  # time, the leader last.
   defragmentation:
-    # -- Whether it is done without a hand, before the quota is reached. A file that reached the quota is rewritten anyway.
+    # -- Defragment automatically before the database reaches its quota. A database that has reached
+    # its quota is defragmented even if this is false.
     enabled: true
-    # -- Percent of a file that must be free. From 80 % of the quota on 10 % are enough.
+    # -- Minimum percentage of the database file that must be reclaimable to trigger
+    # defragmentation. When the file reaches 80% of the quota, 10% is enough.
     # @schema {minimum: 1, maximum: 99}
-    freePercent: 50
-    # -- And at least so much, but for a file near its quota.
+    minFreePercent: 50
+    # -- Minimum reclaimable space that triggers defragmentation. Ignored near the quota.
     # @schema {pattern: '^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$'}
-    freeBytes: 100Mi
-    # -- Seconds for which all members must have served before the next file is rewritten.
-    # @schema {minimum: 6}
-    settleSeconds: 30
-  # -- Port of etcd's metrics over plain HTTP, without any object in them (`--listen-metrics-urls`). 0: only with a client
-  # certificate on port 2381.
+    minFreeBytes: 100Mi
+    # -- Time that all members must be healthy before the next member is defragmented. At least 6s.
+    # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+    settleTime: 30s
+  # -- Port on which etcd serves its metrics over plain HTTP. The port exposes no stored data. If 0,
+  # metrics are only available on port 2381, which requires a client certificate.
   # @schema {minimum: 0, maximum: 65535}
   metricsPort: 0
-  # -- Seconds from the deletion of a member's Pod to SIGKILL: 35 s for etcd's own stop, the rest to hold back while the
-  # stop would break the quorum.
+  # -- Termination grace period of etcd Pods, at least 45. Stopping etcd takes up to 35 seconds. A
+  # member uses the remaining time to delay its shutdown while stopping would break quorum.
   # @schema {minimum: 1}
   terminationGracePeriodSeconds: 120
-  # -- Resources of the component's container, and of the one that installs our supervisor before it. A memory limit sets GOMEMLIMIT to
-  # 90 % of it.
+  # -- Resources of the etcd container and its init container. GOMEMLIMIT is set to 90% of the
+  # memory limit.
   # @schema {open: true}
   resources:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 2Gi}
-  # -- Further arguments of the upstream binary, each `--flag=value`.
+  # -- Additional arguments for etcd, each written as `--flag=value`.
   # @schema {items: {type: string, pattern: '^--'}}
   extraArgs: []
-  # -- Further environment variables of the component's container, as in a container's specification.
+  # -- Additional environment variables, in the format of a container spec.
   # @schema {items: {type: object, required: [name]}}
   extraEnv: []
-  # -- As `pods`, for this component.
+  # -- Override `pods` settings for etcd.
   # @schema {like: pods}
   pod: {}
 
 apiServer:
-  # -- Replicas of kube-apiserver.
+  # -- Number of kube-apiserver replicas.
   # @schema {minimum: 1, maximum: 16}
   replicas: 2
-  # -- Image of kube-apiserver.
+  # -- Override the kube-apiserver image.
   # @schema {like: etcd.image}
   image: {repository: "", tag: "", digest: ""}
-  # -- Image of our supervisor.
+  # -- Override the image of the kube-apiserver supervisor.
   # @schema {like: etcd.image}
   supervisorImage: {repository: "", tag: "", digest: ""}
   service:
-    # -- Type of the Service by which clients reach the API servers.
+    # -- Type of the Service that exposes the API servers: ClusterIP, NodePort or LoadBalancer.
     # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
     type: ClusterIP
-    # -- Annotations of the Service, for load balancers.
+    # -- Annotations for the Service, for example to configure a load balancer.
     # @schema {open: string}
     annotations: {}
-    # -- Class of the load balancer; only with type LoadBalancer, and not to be changed while it is that.
+    # -- Load balancer class. Requires type LoadBalancer. Cannot be changed while the Service has
+    # that type.
     loadBalancerClass: ""
-    # -- Source ranges that the load balancer lets through; only with type LoadBalancer.
+    # -- Client CIDRs that the load balancer allows. Requires type LoadBalancer.
     # @schema {items: {type: string}}
     loadBalancerSourceRanges: []
-    # -- Port on every node; needed with type NodePort, since clients are told it. 0: any.
+    # -- Node port of the Service. Required for type NodePort. For type LoadBalancer, 0 lets
+    # Kubernetes choose a port.
     # @schema {minimum: 0, maximum: 65535}
     nodePort: 0
-    # -- Whether a client's address is kept (Local) or any node forwards (Cluster). Empty: Kubernetes' default.
+    # -- External traffic policy of the Service: Cluster or Local. Local preserves client IPs.
+    # Defaults to the Kubernetes default.
     # @schema {enum: ["", Cluster, Local]}
     externalTrafficPolicy: ""
-  # -- Names or addresses, with or without `:port`, by which clients outside reach the API servers: they get into the
-  # certificates, the first one into the kubeconfig. The addresses among them, else what the names resolve to, are the
-  # endpoints of the Service `kubernetes` in the hosted cluster, all with the port of the first. Needed with type NodePort.
-  # Empty: the load balancer's address, else the Service's DNS name, and its address.
+  # -- Host names or IPs that external clients use to reach the API servers, each with an optional
+  # `:port`. Required for type NodePort. Defaults to the load balancer's address, or to the Service
+  # if there is no load balancer. All entries are added to the serving certificates. The kubeconfig
+  # uses the first entry. The IPs become the endpoints of the hosted cluster's `kubernetes` Service.
+  # If you list no IPs, the host names are resolved instead. Only entries with the same port as the
+  # first endpoint become endpoints.
   # @schema {items: {
   #   type: string,
   #   pattern: '^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?$',
   #   maxLength: 259}}
   externalAddresses: []
-  # -- Further names and addresses in the API servers' certificates. No wildcards.
+  # -- Additional host names and IPs for the API servers' serving certificates. Wildcards are not
+  # supported.
   # @schema {items: {
   #   type: string,
   #   pattern: '^([0-9a-fA-F:]+|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)$',
   #   maxLength: 253}}
-  certificateNames: []
-  # -- Issuers of ServiceAccount tokens; the first one signs, further ones are only accepted.
+  certSANs: []
+  # -- Accepted issuers of ServiceAccount tokens. New tokens use the first issuer.
   # @schema {items: {type: string, pattern: '^https?://'}, minItems: 1}
   serviceAccountIssuers: [https://kubernetes.default.svc]
-  # -- Entries of the `jwt` list of Kubernetes' AuthenticationConfiguration. Changes need no restart; a list that kube-apiserver
-  # refuses is told by an Event.
+  # -- JWT (OIDC) authenticators, in the format of the `jwt` list of an AuthenticationConfiguration.
+  # Changes apply without a restart. If kube-apiserver rejects the list, an Event reports the error.
   # @schema {items: {type: object, required: [issuer, claimMappings]}}
   jwtAuthenticators: []
   audit:
-    # -- Whether requests are recorded, to standard output of the API servers.
+    # -- Write an audit log to the API servers' stdout.
     enabled: false
-    # -- Which: the `rules` of an audit policy (audit.k8s.io/v1).
+    # -- Rules of the audit policy (audit.k8s.io/v1).
     # @schema {minItems: 1, items: {
     #   type: object, required: [level], properties: {level: {enum: [None, Metadata, Request, RequestResponse]}}}}
     rules: [{level: Metadata}]
-    # -- Stages that are left out everywhere.
+    # -- Request stages that are never logged.
     # @schema {items: {enum: [RequestReceived, ResponseStarted, ResponseComplete, Panic]}}
     omitStages: [RequestReceived]
-  drain:
-    # -- Seconds from SIGTERM until new requests are refused: what load balancers and kube-proxies need to notice.
-    # Empty: 15 behind a ClusterIP, 30 behind NodePort and LoadBalancer.
-    # @schema {type: [integer, "null"], minimum: 0, maximum: 600}
-    delaySeconds:
-    # -- Seconds within which open watches are ended; kube-apiserver mostly takes less than one.
-    # @schema {minimum: 1, maximum: 600}
-    watchGraceSeconds: 25
-    # -- Whether a draining API server answers 429 with Retry-After instead of refusing connections.
+  shutdown:
+    # -- Time that an API server keeps accepting requests after SIGTERM, so that load balancers and
+    # kube-proxy can remove it first. At most 10m. Defaults to 15s for Service type ClusterIP, and
+    # to 30s for the other types.
+    # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
+    delay: ""
+    # -- Longest time to spend closing open watches, from 1s to 10m. Closing them usually takes less
+    # than a second.
+    # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+    watchGracePeriod: 25s
+    # -- After the delay, answer new requests with 429 and Retry-After instead of rejecting the
+    # connection.
     sendRetryAfter: false
-  # -- Seconds from a crash to the next start, at least. Empty: 2 with several replicas, so that probes and the Service have left
-  # the replica out before it refuses requests with 403, its caches still empty; 0 with one.
-  # @schema {type: [integer, "null"], minimum: 0, maximum: 60}
-  pauseAfterCrashSeconds:
-  # -- Seconds from the deletion of a Pod to SIGKILL. Empty: delay + max(60, watch grace) + 10.
+  # -- Minimum time before a crashed API server is restarted, at most 1m. A starting API server
+  # answers 403 until its caches are filled, so the Service needs time to remove it first. Defaults
+  # to 2s, or to 0s if there is only one replica.
+  # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
+  minRestartDelay: ""
+  # -- Termination grace period of API server Pods. Defaults to the time that a shutdown needs:
+  # `shutdown.delay` + max(60s, `shutdown.watchGracePeriod`) + 10s.
   # @schema {type: [integer, "null"], minimum: 1}
   terminationGracePeriodSeconds:
-  # -- Share of requests, 0 to 0.02, after which a client connects anew, so that load spreads; only with several replicas.
+  # -- Fraction of requests, from 0 to 0.02, after which the API server asks the client to
+  # reconnect. This rebalances clients across replicas. Ignored if there is only one replica.
   # @schema {type: number, minimum: 0, maximum: 0.02}
   goawayChance: 0.001
-  # -- As etcd.resources.
+  # -- Resources of the kube-apiserver container and its init container. GOMEMLIMIT is set to 90% of
+  # the memory limit.
   # @schema {like: etcd.resources}
   resources:
     requests: {cpu: 250m, memory: 384Mi}
     limits: {memory: 2Gi}
-  # -- As etcd.extraArgs.
+  # -- Additional arguments for kube-apiserver, each written as `--flag=value`.
   # @schema {like: etcd.extraArgs}
   extraArgs: []
-  # -- As etcd.extraEnv.
+  # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
   extraEnv: []
-  # -- As `pods`, for this component.
+  # -- Override `pods` settings for kube-apiserver.
   # @schema {like: pods}
   pod: {}
 
 controllerManager:
-  # -- Replicas of kube-controller-manager; one of them leads.
+  # -- Number of kube-controller-manager replicas. One replica is elected leader.
   # @schema {minimum: 1, maximum: 8}
   replicas: 2
-  # -- Image of kube-controller-manager.
+  # -- Override the kube-controller-manager image.
   # @schema {like: etcd.image}
   image: {repository: "", tag: "", digest: ""}
-  # -- Image of our supervisor.
+  # -- Override the image of the kube-controller-manager supervisor.
   # @schema {like: etcd.image}
   supervisorImage: {repository: "", tag: "", digest: ""}
-  # -- As etcd.resources.
+  # -- Resources of the kube-controller-manager container and its init container. GOMEMLIMIT is set
+  # to 90% of the memory limit.
   # @schema {like: etcd.resources}
   resources:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 1Gi}
-  # -- As etcd.extraArgs.
+  # -- Additional arguments for kube-controller-manager, each written as `--flag=value`.
   # @schema {like: etcd.extraArgs}
   extraArgs: []
-  # -- As etcd.extraEnv.
+  # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
   extraEnv: []
-  # -- As `pods`, for this component.
+  # -- Override `pods` settings for kube-controller-manager.
   # @schema {like: pods}
   pod: {}
 
 scheduler:
-  # -- Replicas of kube-scheduler; one of them leads.
+  # -- Number of kube-scheduler replicas. One replica is elected leader.
   # @schema {minimum: 1, maximum: 8}
   replicas: 2
-  # -- Image of kube-scheduler.
+  # -- Override the kube-scheduler image.
   # @schema {like: etcd.image}
   image: {repository: "", tag: "", digest: ""}
-  # -- Image of our supervisor.
+  # -- Override the image of the kube-scheduler supervisor.
   # @schema {like: etcd.image}
   supervisorImage: {repository: "", tag: "", digest: ""}
-  # -- As etcd.resources.
+  # -- Resources of the kube-scheduler container and its init container. GOMEMLIMIT is set to 90% of
+  # the memory limit.
   # @schema {like: etcd.resources}
   resources:
     requests: {cpu: 50m, memory: 96Mi}
     limits: {memory: 512Mi}
-  # -- As etcd.extraArgs. A file that is given by `--config`, for scheduler profiles, needs
-  # `clientConnection: {kubeconfig: /run/pilothouse/configuration/kubeconfig}`.
+  # -- Additional arguments for kube-scheduler, each written as `--flag=value`. If you pass
+  # `--config`, the file must set `clientConnection.kubeconfig` to
+  # `/run/pilothouse/configuration/kubeconfig`.
   # @schema {like: etcd.extraArgs}
   extraArgs: []
-  # -- As etcd.extraEnv.
+  # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
   extraEnv: []
-  # -- As `pods`, for this component.
+  # -- Override `pods` settings for kube-scheduler.
   # @schema {like: pods}
   pod: {}
 
 cloudControllerManager:
-  # -- Whether the hosted cluster has a cloud controller manager. Its cloud's configuration comes by `pod.volumes`,
+  # -- Run a cloud controller manager. Pass your cloud provider's configuration with `pod.volumes`,
   # `pod.volumeMounts` and `extraArgs`.
   enabled: false
-  # -- Replicas; one of them leads.
+  # -- Number of cloud-controller-manager replicas. One replica is elected leader.
   # @schema {minimum: 1, maximum: 8}
   replicas: 2
-  # -- Image of the cloud controller manager, with its repository and a tag or digest; built on k8s.io/cloud-provider.
+  # -- Image of your cloud provider's controller manager, which must be built on
+  # k8s.io/cloud-provider. Requires a repository, and a tag or digest.
   # @schema {like: etcd.image}
   image: {repository: "", tag: "", digest: ""}
-  # -- Path of its binary inside the image, such as /bin/cloud-controller-manager.
+  # -- Path of the binary in the image, for example `/bin/cloud-controller-manager`. Required.
   # @schema {pattern: '^(/.+)?$'}
   command: ""
-  # -- Image of our supervisor.
+  # -- Override the image of the cloud-controller-manager supervisor.
   # @schema {like: etcd.image}
   supervisorImage: {repository: "", tag: "", digest: ""}
-  # -- As etcd.resources.
+  # -- Resources of the cloud-controller-manager container and its init container. GOMEMLIMIT is set
+  # to 90% of the memory limit.
   # @schema {like: etcd.resources}
   resources:
     requests: {cpu: 50m, memory: 96Mi}
     limits: {memory: 512Mi}
-  # -- As etcd.extraArgs.
+  # -- Additional arguments for cloud-controller-manager, each written as `--flag=value`.
   # @schema {like: etcd.extraArgs}
   extraArgs: []
-  # -- As etcd.extraEnv.
+  # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
   extraEnv: []
-  # -- As `pods`, for this component.
+  # -- Override `pods` settings for cloud-controller-manager.
   # @schema {like: pods}
   pod: {}
 
-# The only holder of CA keys. It may be away for a day without any effect on what runs; new Pods need it.
+# The certificate-authority holds the CA keys and issues all certificates. New Pods need it to
+# start. Running Pods tolerate an outage of one day.
 certificateAuthority:
-  # -- Replicas; all of them sign.
+  # -- Number of certificate-authority replicas. All replicas issue certificates.
   # @schema {minimum: 1, maximum: 8}
   replicas: 2
-  # -- Image of certificate-authority.
+  # -- Override the certificate-authority image.
   # @schema {like: etcd.image}
   image: {repository: "", tag: "", digest: ""}
-  # -- How long certificates live, by profile, such as `etcd-server: 72h`: at least 10s, and 12m where client-go reads them.
-  # For tests; the defaults are right.
+  # -- Override certificate lifetimes by profile, for example `etcd-server: 72h`. Intended for
+  # tests. The minimum is 10s, or 12m for client certificates that client-go reloads.
   # @schema {
   #   propertyNames: {enum: [
   #     etcd-server, etcd-peer, etcd-member-client,
@@ -386,111 +423,125 @@ certificateAuthority:
   #     cloud-controller-manager-client, cloud-controller-manager-serving, cluster-bootstrap-client, administrator,
   #     certificate-authority-serving, node-client, node-serving, kube-proxy-client]},
   #   open: string,
-  #   additionalProperties: {type: string, pattern: '^[0-9]{1,6}[smhd]$'}}
+  #   additionalProperties: {type: string, pattern: '^([0-9]{1,6}[smhd]){1,4}$'}}
   lifetimes: {}
-  # Keys that several components share, and CAs, replaced while everything runs: see docs/operations/key-rotation.md.
+  # Rotate keys and CAs without downtime. See docs/operations/key-rotation.md.
   rotation:
-    # -- Number of the key that signs tokens of service accounts. Raise it by one to replace the key; it never goes back.
+    # -- Generation of the key that signs ServiceAccount tokens. Increase it by one to rotate the
+    # key. It cannot be decreased.
     # @schema {minimum: 1, maximum: 1000000}
     serviceAccountKey: 1
-    # -- How long a new key is known before anybody signs with it: for those outside who check tokens by a copy of the API
-    # servers' /openid/v1/jwks. Empty: 2h, or no time while the first of apiServer.serviceAccountIssuers is the default. Read
-    # anew whenever it changes.
-    # @schema {pattern: '^([0-9]{1,6}[smhd])?$'}
+    # -- Time that a new ServiceAccount key is published before it signs tokens. This lets external
+    # verifiers refresh their copy of `/openid/v1/jwks`. Defaults to 2h if you use a custom issuer,
+    # and to 0s otherwise. You can change it during a rotation.
+    # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
     serviceAccountKeyNotice: ""
-    # -- How long the old key is trusted after nobody signs with it any more: at least as long as the tokens in use live.
-    # kubelet renews those of Pods after 24 hours at the latest.
-    # @schema {pattern: '^[0-9]{1,6}[smhd]$'}
+    # -- Time that the old ServiceAccount key stays trusted after it stops signing. Set it to at
+    # least the lifetime of your tokens. The kubelet renews a Pod's token within 24 hours.
+    # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
     serviceAccountKeyOverlap: 25h
-    # -- Number of the key that seals Secrets in etcd. Raise it by one to replace the key and write every Secret anew.
+    # -- Generation of the key that encrypts Secrets in etcd. Increase it by one to rotate the key
+    # and re-encrypt all Secrets.
     # @schema {minimum: 1, maximum: 1000000}
     encryptionKey: 1
-    # -- Number of the CAs of the cluster, of etcd, of its peers and of the front proxy. Raise it by one to replace all four;
-    # it never goes back. Kubeconfigs and nodes outside need the new one in time.
+    # -- Generation of the four CAs: cluster, etcd, etcd peer and front proxy. Increase it by one to
+    # rotate all four. It cannot be decreased. You must update external kubeconfigs and nodes during
+    # the overlap.
     # @schema {minimum: 1, maximum: 1000000}
     certificateAuthorities: 1
-    # -- How long new CAs are known before they sign, and old ones are trusted after nobody inside needs them any more: the
-    # time to hand new bundles and certificates to clients outside. Read anew whenever it changes.
-    # @schema {pattern: '^[0-9]{1,6}[smhd]$'}
+    # -- Time for you to update external clients during a CA rotation. The rotation waits this long
+    # twice: before the new CAs start signing, and before the old CAs are removed. You can change it
+    # during a rotation.
+    # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
     certificateAuthorityOverlap: 7d
-  # -- As etcd.resources.
+  # -- Resources of the certificate-authority container.
   # @schema {like: etcd.resources}
   resources:
     requests: {cpu: 10m, memory: 16Mi}
     limits: {memory: 64Mi}
-  # -- As etcd.extraEnv.
+  # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
   extraEnv: []
-  # -- As `pods`, for this component.
+  # -- Override `pods` settings for certificate-authority.
   # @schema {like: pods}
   pod: {}
 
-# Keeps in place what the hosted cluster needs inside: roles, the endpoints of the Service `kubernetes`.
+# cluster-bootstrap maintains required objects in the hosted cluster, such as RBAC roles and the
+# endpoints of the `kubernetes` Service.
 clusterBootstrap:
-  # -- Replicas.
+  # -- Number of cluster-bootstrap replicas.
   # @schema {minimum: 1, maximum: 8}
   replicas: 1
-  # -- Image of cluster-bootstrap.
+  # -- Override the cluster-bootstrap image.
   # @schema {like: etcd.image}
   image: {repository: "", tag: "", digest: ""}
-  # -- As etcd.resources.
+  # -- Resources of the cluster-bootstrap container.
   # @schema {like: etcd.resources}
   resources:
     requests: {cpu: 10m, memory: 16Mi}
     limits: {memory: 64Mi}
-  # -- As etcd.extraEnv.
+  # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
   extraEnv: []
-  # -- As `pods`, for this component.
+  # -- Override `pods` settings for cluster-bootstrap.
   # @schema {like: pods}
   pod: {}
 
-# -- Whether PodDisruptionBudgets let drains take one Pod of a component at a time. etcd has none with one member.
+# -- Create PodDisruptionBudgets that let a node drain evict one Pod per component at a time. A
+# single-member etcd gets no budget.
 podDisruptionBudgets: true
 
 networkPolicies:
-  # -- Whether NetworkPolicies let only those in who need to get in.
+  # -- Create NetworkPolicies that allow only the ingress traffic that each component needs.
   enabled: true
-  # -- Who may reach the API servers beside the control plane itself, as `from` of a NetworkPolicy. Empty: everybody.
+  # -- Clients that may reach the API servers, in the format of a NetworkPolicy `from` list. An
+  # empty list allows all clients. The control plane's own Pods are always allowed.
   # @schema {items: {type: object}}
   apiServerFrom: []
-  # -- Who may read metrics, as `from` of a NetworkPolicy. Empty: nobody.
+  # -- Clients that may scrape metrics, in the format of a NetworkPolicy `from` list. An empty list
+  # allows no clients.
   # @schema {items: {type: object}}
   metricsFrom: []
   egress:
-    # -- Whether what Pods may reach is limited too: to each other, DNS and what `to` names.
+    # -- Restrict egress traffic to the control plane's own Pods, DNS and the destinations in `to`.
     enabled: false
-    # -- Ports of the management cluster's DNS Pods: policies see those, not the Service's. OpenShift: 5353.
+    # -- Ports that the management cluster's DNS Pods listen on. Use the Pod port, not the Service
+    # port. On OpenShift, use 5353.
     # @schema {items: {type: integer, minimum: 1, maximum: 65535}, minItems: 1}
     dnsPorts: [53]
-    # -- The management cluster's API (the addresses behind its Service), nodes, webhooks, identity providers: `egress`
-    # entries of a NetworkPolicy.
+    # -- Additional NetworkPolicy `egress` rules. You must allow the endpoint IPs of the management
+    # cluster's API server. Also allow your nodes, webhooks and identity providers.
     # @schema {items: {type: object}}
     to: []
 
 podMonitor:
-  # -- Whether a PodMonitor (monitoring.coreos.com/v1) is made for the metrics of our processes, and of etcd if it has a
-  # metricsPort. `networkPolicies.metricsFrom` must let Prometheus in.
+  # -- Create a Prometheus Operator PodMonitor for the Pilothouse metrics. It also scrapes etcd if
+  # `etcd.metricsPort` is set. Allow Prometheus in `networkPolicies.metricsFrom`.
   enabled: false
-  # -- Further labels of it, by which a Prometheus finds it.
+  # -- Additional labels for the PodMonitor, for example to match the selector of your Prometheus.
   # @schema {open: string}
   labels: {}
-  # -- Time between two scrapes.
+  # -- Scrape interval, in seconds or minutes.
   # @schema {pattern: '^[0-9]+(s|m)$'}
   interval: 30s
-  # -- Secret with `tls.crt` and `tls.key` of a client that may get /metrics in the hosted cluster, to scrape its API
-  # servers and controllers as well: see below. Empty: they are left alone.
+  # -- Name of a TLS Secret with a client certificate that may read `/metrics` in the hosted
+  # cluster. If set, the PodMonitor also scrapes the API servers, controller managers and
+  # schedulers. See "Scrape metrics" in the chart's README.
   clientCertificateSecret: ""
 
-# `helm test`
+# Settings for `helm test`.
 test:
-  # -- Image with kubectl as its entry point.
+  # -- Override the kubectl image. kubectl must be the image's entrypoint and on its PATH.
   # @schema {like: etcd.image}
   image: {repository: "", tag: "", digest: ""}
-  # -- Seconds that each of its steps may take.
-  # @schema {minimum: 1}
-  timeoutSeconds: 60
-  # -- Resources of each of its containers.
+  # -- Timeout for the whole test, including the wait for the control plane to start. If you
+  # increase it, also pass `--timeout` to `helm test`.
+  # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+  timeout: 5m
+  # -- Timeout for each check that runs after the API server is available.
+  # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+  stepTimeout: 2m
+  # -- Resources of each test container.
   # @schema {like: etcd.resources}
   resources:
     requests: {cpu: 10m, memory: 32Mi}

@@ -1,8 +1,8 @@
-# Registry and tag of Pilothouse's images.
+# Registry and tag of the Pilothouse images.
 pilothouse:
   registry: docker.io/pilothouse
   tag: 0.1.0
-# Any unmodified upstream images.
+# Unmodified upstream images.
 images:
   etcd: registry.k8s.io/etcd:3.7.3-0
   apiServer: registry.k8s.io/kube-apiserver:v1.37.2
@@ -10,7 +10,7 @@ pullPolicy: IfNotPresent
 etcd:
   replicas: 1
   storage: 1Gi
-  # Of which the database may take so much.
+  # Database size at which etcd rejects writes. Must be smaller than the volume.
   quotaBytes: 536870912
 apiServer:
   replicas: 1

@@ -1,6 +1,7 @@
-{{/* Where clients outside reach the API servers. */}}
+{{/* Addresses that external clients use to reach the API servers. */}}
 
-{{/* The external addresses, a list of HOST:PORT. Without a port: the node port, else 6443: context. */}}
+{{/* The external addresses, as a YAML list of HOST:PORT. The port defaults to the node port for a
+     NodePort Service, and to 6443 otherwise. Argument: context. */}}
 {{- define "pilothouse.externalAddresses" -}}
 {{- $port := eq .Values.apiServer.service.type "NodePort" | ternary (int .Values.apiServer.service.nodePort) 6443 -}}
 {{- $addresses := list -}}
@@ -10,14 +11,15 @@
 {{ toYaml $addresses }}
 {{- end }}
 
-{{/* The host of HOST:PORT, an IPv6 address without its brackets: address. */}}
+{{/* The host part of HOST:PORT, without the brackets of an IPv6 address. Argument: address. */}}
 {{- define "pilothouse.externalHost" -}}
 {{ regexReplaceAll ":[0-9]+$" . "" | trimPrefix "[" | trimSuffix "]" }}
 {{- end }}
 
-{{/* What Pods of the hosted cluster find as endpoints of the Service `kubernetes`: the external addresses that are IPs, else what
-     the names among them resolve to; all with the port of the first, since endpoints have one; none: the address of our own
-     Service. One that is this machine to everybody is for whoever forwards a port, and no endpoint: context. */}}
+{{/* Flags that set the endpoints of the hosted cluster's `kubernetes` Service. Argument: context.
+     The endpoints are the external IPs, or else the external host names, or else the chart's own
+     Service. All endpoints share one port, so entries whose port differs from the first are
+     skipped. Loopback addresses are skipped too: they are only useful for port forwarding. */}}
 {{- define "pilothouse.endpointArguments" -}}
 {{- $ports := dict -}}
 {{- $hosts := dict "--endpoint-address" list "--endpoint-name" list -}}
@@ -40,19 +42,20 @@
 {{- end }}
 {{- end }}
 
-{{/* What is wrong with an external address, or nothing; the form of names is in the schema. The last ones are those that
-     Kubernetes refuses as endpoints: HOST or HOST:PORT. */}}
-{{- define "pilothouse.externalAddressFault" -}}
+{{/* Describes why an external address is invalid, or returns nothing. The schema checks the syntax
+     of host names. The last case covers IPs that Kubernetes rejects as endpoints.
+     Argument: HOST or HOST:PORT. */}}
+{{- define "pilothouse.externalAddressError" -}}
 {{- $host := include "pilothouse.externalHost" . -}}
 {{- $port := regexFind ":[0-9]+$" . | trimPrefix ":" -}}
-{{- $six := contains ":" $host -}}
+{{- $ipv6 := contains ":" $host -}}
 {{- if and $port (or (lt (atoi $port) 1) (gt (atoi $port) 65535)) -}}
 has a port that is not between 1 and 65535
-{{- else if and $six (include "pilothouse.subnetFault" (printf "%s/128" $host)) -}}
+{{- else if and $ipv6 (include "pilothouse.subnetError" (printf "%s/128" $host)) -}}
 is not an IPv6 address such as [2001:db8::1]
-{{- else if and (regexMatch "^[0-9.]+$" $host) (include "pilothouse.subnetFault" (printf "%s/32" $host)) -}}
+{{- else if and (regexMatch "^[0-9.]+$" $host) (include "pilothouse.subnetError" (printf "%s/32" $host)) -}}
 is not an IPv4 address such as 192.0.2.1
-{{- else if or (regexMatch "^0\\.0\\.0\\.0$|^169\\.254\\.|^(22[4-9]|23[0-9])\\." $host) (and $six (regexMatch "^[0:]+$|^(?i:fe[89ab][0-9a-f]|ff[0-9a-f]{2}):" $host)) -}}
-is unspecified, link-local or multicast: no client outside reaches an API server there
+{{- else if or (regexMatch "^0\\.0\\.0\\.0$|^169\\.254\\.|^(22[4-9]|23[0-9])\\." $host) (and $ipv6 (regexMatch "^[0:]+$|^(?i:fe[89ab][0-9a-f]|ff[0-9a-f]{2}):" $host)) -}}
+is an unspecified, link-local or multicast address. Use an address that external clients can reach
 {{- end -}}
 {{- end }}

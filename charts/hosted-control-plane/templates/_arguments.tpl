@@ -1,12 +1,13 @@
-{{/* Arguments that several of our binaries take. tests/chart-contract checks that every flag exists. */}}
+{{/* Arguments shared by several Pilothouse binaries. tests/chart checks that every flag exists.
+     A "component" argument is the dict described in _pod.tpl. */}}
 
-{{/* How our process logs: context. */}}
+{{/* Logging flags. Argument: context. */}}
 {{- define "pilothouse.logArguments" -}}
 - --log-format={{ .Values.logging.format }}
 - {{ printf "--log-level=%s" .Values.logging.level | quote }}
 {{- end }}
 
-{{/* What all but the certificate-authority are told: component. */}}
+{{/* Flags of every component except the certificate-authority. Argument: component. */}}
 {{- define "pilothouse.commonArguments" -}}
 - run
 - --health-address={{ include "pilothouse.listen" (list .root 8686) }}
@@ -17,7 +18,7 @@
 {{ include "pilothouse.logArguments" .root }}
 {{- end }}
 
-{{/* What all supervisors are told beside that: component. */}}
+{{/* Flags of every supervisor. Argument: component. */}}
 {{- define "pilothouse.supervisorArguments" -}}
 {{ include "pilothouse.commonArguments" . }}
 - --pod-address=$(POD_IPS)
@@ -25,17 +26,17 @@
 - --restart-lease={{ include "pilothouse.name" (list .root (printf "restart-%s" .name)) }}
 {{- end }}
 
-{{/* What the leader-elected components are told beside that: component. */}}
+{{/* Flags of the supervisors of leader-elected components. Argument: component. */}}
 {{- define "pilothouse.leaderElectedArguments" -}}
 {{ include "pilothouse.supervisorArguments" . }}
 - --api-server=https://{{ include "pilothouse.host" (list .root "kube-apiserver") }}:6443
 - --api-server-replicas={{ include "pilothouse.host" (list .root "kube-apiserver-addresses") }}:6443
 - {{ printf "--bind-address=%s" .root.Values.listenAddress | quote }}
-- --drain-budget={{ include "pilothouse.controllerDrain" . }}
-- --lead-on={{ include "pilothouse.controllerLeadsOn" . }}
+- --shutdown-timeout={{ include "pilothouse.controllerShutdownTimeout" . }}s
+- --leader-shutdown-delay={{ include "pilothouse.controllerLeaderShutdownDelay" . }}s
 {{- end }}
 
-{{/* A flag once for each entry: list flag entries. */}}
+{{/* Repeats a flag for each entry. Argument: list flag entries. */}}
 {{- define "pilothouse.repeated" -}}
 {{- $flag := first . -}}
 {{- range last . }}
@@ -43,7 +44,8 @@
 {{- end }}
 {{- end }}
 
-{{/* The upstream binary and its further arguments: list component path own-arguments. The user's come last. */}}
+{{/* The upstream binary and its arguments, with the user's extraArgs last.
+     Argument: list component path chart-arguments. */}}
 {{- define "pilothouse.child" -}}
 {{- $component := index . 0 -}}
 - --
@@ -53,7 +55,7 @@
 {{- end }}
 {{- end }}
 
-{{/* Feature gates as one argument, in a list: context. */}}
+{{/* A YAML list with the --feature-gates flag, or an empty list. Argument: context. */}}
 {{- define "pilothouse.featureGates" -}}
 {{- $gates := list -}}
 {{- range $name, $on := .Values.featureGates }}

@@ -1,6 +1,7 @@
-{{/* Which image. */}}
+{{/* Image references. */}}
 
-{{/* An image by digest, else by tag: list values default-repository default-tag. */}}
+{{/* An image reference. A digest takes precedence over a tag.
+     Argument: list values default-repository default-tag. */}}
 {{- define "pilothouse.image" -}}
 {{- $values := index . 0 -}}
 {{- $repository := $values.repository | default (index . 1) -}}
@@ -11,13 +12,13 @@
 {{- end }}
 {{- end }}
 
-{{/* An image of ours: list context values name. */}}
-{{- define "pilothouse.ourImage" -}}
+{{/* A Pilothouse image. Argument: list context values name. */}}
+{{- define "pilothouse.pilothouseImage" -}}
 {{- $root := index . 0 -}}
 {{ include "pilothouse.image" (list (index . 1) (printf "%s/%s" $root.Values.images.pilothouse (index . 2)) $root.Chart.AppVersion) }}
 {{- end }}
 
-{{/* An image of Kubernetes: list context values name. */}}
+{{/* An upstream Kubernetes image. Argument: list context values name. */}}
 {{- define "pilothouse.kubernetesImage" -}}
 {{- $root := index . 0 -}}
 {{ include "pilothouse.image" (list (index . 1) (printf "%s/%s" $root.Values.images.kubernetes (index . 2)) (printf "v%s" $root.Values.kubernetesVersion)) }}

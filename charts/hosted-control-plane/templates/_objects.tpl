@@ -1,6 +1,6 @@
-{{/* Objects that every component has one of. */}}
+{{/* Objects that every component has. */}}
 
-{{/* ServiceAccount, Role and RoleBinding: list context component rules. The right to read the trust bundles is everybody's. */}}
+{{/* ServiceAccount, Role and RoleBinding. Argument: list context component-name rules. */}}
 {{- define "pilothouse.identity" -}}
 {{- $named := list (index . 0) (index . 1) -}}
 apiVersion: v1
@@ -34,8 +34,9 @@ subjects:
     namespace: {{ (index . 0).Release.Namespace | quote }}
 {{- end }}
 
-{{/* One rule about objects known by name: list context group resource suffixes verbs. `create` is one of the verbs where
-     objects are made by server-side apply, whose request carries the name. */}}
+{{/* An RBAC rule for named objects. `create` works with resourceNames because the objects are
+     created by server-side apply, whose request contains the name.
+     Argument: list context group resource suffixes verbs. */}}
 {{- define "pilothouse.rule" -}}
 {{- $context := index . 0 -}}
 - apiGroups: [{{ index . 1 | quote }}]
@@ -47,8 +48,8 @@ subjects:
   verbs: [{{ index . 4 | join ", " }}]
 {{- end }}
 
-{{/* What every supervisor may: read the trust bundles, take turns with its replicas, and tell what it refuses as an Event of
-     its Pod, whose name nobody knows beforehand: list context component. */}}
+{{/* RBAC rules of every supervisor: read the trust bundles, take the restart Lease, and create
+     Events. Event names are not known in advance. Argument: list context component-name. */}}
 {{- define "pilothouse.supervisorRules" -}}
 {{ include "pilothouse.rule" (list (first .) "" "configmaps" (list "trust") (list "get" "watch")) }}
 {{ include "pilothouse.rule" (list (first .) "coordination.k8s.io" "leases" (list (printf "restart-%s" (last .))) (list "get" "create" "update" "patch")) }}
@@ -57,7 +58,7 @@ subjects:
   verbs: [create]
 {{- end }}
 
-{{/* PodDisruptionBudget: list context component unhealthy-pod-eviction-policy. */}}
+{{/* PodDisruptionBudget. Argument: list context component-name unhealthy-pod-eviction-policy. */}}
 {{- define "pilothouse.disruptionBudget" -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -71,8 +72,8 @@ spec:
       {{- include "pilothouse.selector" (list (index . 0) (index . 1)) | nindent 6 }}
 {{- end }}
 
-{{/* NetworkPolicy, if there are any: list context component ingress-rules metrics-ports. Nothing gets in but what a rule
-     lets in; the kubelet's probes come from the node and are not asked. */}}
+{{/* NetworkPolicy, if enabled. Kubelet probes need no rule, because they come from the node.
+     Argument: list context component-name ingress-rules metrics-ports. */}}
 {{- define "pilothouse.networkPolicy" -}}
 {{- $root := index . 0 -}}
 {{- $named := list $root (index . 1) -}}
@@ -91,8 +92,8 @@ spec:
     {{- if $policies.egress.enabled }}
     - Egress
     {{- end }}
-  {{- /* Whoever replaces keys and CAs asks everybody whether they are taken up. */}}
-  {{- $ingress := concat (index . 2) (include "pilothouse.from" (list $root (list "certificate-authority") (list 8686)) | fromYamlArray) }}
+  {{- /* During a rotation, the certificate-authority asks each Pod which keys it uses. */}}
+  {{- $ingress := concat (index . 2) (include "pilothouse.ingressFrom" (list $root (list "certificate-authority") (list 8686)) | fromYamlArray) }}
   {{- if $policies.metricsFrom }}
   {{- $ports := list }}
   {{- range index . 3 }}
@@ -121,8 +122,8 @@ spec:
 {{- end }}
 {{- end }}
 
-{{/* Who may come in, as one ingress rule: list context components ports. */}}
-{{- define "pilothouse.from" -}}
+{{/* An ingress rule that allows other components. Argument: list context component-names ports. */}}
+{{- define "pilothouse.ingressFrom" -}}
 {{- $root := index . 0 -}}
 - from:
     {{- range index . 1 }}
@@ -136,9 +137,12 @@ spec:
     {{- end }}
 {{- end }}
 
-{{/* How a Deployment moves on: a new Pod is ready before an old one goes. Waits (for an older API server, for etcd) are
-     no failures: 1800 s. The argument is how many new ones come at once: of controllers all, so that the old ones go together.
-     One by one, the lease goes to an old one first, and each new leader needs seconds to fill its caches. */}}
+{{/* Rollout strategy of a Deployment: a new Pod must be ready before an old Pod is deleted. The
+     progress deadline is long because Pods may wait for etcd or for an API server upgrade.
+
+     Argument: maxSurge. Controllers use 100%, so that all old replicas stop together. Otherwise the
+     lease would first move to another old replica, and each new leader needs seconds to fill its
+     caches. */}}
 {{- define "pilothouse.rollout" -}}
 progressDeadlineSeconds: 1800
 revisionHistoryLimit: 3
@@ -147,7 +151,7 @@ strategy:
   rollingUpdate: {maxSurge: {{ . }}, maxUnavailable: 0}
 {{- end }}
 
-{{/* IP families of a Service: context. */}}
+{{/* IP family policy of a Service. Argument: context. */}}
 {{- define "pilothouse.serviceFamily" -}}
 {{- with .Values.ipFamilyPolicy -}}
 ipFamilyPolicy: {{ . }}

@@ -1,21 +1,25 @@
 {{/*
-What all Pods of a control plane have in common. The argument is a component:
-  root     the context
-  name     the component's name
-  values   its values
-  uid      the user it runs as, one for each kind of Pod: a file of one is nobody else's
-  binary   our binary in it
-  image    the image of its container
-  service  true: our own service; unset: an upstream binary under our supervisor
-  capability  the one with which upstream marks the binary's file; unset: none
+Parts that all control plane Pods share. Unless noted, the argument is a "component" dict:
+
+  root         The Helm context.
+  name         The component name.
+  values       The component's section of values.yaml.
+  uid          The user ID. Each component has its own, so that components share no files.
+  binary       The Pilothouse binary that runs in the container.
+  image        The image of the main container.
+  service      True for a Pilothouse service. Unset for a supervised upstream binary.
+  stateful     True for a StatefulSet.
+  volumeGroup  True if the Pod has a data volume that needs fsGroup.
+  capability   The file capability of the upstream binary, if it has one.
+  annotations  Additional Pod annotations.
 */}}
 
-{{/* The component's own Pod settings over those of all Pods. */}}
+{{/* The component's `pod` values, merged over the shared `pods` values. */}}
 {{- define "pilothouse.podValues" -}}
 {{ merge (deepCopy (.values.pod | default dict)) .root.Values.pods | toYaml }}
 {{- end }}
 
-{{/* Metadata of a Pod template. `annotations`, if the component has it, are added. */}}
+{{/* Metadata of a Pod template. */}}
 {{- define "pilothouse.podMetadata" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
 {{- $own := include "pilothouse.podLabels" (list .root .name) | fromYaml -}}
@@ -27,25 +31,24 @@ annotations:
 {{- end }}
 {{- end }}
 
-{{/* Everything of a Pod's specification but containers, volumes and the grace period. */}}
+{{/* The Pod spec without containers, volumes and the grace period. */}}
 {{- define "pilothouse.podSpec" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
 serviceAccountName: {{ include "pilothouse.name" (list .root .name) }}
-{{- /* The tokens that the Pod needs are mounted below, each with its own audience. */}}
+{{- /* Tokens are mounted explicitly, each with its own audience. */}}
 automountServiceAccountToken: false
-{{- /* No environment variables of every Service in the namespace. */}}
 enableServiceLinks: false
 dnsConfig:
   options:
-    {{- /* Our longest names, <pod>.<service>.<namespace>.svc, have three dots: with four they are looked for in the
-           cluster first, and never asked of the servers outside that a name with `ndots` dots is asked of first. */}}
+    {{- /* The longest names, <pod>.<service>.<namespace>.svc, have three dots. With ndots 4, the
+           resolver tries the cluster's search domains before external DNS servers (ADR 9). */}}
     - {name: ndots, value: "4"}
 securityContext:
   runAsNonRoot: true
   runAsUser: {{ .uid }}
   runAsGroup: {{ .uid }}
   {{- if .volumeGroup }}
-  {{- /* For the volume with data alone; its files keep their modes once they are right. */}}
+  {{- /* OnRootMismatch keeps the file modes on the data volume across restarts. */}}
   fsGroup: {{ .uid }}
   fsGroupChangePolicy: OnRootMismatch
   {{- end }}
@@ -63,7 +66,7 @@ topologySpreadConstraints:
 {{- end }}
 {{- end }}
 
-{{/* Which nodes may run a Pod, and as what: list pod-values tolerations-of-ours. */}}
+{{/* Scheduling settings. Argument: list pod-values chart-tolerations. */}}
 {{- define "pilothouse.scheduling" -}}
 {{- $pod := first . -}}
 {{- with $pod.priorityClassName }}
@@ -86,8 +89,8 @@ tolerations:
 {{- end }}
 {{- end }}
 
-{{/* How soon a Pod leaves a dead node: Kubernetes' own default is 300 s. A member of etcd stays: its volume does, and a
-     StatefulSet replaces nothing before the node is known to be gone. */}}
+{{/* Evicts Pods from a failed node sooner than the Kubernetes default of 300 s. etcd keeps the
+     default, because a StatefulSet does not replace a Pod until its node is known to be gone. */}}
 {{- define "pilothouse.nodeFailureTolerations" -}}
 {{- if .stateful -}}
 []
@@ -96,13 +99,13 @@ tolerations:
 - key: node.kubernetes.io/{{ . }}
   operator: Exists
   effect: NoExecute
-  tolerationSeconds: {{ $.root.Values.nodeFailureSeconds }}
+  tolerationSeconds: {{ include "pilothouse.seconds" $.root.Values.nodeFailureToleration }}
 {{- end }}
 {{- end }}
 {{- end }}
 
-{{/* Spread over nodes and zones: list component pod-values. Counted per revision, so that a surge of new Pods is spread
-     without regard to the old ones; nodes that take no Pods are not counted as places left empty. */}}
+{{/* Topology spread constraints. Each revision is counted separately, so old Pods do not affect
+     where surge Pods go. Tainted nodes are not counted. Argument: list component pod-values. */}}
 {{- define "pilothouse.spread" -}}
 {{- $component := first . -}}
 {{- $pod := last . -}}
@@ -122,22 +125,22 @@ tolerations:
 {{- end }}
 {{- end }}
 
-{{/* `initContainers`, if there are any: the one that brings our supervisor into the unmodified upstream image, unless our image is
-     mounted itself or is the container's, and the user's. */}}
+{{/* The `initContainers` field, if needed. It holds the container that installs the supervisor
+     binary, followed by the user's init containers. */}}
 {{- define "pilothouse.initContainers" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
-{{- $copied := and (not .service) (eq .root.Values.images.supervisors "InitContainer") -}}
+{{- $copied := and (not .service) (eq .root.Values.images.supervisorDelivery "InitContainer") -}}
 {{- if or $copied $pod.initContainers -}}
 initContainers:
 {{- if $copied }}
   - name: install
-    image: {{ include "pilothouse.ourImage" (list .root .values.supervisorImage .binary) | quote }}
+    image: {{ include "pilothouse.pilothouseImage" (list .root .values.supervisorImage .binary) | quote }}
     imagePullPolicy: {{ .root.Values.images.pullPolicy }}
     command: [/{{ .binary }}]
     args: [install, /pilothouse]
     resources:
-      {{- /* The component's own, which cost the Pod nothing more: of init containers and the others the larger counts. So there is a limit
-             for whatever the namespace's quota covers. */}}
+      {{- /* Reusing the main container's resources does not increase the Pod's total. It also
+             satisfies any ResourceQuota that the main container satisfies. */}}
       {{- toYaml .values.resources | nindent 6 }}
     {{- include "pilothouse.containerSecurity" "" | nindent 4 }}
     terminationMessagePolicy: FallbackToLogsOnError
@@ -150,7 +153,7 @@ initContainers:
 {{- end }}
 {{- end }}
 
-{{/* What a container may do: a capability beside none, or "". */}}
+{{/* A container's security context. Argument: a capability to add, or "". */}}
 {{- define "pilothouse.containerSecurity" -}}
 securityContext:
   allowPrivilegeEscalation: false
@@ -159,7 +162,7 @@ securityContext:
   capabilities: {drop: [ALL]{{ with . }}, add: [{{ . }}]{{ end }}}
 {{- end }}
 
-{{/* Everything of the component's container but its arguments, ports and volume mounts. */}}
+{{/* The main container without its arguments, ports and volume mounts. */}}
 {{- define "pilothouse.container" -}}
 name: {{ .name }}
 image: {{ .image | quote }}
@@ -177,8 +180,7 @@ env:
   {{- end }}
 resources:
   {{- toYaml .values.resources | nindent 2 }}
-{{- /* A Go program is told its limit when it starts (GOMEMLIMIT): it would not use what is added to a running Pod, nor spare what is
-       taken away. */}}
+{{- /* A Go program reads GOMEMLIMIT only at startup, so a memory resize needs a restart. */}}
 resizePolicy:
   - {resourceName: memory, restartPolicy: RestartContainer}
 {{ include "pilothouse.containerSecurity" .capability }}
@@ -187,30 +189,31 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 
 {{/*
-Probes ask our process, never the child. None has an initial delay, and there is no startup probe: our process answers
-within milliseconds of its start, and waiting for what is not there is alive.
+Probes go to the Pilothouse process, never to its child. They need no initial delay and no startup
+probe: the process answers within milliseconds, and it is live while it waits for dependencies.
 */}}
 {{- define "pilothouse.probes" -}}
-{{- /* /livez is answered from memory and fails only when our process cannot heal the child any more: it kills a wedged
-       child itself (3 failures and 30 s; etcd 10 s) and starts it again. 3 x 10 s bear a node that is out of breath. What
-       does not answer for so long does not drain either: it gets 15 s instead of the grace period. */}}
+{{- /* /livez fails only if the supervisor cannot recover its child. The supervisor itself restarts
+       a hung child (after 3 failures and 30 s, or 10 s for etcd). Three probes 10 s apart tolerate
+       an overloaded node. A process that is unresponsive for that long cannot shut down gracefully
+       either, so it gets 15 s instead of the Pod's grace period. */}}
 livenessProbe:
   httpGet: {path: /livez, port: health}
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 3
   terminationGracePeriodSeconds: 15
-{{- /* /readyz is at most 2 s old and answered within 1 s, also when the child hangs. 1 s: a start or an outage is noticed
-       1 to 2 s later. Two failures: one lost request on a busy node does not take a replica out of its Service. first: until
-       an instance was ready once, the answer is held for up to 0.9 s, so that it comes with readiness and not a second later. */}}
+{{- /* /readyz is at most 2 s old and answers within 1 s, even if the child hangs. With a 1 s
+       period, the kubelet notices a change within 1 to 2 s. Requiring two failures keeps one lost
+       request on a busy node from removing the replica from its Service. */}}
 readinessProbe:
-  httpGet: {path: "/readyz?first", port: health}
+  httpGet: {path: /readyz, port: health}
   periodSeconds: 1
   timeoutSeconds: 2
   failureThreshold: 2
 {{- end }}
 
-{{/* Where the component's container finds what it needs. */}}
+{{/* Volume mounts of the main container. */}}
 {{- define "pilothouse.volumeMounts" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
 {{- if not .service }}
@@ -230,19 +233,19 @@ readinessProbe:
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
 {{- if not .service }}
 - name: supervisor
-  {{- if eq .root.Values.images.supervisors "InitContainer" }}
+  {{- if eq .root.Values.images.supervisorDelivery "InitContainer" }}
   emptyDir: {sizeLimit: 32Mi}
   {{- else }}
   image:
-    reference: {{ include "pilothouse.ourImage" (list .root .values.supervisorImage .binary) | quote }}
+    reference: {{ include "pilothouse.pilothouseImage" (list .root .values.supervisorImage .binary) | quote }}
     pullPolicy: {{ .root.Values.images.pullPolicy }}
   {{- end }}
 {{- end }}
 {{- if ne .name "certificate-authority" }}
-{{- /* Keys and certificates: in memory, and through restarts of the container. */}}
+{{- /* Keys and certificates stay in memory and survive container restarts. */}}
 - name: runtime
   emptyDir: {medium: Memory, sizeLimit: 8Mi}
-{{- /* The token by which the Pod proves itself to this control plane's certificate-authority and to nobody else. */}}
+{{- /* This token authenticates the Pod only to this control plane's certificate-authority. */}}
 - name: caller
   projected:
     sources:

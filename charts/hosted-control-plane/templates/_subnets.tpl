@@ -1,6 +1,7 @@
-{{/* Subnets, compared as strings of bits: two overlap when they agree in as many bits as the shorter prefix has. */}}
+{{/* CIDR checks. Addresses are compared as strings of bits: two CIDRs overlap if they agree on all
+     bits of the shorter prefix. */}}
 
-{{/* The bits of an address, 32 or 128 of them: address. */}}
+{{/* The 32 or 128 bits of an IP address. Argument: address. */}}
 {{- define "pilothouse.addressBits" -}}
 {{- if contains ":" . -}}
 {{- $halves := splitList "::" . -}}
@@ -14,35 +15,36 @@
 {{- end -}}
 {{- end }}
 
-{{/* The 16 bits of one group of an IPv6 address. No template function reads hexadecimal numbers reliably: group. */}}
+{{/* The 16 bits of one IPv6 group. No template function parses hexadecimal reliably.
+     Argument: group. */}}
 {{- define "pilothouse.groupBits" -}}
 {{- $bits := dict "0" "0000" "1" "0001" "2" "0010" "3" "0011" "4" "0100" "5" "0101" "6" "0110" "7" "0111" "8" "1000" "9" "1001" "a" "1010" "b" "1011" "c" "1100" "d" "1101" "e" "1110" "f" "1111" -}}
 {{- range splitList "" (printf "%s%s" (repeat (sub 4 (len .) | int) "0") (lower .)) -}}{{ get $bits . }}{{- end -}}
 {{- end }}
 
-{{/* What is wrong with a subnet, or nothing: subnet. */}}
-{{- define "pilothouse.subnetFault" -}}
+{{/* Describes why a CIDR is invalid, or returns nothing. Argument: CIDR. */}}
+{{- define "pilothouse.subnetError" -}}
 {{- $prefix := regexFind "[0-9]+$" . | atoi -}}
 {{- $address := regexReplaceAll "/.*$" . "" -}}
 {{- $octet := "(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])" -}}
-{{- $six := contains ":" $address -}}
+{{- $ipv6 := contains ":" $address -}}
 {{- $groups := len (without (splitList ":" $address) "") -}}
 {{- $whole := or (and (contains "::" $address) (lt $groups 8) (eq (len (splitList "::" $address)) 2)) (eq $groups 8) -}}
-{{- if and (not $six) (not (regexMatch (printf "^(%s\\.){3}%s$" $octet $octet) $address)) -}}
-is not an IPv4 or IPv6 range such as 10.96.0.0/16
-{{- else if and $six (not (and $whole (regexMatch "^[0-9a-fA-F:]+$" $address) (not (regexMatch "[0-9a-fA-F]{5}|:::" $address)))) -}}
-is not an IPv4 or IPv6 range such as fd00:96::/112
-{{- else if gt $prefix ($six | ternary 128 32) -}}
-has a prefix longer than an address
+{{- if and (not $ipv6) (not (regexMatch (printf "^(%s\\.){3}%s$" $octet $octet) $address)) -}}
+is not a valid CIDR such as 10.96.0.0/16
+{{- else if and $ipv6 (not (and $whole (regexMatch "^[0-9a-fA-F:]+$" $address) (not (regexMatch "[0-9a-fA-F]{5}|:::" $address)))) -}}
+is not a valid CIDR such as fd00:96::/112
+{{- else if gt $prefix ($ipv6 | ternary 128 32) -}}
+has a prefix length above {{ $ipv6 | ternary 128 32 }}
 {{- else -}}
 {{- $bits := include "pilothouse.addressBits" $address -}}
 {{- if contains "1" (substr $prefix (len $bits) $bits) -}}
-has bits set behind its prefix: give the first address of the range
+has host bits set. Use the first address of the range
 {{- end -}}
 {{- end -}}
 {{- end }}
 
-{{/* "true" when two sound subnets share an address: list subnet subnet. */}}
+{{/* Returns "true" if two valid CIDRs overlap. Argument: list CIDR CIDR. */}}
 {{- define "pilothouse.overlap" -}}
 {{- $one := include "pilothouse.addressBits" (regexReplaceAll "/.*$" (first .) "") -}}
 {{- $other := include "pilothouse.addressBits" (regexReplaceAll "/.*$" (last .) "") -}}

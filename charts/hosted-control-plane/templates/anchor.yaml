@@ -1,4 +1,5 @@
-{{- /* Owner of what is made at run time and not kept: garbage-collected with it on uninstall. It holds nothing and changes never. */}}
+{{- /* This empty ConfigMap owns the runtime objects that an uninstall must delete. Kubernetes
+       garbage-collects them when Helm deletes it. */}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

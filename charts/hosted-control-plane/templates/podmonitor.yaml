@@ -18,7 +18,7 @@ spec:
     - {port: metrics, path: /metrics, interval: {{ $monitor.interval }}}
     {{- end }}
     {{- with $monitor.clientCertificateSecret }}
-    {{- /* API servers and controllers. The certificate-authority has a port of that name too, without metrics. */}}
+    {{- /* API servers and controllers. The certificate-authority's https port serves no metrics. */}}
     - port: https
       path: /metrics
       scheme: https
@@ -28,7 +28,7 @@ spec:
           regex: certificate-authority
           action: drop
       tlsConfig:
-        {{- /* Every serving certificate has this name; Pods come and go with their addresses. */}}
+        {{- /* Pod IPs change, but every serving certificate contains this name. */}}
         serverName: localhost
         ca: {configMap: {name: {{ include "pilothouse.name" (list $ "trust") }}, key: cluster.crt}}
         cert: {secret: {name: {{ . }}, key: tls.crt}}

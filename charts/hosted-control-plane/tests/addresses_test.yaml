@@ -1,14 +1,14 @@
-suite: where clients outside are told to go
+suite: external addresses
 templates: [certificate-authority/deployment.yaml, cluster-bootstrap/deployment.yaml]
 release: {name: demo}
 tests:
-  - it: nowhere, and the Service's address is looked up
+  - it: uses the Service's address by default
     asserts:
       - notContains: {path: "spec.template.spec.containers[0].args", content: --external-address, any: true}
         template: certificate-authority/deployment.yaml
       - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-service=demo-kube-apiserver}
         template: cluster-bootstrap/deployment.yaml
-  - it: a name and an address, with the node port
+  - it: adds the node port to host names and IPs
     set: {apiServer.service: {type: NodePort, nodePort: 30443}, apiServer.externalAddresses: [api.example.com, 192.0.2.1]}
     asserts:
       - contains: {path: "spec.template.spec.containers[0].args", content: "--external-address=api.example.com:30443"}
@@ -17,7 +17,7 @@ tests:
         template: cluster-bootstrap/deployment.yaml
       - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-port=30443}
         template: cluster-bootstrap/deployment.yaml
-  - it: names alone, which have the addresses that they have then
+  - it: resolves host names if there are no IPs
     set: {apiServer.service: {type: NodePort, nodePort: 30443}, apiServer.externalAddresses: [api.example.com, api.example.org, "api.example.net:443"]}
     template: cluster-bootstrap/deployment.yaml
     asserts:
@@ -26,7 +26,7 @@ tests:
       - notContains: {path: "spec.template.spec.containers[0].args", content: --endpoint-name=api.example.net}
       - notContains: {path: "spec.template.spec.containers[0].args", content: --endpoint-service=demo-kube-apiserver}
       - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-port=30443}
-  - it: a name in front of addresses, which need no DNS
+  - it: prefers IPs to host names as endpoints
     set: {apiServer.externalAddresses: ["api.example.com:443", "192.0.2.1:6444", "192.0.2.2:6444"]}
     template: cluster-bootstrap/deployment.yaml
     asserts:
@@ -34,14 +34,14 @@ tests:
       - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-address=192.0.2.1}
       - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-address=192.0.2.2}
       - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-port=6444}
-  - it: this machine, for whoever forwards a port, and no endpoint
+  - it: does not use loopback addresses as endpoints
     set: {apiServer.externalAddresses: [localhost, 127.0.0.1, "[::1]:6443"]}
     asserts:
       - contains: {path: "spec.template.spec.containers[0].args", content: "--external-address=localhost:6443"}
         template: certificate-authority/deployment.yaml
       - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-service=demo-kube-apiserver}
         template: cluster-bootstrap/deployment.yaml
-  - it: an IPv6 address with a port
+  - it: accepts IPv6 addresses with and without a port
     set: {apiServer.externalAddresses: ["[2001:db8::1]:443", "[2001:db8::2]"]}
     asserts:
       - contains: {path: "spec.template.spec.containers[0].args", content: "--external-address=[2001:db8::1]:443"}

@@ -1,30 +1,30 @@
-suite: API servers
+suite: API server
 templates: [apiserver/deployment.yaml, apiserver/services.yaml, apiserver/configuration.yaml]
 release: {name: demo}
 tests:
-  - it: have a grace period that follows from the drain
+  - it: derives the grace period from the shutdown settings
     template: apiserver/deployment.yaml
     asserts:
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 85}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-delay=15}
-  - it: wait longer behind what looks for itself
+      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-delay=15s}
+  - it: delays shutdown longer behind a load balancer
     template: apiserver/deployment.yaml
     set: {apiServer.service.type: LoadBalancer}
     asserts:
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 100}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-delay=30}
-  - it: take a delay of nothing
+      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-delay=30s}
+  - it: accepts a shutdown delay of zero
     template: apiserver/deployment.yaml
-    set: {apiServer.drain.delaySeconds: 0}
+    set: {apiServer.shutdown.delay: 0s}
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-delay=0}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-delay=0s}
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 70}
-  - it: wait for watches that get longer than requests
+  - it: extends the grace period for a long watch grace period
     template: apiserver/deployment.yaml
-    set: {apiServer.drain.watchGraceSeconds: 120}
+    set: {apiServer.shutdown.watchGracePeriod: 2m}
     asserts:
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 145}
-  - it: know of each other, and send clients to each other
+  - it: coordinates restarts and sends GOAWAY with several replicas
     template: apiserver/deployment.yaml
     release: {name: demo, namespace: tenants}
     asserts:
@@ -32,19 +32,19 @@ tests:
           path: "spec.template.spec.containers[0].args"
           content: --replica-service=demo-kube-apiserver-addresses.tenants.svc:8686
       - contains: &away {path: "spec.template.spec.containers[0].args", content: --goaway-chance=0.001}
-  - it: wait for nobody and send nobody away when there is nobody else
+  - it: neither coordinates nor sends GOAWAY with one replica
     template: apiserver/deployment.yaml
     release: {name: demo, namespace: tenants}
     set: {apiServer.replicas: 1}
     asserts:
       - notContains: *others
       - notContains: *away
-  - it: run the version that is asked for
+  - it: runs the configured version
     template: apiserver/deployment.yaml
     set: {kubernetesVersion: 1.36.1}
     asserts:
       - equal: {path: "spec.template.spec.containers[0].image", value: registry.k8s.io/kube-apiserver:v1.36.1}
-  - it: run an image by digest
+  - it: supports image digests and overrides
     template: apiserver/deployment.yaml
     set:
       apiServer.image.digest: sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
@@ -55,16 +55,16 @@ tests:
           path: spec.template.spec.containers[0].image
           value: registry.k8s.io/kube-apiserver@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
       - equal: {path: "spec.template.spec.initContainers[0].image", value: "example.com/ours:next"}
-  - it: may execute a file that upstream marked with a capability
+  - it: adds the file capability of the upstream binary
     template: apiserver/deployment.yaml
     asserts:
       - equal:
           path: "spec.template.spec.containers[0].securityContext.capabilities"
           value: {drop: [ALL], add: [NET_BIND_SERVICE]}
       - equal: {path: "spec.template.spec.initContainers[0].securityContext.capabilities", value: {drop: [ALL]}}
-  - it: start without an init container where our image is mounted itself
+  - it: has no init container with an image volume
     template: apiserver/deployment.yaml
-    set: {images.supervisors: ImageVolume, images.pullPolicy: Always}
+    set: {images.supervisorDelivery: ImageVolume, images.pullPolicy: Always}
     asserts:
       - notExists: {path: spec.template.spec.initContainers}
       - contains:
@@ -75,12 +75,12 @@ tests:
       - contains:
           path: "spec.template.spec.containers[0].volumeMounts"
           content: {name: supervisor, mountPath: /pilothouse, readOnly: true}
-  - it: keep somebody's own init containers then
+  - it: keeps the user's init containers with an image volume
     template: apiserver/deployment.yaml
-    set: {images.supervisors: ImageVolume, apiServer.pod.initContainers: [{name: sidecar, image: example.com/sidecar}]}
+    set: {images.supervisorDelivery: ImageVolume, apiServer.pod.initContainers: [{name: sidecar, image: example.com/sidecar}]}
     asserts:
       - equal: {path: spec.template.spec.initContainers, value: [{name: sidecar, image: example.com/sidecar}]}
-  - it: have each their own audit policy, so that another one replaces them and is never read by those of before
+  - it: stores the audit policy in a Pod annotation
     template: apiserver/deployment.yaml
     set: {apiServer.audit.enabled: true, apiServer.audit.rules: [{level: None}]}
     asserts:
@@ -94,7 +94,7 @@ tests:
             downwardAPI:
               items: [{path: policy.json, fieldRef: {fieldPath: "metadata.annotations['pilothouse.io/audit-policy']"}}]
       - contains: {path: "spec.template.spec.containers[0].args", content: --audit-log-path=-}
-  - it: are not restarted by other authenticators
+  - it: does not restart when authenticators change
     template: apiserver/deployment.yaml
     set:
       apiServer.jwtAuthenticators:
@@ -102,15 +102,15 @@ tests:
     asserts:
       - notExists: {path: spec.template.metadata.annotations}
       - contains: {path: "spec.template.spec.containers[0].args", content: --jwt-authenticators=/etc/pilothouse/authentication/jwt.json}
-  - it: have no configuration that nobody asked for
+  - it: has no authentication ConfigMap by default
     template: apiserver/configuration.yaml
     asserts: [{hasDocuments: {count: 0}}]
-  - it: go on one at a time
+  - it: rolls out one Pod at a time
     template: apiserver/deployment.yaml
     asserts:
       - equal: {path: spec.strategy.rollingUpdate, value: {maxSurge: 1, maxUnavailable: 0}}
       - equal: {path: spec.progressDeadlineSeconds, value: 1800}
-  - it: keep the load balancer's settings
+  - it: passes load balancer settings to the Service
     template: apiserver/services.yaml
     documentIndex: 0
     set:
@@ -120,3 +120,8 @@ tests:
       - equal: {path: spec.loadBalancerClass, value: example.com/any}
       - equal: {path: "spec.ports[0].nodePort", value: 30443}
       - equal: {path: metadata.annotations, value: {a: b}}
+  - it: accepts durations with several units
+    template: apiserver/deployment.yaml
+    set: {apiServer.shutdown.delay: 1m30s}
+    asserts:
+      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-delay=90s}

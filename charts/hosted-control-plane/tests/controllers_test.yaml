@@ -1,7 +1,7 @@
 suite: controllers
 release: {name: demo}
 tests:
-  - it: come all at once, so that leadership moves once
+  - it: surges all replicas at once, so that leadership moves only once
     templates:
       - controller-manager/deployment.yaml
       - scheduler/deployment.yaml

@@ -2,7 +2,7 @@ suite: etcd
 templates: [etcd/statefulset.yaml, etcd/services.yaml, etcd/policies.yaml]
 release: {name: demo}
 tests:
-  - it: starts all members at once and keeps what cannot be had back
+  - it: starts members in parallel and retains their volumes
     template: etcd/statefulset.yaml
     asserts:
       - equal: {path: spec.podManagementPolicy, value: Parallel}
@@ -12,12 +12,12 @@ tests:
       - equal: {path: spec.persistentVolumeClaimRetentionPolicy, value: {whenScaled: Retain, whenDeleted: Retain}}
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 120}
       - notExists: {path: spec.template.spec.tolerations}
-  - it: gives the claims up with the rest if it is told to
+  - it: deletes volumes on uninstall if state is not kept
     template: etcd/statefulset.yaml
     set: {keepStateOnUninstall: false}
     asserts:
       - equal: {path: spec.persistentVolumeClaimRetentionPolicy, value: {whenScaled: Retain, whenDeleted: Delete}}
-  - it: has nothing in claims and selectors that a later version would change
+  - it: keeps claims and selectors independent of the chart version
     template: etcd/statefulset.yaml
     chart: {version: 9.9.9, appVersion: 9.9.9}
     asserts:
@@ -28,12 +28,12 @@ tests:
             app.kubernetes.io/instance: demo
             app.kubernetes.io/component: etcd
       - equal: {path: spec.selector.matchLabels, value: *fixed}
-  - it: shows claims as the API server does
+  - it: sets apiVersion and kind in the claim template
     template: etcd/statefulset.yaml
     asserts:
       - equal: {path: "spec.volumeClaimTemplates[0].apiVersion", value: v1}
       - equal: {path: "spec.volumeClaimTemplates[0].kind", value: PersistentVolumeClaim}
-  - it: asks for the storage class only if there is one
+  - it: omits the storage class by default
     template: etcd/statefulset.yaml
     asserts:
       - notExists: {path: "spec.volumeClaimTemplates[0].spec.storageClassName"}
@@ -43,43 +43,43 @@ tests:
     asserts:
       - notExists: {path: spec.volumeClaimTemplates}
       - contains: {path: spec.template.spec.volumes, content: {name: data, emptyDir: {sizeLimit: 10Gi}}}
-  - it: tells quota and hold limit as numbers
+  - it: passes the quota and shutdown timing
     template: etcd/statefulset.yaml
     asserts:
       - contains: {path: "spec.template.spec.containers[0].args", content: --quota-backend-bytes=4294967296}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --hold-limit=85}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --drain-budget=25}
-  - it: defragments by need
+      - contains: {path: "spec.template.spec.containers[0].args", content: --max-shutdown-delay=85s}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-timeout=25s}
+  - it: defragments automatically by default
     template: etcd/statefulset.yaml
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment=by-need}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment=auto}
       - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-free-percent=50}
       - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-free-bytes=104857600}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-settle=30}
-  - it: leaves defragmentation to whoever wants to do it
+      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-settle-time=30s}
+  - it: can disable automatic defragmentation
     template: etcd/statefulset.yaml
-    set: {etcd.defragmentation.enabled: false, etcd.defragmentation.freeBytes: 1Gi}
+    set: {etcd.defragmentation.enabled: false, etcd.defragmentation.minFreeBytes: 1Gi}
     asserts:
       - contains: {path: "spec.template.spec.containers[0].args", content: --defragment=never}
       - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-free-bytes=1073741824}
-  - it: publishes members that are not ready to members alone
+  - it: hides unready members from clients
     template: etcd/services.yaml
     documentIndex: 0
     asserts:
       - notExists: {path: spec.publishNotReadyAddresses}
-  - it: publishes members that are not ready to members
+  - it: publishes unready members to peers
     template: etcd/services.yaml
     documentIndex: 1
     asserts:
       - equal: {path: spec.publishNotReadyAddresses, value: true}
       - equal: {path: spec.clusterIP, value: None}
-  - it: guards the quorum in drains
+  - it: protects quorum during node drains
     template: etcd/policies.yaml
     documentIndex: 0
     asserts:
       - isKind: {of: PodDisruptionBudget}
       - equal: {path: spec.unhealthyPodEvictionPolicy, value: IfHealthyBudget}
-  - it: has no budget with one member, since a drain would never end
+  - it: has no disruption budget with one member
     template: etcd/policies.yaml
     set: {etcd.replicas: 1}
     asserts:

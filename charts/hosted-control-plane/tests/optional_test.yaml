@@ -1,7 +1,7 @@
-suite: what is optional
+suite: optional features
 templates:
   - podmonitor.yaml
-  - tests/check.yaml
+  - tests/test-control-plane.yaml
   - certificate-authority/deployment.yaml
   - cluster-bootstrap/deployment.yaml
   - cloud-controller-manager/deployment.yaml
@@ -11,10 +11,10 @@ templates:
   - scheduler/deployment.yaml
 release: {name: demo}
 tests:
-  - it: is off
+  - it: disables the PodMonitor and the cloud controller manager by default
     templates: [podmonitor.yaml, cloud-controller-manager/deployment.yaml, cloud-controller-manager/rbac.yaml, cloud-controller-manager/policies.yaml]
     asserts: [{hasDocuments: {count: 0}}]
-  - it: lets nobody in but who asks whether new CAs are taken up
+  - it: allows ingress only from the certificate-authority by default
     template: scheduler/policies.yaml
     documentIndex: 1
     asserts:
@@ -24,23 +24,23 @@ tests:
           value: certificate-authority
       - equal: {path: "spec.ingress[0].ports", value: [{port: 8686, protocol: TCP}]}
       - equal: {path: spec.policyTypes, value: [Ingress]}
-  - it: lets in who reads metrics
+  - it: allows metrics clients
     template: scheduler/policies.yaml
     documentIndex: 1
     set: {networkPolicies.metricsFrom: [{namespaceSelector: {}}]}
     asserts:
       - equal: {path: "spec.ingress[1].ports", value: [{port: 8686, protocol: TCP}, {port: 10259, protocol: TCP}]}
-  - it: lets names be asked for where DNS Pods listen
+  - it: allows egress to the configured DNS ports
     template: scheduler/policies.yaml
     documentIndex: 1
     set: {networkPolicies.egress: {enabled: true, dnsPorts: [5353]}}
     asserts:
       - equal: {path: "spec.egress[1].ports", value: [{port: 5353, protocol: UDP}, {port: 5353, protocol: TCP}]}
-  - it: takes neither budgets nor policies
+  - it: can disable disruption budgets and network policies
     template: scheduler/policies.yaml
     set: {podDisruptionBudgets: false, networkPolicies.enabled: false}
     asserts: [{hasDocuments: {count: 0}}]
-  - it: has a component's own Pod settings over those of all
+  - it: lets a component override the shared Pod settings
     template: scheduler/deployment.yaml
     set:
       pods: {labels: {a: all, b: all}, priorityClassName: all, nodeSelector: {a: all}, spreadOverZones: None}
@@ -52,7 +52,7 @@ tests:
       - equal: {path: spec.template.spec.nodeSelector, value: {a: all}}
       - lengthEqual: {path: spec.template.spec.tolerations, count: 3}
       - lengthEqual: {path: spec.template.spec.topologySpreadConstraints, count: 1}
-  - it: does not unset what is set for all by an empty value
+  - it: ignores empty overrides
     template: scheduler/deployment.yaml
     set:
       pods: {priorityClassName: all, spreadOverNodes: DoNotSchedule, spreadOverZones: None}
@@ -60,27 +60,27 @@ tests:
     asserts:
       - equal: {path: spec.template.spec.priorityClassName, value: all}
       - notExists: {path: spec.template.spec.topologySpreadConstraints}
-  - it: gives nobody time to know a service-account key where nobody outside checks tokens
+  - it: publishes no key in advance with the default issuer
     template: certificate-authority/deployment.yaml
     asserts:
       - contains: {path: "spec.template.spec.containers[0].args", content: --service-account-key-notice=0s}
-  - it: gives those outside time to know a service-account key
+  - it: publishes a new key in advance with a custom issuer
     template: certificate-authority/deployment.yaml
     set: {apiServer.serviceAccountIssuers: [https://issuer.example.com, https://kubernetes.default.svc]}
     asserts:
       - contains: {path: "spec.template.spec.containers[0].args", content: --service-account-key-notice=2h}
-  - it: has no init container in services of ours
+  - it: has no init container in Pilothouse services
     templates: [certificate-authority/deployment.yaml, cluster-bootstrap/deployment.yaml]
     asserts:
       - notExists: {path: spec.template.spec.initContainers}
-  - it: has somebody's own init containers in services of ours, too
+  - it: adds the user's init containers to Pilothouse services
     templates: [certificate-authority/deployment.yaml, cluster-bootstrap/deployment.yaml]
     set:
       pods.initContainers: &sidecar [{name: sidecar, image: example.com/sidecar, restartPolicy: Always}]
     asserts:
       - equal: {path: spec.template.spec.initContainers, value: *sidecar}
-  - it: tests on any node, if all may be used
-    template: tests/check.yaml
+  - it: schedules the test Pod on any node by default
+    template: tests/test-control-plane.yaml
     documentIndex: 1
     asserts:
       - notExists: {path: spec.tolerations}
@@ -88,8 +88,8 @@ tests:
       - notExists: {path: spec.affinity}
       - notExists: {path: spec.priorityClassName}
       - notExists: {path: spec.runtimeClassName}
-  - it: tests on the nodes that are there for control planes
-    template: tests/check.yaml
+  - it: applies the shared scheduling settings to the test Pod
+    template: tests/test-control-plane.yaml
     documentIndex: 1
     set:
       pods:
@@ -104,14 +104,14 @@ tests:
       - equal: {path: spec.affinity, value: {podAffinity: {}}}
       - equal: {path: spec.priorityClassName, value: system-cluster-critical}
       - equal: {path: spec.runtimeClassName, value: gvisor}
-  - it: tests with the limits that a quota asks for
-    template: tests/check.yaml
+  - it: applies test.resources to the test containers
+    template: tests/test-control-plane.yaml
     documentIndex: 1
     set: {test.resources.limits.cpu: 100m}
     asserts:
       - equal: {path: "spec.initContainers[0].resources.limits", value: {cpu: 100m, memory: 128Mi}}
       - equal: {path: "spec.containers[0].resources.limits", value: {cpu: 100m, memory: 128Mi}}
-  - it: monitors our processes alone
+  - it: scrapes only Pilothouse metrics by default
     template: podmonitor.yaml
     set: {podMonitor: {enabled: true, interval: 15s, labels: {release: prometheus, app.kubernetes.io/name: other}}}
     asserts:
@@ -121,13 +121,13 @@ tests:
           path: spec.selector.matchLabels
           value: {app.kubernetes.io/name: hosted-control-plane, app.kubernetes.io/instance: demo}
       - equal: {path: spec.podMetricsEndpoints, value: [{port: health, path: /metrics, interval: 15s}]}
-  - it: monitors etcd on its own port
+  - it: scrapes etcd's metrics port
     template: podmonitor.yaml
     set: {podMonitor.enabled: true, etcd.metricsPort: 2382}
     asserts:
       - lengthEqual: {path: spec.podMetricsEndpoints, count: 2}
       - equal: {path: "spec.podMetricsEndpoints[1]", value: {port: metrics, path: /metrics, interval: 30s}}
-  - it: monitors API servers and controllers, if it may show a certificate
+  - it: scrapes API servers and controllers with a client certificate
     template: podmonitor.yaml
     set: {podMonitor: {enabled: true, clientCertificateSecret: prometheus-client}}
     asserts:
@@ -146,3 +146,10 @@ tests:
               ca: {configMap: {name: demo-trust, key: cluster.crt}}
               cert: {secret: {name: prometheus-client, key: tls.crt}}
               keySecret: {name: prometheus-client, key: tls.key}
+  - it: makes the test wait for the API server until its timeout
+    template: tests/test-control-plane.yaml
+    documentIndex: 1
+    asserts:
+      - equal: {path: spec.activeDeadlineSeconds, value: 300}
+      - equal: {path: "spec.initContainers[0].restartPolicy", value: Always}
+      - contains: {path: "spec.initContainers[0].startupProbe.exec.command", content: can-i}

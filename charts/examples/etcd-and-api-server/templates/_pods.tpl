@@ -1,13 +1,14 @@
-{{/* What the kinds of Pods share. Names of templates begin with the chart's: all charts of a parent chart share them. */}}
+{{/* Parts that the Pods share. Template names start with the chart name, because all subcharts of
+     a parent chart share one namespace of templates. */}}
 
-{{/* Labels: list context component. */}}
+{{/* Labels. Argument: list context component-name. */}}
 {{- define "etcd-and-api-server.labels" -}}
 app.kubernetes.io/name: etcd-and-api-server
 app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
-{{/* One user for each kind of Pod: list user. */}}
+{{/* Common Pod settings. Argument: the component's user ID. */}}
 {{- define "etcd-and-api-server.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -20,7 +21,7 @@ securityContext:
   seccompProfile: {type: RuntimeDefault}
 {{- end }}
 
-{{/* A capability beside none, or "". */}}
+{{/* Common container settings. Argument: a capability to add, or "". */}}
 {{- define "etcd-and-api-server.container" -}}
 securityContext:
   allowPrivilegeEscalation: false
@@ -29,7 +30,7 @@ securityContext:
 terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 
-{{/* The supervisor's endpoints, never the child's; no initial delay, no startup probe. */}}
+{{/* Environment and probes. Probes go to the supervisor and need no initial delay. */}}
 {{- define "etcd-and-api-server.probes" -}}
 env:
   - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
@@ -42,13 +43,14 @@ livenessProbe:
   failureThreshold: 3
   terminationGracePeriodSeconds: 15
 readinessProbe:
-  httpGet: {path: "/readyz?first", port: health}
+  httpGet: {path: /readyz, port: health}
   periodSeconds: 1
   timeoutSeconds: 2
   failureThreshold: 2
 {{- end }}
 
-{{/* Copies a supervisor into the volume from which the unmodified upstream image runs it: list context supervisor. */}}
+{{/* Init container that copies a supervisor into a volume, so that the upstream image can run it.
+     Argument: list context supervisor. */}}
 {{- define "etcd-and-api-server.install" -}}
 - name: install
   image: {{ (first .).Values.pilothouse.registry }}/{{ last . }}:{{ (first .).Values.pilothouse.tag }}
@@ -59,7 +61,7 @@ readinessProbe:
   volumeMounts: [{name: supervisor, mountPath: /pilothouse}]
 {{- end }}
 
-{{/* What all but the certificate-authority are told. */}}
+{{/* Flags of every component except the certificate-authority. Argument: context. */}}
 {{- define "etcd-and-api-server.arguments" -}}
 - run
 - --authority-url=https://{{ .Release.Name }}-certificate-authority.{{ .Release.Namespace }}.svc:8443
@@ -69,7 +71,7 @@ readinessProbe:
 - --log-format=json
 {{- end }}
 
-{{/* What supervisors are told beside that: list context component. */}}
+{{/* Flags of every supervisor. Argument: list context component-name. */}}
 {{- define "etcd-and-api-server.supervisor-arguments" -}}
 {{ include "etcd-and-api-server.arguments" (first .) }}
 - --restart-lease={{ (first .).Release.Name }}-restart-{{ last . }}
@@ -86,7 +88,8 @@ readinessProbe:
 {{ include "etcd-and-api-server.mounts" . }}
 {{- end }}
 
-{{/* Two tokens, each for one reader: our certificate-authority knows its callers by the audience of theirs. */}}
+{{/* Each Pod has two tokens: one for the certificate-authority, with its own audience, and one for
+     the management cluster's API. */}}
 {{- define "etcd-and-api-server.volumes" -}}
 - name: runtime
   emptyDir: {medium: Memory, sizeLimit: 8Mi}

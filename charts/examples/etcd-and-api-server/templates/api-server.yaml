@@ -18,7 +18,7 @@ spec:
     spec:
       serviceAccountName: {{ $name }}
       {{- include "etcd-and-api-server.pod" 10003 | nindent 6 }}
-      {{- /* 15 s delay, 60 s for requests, 10 s to end. */}}
+      {{- /* 15 s shutdown delay, 60 s to finish requests, 10 s to exit. */}}
       terminationGracePeriodSeconds: 85
       initContainers:
         {{- include "etcd-and-api-server.install" (list . "apiserver-supervisor") | nindent 8 }}
@@ -36,18 +36,18 @@ spec:
             - --etcd-members={{ .Release.Name }}-etcd-peers.{{ .Release.Namespace }}.svc:2379
             - --advertise-address=$(POD_IP)
             - --service-subnet={{ .Values.serviceSubnet }}
-            - --shutdown-delay=15
+            - --shutdown-delay=15s
             - --
             - /usr/local/bin/kube-apiserver
-            {{- /* Nobody gives default ServiceAccounts here: no controllers run. */}}
+            {{- /* No controller creates default ServiceAccounts in this cluster. */}}
             - --disable-admission-plugins=ServiceAccount
-          {{- /* Upstream marks kube-apiserver's file with it, and without it nobody may execute that. */}}
+          {{- /* The upstream binary has this file capability and cannot be executed without it. */}}
           {{- include "etcd-and-api-server.container" "NET_BIND_SERVICE" | nindent 10 }}
           {{- include "etcd-and-api-server.probes" . | nindent 10 }}
           resources:
             requests: {cpu: 100m, memory: 256Mi}
             limits: {memory: 1Gi}
-          {{- /* The supervisor tells its program the limit when that starts. */}}
+          {{- /* The supervisor sets GOMEMLIMIT only at startup. */}}
           resizePolicy: [{resourceName: memory, restartPolicy: RestartContainer}]
           ports:
             - {name: https, containerPort: 6443}
@@ -68,7 +68,8 @@ spec:
     {{- include "etcd-and-api-server.labels" (list . "kube-apiserver") | nindent 4 }}
   ports: [{name: https, port: 6443, targetPort: https}]
 ---
-{{- /* By which replicas know of each other, ready or not: for a new key or CA the last one that is ready waits for another. */}}
+{{- /* Resolves to all replicas, ready or not. Supervisors use it to coordinate restarts during a
+       rotation, so that one replica always stays ready. */}}
 apiVersion: v1
 kind: Service
 metadata:

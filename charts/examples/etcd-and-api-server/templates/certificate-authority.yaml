@@ -1,4 +1,5 @@
-{{- /* The only holder of CA keys. Supervisors get every certificate and key from it, so a chart of one's own needs it. */}}
+{{- /* Every custom chart needs the certificate-authority. It holds the CA keys and gives the
+       supervisors all their certificates and keys. */}}
 {{- $name := printf "%s-certificate-authority" .Release.Name }}
 apiVersion: apps/v1
 kind: Deployment
@@ -54,7 +55,7 @@ spec:
     {{- include "etcd-and-api-server.labels" (list . "certificate-authority") | nindent 4 }}
   ports: [{name: https, port: 8443, targetPort: https}]
 ---
-{{- /* Owner of what is made at run time and not kept. */}}
+{{- /* Owns the runtime objects that an uninstall must delete. */}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,4 +1,4 @@
-{{- /* Gives the group of the administrators' kubeconfig its rights inside the hosted API. */}}
+{{- /* Grants the admin kubeconfig its RBAC permissions in the hosted cluster. */}}
 {{- $name := printf "%s-cluster-bootstrap" .Release.Name }}
 apiVersion: apps/v1
 kind: Deployment

@@ -9,7 +9,7 @@ spec:
   replicas: {{ .Values.etcd.replicas }}
   serviceName: {{ $name }}-peers
   podManagementPolicy: Parallel
-  {{- /* The supervisor beside the leader evicts one Pod at a time. */}}
+  {{- /* The leader's supervisor evicts one Pod at a time. */}}
   updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenScaled: Retain, whenDeleted: Retain}
   selector:
@@ -39,7 +39,7 @@ spec:
             - --stateful-set={{ $name }}
             - --peer-domain={{ $name }}-peers.{{ .Release.Namespace }}.svc
             - --listen-address=0.0.0.0
-            # The rest of its volume is for the log and snapshots.
+            # The rest of the volume is for the write-ahead log and snapshots.
             - --quota-backend-bytes={{ .Values.etcd.quotaBytes | int64 }}
             - --
             - /usr/local/bin/etcd
@@ -48,7 +48,7 @@ spec:
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
-          {{- /* The supervisor tells its program the limit when that starts. */}}
+          {{- /* The supervisor sets GOMEMLIMIT only at startup. */}}
           resizePolicy: [{resourceName: memory, restartPolicy: RestartContainer}]
           ports:
             - {name: client, containerPort: 2379}

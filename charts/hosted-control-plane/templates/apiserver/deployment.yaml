@@ -1,13 +1,13 @@
 {{- $api := .Values.apiServer }}
 {{- $annotations := dict }}
 {{- if $api.audit.enabled }}
-{{- /* Each Pod has its own policy, read at every start: from a ConfigMap old API servers, too, would read the next one, which may be
-       wrong, when they start again. */}}
+{{- /* The policy is a Pod annotation, so each Pod keeps the policy it was created with. With a
+       ConfigMap, a restarted old API server would read the new policy, which may be invalid. */}}
 {{- $policy := dict "apiVersion" "audit.k8s.io/v1" "kind" "Policy" "omitStages" $api.audit.omitStages "rules" $api.audit.rules }}
 {{- $_ := set $annotations "pilothouse.io/audit-policy" (toJson $policy) }}
 {{- end }}
-{{- /* Nobody needs the capability, but upstream's image marks kube-apiserver with it (build/server-image/kube-apiserver/Dockerfile),
-       and Linux refuses to execute a file whose capabilities it cannot grant (EPERM). */}}
+{{- /* kube-apiserver does not use NET_BIND_SERVICE, but the upstream image sets it on the binary
+       (build/server-image/kube-apiserver/Dockerfile). Without it, exec fails with EPERM. */}}
 {{- $component := dict "root" $ "name" "kube-apiserver" "binary" "apiserver-supervisor" "uid" 10003 "values" $api "annotations" $annotations
       "capability" "NET_BIND_SERVICE"
       "image" (include "pilothouse.kubernetesImage" (list $ $api.image "kube-apiserver")) }}
@@ -26,7 +26,7 @@ spec:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
     spec:
       {{- include "pilothouse.podSpec" $component | nindent 6 }}
-      terminationGracePeriodSeconds: {{ include "pilothouse.apiServerGrace" . }}
+      terminationGracePeriodSeconds: {{ include "pilothouse.apiServerGracePeriod" . }}
       {{- include "pilothouse.initContainers" $component | nindent 6 }}
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
@@ -41,10 +41,10 @@ spec:
             - {{ printf "--bind-address=%s" .Values.listenAddress | quote }}
             {{- include "pilothouse.repeated" (list "--service-subnet" .Values.network.serviceSubnets) | nindent 12 }}
             {{- include "pilothouse.repeated" (list "--service-account-issuer" $api.serviceAccountIssuers) | nindent 12 }}
-            - --shutdown-delay={{ include "pilothouse.apiServerDelay" . }}
-            - --watch-grace={{ int $api.drain.watchGraceSeconds }}
-            - --shutdown-send-retry-after={{ $api.drain.sendRetryAfter }}
-            - --pause-after-crash={{ include "pilothouse.apiServerPause" . }}
+            - --shutdown-delay={{ include "pilothouse.apiServerShutdownDelay" . }}s
+            - --watch-grace-period={{ include "pilothouse.seconds" $api.shutdown.watchGracePeriod }}s
+            - --shutdown-send-retry-after={{ $api.shutdown.sendRetryAfter }}
+            - --min-restart-delay={{ include "pilothouse.apiServerMinRestartDelay" . }}s
             {{- if gt (int $api.replicas) 1 }}
             - --replica-service={{ include "pilothouse.host" (list $ "kube-apiserver-addresses") }}:8686
             {{- with $api.goawayChance }}

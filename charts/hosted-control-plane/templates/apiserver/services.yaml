@@ -1,5 +1,5 @@
 {{- $service := .Values.apiServer.service }}
-{{- /* For clients, inside and outside. */}}
+{{- /* The Service for internal and external clients. */}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -31,7 +31,7 @@ spec:
       nodePort: {{ . }}
       {{- end }}
 ---
-{{- /* For replicas that must not be more than one minor version apart: the addresses of those that are ready. */}}
+{{- /* Resolves to the ready replicas. Supervisors use it to check version skew. */}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -48,9 +48,9 @@ spec:
     - {name: https, port: 6443, targetPort: https}
     - {name: health, port: 8686, targetPort: health}
 ---
-{{- /* For replicas that take turns to restart: one that is not ready is there, and waited for. And for controllers, which find out by
-       themselves which API servers are ready. Of the name above cluster DNS says for 5 s more that it has no address when the first
-       one is. */}}
+{{- /* Resolves to all replicas, ready or not. API server supervisors use it to coordinate
+       restarts. Controllers use it and check readiness themselves, because cluster DNS caches a
+       negative answer for the Service above for 5 s after the first replica is ready. */}}
 apiVersion: v1
 kind: Service
 metadata:

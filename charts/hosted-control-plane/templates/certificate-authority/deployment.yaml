@@ -1,6 +1,6 @@
 {{- $values := .Values.certificateAuthority }}
 {{- $component := dict "root" $ "name" "certificate-authority" "binary" "certificate-authority" "uid" 10001 "values" $values "service" true
-      "image" (include "pilothouse.ourImage" (list $ $values.image "certificate-authority")) }}
+      "image" (include "pilothouse.pilothouseImage" (list $ $values.image "certificate-authority")) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -16,7 +16,7 @@ spec:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
     spec:
       {{- include "pilothouse.podSpec" $component | nindent 6 }}
-      {{- /* It answers what it was asked and ends. */}}
+      {{- /* The process only has to finish open requests. */}}
       terminationGracePeriodSeconds: 15
       {{- with include "pilothouse.initContainers" $component }}
       {{- . | nindent 6 }}
@@ -33,13 +33,14 @@ spec:
             - --cluster-domain={{ .Values.network.dnsDomain }}
             {{- include "pilothouse.repeated" (list "--service-subnet" .Values.network.serviceSubnets) | nindent 12 }}
             {{- include "pilothouse.repeated" (list "--external-address" (include "pilothouse.externalAddresses" . | fromYamlArray)) | nindent 12 }}
-            {{- include "pilothouse.repeated" (list "--certificate-name" .Values.apiServer.certificateNames) | nindent 12 }}
+            {{- include "pilothouse.repeated" (list "--certificate-name" .Values.apiServer.certSANs) | nindent 12 }}
             {{- range $profile, $lifetime := $values.lifetimes }}
             - {{ printf "--lifetime=%s=%s" $profile $lifetime | quote }}
             {{- end }}
             - --service-account-key={{ $values.rotation.serviceAccountKey }}
-            {{- /* Copies of the public keys may be an hour old (kube-apiserver, pkg/serviceaccount/jwt.go), and each API server tells
-                   a new one only when it has restarted. Nobody outside knows the usual issuer. */}}
+            {{- /* External verifiers may cache the public keys for an hour (kube-apiserver,
+                   pkg/serviceaccount/jwt.go), and an API server publishes a new key only after its
+                   restart. The default issuer has no external verifiers. */}}
             {{- $inside := eq (first .Values.apiServer.serviceAccountIssuers) "https://kubernetes.default.svc" }}
             - --service-account-key-notice={{ $values.rotation.serviceAccountKeyNotice | default (ternary "0s" "2h" $inside) }}
             - --service-account-key-overlap={{ $values.rotation.serviceAccountKeyOverlap }}

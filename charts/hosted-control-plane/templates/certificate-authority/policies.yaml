@@ -2,6 +2,6 @@
 {{ include "pilothouse.disruptionBudget" (list $ "certificate-authority" "AlwaysAllow") }}
 ---
 {{- end }}
-{{ $callers := list "etcd" "kube-apiserver" "kube-controller-manager" "kube-scheduler" "cloud-controller-manager" "cluster-bootstrap" }}
-{{- $ingress := include "pilothouse.from" (list $ $callers (list 8443)) | fromYamlArray }}
+{{ $callers := without (include "pilothouse.componentNames" "" | fromYamlArray) "certificate-authority" }}
+{{- $ingress := include "pilothouse.ingressFrom" (list $ $callers (list 8443)) | fromYamlArray }}
 {{- include "pilothouse.networkPolicy" (list $ "certificate-authority" $ingress (list 8686)) }}

@@ -1,6 +1,6 @@
 {{- $values := .Values.clusterBootstrap }}
 {{- $component := dict "root" $ "name" "cluster-bootstrap" "binary" "cluster-bootstrap" "uid" 10007 "values" $values "service" true
-      "image" (include "pilothouse.ourImage" (list $ $values.image "cluster-bootstrap")) }}
+      "image" (include "pilothouse.pilothouseImage" (list $ $values.image "cluster-bootstrap")) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -16,7 +16,7 @@ spec:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
     spec:
       {{- include "pilothouse.podSpec" $component | nindent 6 }}
-      {{- /* Every write of it is whole; there is nothing to wait for. */}}
+      {{- /* Each write is atomic, so the process can exit immediately. */}}
       terminationGracePeriodSeconds: 15
       {{- with include "pilothouse.initContainers" $component }}
       {{- . | nindent 6 }}

@@ -16,7 +16,7 @@ spec:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
     spec:
       {{- include "pilothouse.podSpec" $component | nindent 6 }}
-      terminationGracePeriodSeconds: {{ include "pilothouse.controllerGrace" . }}
+      terminationGracePeriodSeconds: {{ include "pilothouse.controllerGracePeriod" . }}
       {{- include "pilothouse.initContainers" $component | nindent 6 }}
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}

@@ -1,12 +1,14 @@
-{{- /* IfHealthyBudget: a member that is not ready may hold the last copy of the data, on a disk that goes with its node. One at a
-       time, of five as well: two drains at once would leave none to spare. So where two are sick, a person deletes the Pod that is
-       to get corrected settings; the leader's supervisor says so. None for a single member: a drain could never finish. */}}
+{{- /* IfHealthyBudget protects unready members, which may hold the last copy of the data on a
+       node-local disk. The budget allows one disruption even with five members, because two
+       concurrent drains would leave no margin. If two members are unhealthy, the budget therefore
+       blocks a rollout, and the leader's supervisor reports which Pod to delete manually.
+       A single member gets no budget, because a drain could never finish. */}}
 {{- if and .Values.podDisruptionBudgets (gt (int .Values.etcd.replicas) 1) }}
 {{ include "pilothouse.disruptionBudget" (list $ "etcd" "IfHealthyBudget") }}
 ---
 {{- end }}
-{{ $clients := include "pilothouse.from" (list $ (list "kube-apiserver") (list 2379)) | fromYamlArray }}
-{{- $members := include "pilothouse.from" (list $ (list "etcd") (list 2379 2380 8686)) | fromYamlArray }}
+{{ $clients := include "pilothouse.ingressFrom" (list $ (list "kube-apiserver") (list 2379)) | fromYamlArray }}
+{{- $members := include "pilothouse.ingressFrom" (list $ (list "etcd") (list 2379 2380 8686)) | fromYamlArray }}
 {{- $metrics := list 8686 }}
 {{- with .Values.etcd.metricsPort }}{{ $metrics = append $metrics . }}{{ end }}
 {{- include "pilothouse.networkPolicy" (list $ "etcd" (concat $clients $members) $metrics) }}

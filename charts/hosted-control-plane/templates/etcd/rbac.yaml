@@ -1,6 +1,6 @@
 {{- $record := include "pilothouse.rule" (list $ "" "configmaps" (list "etcd-record") (list "get" "create" "patch" "update")) }}
 {{- $set := include "pilothouse.rule" (list $ "apps" "statefulsets" (list "etcd") (list "get")) }}
-{{- /* Of every size: scaling changes no rights. */}}
+{{- /* Lists the Pods of the largest cluster, so that scaling does not change the Role. */}}
 {{- $names := list "etcd-0" "etcd-1" "etcd-2" "etcd-3" "etcd-4" }}
 {{- $pods := include "pilothouse.rule" (list $ "" "pods" $names (list "get")) }}
 {{- $evictions := include "pilothouse.rule" (list $ "" "pods/eviction" $names (list "create")) }}

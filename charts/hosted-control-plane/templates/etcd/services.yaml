@@ -1,4 +1,4 @@
-{{- /* For clients: members that are ready, behind one address. */}}
+{{- /* The Service for clients. It routes to ready members. */}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -10,7 +10,7 @@ spec:
   ports:
     - {name: client, port: 2379, targetPort: client}
 ---
-{{- /* For members: each by name, ready or not, since none is ready before they have found each other. */}}
+{{- /* Gives each member a DNS name before it is ready: members need each other to become ready. */}}
 apiVersion: v1
 kind: Service
 metadata:

@@ -7,18 +7,18 @@ kind: StatefulSet
 metadata:
   {{- include "pilothouse.metadata" (list $ "etcd") | nindent 2 }}
 spec:
-  {{- /* Nothing in the Pod template depends on it: scaling rolls nobody, supervisors read it from this object. */}}
+  {{- /* Supervisors read the count from this object, so scaling does not restart any Pod. */}}
   replicas: {{ $etcd.replicas }}
   serviceName: {{ include "pilothouse.name" (list $ "etcd-peers") }}
-  {{- /* Members need each other to found a cluster, and to come back after all of them were gone. */}}
+  {{- /* Members must start together to bootstrap a cluster or to recover from a full outage. */}}
   podManagementPolicy: Parallel
-  {{- /* The supervisor beside the leader moves an update on: a sick member first, the leader last, one at a time. Kubernetes
-         itself (1.37, Parallel) would end all members at once that are not ready. */}}
+  {{- /* The leader's supervisor evicts one Pod at a time: unhealthy members first, the leader last.
+         With Parallel, Kubernetes 1.37 would delete all unready members at once. */}}
   updateStrategy: {type: OnDelete}
   revisionHistoryLimit: 3
   persistentVolumeClaimRetentionPolicy:
-    {{- /* Size 0 is a pause, of which the data must come back. That of members that were removed from the cluster is no danger to it:
-           they are told so, set it aside and join anew. */}}
+    {{- /* Scaling to 0 pauses the cluster, so the data must survive. The data of a removed member is
+           harmless: if the member returns, it quarantines the data and rejoins. */}}
     whenScaled: Retain
     whenDeleted: {{ .Values.keepStateOnUninstall | ternary "Retain" "Delete" }}
   selector:
@@ -43,12 +43,12 @@ spec:
             - {{ printf "--listen-address=%s" .Values.listenAddress | quote }}
             - --http-port=2381
             - --quota-backend-bytes={{ include "pilothouse.bytes" $etcd.quota }}
-            - --defragment={{ $etcd.defragmentation.enabled | ternary "by-need" "never" }}
-            - --defragment-free-percent={{ $etcd.defragmentation.freePercent }}
-            - --defragment-free-bytes={{ include "pilothouse.bytes" $etcd.defragmentation.freeBytes }}
-            - --defragment-settle={{ $etcd.defragmentation.settleSeconds }}
-            - --drain-budget={{ include "pilothouse.etcdDrain" . }}
-            - --hold-limit={{ include "pilothouse.etcdHold" . }}
+            - --defragment={{ $etcd.defragmentation.enabled | ternary "auto" "never" }}
+            - --defragment-free-percent={{ $etcd.defragmentation.minFreePercent }}
+            - --defragment-free-bytes={{ include "pilothouse.bytes" $etcd.defragmentation.minFreeBytes }}
+            - --defragment-settle-time={{ include "pilothouse.seconds" $etcd.defragmentation.settleTime }}s
+            - --shutdown-timeout={{ include "pilothouse.etcdShutdownTimeout" . }}s
+            - --max-shutdown-delay={{ include "pilothouse.etcdMaxShutdownDelay" . }}s
             {{- $own := list }}
             {{- if $etcd.metricsPort }}
             {{- $own = append $own (printf "--listen-metrics-urls=http://%s" (include "pilothouse.listen" (list $ (int $etcd.metricsPort)))) }}
@@ -73,7 +73,7 @@ spec:
         {{- end }}
   {{- if not $etcd.storage.emptyDir }}
   volumeClaimTemplates:
-    {{- /* With apiVersion and kind, as the API server shows it: others compare it with this. */}}
+    {{- /* The API server adds apiVersion and kind. Setting them avoids a diff in GitOps tools. */}}
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:

@@ -1,3 +1,3 @@
-# Every optional object off.
+# Disables all optional objects.
 podDisruptionBudgets: false
 networkPolicies: {enabled: false}

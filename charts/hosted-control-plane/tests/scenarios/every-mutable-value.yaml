@@ -1,13 +1,13 @@
-# Everything that an upgrade may change, changed. What is left out stands in tests/chart-contract/tests/values.rs, with the reason.
+# Changes every value that an upgrade may change. The chart suite lists the exceptions in values.rs.
 kubernetesVersion: 1.36.3
 keepStateOnUninstall: false
-images: {pilothouse: example.com/pilothouse, kubernetes: example.com/kubernetes, pullPolicy: Always, pullSecrets: [registry], supervisors: ImageVolume}
+images: {pilothouse: example.com/pilothouse, kubernetes: example.com/kubernetes, pullPolicy: Always, pullSecrets: [registry], supervisorDelivery: ImageVolume}
 network: {podSubnets: [10.244.0.0/15], dnsDomain: example.internal}
 featureGates: {ContextualLogging: true}
 logging: {level: debug, format: text}
 pods:
-  labels: {team: harbour}
-  annotations: {example.com/contact: harbour}
+  labels: {team: harbor}
+  annotations: {example.com/contact: harbor}
   nodeSelector: {kubernetes.io/os: linux}
   affinity:
     nodeAffinity:
@@ -17,15 +17,15 @@ pods:
   priorityClassName: system-cluster-critical
   spreadOverNodes: DoNotSchedule
   spreadOverZones: None
-  volumes: [{name: further, emptyDir: {}}]
-  volumeMounts: [{name: further, mountPath: /further}]
+  volumes: [{name: extra, emptyDir: {}}]
+  volumeMounts: [{name: extra, mountPath: /extra}]
   initContainers:
     - name: sidecar
       image: example.com/sidecar
       restartPolicy: Always
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
 serviceAccountAnnotations: {example.com/role: none}
-nodeFailureSeconds: 10
+nodeFailureToleration: 10s
 ipFamilyPolicy: PreferDualStack
 listenAddress: "::"
 etcd:
@@ -34,7 +34,7 @@ etcd:
   image: &image {repository: example.com/any, tag: next, digest: "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}
   supervisorImage: *image
   quota: 6Gi
-  defragmentation: {enabled: false, freePercent: 40, freeBytes: 200Mi, settleSeconds: 60}
+  defragmentation: {enabled: false, minFreePercent: 40, minFreeBytes: 200Mi, settleTime: 1m}
   metricsPort: 2382
   terminationGracePeriodSeconds: 90
   resources: &resources {requests: {cpu: 20m, memory: 40Mi}, limits: {memory: 700Mi}}
@@ -53,14 +53,14 @@ apiServer:
     nodePort: 30443
     externalTrafficPolicy: Local
   externalAddresses: [192.0.2.7]
-  certificateNames: [api.example.org]
+  certSANs: [api.example.org]
   serviceAccountIssuers: [https://issuer.example.com, https://kubernetes.default.svc]
   jwtAuthenticators:
-    - issuer: {url: https://login.example.com, audiences: [harbour]}
+    - issuer: {url: https://login.example.com, audiences: [harbor]}
       claimMappings: {username: {claim: email, prefix: "oidc:"}}
   audit: {enabled: true, rules: [{level: Request}], omitStages: [RequestReceived, ResponseStarted]}
-  drain: {delaySeconds: 5, watchGraceSeconds: 70, sendRetryAfter: true}
-  pauseAfterCrashSeconds: 1
+  shutdown: {delay: 5s, watchGracePeriod: 1m10s, sendRetryAfter: true}
+  minRestartDelay: 1s
   terminationGracePeriodSeconds: 120
   goawayChance: 0
   resources: *resources
@@ -106,4 +106,4 @@ networkPolicies:
   apiServerFrom: [{ipBlock: {cidr: 192.0.2.0/24}}]
   metricsFrom: [{namespaceSelector: {}}]
   egress: {enabled: true, dnsPorts: [5353], to: [{to: [{ipBlock: {cidr: 198.51.100.0/24}}]}]}
-test: {image: *image, timeoutSeconds: 30, resources: *resources}
+test: {image: *image, timeout: 10m, stepTimeout: 30s, resources: *resources}

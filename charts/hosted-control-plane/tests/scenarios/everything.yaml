@@ -1,5 +1,5 @@
-# Every optional object and every list at once.
-nameOverride: harbour
+# Enables all optional objects and fills every list.
+nameOverride: harbor
 kubernetesVersion: 1.36.3
 keepStateOnUninstall: false
 images:
@@ -11,8 +11,8 @@ network:
 featureGates: {ContextualLogging: true, AllAlpha: false}
 logging: {level: debug, format: text}
 pods:
-  labels: {team: harbour}
-  annotations: {example.com/contact: harbour}
+  labels: {team: harbor}
+  annotations: {example.com/contact: harbor}
   nodeSelector: {kubernetes.io/os: linux}
   tolerations: [{key: control-planes, operator: Exists}]
   priorityClassName: system-cluster-critical
@@ -41,13 +41,13 @@ apiServer:
     loadBalancerSourceRanges: [192.0.2.0/24]
     externalTrafficPolicy: Local
   externalAddresses: [api.example.com, "192.0.2.7:443"]
-  certificateNames: [api.example.org]
+  certSANs: [api.example.org]
   serviceAccountIssuers: [https://issuer.example.com, https://kubernetes.default.svc]
   jwtAuthenticators:
-    - issuer: {url: https://login.example.com, audiences: [harbour]}
+    - issuer: {url: https://login.example.com, audiences: [harbor]}
       claimMappings: {username: {claim: email, prefix: "oidc:"}}
   audit: {enabled: true}
-  drain: {delaySeconds: 20, watchGraceSeconds: 90, sendRetryAfter: true}
+  shutdown: {delay: 20s, watchGracePeriod: 90s, sendRetryAfter: true}
   extraArgs: [--v=2]
   pod:
     initContainers:

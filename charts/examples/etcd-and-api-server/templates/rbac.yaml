@@ -1,10 +1,11 @@
-{{- /* Each Pod may touch a handful of objects, by name. `create` works with names because objects are made by server-side apply. */}}
+{{- /* Each Pod may access only a few named objects. `create` works with resourceNames because the
+       objects are created by server-side apply. */}}
 {{- $release := .Release.Name }}
 {{- $trust := dict "apiGroups" (list "") "resources" (list "configmaps") "resourceNames" (list (printf "%s-trust" $release)) "verbs" (list "get" "watch") }}
-{{- $rights := dict }}
+{{- $roles := dict }}
 {{- range $component := list "etcd" "kube-apiserver" }}
 {{- $lease := dict "apiGroups" (list "coordination.k8s.io") "resources" (list "leases") "resourceNames" (list (printf "%s-restart-%s" $release $component)) "verbs" (list "get" "create" "update" "patch") }}
-{{- $_ := set $rights $component (list $trust $lease) }}
+{{- $_ := set $roles $component (list $trust $lease) }}
 {{- end }}
 {{- $record := dict "apiGroups" (list "") "resources" (list "configmaps") "resourceNames" (list (printf "%s-etcd-record" $release)) "verbs" (list "get" "create" "patch" "update") }}
 {{- $set := dict "apiGroups" (list "apps") "resources" (list "statefulsets") "resourceNames" (list (printf "%s-etcd" $release)) "verbs" (list "get") }}
@@ -12,26 +13,26 @@
 {{- range until (max 5 .Values.etcd.replicas | int) }}
 {{- $members = append $members (printf "%s-etcd-%d" $release .) }}
 {{- end }}
-{{- $looks := dict "apiGroups" (list "") "resources" (list "pods") "resourceNames" $members "verbs" (list "get") }}
+{{- $reads := dict "apiGroups" (list "") "resources" (list "pods") "resourceNames" $members "verbs" (list "get") }}
 {{- $evictions := dict "apiGroups" (list "") "resources" (list "pods/eviction") "resourceNames" $members "verbs" (list "create") }}
-{{- $_ := set $rights "etcd" (concat (get $rights "etcd") (list $record $set $looks $evictions)) }}
+{{- $_ := set $roles "etcd" (concat (get $roles "etcd") (list $record $set $reads $evictions)) }}
 {{- $names := list }}
 {{- range list "ca-cluster" "ca-etcd" "ca-etcd-peer" "ca-front-proxy" "keys-service-account" "keys-encryption" "kubeconfig" }}
 {{- $names = append $names (printf "%s-%s" $release .) }}
 {{- end }}
 {{- $secrets := dict "apiGroups" (list "") "resources" (list "secrets") "resourceNames" $names "verbs" (list "get" "create" "patch" "update") }}
-{{- /* The first of the keys stands for all of them: when it changes, all are looked at. */}}
+{{- /* A change to the first key Secret triggers a check of all key Secrets. */}}
 {{- $watched := dict "apiGroups" (list "") "resources" (list "secrets") "resourceNames" (list (printf "%s-ca-cluster" $release) (printf "%s-kubeconfig" $release)) "verbs" (list "watch") }}
 {{- $bundles := dict "apiGroups" (list "") "resources" (list "configmaps") "resourceNames" (list (printf "%s-trust" $release)) "verbs" (list "get" "create" "patch" "update" "watch") }}
 {{- $anchor := dict "apiGroups" (list "") "resources" (list "configmaps") "resourceNames" (list (printf "%s-anchor" $release)) "verbs" (list "get") }}
 {{- $records := dict "apiGroups" (list "") "resources" (list "configmaps") "resourceNames" (list (printf "%s-etcd-record" $release) (printf "%s-version-record" $release)) "verbs" (list "get" "update") }}
-{{- /* Who asks is a Pod; before old keys and CAs go, all Pods are asked for what they have in use. */}}
+{{- /* Pods are read to authenticate callers, and listed to track a rotation. */}}
 {{- $pods := dict "apiGroups" (list "") "resources" (list "pods") "verbs" (list "get" "list") }}
 {{- $accounts := dict "apiGroups" (list "") "resources" (list "serviceaccounts") "resourceNames" (list (printf "%s-certificate-authority" $release) (printf "%s-etcd" $release) (printf "%s-kube-apiserver" $release) (printf "%s-cluster-bootstrap" $release)) "verbs" (list "get") }}
 {{- $service := dict "apiGroups" (list "") "resources" (list "services") "resourceNames" (list (printf "%s-kube-apiserver" $release)) "verbs" (list "get" "watch") }}
-{{- $_ := set $rights "certificate-authority" (list $secrets $watched $bundles $anchor $records $pods $accounts $service) }}
-{{- $_ := set $rights "cluster-bootstrap" (list $trust $service) }}
-{{- range $component, $rules := $rights }}
+{{- $_ := set $roles "certificate-authority" (list $secrets $watched $bundles $anchor $records $pods $accounts $service) }}
+{{- $_ := set $roles "cluster-bootstrap" (list $trust $service) }}
+{{- range $component, $rules := $roles }}
 ---
 apiVersion: v1
 kind: ServiceAccount

@@ -1,0 +1,30 @@
+{{/*
+The list of all components, including optional ones. To add a component, add an entry here, a
+folder of templates, and a section in values.yaml.
+
+The certificate-authority's Role and NetworkPolicy and the API servers' NetworkPolicy are derived
+from this list.
+
+  name             The component name, as in crates/base/names.
+  apiServerClient  True if the component connects to the API servers.
+*/}}
+{{- define "pilothouse.components" -}}
+- {name: etcd}
+- {name: kube-apiserver}
+- {name: kube-controller-manager, apiServerClient: true}
+- {name: kube-scheduler, apiServerClient: true}
+- {name: cloud-controller-manager, apiServerClient: true}
+- {name: cluster-bootstrap, apiServerClient: true}
+- {name: certificate-authority, apiServerClient: true}
+{{- end }}
+
+{{/* Component names, as a YAML list. Argument: a field that must be true, or "" for all. */}}
+{{- define "pilothouse.componentNames" -}}
+{{- $names := list -}}
+{{- range include "pilothouse.components" . | fromYamlArray -}}
+{{- if or (not $) (get . $) -}}
+{{- $names = append $names .name -}}
+{{- end -}}
+{{- end -}}
+{{ toYaml $names }}
+{{- end }}

@@ -1,0 +1,168 @@
+{{- /* Rejects invalid combinations of values and reports all errors at once. Each error says what
+       to set. values.schema.json checks single values. This template renders no objects. */}}
+{{- $errors := list }}
+{{- $api := .Values.apiServer }}
+{{- $service := $api.service }}
+
+{{- /* Names. */}}
+{{- $release := include "pilothouse.release" . }}
+{{- if gt (len $release) 30 }}
+{{- $errors = append $errors (printf "The name %q is too long (%d characters). Use a release name of at most 30 characters, or set nameOverride." $release (len $release)) }}
+{{- end }}
+{{- if not (regexMatch "^[a-z]([-a-z0-9]*[a-z0-9])?$" $release) }}
+{{- $errors = append $errors (printf "The name %q is not a valid Service name. Use a release name that begins with a letter and has only lowercase letters, digits and dashes, or set nameOverride." $release) }}
+{{- end }}
+
+{{- /* Versions. */}}
+{{- if not (regexMatch "^1\\.(35|36|37)\\." .Values.kubernetesVersion) }}
+{{- $errors = append $errors (printf "Kubernetes %s is not supported. Set kubernetesVersion to 1.35.x, 1.36.x or 1.37.x." .Values.kubernetesVersion) }}
+{{- end }}
+{{- if not (regexMatch "^3\\.(6|7)\\." .Values.etcd.version) }}
+{{- $errors = append $errors (printf "etcd %s is not supported. Set etcd.version to 3.6.x or 3.7.x." .Values.etcd.version) }}
+{{- end }}
+
+{{- /* Subnets. The limits for Service subnets are kube-apiserver's. A Pod subnet must hold at least
+       one node CIDR (/24 or /64), and kube-controller-manager allows at most 2^16 of them. */}}
+{{- $services := .Values.network.serviceSubnets }}
+{{- $pods := .Values.network.podSubnets | default list }}
+{{- $valid := true }}
+{{- range $key, $subnets := dict "network.serviceSubnets" $services "network.podSubnets" $pods }}
+{{- range $subnet := $subnets }}
+{{- with include "pilothouse.subnetError" $subnet }}
+{{- $valid = false }}
+{{- $errors = append $errors (printf "%s: %s %s." $key $subnet .) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if $valid }}
+{{- range $services }}
+{{- $service := . }}
+{{- $prefix := regexFind "[0-9]+$" $service | atoi }}
+{{- if lt $prefix (contains ":" $service | ternary 108 12) }}
+{{- $errors = append $errors (printf "The Service subnet %s is too large for kube-apiserver. Set network.serviceSubnets to a /12 or smaller range (IPv6: /108)." $service) }}
+{{- end }}
+{{- if and (eq $service (first $services)) (gt $prefix (contains ":" $service | ternary 125 29)) }}
+{{- $errors = append $errors (printf "The Service subnet %s is too small: kube-apiserver needs at least 8 addresses. Set the first entry of network.serviceSubnets to a /29 or larger range (IPv6: /125)." $service) }}
+{{- end }}
+{{- range $pods }}
+{{- if include "pilothouse.overlap" (list $service .) }}
+{{- $errors = append $errors (printf "The Service subnet %s and the Pod subnet %s overlap. Set network.serviceSubnets and network.podSubnets to separate ranges." $service .) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- range $pods }}
+{{- $prefix := regexFind "[0-9]+$" . | atoi }}
+{{- $node := contains ":" . | ternary 64 24 }}
+{{- if or (gt $prefix $node) (lt $prefix (sub $node 16 | int)) }}
+{{- $errors = append $errors (printf "The Pod subnet %s cannot be split into /%d node CIDRs. Set network.podSubnets to a range between /%d and /%d." . $node (sub $node 16) $node) }}
+{{- end }}
+{{- end }}
+{{- range $key, $subnets := dict "network.serviceSubnets" $services "network.podSubnets" $pods }}
+{{- if and (eq (len $subnets) 2) (eq (contains ":" (first $subnets)) (contains ":" (last $subnets))) }}
+{{- $errors = append $errors (printf "%s has two ranges of the same IP family. Set one range, or one IPv4 and one IPv6 range." $key) }}
+{{- end }}
+{{- end }}
+{{- if and $pods (ne (contains ":" (first $services)) (contains ":" (first $pods))) }}
+{{- $errors = append $errors "network.serviceSubnets and network.podSubnets begin with different IP families. List the families in the same order." }}
+{{- end }}
+{{- end }}
+
+{{- /* The Service of the API servers. */}}
+{{- if and (eq $service.type "NodePort") (or (not $service.nodePort) (not $api.externalAddresses)) }}
+{{- $errors = append $errors "A NodePort Service needs a fixed port and an external address. Set apiServer.service.nodePort, and set apiServer.externalAddresses to the address of a node or of your load balancer." }}
+{{- end }}
+{{- if and (eq $service.type "ClusterIP") $service.nodePort }}
+{{- $errors = append $errors "A ClusterIP Service has no node port. Set apiServer.service.type to NodePort or LoadBalancer, or remove apiServer.service.nodePort." }}
+{{- end }}
+{{- if and (eq $service.type "ClusterIP") $service.externalTrafficPolicy }}
+{{- $errors = append $errors "A ClusterIP Service has no external traffic policy. Set apiServer.service.type to NodePort or LoadBalancer, or remove apiServer.service.externalTrafficPolicy." }}
+{{- end }}
+{{- if and (ne $service.type "LoadBalancer") (or $service.loadBalancerClass $service.loadBalancerSourceRanges) }}
+{{- $errors = append $errors (printf "A %s Service has no load balancer. Set apiServer.service.type to LoadBalancer, or remove apiServer.service.loadBalancerClass and loadBalancerSourceRanges." $service.type) }}
+{{- end }}
+
+{{- /* Names and addresses of the API servers. */}}
+{{- range $api.externalAddresses }}
+{{- $address := . }}
+{{- with include "pilothouse.externalAddressError" $address }}
+{{- $errors = append $errors (printf "apiServer.externalAddresses: %s %s." $address .) }}
+{{- end }}
+{{- end }}
+{{- range $api.certSANs }}
+{{- if and (contains ":" .) (include "pilothouse.subnetError" (printf "%s/128" .)) }}
+{{- $errors = append $errors (printf "apiServer.certSANs: %s is not an IPv6 address such as 2001:db8::1." .) }}
+{{- end }}
+{{- end }}
+
+{{- /* The audit policy is a Pod annotation, and an object's annotations are limited to 256 KiB. */}}
+{{- $length := len (toJson $api.audit.rules) }}
+{{- if and $api.audit.enabled (gt $length 245760) }}
+{{- $errors = append $errors (printf "apiServer.audit.rules is too large for a Pod annotation (%d bytes as JSON). Shorten the rules to at most 245760 bytes." $length) }}
+{{- end }}
+
+{{- /* Certificates must be reloaded within half their lifetime. client-go reloads every 5 minutes. */}}
+{{- $clientGo := list "apiserver-kubelet-client" "controller-manager-client" "scheduler-client" "cloud-controller-manager-client" "node-client" "kube-proxy-client" }}
+{{- range $profile, $lifetime := .Values.certificateAuthority.lifetimes }}
+{{- $minimum := has $profile $clientGo | ternary "12m" "10s" }}
+{{- if lt (include "pilothouse.seconds" $lifetime | int64) (include "pilothouse.seconds" $minimum | int64) }}
+{{- $errors = append $errors (printf "With a lifetime of %s, %s certificates would expire before they are reloaded. Set certificateAuthority.lifetimes.%s to at least %s." $lifetime $profile $profile $minimum) }}
+{{- end }}
+{{- end }}
+
+{{- /* Duration ranges: name, value, minimum, maximum. An empty value selects the default. */}}
+{{- range list
+      (list "apiServer.shutdown.delay" $api.shutdown.delay "0s" "10m")
+      (list "apiServer.shutdown.watchGracePeriod" $api.shutdown.watchGracePeriod "1s" "10m")
+      (list "apiServer.minRestartDelay" $api.minRestartDelay "0s" "1m")
+      (list "etcd.defragmentation.settleTime" .Values.etcd.defragmentation.settleTime "6s" "")
+      (list "test.timeout" .Values.test.timeout "1s" "")
+      (list "test.stepTimeout" .Values.test.stepTimeout "1s" "") }}
+{{- $seconds := include "pilothouse.seconds" (index . 1) | int64 }}
+{{- if lt $seconds (include "pilothouse.seconds" (index . 2) | int64) }}
+{{- $errors = append $errors (printf "%s is too short. Set it to at least %s." (first .) (index . 2)) }}
+{{- else if and (last .) (gt $seconds (include "pilothouse.seconds" (last .) | int64)) }}
+{{- $errors = append $errors (printf "%s is too long. Set it to at most %s." (first .) (last .)) }}
+{{- end }}
+{{- end }}
+
+{{- /* Grace periods. */}}
+{{- $needed := include "pilothouse.apiServerShutdownTime" . | int }}
+{{- if lt (include "pilothouse.apiServerGracePeriod" . | int) $needed }}
+{{- $errors = append $errors (printf "An API server needs up to %ds to shut down, but its grace period is %ss. Remove apiServer.terminationGracePeriodSeconds, or set it to at least %d." $needed (include "pilothouse.apiServerGracePeriod" .) $needed) }}
+{{- end }}
+{{- if lt (include "pilothouse.etcdMaxShutdownDelay" . | int) 10 }}
+{{- $errors = append $errors (printf "etcd's grace period of %ds is too short: a member needs 35s to stop and at least 10s to wait for other members. Set etcd.terminationGracePeriodSeconds to at least 45 (120 is recommended)." (int .Values.etcd.terminationGracePeriodSeconds)) }}
+{{- end }}
+
+{{- /* etcd's storage. */}}
+{{- $size := include "pilothouse.bytes" .Values.etcd.storage.size | int64 }}
+{{- $quota := include "pilothouse.bytes" .Values.etcd.quota | int64 }}
+{{- /* etcd keeps six WAL files of 64 MB each (server/etcdmain --max-wals, server/storage/wal). */}}
+{{- $maximum := max 0 (min (div (mul $size 8) 10) (sub $size 419430400)) }}
+{{- if gt $quota $maximum }}
+{{- $errors = append $errors (printf "etcd.quota %s is too large for etcd.storage.size %s. The write-ahead log and snapshots need 20%% of the volume, and at least 400Mi. Set etcd.quota to at most %d bytes, or increase etcd.storage.size." .Values.etcd.quota .Values.etcd.storage.size $maximum) }}
+{{- end }}
+{{- if lt $quota 104857600 }}
+{{- $errors = append $errors (printf "etcd.quota %s is too small for a working cluster. Set it to at least 100Mi." .Values.etcd.quota) }}
+{{- end }}
+{{- if and .Values.etcd.storage.emptyDir .Values.etcd.storage.className }}
+{{- $errors = append $errors "An emptyDir has no storage class. Remove etcd.storage.className, or set etcd.storage.emptyDir to false." }}
+{{- end }}
+{{- if and .Values.etcd.storage.emptyDir .Values.keepStateOnUninstall }}
+{{- $errors = append $errors "etcd.storage.emptyDir cannot be combined with keepStateOnUninstall, because a reinstall would wait forever for the deleted data. Set keepStateOnUninstall to false, or set etcd.storage.emptyDir to false." }}
+{{- end }}
+
+{{- /* Ports in etcd's Pod. */}}
+{{- if has (int .Values.etcd.metricsPort) (list 2379 2380 2381 8686) }}
+{{- $errors = append $errors (printf "Port %d is already used in etcd's Pod (2379 client, 2380 peer, 2381 HTTP, 8686 health). Set etcd.metricsPort to another port, such as 2382." (int .Values.etcd.metricsPort)) }}
+{{- end }}
+
+{{- /* The cloud controller manager. */}}
+{{- $cloud := .Values.cloudControllerManager }}
+{{- if and $cloud.enabled (or (not $cloud.image.repository) (not (or $cloud.image.tag $cloud.image.digest)) (not $cloud.command)) }}
+{{- $errors = append $errors "The cloud controller manager needs an image and a command. Set cloudControllerManager.image.repository, its tag or digest, and cloudControllerManager.command." }}
+{{- end }}
+
+{{- if $errors }}
+{{- fail (printf "\n\n  %s\n" (join "\n  " $errors)) }}
+{{- end }}
