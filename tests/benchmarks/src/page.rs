@@ -12,8 +12,8 @@ pub(crate) struct Page {
     pub(crate) name: &'static str,
     /// Its text.
     pub(crate) markdown: String,
-    /// Pictures by their file names.
-    pub(crate) pictures: Vec<(&'static str, String)>,
+    /// SVG plots by file name. A plot that cannot be rendered is skipped with a warning.
+    pub(crate) pictures: Vec<(&'static str, Result<String>)>,
 }
 
 impl Page {
@@ -23,7 +23,10 @@ impl Page {
         std::fs::create_dir_all(&pictures)?;
         base_fs::write_public(&directory.join(self.name), self.markdown.as_bytes())?;
         for (name, picture) in &self.pictures {
-            base_fs::write_public(&pictures.join(name), picture.as_bytes())?;
+            match picture {
+                Ok(svg) => base_fs::write_public(&pictures.join(name), svg.as_bytes())?,
+                Err(error) => println!("warning: cannot render {name}: {error:#}"),
+            }
         }
         Ok(())
     }

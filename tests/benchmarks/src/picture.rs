@@ -1,25 +1,15 @@
-//! Every measurement as a dot, medians as strokes, the floor beside Pilothouse. Plain SVG, no library.
+//! Dot plots: one dot per measurement and a stroke at the median. Rendering needs the feature
+//! `plots`.
+#![cfg_attr(not(feature = "plots"), allow(dead_code, reason = "only the renderer reads the rows"))]
 
-use std::fmt::Write as _;
+use anyhow::Result;
 
 use crate::sample::Sample;
 
-const WIDTH: f64 = 790.0;
-const LEFT: f64 = 290.0;
-const RIGHT: f64 = 760.0;
-const ROW: f64 = 44.0;
-const TOP: f64 = 48.0;
-/// Below the last row: the numbers of the axis.
-const FOOT: f64 = 36.0;
-/// Seconds between lines, the first that gives no more than so many lines.
-const STEPS: [f64; 6] = [1.0, 2.0, 5.0, 10.0, 20.0, 50.0];
-const MOST_LINES: f64 = 12.0;
-
-/// Rows about one thing.
+/// The rows for one measured quantity.
 pub(crate) struct Group<'a> {
-    /// What.
+    /// The name of the quantity.
     pub(crate) text: &'a str,
-    /// Who.
     pub(crate) rows: Vec<Row<'a>>,
 }
 
@@ -27,87 +17,90 @@ pub(crate) struct Group<'a> {
 pub(crate) struct Row<'a> {
     label: &'a str,
     sample: &'a Sample,
-    colour: &'static str,
+    rgb: (u8, u8, u8),
 }
 
 impl<'a> Row<'a> {
-    /// What Pilothouse is measured against.
+    /// Returns a row for the baseline.
     pub(crate) fn floor(label: &'a str, sample: &'a Sample) -> Self {
-        Self { label, sample, colour: "#8a8f98" }
+        Self { label, sample, rgb: (120, 125, 134) }
     }
 
-    /// Pilothouse.
+    /// Returns a row for Pilothouse.
     pub(crate) fn ours(sample: &'a Sample) -> Self {
-        Self { label: "Pilothouse", sample, colour: "#0f4c5c" }
+        Self { label: "Pilothouse", sample, rgb: (15, 76, 92) }
     }
 
-    /// The same under another name.
+    /// Replaces the label.
     pub(crate) fn labelled(self, label: &'a str) -> Self {
         Self { label, ..self }
     }
 }
 
-/// The picture: a title, the same for who cannot see it, and the rows.
-pub(crate) fn dots(title: &str, described: &str, groups: &[Group<'_>]) -> String {
-    let rows = || groups.iter().flat_map(|group| &group.rows);
-    let most = rows().map(|row| row.sample.most()).fold(1.0, f64::max).ceil();
-    let bottom = TOP + ROW * rows().count() as f64;
-    let height = bottom + FOOT;
-    let x = |seconds: f64| LEFT + (RIGHT - LEFT) * seconds / most;
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" \
-         font-family=\"Helvetica, Arial, sans-serif\" font-size=\"13\" role=\"img\" \
-         aria-label=\"{described}\">\n\
-         <rect width=\"{WIDTH}\" height=\"{height}\" fill=\"#ffffff\"/>\n\
-         <text x=\"{LEFT}\" y=\"22\" fill=\"#1b2733\">{title}</text>\n"
-    );
-    let step = STEPS.into_iter().find(|step| most / step <= MOST_LINES).unwrap_or(most);
-    let mut tick = 0.0;
-    while tick <= most {
-        let at = x(tick);
-        let _infallible = writeln!(
-            svg,
-            "<line x1=\"{at:.1}\" y1=\"{TOP}\" x2=\"{at:.1}\" y2=\"{bottom}\" stroke=\"#dde3e8\"/>\
-             <text x=\"{at:.1}\" y=\"{:.1}\" text-anchor=\"middle\" fill=\"#44576b\">{tick:.0}</text>",
-            bottom + 18.0
-        );
-        tick += step;
-    }
-    let mut y = TOP + ROW / 2.0;
-    for group in groups {
-        let middle = y + ROW * (group.rows.len() as f64 - 1.0) / 2.0 + 4.0;
-        let _infallible =
-            writeln!(svg, "<text x=\"12\" y=\"{middle:.1}\" fill=\"#1b2733\">{}</text>", group.text);
-        for row in &group.rows {
-            draw(&mut svg, row, y, &x);
-            y += ROW;
-        }
-    }
-    svg.push_str("</svg>\n");
-    svg
+#[cfg(not(feature = "plots"))]
+pub(crate) fn dots(_axis: &str, _title: &str, _groups: &[Group<'_>]) -> Result<String> {
+    anyhow::bail!("this build lacks the feature `plots`; run `cargo xtask bench`")
 }
 
-fn draw(svg: &mut String, row: &Row<'_>, y: f64, x: &dyn Fn(f64) -> f64) {
-    let colour = row.colour;
-    let _infallible = writeln!(
-        svg,
-        "<text x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"end\" fill=\"{colour}\">{}</text>",
-        LEFT - 12.0,
-        y + 4.0,
-        row.label
-    );
-    for seconds in &row.sample.0 {
-        let _infallible = writeln!(
-            svg,
-            "<circle cx=\"{:.1}\" cy=\"{y:.1}\" r=\"5\" fill=\"{colour}\" fill-opacity=\"0.45\"/>",
-            x(*seconds)
-        );
+/// Renders the groups as SVG. `axis` describes the horizontal axis.
+#[cfg(feature = "plots")]
+pub(crate) fn dots(axis: &str, title: &str, groups: &[Group<'_>]) -> Result<String> {
+    use plotters::prelude::*;
+    use plotters::style::text_anchor::{HPos, Pos, VPos};
+
+    const FONT: (&str, u32) = ("sans-serif", 16);
+    const ROW_HEIGHT: u32 = 36;
+
+    let rows = || groups.iter().flat_map(|group| &group.rows);
+    let count = rows().count().max(1) as u32;
+    let max = rows().map(|row| row.sample.most()).fold(1.0, f64::max);
+    let mut svg = String::new();
+    {
+        let root = SVGBackend::with_string(&mut svg, (860, 100 + ROW_HEIGHT * count)).into_drawing_area();
+        root.fill(&WHITE)?;
+        let mut chart = ChartBuilder::on(&root.titled(title, ("sans-serif", 20))?)
+            .margin(14)
+            .margin_left(350)
+            .x_label_area_size(44)
+            .build_cartesian_2d(0.0..max * 1.05, -f64::from(count)..0.0)?;
+        let mut mesh = chart.configure_mesh();
+        mesh.disable_y_mesh().max_light_lines(0).label_style(FONT).x_desc(axis).draw()?;
+        let mut y = -0.5;
+        for group in groups {
+            let middle = y - (group.rows.len() as f64 - 1.0) / 2.0;
+            let style = TextStyle::from(FONT).pos(Pos::new(HPos::Left, VPos::Center));
+            root.draw_text(group.text, &style, (12, chart.backend_coord(&(0.0, middle)).1))?;
+            for row in &group.rows {
+                let color = RGBColor(row.rgb.0, row.rgb.1, row.rgb.2);
+                let style = FONT.into_font().color(&color).pos(Pos::new(HPos::Right, VPos::Center));
+                let (left, top) = chart.backend_coord(&(0.0, y));
+                root.draw_text(row.label, &style, (left - 12, top))?;
+                chart.draw_series(
+                    row.sample.0.iter().map(|x| Circle::new((*x, y), 5, color.mix(0.45).filled())),
+                )?;
+                let median = [(row.sample.median(), y - 0.35), (row.sample.median(), y + 0.35)];
+                chart.draw_series([PathElement::new(median, color.stroke_width(3))])?;
+                y -= 1.0;
+            }
+        }
+        root.present()?;
     }
-    let median = x(row.sample.median());
-    let _infallible = writeln!(
-        svg,
-        "<line x1=\"{median:.1}\" y1=\"{:.1}\" x2=\"{median:.1}\" y2=\"{:.1}\" stroke=\"{colour}\" stroke-width=\"3\"/>",
-        y - 14.0,
-        y + 14.0
-    );
+    Ok(svg)
+}
+
+#[cfg(all(test, feature = "plots"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn draws_one_dot_per_measurement() {
+        let (baseline, pilothouse) = (Sample(vec![17.2, 18.4, 15.0]), Sample(vec![1.8, 2.0]));
+        let group =
+            |text| Group { text, rows: vec![Row::floor("plain Pods", &baseline), Row::ours(&pilothouse)] };
+        let svg =
+            dots("seconds", "Pauses", &[group("API servers rolled, many watches"), group("etcd rolled")])
+                .unwrap();
+        assert_eq!(svg.matches("<circle").count(), 10);
+        assert!(svg.contains("etcd rolled") && svg.contains("plain Pods"));
+    }
 }

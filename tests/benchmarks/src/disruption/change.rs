@@ -18,7 +18,7 @@ pub(crate) enum Change {
     Nothing,
     /// `kubectl rollout restart` of the API servers.
     ApiServersRolled,
-    /// The same with `apiServer.drain.sendRetryAfter`, which is not the default.
+    /// The same with `apiServer.shutdown.sendRetryAfter`, which is not the default.
     ApiServersRolledWithRetryAfter,
     /// The same with the default, twenty times the watches, and a twentieth of the requests: as many events.
     ManyWatchesMoved,
@@ -171,10 +171,10 @@ impl Change {
             | Self::CertificatesRenewed => Victim::Nobody,
             Self::NodeDrained => Victim::Node(side.node_to_drain().await?),
             Self::ControllerKilled | Self::ControllerContainerKilled => {
-                Victim::Pod(side.scene.leader(1, Component::KubeControllerManager).await)
+                Victim::Pod(side.plane.leader(1, Component::KubeControllerManager).await)
             }
             Self::ApiServerKilled | Self::OnlyApiServerKilled => {
-                Victim::Pod(side.scene.pods_of(Component::KubeApiserver).await.remove(0))
+                Victim::Pod(side.plane.pods_of(Component::KubeApiserver).await.remove(0))
             }
             Self::EtcdLeaderStopped | Self::EtcdLeaderKilled | Self::EtcdLeaderFrozen => {
                 Victim::Pod(side.etcd_leader().await?)

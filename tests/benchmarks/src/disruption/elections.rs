@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use base_names::{Component, ports};
-use base_process::{ChildEnding, Spawn, capture};
-use hosted_tests::NodeNetwork;
+use base_process::{ChildExit, Spawn, capture};
+use hosted_tests::NetworkNamespace;
 use serde_json::Value;
 use test_harness::{component, eventually};
 
@@ -25,13 +25,13 @@ pub(crate) async fn term(side: &Side<'_>) -> u64 {
 }
 
 async fn asked(side: &Side<'_>) -> Result<u64> {
-    let members = side.scene.pods_of(Component::Etcd).await;
+    let members = side.plane.pods_of(Component::Etcd).await;
     let endpoints: Vec<String> = members
         .iter()
         .filter_map(|member| Some(format!("https://{}:{}", member.address.as_deref()?, ports::ETCD_CLIENT)))
         .collect();
-    let servers = side.scene.pods_of(Component::KubeApiserver).await;
-    let server = servers.iter().find_map(|pod| side.scene.upstream(pod)).context("no API server runs")?;
+    let servers = side.plane.pods_of(Component::KubeApiserver).await;
+    let server = servers.iter().find_map(|pod| side.plane.upstream(pod)).context("no API server runs")?;
     let line = fs::read_to_string(format!("/proc/{server}/cmdline"))?;
     let spawn = Spawn::new(component("etcdctl"))
         .arguments(["endpoint", "status", "--write-out=json", "--command-timeout=10s"])
@@ -41,10 +41,10 @@ async fn asked(side: &Side<'_>) -> Result<u64> {
             format!("--cert={}", file_of(server, &line, "--etcd-certfile=")?),
             format!("--key={}", file_of(server, &line, "--etcd-keyfile=")?),
         ])
-        .from_thread_that_outlives_it();
-    let network = NodeNetwork::enter(side.scene.cluster, 1);
+        .allow_any_thread();
+    let network = NetworkNamespace::enter(side.plane.cluster, 1);
     let captured = network.run(async move { capture(&spawn, LIMIT).await }).await?;
-    ensure!(captured.ending == ChildEnding::Exited(0), "{}", String::from_utf8_lossy(&captured.stderr));
+    ensure!(captured.ending == ChildExit::Exited(0), "{}", String::from_utf8_lossy(&captured.stderr));
     highest_term(&captured.stdout)
 }
 

@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 
 use anyhow::Result;
-use hosted_tests::{Helm, Hosted, Release, Scene, Tenant, helm_binary};
+use hosted_tests::{Helm, HostedApi, HostedControlPlane, Release, Tenant, helm_binary};
 use management_cluster::{ComponentVersions, ManagementCluster};
 
 use super::side::{Kind, Side};
@@ -51,11 +51,11 @@ impl Installation<'_> {
             }
         };
         release.install().await;
-        let hosted = Hosted::new(self.cluster, &tenant, &release, WHOLE_LIMIT).await;
+        let hosted = HostedApi::new(self.cluster, &tenant, &release, WHOLE_LIMIT).await;
         let side = Side {
             kind,
             tenant: &tenant,
-            scene: Scene { cluster: self.cluster, release: &release, hosted: &hosted, pods },
+            plane: HostedControlPlane { cluster: self.cluster, release: &release, hosted: &hosted, pods },
             newest: self.newest,
             values: RefCell::default(),
             api_servers: Cell::new(API_SERVERS),

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use base_names::{Component, ports};
-use hosted_tests::{PodView, key_in_use, make_secrets, until_replaced, value_to_raise};
+use hosted_tests::{PodView, create_secrets, current_key, rotation_value, until_rotated};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::DeleteParams;
-use pki_certificates::{Profile, Rotated};
+use pki_certificates::{Profile, RotationTarget};
 use test_harness::eventually;
 use time::OffsetDateTime;
 use tokio::time::sleep;
@@ -41,7 +41,7 @@ impl Change {
         let short_lived =
             |profile: Profile| format!("certificateAuthority.lifetimes.{}={LIFETIME}", profile.name());
         match self {
-            Self::ApiServersRolledWithRetryAfter => vec!["apiServer.drain.sendRetryAfter=true".to_owned()],
+            Self::ApiServersRolledWithRetryAfter => vec!["apiServer.shutdown.sendRetryAfter=true".to_owned()],
             Self::CertificatesRenewed => Profile::ALL.map(short_lived).into(),
             _ => Vec::new(),
         }
@@ -49,17 +49,17 @@ impl Change {
 
     /// What has to be so before the load begins.
     pub(crate) async fn prepare(self, side: &Side<'_>) -> Result<()> {
-        side.until_whole(WHOLE_LIMIT).await;
+        side.until_healthy(WHOLE_LIMIT).await;
         if self == Self::EncryptionKeyReplaced {
-            make_secrets(side.scene.hosted).await;
+            create_secrets(side.plane.hosted).await;
         }
         if self == Self::EtcdScaled {
             // The worst way down: the member that goes last has the clients.
-            side.scene.let_lead(1).await;
+            side.plane.make_etcd_leader(1).await;
         }
         if self.is_of_one_api_server() {
             side.scale_api_servers(1).await?;
-            side.until_whole(WHOLE_LIMIT).await;
+            side.until_healthy(WHOLE_LIMIT).await;
         }
         Ok(())
     }
@@ -82,41 +82,41 @@ impl Change {
                 | Self::OnlyApiServerRolled,
                 _,
             ) => {
-                side.scene.roll(Component::KubeApiserver, WHOLE_LIMIT).await;
+                side.plane.roll(Component::KubeApiserver, WHOLE_LIMIT).await;
             }
             (Self::ControllersRolled, _) => controllers_rolled(side).await,
             (Self::MinorUpgrade, _) => upgraded(side).await?,
             (Self::CertificatesRenewed, _) if side.kind == Kind::Floor => all_rolled(side).await,
             (Self::CertificatesRenewed, _) => renewed(side).await,
-            (Self::EtcdRolled, _) => side.scene.roll(Component::Etcd, WHOLE_LIMIT).await,
+            (Self::EtcdRolled, _) => side.plane.roll(Component::Etcd, WHOLE_LIMIT).await,
             (Self::EtcdScaled, _) => scaled(side).await,
-            (Self::ServiceAccountKeyReplaced, _) => replaced(side, Rotated::ServiceAccount).await?,
-            (Self::EncryptionKeyReplaced, _) => replaced(side, Rotated::Encryption).await?,
+            (Self::ServiceAccountKeyReplaced, _) => replaced(side, RotationTarget::ServiceAccount).await?,
+            (Self::EncryptionKeyReplaced, _) => replaced(side, RotationTarget::Encryption).await?,
             (Self::CertificateAuthoritiesReplaced, _) => {
-                replaced(side, Rotated::CertificateAuthorities).await?;
+                replaced(side, RotationTarget::CertificateAuthorities).await?;
             }
             (_, Victim::Nobody) => sleep(NOTHING).await,
-            (_, Victim::Node(node)) => drop(side.scene.drain(*node).await),
-            (Self::ControllerContainerKilled, Victim::Pod(pod)) => side.scene.kill_container(pod).await,
+            (_, Victim::Node(node)) => drop(side.plane.drain(*node).await),
+            (Self::ControllerContainerKilled, Victim::Pod(pod)) => side.plane.kill_container(pod).await,
             (Self::EtcdLeaderStopped, Victim::Pod(pod)) => stopped(side, pod).await?,
-            (Self::EtcdLeaderFrozen, Victim::Pod(pod)) => side.scene.freeze_upstream(pod, FROZEN).await,
+            (Self::EtcdLeaderFrozen, Victim::Pod(pod)) => side.plane.freeze_upstream(pod, FROZEN).await,
             (_, Victim::Pod(pod)) => killed(side, pod).await,
         }
-        side.until_whole(WHOLE_LIMIT).await;
+        side.until_healthy(WHOLE_LIMIT).await;
         Ok(())
     }
 }
 
 async fn controllers_rolled(side: &Side<'_>) {
     for controller in CONTROLLERS {
-        side.scene.roll(controller, WHOLE_LIMIT).await;
+        side.plane.roll(controller, WHOLE_LIMIT).await;
     }
 }
 
 async fn all_rolled(side: &Side<'_>) {
     for component in [Component::Etcd, Component::KubeApiserver] {
-        side.scene.roll(component, WHOLE_LIMIT).await;
-        side.until_whole(WHOLE_LIMIT).await;
+        side.plane.roll(component, WHOLE_LIMIT).await;
+        side.until_healthy(WHOLE_LIMIT).await;
     }
     controllers_rolled(side).await;
 }
@@ -126,8 +126,8 @@ async fn upgraded(side: &Side<'_>) -> Result<()> {
     let version = &side.newest.kubernetes;
     let all_run = async |component: Component| {
         eventually(&format!("every {component} runs {version}"), WHOLE_LIMIT, async || {
-            let pods = side.scene.pods_of(component).await;
-            let runs = |pod: &PodView| pod.image.ends_with(version) && pod.ready && !pod.going;
+            let pods = side.plane.pods_of(component).await;
+            let runs = |pod: &PodView| pod.image.ends_with(version) && pod.ready && !pod.terminating;
             if !pods.is_empty() && pods.iter().all(runs) { Ok(()) } else { Err(pods) }
         })
         .await;
@@ -153,8 +153,8 @@ async fn upgraded(side: &Side<'_>) -> Result<()> {
 async fn renewed(side: &Side<'_>) {
     let held = async || -> Result<BTreeMap<(String, String), OffsetDateTime>, String> {
         let mut held = BTreeMap::new();
-        for pod in side.scene.release.pods().await {
-            let document = side.scene.document(&pod).await?;
+        for pod in side.plane.release.pods().await {
+            let document = side.plane.document(&pod).await?;
             // The CAs are told, too, and stay.
             let leaves =
                 document.certificates.into_iter().filter(|leaf| leaf.profile.parse::<Profile>().is_ok());
@@ -174,37 +174,37 @@ async fn renewed(side: &Side<'_>) {
 }
 
 async fn scaled(side: &Side<'_>) {
-    let others = side.scene.pods - MEMBERS;
+    let others = side.plane.pods - MEMBERS;
     for members in [5, 3, 1, MEMBERS] {
         side.set("etcd.replicas", &members.to_string()).await;
-        side.scene.release.until_ready(others + members, WHOLE_LIMIT).await;
+        side.plane.release.until_ready(others + members, WHOLE_LIMIT).await;
     }
 }
 
 /// Until the old one is gone. No token that is worth anything is in use, and clients get their kubeconfig within a second:
 /// neither needs the time that outsiders are given.
-async fn replaced(side: &Side<'_>, what: Rotated) -> Result<()> {
-    let key = key_in_use(&side.scene, side.tenant, what).await;
+async fn replaced(side: &Side<'_>, what: RotationTarget) -> Result<()> {
+    let key = current_key(&side.plane, side.tenant, what).await;
     let key = key.context("the certificate-authority tells of its keys")? + 1;
     for overlap in ["serviceAccountKeyOverlap", "certificateAuthorityOverlap"] {
         side.also_set(&format!("certificateAuthority.rotation.{overlap}"), "10s");
     }
-    side.set(value_to_raise(what), &key.to_string()).await;
-    until_replaced(&side.scene, side.tenant, what, key, ROTATION_LIMIT).await;
+    side.set(rotation_value(what), &key.to_string()).await;
+    until_rotated(&side.plane, side.tenant, what, key, ROTATION_LIMIT).await;
     Ok(())
 }
 
 async fn stopped(side: &Side<'_>, pod: &PodView) -> Result<()> {
     side.tenant.objects::<Pod>().delete(&pod.name, &DeleteParams::default()).await?;
-    side.scene.until_gone(pod, WHOLE_LIMIT).await;
+    side.plane.until_gone(pod, WHOLE_LIMIT).await;
     Ok(())
 }
 
 /// Until another process is there and says itself that it serves: the kubelet's word for it is seconds old.
 async fn killed(side: &Side<'_>, pod: &PodView) {
-    let victim = side.scene.kill_upstream(pod);
+    let victim = side.plane.kill_upstream(pod);
     eventually(&format!("another process runs in {}", pod.name), WHOLE_LIMIT, async || {
-        match side.scene.upstream(pod) {
+        match side.plane.upstream(pod) {
             Some(pid) if pid != victim => Ok(()),
             other => Err(other),
         }
@@ -217,7 +217,7 @@ async fn killed(side: &Side<'_>, pod: &PodView) {
         Kind::Floor => return,
     };
     eventually(&format!("{} serves again", pod.name), WHOLE_LIMIT, async || {
-        side.scene.get(pod, port, "/readyz").await
+        side.plane.get(pod, port, "/readyz").await
     })
     .await;
 }

@@ -12,7 +12,7 @@ use test_load::Report;
 pub(crate) struct Measured {
     pub(crate) failed_reads: f64,
     pub(crate) failed_writes: f64,
-    pub(crate) told_to_retry: f64,
+    pub(crate) retryable: f64,
     /// Seconds without a successful read, and without a successful write.
     pub(crate) gap_of_reads: f64,
     pub(crate) gap_of_writes: f64,
@@ -41,7 +41,7 @@ pub(crate) struct Measured {
     /// How requests failed.
     pub(crate) failures: BTreeMap<String, u64>,
     /// What must never happen, and did.
-    pub(crate) broken_promises: Vec<String>,
+    pub(crate) problems: Vec<String>,
 }
 
 impl Measured {
@@ -57,9 +57,9 @@ impl Measured {
             failures,
             failed_reads: report.failed_reads() as f64,
             failed_writes: report.failed_writes() as f64,
-            told_to_retry: report.told_to_retry() as f64,
-            gap_of_reads: report.longest_gap_of_reads.seconds,
-            gap_of_writes: report.longest_gap_of_writes.seconds,
+            retryable: report.retryable() as f64,
+            gap_of_reads: report.longest_read_gap.seconds,
+            gap_of_writes: report.longest_write_gap.seconds,
             watch_breaks: report.watch_breaks() as f64,
             watch_breaks_at_once: report.watches.most_breaks_in_one_second as f64,
             relists: report.watches.relists as f64,
@@ -73,7 +73,7 @@ impl Measured {
             not_sent: report.not_sent as f64,
             elections: elections as f64,
             busy,
-            broken_promises: report.broken_promises(),
+            problems: report.problems(),
         }
     }
 }
@@ -88,7 +88,7 @@ impl fmt::Display for Measured {
              sent per second, {} not sent; {} elections of etcd; {:.0} % busy",
             self.failed_reads,
             self.failed_writes,
-            self.told_to_retry,
+            self.retryable,
             self.gap_of_reads,
             self.gap_of_writes,
             self.watch_breaks,
@@ -106,6 +106,6 @@ impl fmt::Display for Measured {
             self.busy
         )?;
         self.failures.iter().try_for_each(|(kind, count)| write!(formatter, "; {count} {kind}"))?;
-        self.broken_promises.iter().take(3).try_for_each(|broken| write!(formatter, "; BROKEN: {broken}"))
+        self.problems.iter().take(3).try_for_each(|broken| write!(formatter, "; BROKEN: {broken}"))
     }
 }

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use hosted_tests::Stage;
+use hosted_tests::TestNodes;
 use management_cluster::ComponentVersions;
 
 use crate::bounded::bounded;
@@ -125,7 +125,7 @@ pub(crate) async fn run(arguments: &Arguments, output: &Path) -> Result<Page> {
 
 async fn measure(arguments: &Arguments, output: &Path) -> Result<Results> {
     let mut results = if arguments.is_usual() { Results::read(output)? } else { Results::default() };
-    let (stage, versions) = Stage::to_upgrade_where_others_were(NAME).await;
+    let (nodes, versions) = TestNodes::for_upgrade_in_state_directory(NAME).await;
     let [.., older, newest] = versions.as_slice() else {
         bail!("there is no version to begin with: {versions:?}")
     };
@@ -151,7 +151,7 @@ async fn measure(arguments: &Arguments, output: &Path) -> Result<Results> {
         for (group, (values, changes)) in arguments.groups().into_iter().enumerate() {
             let kubernetes = if changes.contains(&Change::MinorUpgrade) { older } else { newest };
             let installation = Installation {
-                cluster: &stage.cluster,
+                cluster: &nodes.cluster,
                 begin: ComponentVersions { kubernetes: kubernetes.kubernetes.clone(), ..newest.clone() },
                 newest,
                 values: [values, arguments.set.clone()].concat(),
@@ -174,6 +174,6 @@ async fn measure(arguments: &Arguments, output: &Path) -> Result<Results> {
             }
         }
     }
-    stage.cluster.down().await?;
+    nodes.cluster.down().await?;
     Ok(results)
 }

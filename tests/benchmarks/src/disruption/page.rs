@@ -63,7 +63,7 @@ const COLUMNS: [Column; 15] = [
     ("processors busy, %", 0, |it| it.busy),
     ("failed reads", 0, |it| it.failed_reads),
     ("failed writes", 0, |it| it.failed_writes),
-    ("told to retry", 0, |it| it.told_to_retry),
+    ("told to retry", 0, |it| it.retryable),
     ("longest gap of reads, s", 1, |it| it.gap_of_reads),
     ("of writes, s", 1, |it| it.gap_of_writes),
     ("watch breaks", 0, |it| it.watch_breaks),
@@ -142,11 +142,11 @@ fn failures(text: &mut String, results: &Results) {
 }
 
 fn broken(text: &mut String, results: &Results) {
-    text.push_str("## What must never happen\n\n");
+    text.push_str("## Consistency violations and invalid runs\n\n");
     let mut any = false;
     for (change, occasion) in results.changes() {
         for (kind, measured) in &occasion.measured {
-            let found: Vec<&String> = measured.iter().flat_map(|it| &it.broken_promises).collect();
+            let found: Vec<&String> = measured.iter().flat_map(|it| &it.problems).collect();
             any |= !found.is_empty();
             for broken in found.iter().take(MOST_SHOWN) {
                 let _infallible = writeln!(text, "- {}, {}: {broken}", kind.name(), change.name());
@@ -157,13 +157,13 @@ fn broken(text: &mut String, results: &Results) {
         }
     }
     if !any {
-        text.push_str("None of it did, on either side.\n");
+        text.push_str("None, on either side.\n");
     }
     text.push('\n');
 }
 
 /// Where the two differ most: nobody hands the lease of a controller on that is gone.
-fn picture(results: &Results) -> String {
+fn picture(results: &Results) -> anyhow::Result<String> {
     let pauses = |measured: &Vec<Measured>| Sample(measured.iter().map(|it| it.controller_pause).collect());
     let samples: Vec<(Change, Vec<(Kind, Sample)>)> = results
         .changes()

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use base_names::Component;
-use hosted_tests::{Load, PodView, Scene, Tenant, chart, node_of};
+use hosted_tests::{HostedControlPlane, Load, PodView, Tenant, chart, node_of};
 use management_cluster::ComponentVersions;
 use serde::{Deserialize, Serialize};
-use test_harness::{eventually, sparingly};
+use test_harness::{eventually, with_slow_polling};
 use test_load::{Mix, Settings};
 use tokio::time::{Instant, sleep};
 
@@ -53,7 +53,7 @@ impl Kind {
 pub(crate) struct Side<'a> {
     pub(crate) kind: Kind,
     pub(crate) tenant: &'a Tenant,
-    pub(crate) scene: Scene<'a>,
+    pub(crate) plane: HostedControlPlane<'a>,
     /// What an upgrade goes to.
     pub(crate) newest: &'a ComponentVersions,
     /// Values that earlier changes have set: each upgrade repeats them.
@@ -64,22 +64,22 @@ pub(crate) struct Side<'a> {
 
 impl Side<'_> {
     /// Waits until all its Pods are Ready.
-    pub(crate) async fn until_whole(&self, limit: Duration) {
-        let pods = self.scene.pods - API_SERVERS + self.api_servers.get();
+    pub(crate) async fn until_healthy(&self, limit: Duration) {
+        let pods = self.plane.pods - API_SERVERS + self.api_servers.get();
         match self.kind {
-            Kind::Floor => drop(self.scene.release.until_ready(pods, limit).await),
-            Kind::Ours => Scene { pods, ..self.scene }.until_whole(limit).await,
+            Kind::Floor => drop(self.plane.release.until_ready(pods, limit).await),
+            Kind::Ours => HostedControlPlane { pods, ..self.plane }.until_healthy(limit).await,
         }
     }
 
     /// Waits until the controllers of a new one have seen to something: Ready they are before they have made their own accounts.
     pub(crate) async fn until_at_work(&self) -> Result<()> {
         const NAMESPACE: &str = "first-work";
-        self.until_whole(WHOLE_LIMIT).await;
+        self.until_healthy(WHOLE_LIMIT).await;
         for line in
             [&["create", "namespace", NAMESPACE][..], &["delete", "namespace", NAMESPACE, "--wait=false"]]
         {
-            self.scene.hosted.kubectl(1, line).await.map_err(anyhow::Error::msg)?;
+            self.plane.hosted.kubectl(1, line).await.map_err(anyhow::Error::msg)?;
         }
         self.until_cleared(NAMESPACE).await;
         Ok(())
@@ -92,7 +92,7 @@ impl Side<'_> {
             Kind::Floor => {
                 let (workload, namespace) = self.deployment(Component::KubeApiserver);
                 let replicas = format!("--replicas={replicas}");
-                self.scene.cluster.kubectl(["scale", &workload, &replicas, &namespace]).await?;
+                self.plane.cluster.kubectl(["scale", &workload, &replicas, &namespace]).await?;
             }
             Kind::Ours => self.set("apiServer.replicas", &replicas.to_string()).await,
         }
@@ -103,7 +103,7 @@ impl Side<'_> {
     pub(crate) async fn measure(&self, change: Change, much: &Much) -> Result<Measured> {
         change.prepare(self).await?;
         let victim = change.victim(self).await?;
-        let cluster = self.scene.cluster;
+        let cluster = self.plane.cluster;
         // Clients sit on a node that stays.
         let node = victim.node().map_or(1, |node| node % 3 + 1);
         let fresh_clients = much.clients.div_ceil(10);
@@ -116,15 +116,16 @@ impl Side<'_> {
             selective_watches: true,
             mix: MIX,
             duration: LOAD_LIMIT,
-            ..Settings::new(self.scene.hosted.kubeconfig())
+            ..Settings::new(self.plane.hosted.kubeconfig())
         };
         let namespace = settings.namespace.clone();
         let term = elections::term(self).await;
-        let load = Load::start_as(cluster, node, self.scene.hosted, settings).await;
+        let load = Load::start_with(cluster, node, self.plane.hosted, settings).await;
         sleep(LEAD_IN).await;
         load.mark(change.name());
         let began = Instant::now();
-        let (made, busy) = machine::busy_during(sparingly(Box::pin(change.make(self, &victim)))).await?;
+        let (made, busy) =
+            machine::busy_during(with_slow_polling(Box::pin(change.make(self, &victim)))).await?;
         made?;
         let whole_after = began.elapsed();
         // Nothing is waited for: this is how long clients go on.
@@ -140,7 +141,7 @@ impl Side<'_> {
     async fn until_cleared(&self, namespace: &str) {
         let line = ["wait", "--for=delete", "namespace", namespace];
         eventually("what the load has made is deleted", WHOLE_LIMIT, async || {
-            self.scene.hosted.kubectl(1, &line).await
+            self.plane.hosted.kubectl(1, &line).await
         })
         .await;
     }
@@ -156,20 +157,20 @@ impl Side<'_> {
         let arguments: Vec<String> =
             self.values.borrow().iter().map(|(value, to)| format!("--set={value}={to}")).collect();
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        self.scene.release.upgrade(&chart(), &arguments).await;
+        self.plane.release.upgrade(&chart(), &arguments).await;
     }
 
     /// `kubectl set image`, of one Deployment.
     pub(crate) async fn set_image(&self, component: Component, version: &str) -> Result<()> {
         let (workload, namespace) = self.deployment(component);
         let image = format!("*=registry.k8s.io/{component}:v{version}");
-        self.scene.cluster.kubectl(["set", "image", &workload, &image, &namespace]).await?;
+        self.plane.cluster.kubectl(["set", "image", &workload, &image, &namespace]).await?;
         Ok(())
     }
 
     /// A component's Deployment and its namespace, as kubectl takes them.
     fn deployment(&self, component: Component) -> (String, String) {
-        let release = self.scene.release;
+        let release = self.plane.release;
         let workload = format!("deployment/{}", release.objects().component(component));
         (workload, format!("--namespace={}", release.namespace()))
     }
@@ -177,11 +178,11 @@ impl Side<'_> {
     /// The member of etcd that leads.
     pub(crate) async fn etcd_leader(&self) -> Result<PodView> {
         if self.kind == Kind::Ours {
-            return Ok(self.scene.etcd_leader().await);
+            return Ok(self.plane.etcd_leader().await);
         }
-        for member in self.scene.pods_of(Component::Etcd).await {
+        for member in self.plane.pods_of(Component::Etcd).await {
             let metrics =
-                self.scene.get(&member, floor::ETCD_HEALTH_PORT, "/metrics").await.unwrap_or_default();
+                self.plane.get(&member, floor::ETCD_HEALTH_PORT, "/metrics").await.unwrap_or_default();
             if metrics.lines().any(|line| line == "etcd_server_is_leader 1") {
                 return Ok(member);
             }
@@ -192,7 +193,7 @@ impl Side<'_> {
     /// A node with an API server and without etcd's leader.
     pub(crate) async fn node_to_drain(&self) -> Result<u8> {
         let leads = node_of(&self.etcd_leader().await?);
-        let servers = self.scene.pods_of(Component::KubeApiserver).await;
+        let servers = self.plane.pods_of(Component::KubeApiserver).await;
         let found = servers.iter().map(node_of).find(|node| *node != leads);
         found.context("all API servers are on the node of etcd's leader")
     }

@@ -51,8 +51,8 @@ pub(super) fn make(names: &Names<'_>) -> Result<Pki> {
     }
 
     let server = format!("https://{}:{}", names.api_servers(), flags::API_SERVER_PORT);
-    let kubeconfig = |user: &str, organisation: Option<&str>| -> Result<String> {
-        let pair = cluster.client(user, organisation)?;
+    let kubeconfig = |user: &str, organization: Option<&str>| -> Result<String> {
+        let pair = cluster.client(user, organization)?;
         let (authority, certificate, key) = (&cluster.pair.certificate, &pair.certificate, &pair.key);
         let text = [authority, certificate, key].map(String::as_bytes);
         Ok(render_embedded("kubernetes", &server, user, text[0], text[1], text[2]))
@@ -105,8 +105,8 @@ impl Authority {
         Ok(Self { pair, issuer: Issuer::new(parameters, key) })
     }
 
-    fn client(&self, name: &str, organisation: Option<&str>) -> Result<Pair> {
-        self.sign(name, organisation, Vec::new(), &[ExtendedKeyUsagePurpose::ClientAuth])
+    fn client(&self, name: &str, organization: Option<&str>) -> Result<Pair> {
+        self.sign(name, organization, Vec::new(), &[ExtendedKeyUsagePurpose::ClientAuth])
     }
 
     /// etcd's servers are clients of each other.
@@ -118,7 +118,7 @@ impl Authority {
     fn sign(
         &self,
         name: &str,
-        organisation: Option<&str>,
+        organization: Option<&str>,
         names: Vec<String>,
         usages: &[ExtendedKeyUsagePurpose],
     ) -> Result<Pair> {
@@ -126,8 +126,8 @@ impl Authority {
         let mut parameters = CertificateParams::new(names)?;
         parameters.distinguished_name = rcgen::DistinguishedName::new();
         parameters.distinguished_name.push(DnType::CommonName, name);
-        if let Some(organisation) = organisation {
-            parameters.distinguished_name.push(DnType::OrganizationName, organisation);
+        if let Some(organization) = organization {
+            parameters.distinguished_name.push(DnType::OrganizationName, organization);
         }
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = usages.to_vec();

@@ -18,7 +18,7 @@ const PODS: usize = 6;
 
 /// What became of them.
 pub(crate) struct AtOnce {
-    /// Of `images.supervisors`.
+    /// Of `images.supervisorDelivery`.
     pub(crate) supervisors: &'static str,
     pub(crate) installed: usize,
     /// Of those that became ready in time.

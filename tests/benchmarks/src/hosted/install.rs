@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use hosted_tests::{Hosted, NodeNetwork, Release, Tenant};
+use hosted_tests::{HostedApi, NetworkNamespace, Release, Tenant};
 use management_cluster::ManagementCluster;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -17,7 +17,7 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(2);
 pub(crate) struct Watch<'a> {
     pub(crate) cluster: &'a ManagementCluster,
     /// A node's, whose Service addresses are every Pod's.
-    pub(crate) network: &'a NodeNetwork,
+    pub(crate) network: &'a NetworkNamespace,
     pub(crate) limit: Duration,
 }
 
@@ -46,7 +46,7 @@ impl Watch<'_> {
         // What is waited for inside ends by panic at a limit of its own, which must not come first.
         let beyond = self.limit * 2;
         let api = async {
-            let hosted = Hosted::new(self.cluster, tenant, release, beyond).await;
+            let hosted = HostedApi::new(self.cluster, tenant, release, beyond).await;
             let client = hosted.configuration().await;
             let answers = self.network.run(until_answers(client, deadline)).await?;
             anyhow::Ok(answers.map(|at| (at - began).as_secs_f64()))

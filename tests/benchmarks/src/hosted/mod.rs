@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
-use hosted_tests::{NodeNetwork, Stage};
+use hosted_tests::{NetworkNamespace, TestNodes};
 use management_cluster::ComponentVersions;
 
 use crate::bounded::bounded;
@@ -62,13 +62,13 @@ pub(crate) async fn run(arguments: &Arguments, output: &Path) -> Result<Page> {
 }
 
 async fn measure(arguments: &Arguments, output: &Path) -> Result<page::Results> {
-    let stage = Stage::up_where_others_were(NAME).await;
-    let network = NodeNetwork::enter(&stage.cluster, 1);
-    let administrator = test_harness::client(&stage.cluster.kubeconfig()).await;
+    let nodes = TestNodes::in_state_directory(NAME).await;
+    let network = NetworkNamespace::enter(&nodes.cluster, 1);
+    let administrator = test_harness::client(&nodes.cluster.kubeconfig()).await;
     let versions = ComponentVersions::of(&test_harness::components()).await?;
     let images = floor::Images::loaded(&administrator, &versions).await?;
     let settle = Duration::from_secs(arguments.settle_seconds);
-    let watch = |limit| Watch { cluster: &stage.cluster, network: &network, limit };
+    let watch = |limit| Watch { cluster: &nodes.cluster, network: &network, limit };
     let rounds = Rounds { watch: watch(INSTALL_LIMIT), images: &images, settle };
     let mut results = page::Results::new(settle, machine::describe());
     for round in 1..=arguments.rounds {
@@ -84,6 +84,6 @@ async fn measure(arguments: &Arguments, output: &Path) -> Result<page::Results> 
         }
     }
     drop(network);
-    stage.cluster.down().await?;
+    nodes.cluster.down().await?;
     Ok(results)
 }

@@ -121,7 +121,7 @@ fn at_once(text: &mut String, kinds: &[AtOnce]) {
         text,
         "## Many at once\n\nControl planes with `values-small.yaml` (one of each), installed at the same moment by as many \
          tenants; seconds from\nthe start of `helm install`.\n\n\
-         | `images.supervisors` | installed | API ready within {} s | p50 | p99 | fastest | all Pods Ready | p50 | p99 | fastest \
+         | `images.supervisorDelivery` | installed | API ready within {} s | p50 | p99 | fastest | all Pods Ready | p50 | p99 | fastest \
          | container restarts | MiB each | ours |\n|---|---|---|---|---|---|---|---|---|---|---|---|---|\n",
         kinds.first().map_or(0, |many| many.limit.as_secs()),
     );
@@ -145,7 +145,7 @@ fn at_once(text: &mut String, kinds: &[AtOnce]) {
     text.push_str("\n![At once](pictures/hosted-at-once.svg)\n");
 }
 
-fn picture(results: &Results) -> String {
+fn picture(results: &Results) -> anyhow::Result<String> {
     let Results { ours, mounted, floor, .. } = results;
     let group = |text, of: fn(&Installs) -> &Sample| Group {
         text,
@@ -162,7 +162,7 @@ fn picture(results: &Results) -> String {
     )
 }
 
-fn picture_at_once(kinds: &[AtOnce]) -> String {
+fn picture_at_once(kinds: &[AtOnce]) -> anyhow::Result<String> {
     let group = |text, of: fn(&AtOnce) -> &Sample| Group {
         text,
         rows: kinds.iter().map(|many| Row::ours(of(many)).labelled(many.supervisors)).collect(),
@@ -196,7 +196,7 @@ A whole control plane (three etcd on volumes, two API servers, two controller-ma
 plain Pods: StatefulSet and Deployments with the flags, probes and requests that kubeadm renders, without supervisors; its CAs,
 keys and certificates are made and in Secrets before the clock starts. *Pilothouse* is `values-ha.yaml`, three Pods more, and
 makes its CAs, keys and certificates within the measured time; *with image volumes* it is the same with
-`images.supervisors: ImageVolume`. Ready through the Service: `/readyz` answers the administrator on a node, looked at every
+`images.supervisorDelivery: ImageVolume`. Ready through the Service: `/readyz` answers the administrator on a node, looked at every
 0.1 s.
 
 ";

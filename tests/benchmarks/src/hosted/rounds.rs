@@ -20,7 +20,7 @@ const BUSY_WATCHED: Duration = Duration::from_secs(2);
 impl Kind {
     /// As helm takes it.
     pub(crate) fn set(self) -> String {
-        format!("--set=images.supervisors={}", self.supervisors)
+        format!("--set=images.supervisorDelivery={}", self.supervisors)
     }
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct Kind {
     name: &'static str,
     /// For people, as long as that of all others.
     told: &'static str,
-    /// Of `images.supervisors`.
+    /// Of `images.supervisorDelivery`.
     pub(crate) supervisors: &'static str,
 }
 

@@ -81,7 +81,7 @@ impl BareChild {
             .arguments(&self.command[1..])
             .output(Output::Append(state.join(format!("bare-{}.log", self.name))))
             // The benchmark's thread lives as long as the process.
-            .from_thread_that_outlives_it()
+            .allow_any_thread()
             .start()
             .with_context(|| format!("cannot start {}", self.name))
     }

@@ -63,7 +63,7 @@ pub(crate) fn render(results: &Results) -> Page {
     }
 }
 
-fn picture(bare: &Starts, ours: &Starts) -> String {
+fn picture(bare: &Starts, ours: &Starts) -> anyhow::Result<String> {
     let group = |text, bare, ours| Group { text, rows: vec![Row::floor("bare", bare), Row::ours(ours)] };
     picture::dots(
         "seconds from the first process; one dot a start, strokes are medians",

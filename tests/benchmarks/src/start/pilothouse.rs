@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use test_harness::{ControlPlane, assert_nothing_left, client, lease_holder};
+use test_harness::{ControlPlane, assert_no_processes_left, client, lease_holder};
 use tokio::time::Instant;
 
 use crate::sample::Start;
@@ -27,7 +27,7 @@ pub(crate) async fn start() -> Result<Start> {
     }
     let leases_held = until_leases_held(began, &client(&plane.kubeconfig()).await).await?;
     plane.stop().await;
-    assert_nothing_left(&state, Duration::from_secs(5)).await;
+    assert_no_processes_left(&state, Duration::from_secs(5)).await;
     Ok(Start { api_ready, leases_held })
 }
 

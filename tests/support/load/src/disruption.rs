@@ -1,4 +1,4 @@
-//! A run: load from `start` to `stop` or to its own end, marks in between, then the checks and the report.
+//! One load run: starts the clients and watches, records marks, and builds the report.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,17 +14,18 @@ use crate::model::{
     GROUPS, LeaseView, Moment, Operation, OperationSummary, WatchLog, examine_lease, examine_watches, gap,
     rounded, seconds, slowest_failure, summarize, without_jumps,
 };
-use crate::report::{Load, Report};
+use crate::report::{LoadSummary, Report};
 use crate::settings::Settings;
 use crate::traffic::{
-    Checker, Chore, Client, ClientContext, Collection, Ledger, Recorder, Server, Taskmaster, Watcher,
-    follow_lease, watch_machine,
+    Checker, Client, ClientContext, Collection, ControllerProbe, Ledger, ProbeObject, Recorder, Server,
+    Watcher, follow_lease, start_stall_meter,
 };
 
-/// How far a watch has come (none: not begun), and what it saw, once it ends.
+/// The revision that a watch has reached (`None` until it starts), and the task that returns its
+/// log.
 type RunningWatch = (watch::Receiver<Option<u64>>, JoinHandle<WatchLog>);
 
-/// A run that goes on. Dropped without [`Self::stop`], it ends at once and leaves its namespace.
+/// A load run in progress. Dropping it without [`Self::stop`] aborts it and leaves its namespace.
 pub struct Disruption {
     settings: Settings,
     context: Arc<ClientContext>,
@@ -38,24 +39,24 @@ pub struct Disruption {
 }
 
 impl Disruption {
-    /// Begins: the namespace is there, all watches have begun, then the clients start.
+    /// Creates the namespace, waits until all watches are established, and starts the clients.
     pub async fn start(settings: Settings) -> Result<Self, DisruptionError> {
         let server = Server::from_kubeconfig(&settings.kubeconfig, &settings.servers).await?;
         let collection = Collection::new(&settings.namespace);
-        let mut checker = Checker::new(server.clone(), collection.clone(), settings.patience);
+        let mut checker = Checker::new(server.clone(), collection.clone(), settings.check_timeout);
         checker
             .create_namespace(&settings.namespace)
             .await
-            .map_err(|trouble| DisruptionError::check("create the namespace", &server, &trouble))?;
+            .map_err(|failure| DisruptionError::check("create the namespace", &server, &failure))?;
         let revision =
-            checker.revision().await.map_err(|trouble| DisruptionError::check("list", &server, &trouble))?;
+            checker.revision().await.map_err(|failure| DisruptionError::check("list", &server, &failure))?;
         let recorder = Arc::new(Recorder::default());
         let context = Arc::new(ClientContext {
             server,
             collection,
             recorder: Arc::clone(&recorder),
             ledger: Ledger::default(),
-            limit: settings.request_limit,
+            time_limit: settings.request_timeout,
             mix: settings.mix,
         });
         let (load, watching) = (CancellationToken::new(), CancellationToken::new());
@@ -69,7 +70,7 @@ impl Disruption {
                 server,
                 Arc::clone(&recorder),
                 name.clone(),
-                settings.request_limit,
+                settings.request_timeout,
                 watching.clone(),
             );
             tokio::spawn(lease);
@@ -90,26 +91,27 @@ impl Disruption {
         Ok(disruption)
     }
 
-    /// The namespace of this run.
+    /// Returns the namespace that this run writes to.
     #[must_use]
     pub fn namespace(&self) -> &str {
         &self.settings.namespace
     }
 
-    /// Writes down that something is done to the server now.
+    /// Adds a label at the current time to the report, such as the name of an injected fault.
     pub fn mark(&self, text: &str) {
         self.context.recorder.mark(text);
     }
 
-    /// Writes down that clocks of controllers are set so many seconds ahead, or back, for a while: minutes at least. Without knowing
-    /// it, the times in their leases would show pauses and second leaders that there were not.
-    pub fn clocks_jump(&self, seconds: i32) {
+    /// Records that some controller clocks are temporarily off by `seconds` (at least minutes).
+    ///
+    /// Otherwise the timestamps in their leases would show false pauses and concurrent leaders.
+    pub fn record_clock_jump(&self, seconds: i32) {
         self.context.recorder.records().clock_jumps.push(seconds);
     }
 
-    /// How many requests succeeded so far, and how many failed.
+    /// Returns the numbers of successful and failed requests so far.
     #[must_use]
-    pub fn so_far(&self) -> (u64, u64) {
+    pub fn request_counts(&self) -> (u64, u64) {
         let records = self.context.recorder.records();
         let summaries = Operation::ALL.map(|operation| summarize(&records.requests, operation));
         (
@@ -118,7 +120,8 @@ impl Disruption {
         )
     }
 
-    /// When each lease that anybody has held was renewed last, by its holder's clock, since 1970.
+    /// Returns the last renewal of each lease that has had a holder, as Unix time on the holder's
+    /// clock.
     #[must_use]
     pub fn renewed(&self) -> BTreeMap<String, Duration> {
         let last = |(name, views): (&String, &Vec<LeaseView>)| {
@@ -127,12 +130,20 @@ impl Disruption {
         self.context.recorder.records().leases.iter().filter_map(last).collect()
     }
 
-    /// Waits until the load's own time is over.
+    /// Returns how many probe objects each controller has processed so far.
+    #[must_use]
+    pub fn processed_probes(&self) -> BTreeMap<String, usize> {
+        let records = self.context.recorder.records();
+        records.work.iter().map(|(name, work)| (name.clone(), work.done_count())).collect()
+    }
+
+    /// Waits until the configured duration has elapsed.
     pub async fn finished(&self) {
         self.load.cancelled().await;
     }
 
-    /// Ends the load, lets the watches catch up, reads everything back, removes the namespace, and tells what happened.
+    /// Stops the clients, lets the watches catch up, reads all objects back and deletes the
+    /// namespace.
     pub async fn stop(mut self) -> Result<Report, DisruptionError> {
         self.load.cancel();
         let end = (&mut self.timer).await.map_err(DisruptionError::Task)?;
@@ -141,20 +152,20 @@ impl Disruption {
         }
         let server = &self.context.server;
         let mut checker =
-            Checker::new(server.clone(), self.context.collection.clone(), self.settings.patience);
+            Checker::new(server.clone(), self.context.collection.clone(), self.settings.check_timeout);
         let last = checker
             .last_revision()
             .await
-            .map_err(|trouble| DisruptionError::check("write the last object", server, &trouble))?;
+            .map_err(|failure| DisruptionError::check("write the last object", server, &failure))?;
         let recorder = &self.context.recorder;
         let begun = recorder.read_begins();
         let found = checker
             .found()
             .await
-            .map_err(|trouble| DisruptionError::check("read everything back", server, &trouble))?;
+            .map_err(|failure| DisruptionError::check("read everything back", server, &failure))?;
         recorder.read_ends(|history, now| history.read_back(&found, begun, now));
-        // Those that do not are told of as behind.
-        let _behind = timeout(self.settings.patience, until_reached(&mut self.watches, last)).await;
+        // The report lists watches that do not catch up as behind.
+        let _behind = timeout(self.settings.check_timeout, until_reached(&mut self.watches, last)).await;
         let leases_until = self.context.recorder.began() + end;
         self.watching.cancel();
         let mut logs = Vec::new();
@@ -163,24 +174,24 @@ impl Disruption {
         }
         let deleted = checker.delete_namespace().await;
         let mut report = report(&self.settings, &self.context, end, leases_until, &logs, last);
-        if let Err(trouble) = deleted {
+        if let Err(failure) = deleted {
             let namespace = &self.settings.namespace;
             report
                 .notes
-                .push(format!("namespace {namespace} is still there: {}: {}", trouble.kind, trouble.message));
+                .push(format!("cannot delete namespace {namespace}: {}: {}", failure.kind, failure.message));
         }
         Ok(report)
     }
 
     async fn until_all_watch(&mut self) -> Result<(), DisruptionError> {
-        let limit = self.settings.patience;
+        let time_limit = self.settings.check_timeout;
         let all = async {
             for (progress, _) in &mut self.watches {
-                // An error is a watch that ended, which is told of when it is joined.
+                // An error means that the watch task exited. Joining the task reports that.
                 let _ended = progress.wait_for(Option::is_some).await;
             }
         };
-        if timeout(limit, all).await.is_ok() {
+        if timeout(time_limit, all).await.is_ok() {
             return Ok(());
         }
         let begun = self.watches.iter().filter(|(progress, _)| progress.borrow().is_some()).count();
@@ -190,7 +201,7 @@ impl Disruption {
             begun,
             wanted: self.watches.len(),
             server: self.context.server.addresses()[0].clone(),
-            limit,
+            time_limit,
             last: last.unwrap_or_default(),
         })
     }
@@ -199,18 +210,18 @@ impl Disruption {
         let settings = &self.settings;
         let recorder = Arc::clone(&self.context.recorder);
         recorder.begin();
-        watch_machine(Arc::clone(&recorder), settings.shares_disk, self.load.clone());
+        start_stall_meter(Arc::clone(&recorder), settings.shares_disk, self.load.clone());
         for name in &settings.leases {
-            let Some(chore) = Chore::of(name) else { continue };
-            let taskmaster = Taskmaster {
+            let Some(object_kind) = ProbeObject::of(name) else { continue };
+            let probe = ControllerProbe {
                 server: self.context.server.clone(),
                 recorder: Arc::clone(&recorder),
                 namespace: settings.namespace.clone(),
                 name: name.clone(),
-                chore,
-                limit: settings.request_limit,
+                object_kind,
+                time_limit: settings.request_timeout,
             };
-            tokio::spawn(taskmaster.run(self.load.clone(), self.watching.clone()));
+            tokio::spawn(probe.run(self.load.clone(), self.watching.clone()));
         }
         let count = settings.clients + settings.fresh_clients;
         let period = Duration::from_secs_f64(count.max(1) as f64 / settings.rate.max(0.001));
@@ -241,7 +252,7 @@ fn watch(
     revision: u64,
     stop: &CancellationToken,
 ) -> RunningWatch {
-    let (tell, progress) = watch::channel(None);
+    let (notify, progress) = watch::channel(None);
     let watcher = Watcher {
         server: context.server.clone(),
         recorder: Arc::clone(&context.recorder),
@@ -249,9 +260,9 @@ fn watch(
         path: context.collection.path(),
         group,
         revision,
-        limit: context.limit,
+        time_limit: context.time_limit,
     };
-    (progress, tokio::spawn(watcher.run(tell, stop.clone())))
+    (progress, tokio::spawn(watcher.run(notify, stop.clone())))
 }
 
 fn report(
@@ -266,13 +277,13 @@ fn report(
     let records = std::mem::take(&mut *recorder.records());
     let breaks: Vec<Moment> = logs.iter().flat_map(WatchLog::breaks).filter(|at| *at <= end).collect();
     let (writes, reads) = records.history.into_summaries();
-    let standstills = &records.standstills;
+    let stalls = &records.stalls;
     let views = |name: &String| {
         let written = records.leases.get(name).map(Vec::as_slice).unwrap_or_default();
         without_jumps(written, recorder.began(), &records.clock_jumps)
     };
     Report {
-        load: Load {
+        load: LoadSummary {
             servers: context.server.addresses().to_vec(),
             clients: settings.clients,
             fresh_clients: settings.fresh_clients,
@@ -284,22 +295,22 @@ fn report(
         operations: Operation::ALL
             .map(|operation| (operation, summarize(&records.requests, operation)))
             .into(),
-        longest_gap_of_reads: gap(&records.requests, end, standstills, Operation::looks),
-        longest_gap_of_writes: gap(&records.requests, end, standstills, Operation::changes),
-        slowest_failed_write: slowest_failure(&records.requests, Operation::changes),
+        longest_read_gap: gap(&records.requests, end, stalls, Operation::is_read),
+        longest_write_gap: gap(&records.requests, end, stalls, Operation::is_write),
+        slowest_failed_write: slowest_failure(&records.requests, Operation::is_write),
         reads,
         writes,
         watches: examine_watches(logs, &records.attempts, last, end),
         leases: settings
             .leases
             .iter()
-            .map(|name| examine_lease(name, &views(name), recorder.began(), leases_until, standstills))
+            .map(|name| examine_lease(name, &views(name), recorder.began(), leases_until, stalls))
             .collect(),
-        work: records.work.iter().map(|(name, work)| work.summary(name, end, standstills)).collect(),
+        work: records.work.iter().map(|(name, work)| work.summary(name, end, stalls)).collect(),
         not_sent: records.not_sent,
         reconnects: records.reconnects,
-        failed_in_standstills: standstills.to_blame_for(&records.given_up_by_etcd),
-        standstills: records.standstills,
+        failed_in_stalls: stalls.explained_failures(&records.aborted_by_etcd),
+        stalls: records.stalls,
         marks: records.marks,
         examples: records.examples,
         timeline: seconds(&records.requests, &breaks, end),

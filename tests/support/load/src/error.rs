@@ -1,57 +1,53 @@
-//! Why a run has no report.
+//! Errors that prevent a run from producing a report.
 
 use std::time::Duration;
 
-use crate::traffic::{Server, ServerError, Trouble};
+use crate::traffic::{Failure, Server, ServerError};
 
-/// Why there is no report.
+/// An error that prevents a run from producing a report.
 #[derive(Debug, thiserror::Error)]
 pub enum DisruptionError {
-    /// The server cannot even be tried.
+    /// The kubeconfig or a server address is invalid.
     #[error(transparent)]
     Server(#[from] ServerError),
-    /// Something before or after the load could not be done in time.
+    /// A setup or verification request did not succeed before the timeout.
     #[error("cannot {what} at {server}: {kind}: {message}")]
     Check {
-        /// What was to be done.
+        /// The operation that failed.
         what: &'static str,
         /// The first server address.
         server: String,
-        /// How it failed.
+        /// The kind of failure.
         kind: String,
-        /// What was said.
+        /// The error message.
         message: String,
     },
-    /// The watches did not begin in time.
-    #[error("only {begun} of {wanted} watches at {server} began within {}: {last}", humane(*limit))]
+    /// Some watches were not established before the timeout.
+    #[error("only {begun} of {wanted} watches at {server} started within {time_limit:?}: {last}")]
     Watches {
-        /// How many did.
+        /// The number of established watches.
         begun: usize,
-        /// How many were asked for.
+        /// The number of configured watches.
         wanted: usize,
         /// The first server address.
         server: String,
-        /// How long they had.
-        limit: Duration,
+        /// The timeout.
+        time_limit: Duration,
         /// The last failure.
         last: String,
     },
-    /// A task of ours ended in a panic.
-    #[error("a part of the load generator ended by itself")]
+    /// A task of the load generator panicked.
+    #[error("a task of the load generator panicked")]
     Task(#[source] tokio::task::JoinError),
 }
 
-fn humane(limit: Duration) -> String {
-    format!("{} s", limit.as_secs())
-}
-
 impl DisruptionError {
-    pub(crate) fn check(what: &'static str, server: &Server, trouble: &Trouble) -> Self {
+    pub(crate) fn check(what: &'static str, server: &Server, failure: &Failure) -> Self {
         Self::Check {
             what,
             server: server.addresses()[0].clone(),
-            kind: trouble.kind.clone(),
-            message: trouble.message.clone(),
+            kind: failure.kind.clone(),
+            message: failure.message.clone(),
         }
     }
 }

@@ -1,5 +1,8 @@
-//! Load on an API server, and what its clients noticed: counts every failure, misses no lost write, no lost or doubled
-//! event, no second leader. Refuses hidden retries; what the protocol itself asks to retry is counted apart.
+//! Generates load on an API server and checks what the clients observe.
+//!
+//! The report counts every failed request. It also lists lost writes, stale reads, missed or
+//! duplicate watch events, and concurrent leaders. Clients retry only when the protocol asks them
+//! to, and those retries are counted separately.
 
 pub mod model;
 
@@ -12,6 +15,6 @@ mod traffic;
 pub use disruption::Disruption;
 pub use error::DisruptionError;
 pub use model::WorkSummary;
-pub use report::{Load, Mark, Report};
+pub use report::{LoadSummary, Mark, Report};
 pub use settings::{Mix, Settings};
 pub use traffic::{SHUTTING_DOWN, ServerError};

@@ -1,15 +1,14 @@
-//! How much load, for how long, on what. All of it is bounded.
+//! The target, size and duration of the load.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Which share of the requests is what. Writes are creations and updates; what is left of deletes when there is nothing
-/// to delete is written.
+/// The relative weights of the request kinds. A client with nothing to delete writes instead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mix {
     /// GETs of one object.
     pub reads: u32,
-    /// GETs of all.
+    /// Lists of all objects.
     pub lists: u32,
     /// POSTs and PUTs.
     pub writes: u32,
@@ -29,42 +28,42 @@ impl Default for Mix {
     }
 }
 
-/// What a run does.
+/// The settings of a run.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Names the server and who we are. A certificate or a token; no plugins.
+    /// A kubeconfig with a client certificate or a token. Credential plugins are not supported.
     pub kubeconfig: PathBuf,
-    /// HOST:PORT, taken in turn by new connections; none: the kubeconfig's server.
+    /// `HOST:PORT` addresses that new connections use round-robin. Empty: the kubeconfig's server.
     pub servers: Vec<String>,
-    /// The namespace, which is made and deleted.
+    /// The namespace that the run creates and deletes.
     pub namespace: String,
-    /// Clients that keep their connection.
+    /// Clients that reuse their connection.
     pub clients: usize,
     /// Clients that make a new connection for every request.
     pub fresh_clients: usize,
-    /// Requests per second of all clients together.
+    /// Total requests per second.
     pub rate: f64,
-    /// What they are.
+    /// The weights of the request kinds.
     pub mix: Mix,
-    /// Watches, each over a connection of its own.
+    /// The number of watches, each with its own connection.
     pub watches: usize,
-    /// Whether each asks for a tenth of the objects, by a label. Otherwise every write is an event for every watch.
+    /// Whether each watch selects a tenth of the objects by label, instead of all objects.
     pub selective_watches: bool,
-    /// The load ends by itself after this.
+    /// The time after which the load stops automatically.
     pub duration: Duration,
-    /// A request without an answer for this long has failed.
-    pub request_limit: Duration,
-    /// How long the checks before and after the load may be tried: while the server is away they cannot succeed.
-    pub patience: Duration,
-    /// The leases of kube-system whose history is written down.
+    /// The time after which a request without a response counts as failed.
+    pub request_timeout: Duration,
+    /// How long to retry the setup and the final checks, which fail while the server is down.
+    pub check_timeout: Duration,
+    /// The leader leases in kube-system to monitor.
     pub leases: Vec<String>,
-    /// Whether the server's disk is the one of our temporary files, so that it is looked at for standstills as well: with small
-    /// writes beside those of etcd.
+    /// Whether the server shares a disk with the temporary directory. If so, the stall meter also
+    /// measures small synchronous writes.
     pub shares_disk: bool,
 }
 
 impl Settings {
-    /// The usual load: 20 clients, 200 requests/s, 50 watches.
+    /// Returns the default load: 20 clients, 200 requests/s and 50 watches.
     #[must_use]
     pub fn new(kubeconfig: impl Into<PathBuf>) -> Self {
         Self {
@@ -78,15 +77,15 @@ impl Settings {
             watches: 50,
             selective_watches: false,
             duration: Duration::from_secs(60),
-            request_limit: Duration::from_secs(10),
-            patience: Duration::from_secs(60),
+            request_timeout: Duration::from_secs(10),
+            check_timeout: Duration::from_secs(60),
             leases: ["kube-controller-manager", "kube-scheduler"].map(str::to_owned).to_vec(),
             shares_disk: false,
         }
     }
 
-    /// A load that tests can put beside everything else on two cores, with the server on the same machine: 8 clients, 40
-    /// requests/s, 6 watches, until stopped but at most for ten minutes.
+    /// Returns a load for tests that share two cores with the server: 8 clients, 40 requests/s and
+    /// 6 watches, for at most ten minutes.
     #[must_use]
     pub fn light(kubeconfig: impl Into<PathBuf>) -> Self {
         Self {

@@ -1,25 +1,25 @@
-//! Changes of numbered objects: what a writer does, what a watch must show once, what a read-back must find.
+//! Changes to the numbered objects that clients write.
 
-/// What a change makes of an object.
+/// The state of an object after a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Step {
-    /// It exists with this sequence number; 1 creates it.
+    /// The object has this sequence number. Sequence 1 creates it.
     Put(u32),
-    /// It is gone, for good: names are never used again.
+    /// The object is deleted. Its name is never reused.
     Deleted,
 }
 
-/// One change of one object. No two changes of a run are equal.
+/// One change to one object. Every change in a run is unique.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Change {
     /// The object's number, unique in a run.
     pub object: u64,
-    /// What becomes of it.
+    /// The object's new state.
     pub step: Step,
 }
 
 impl Step {
-    /// The sequence number that the object has afterwards; none when it is gone.
+    /// Returns the object's sequence number after this step, or `None` if it is deleted.
     #[must_use]
     pub fn state(self) -> Option<u32> {
         match self {

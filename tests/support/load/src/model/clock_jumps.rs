@@ -1,16 +1,17 @@
-//! The history of a lease whose holders' clocks were set wrong on purpose, as right clocks would have written it.
-//! Refuses to guess by how much: a time is moved by a jump that it was told of, or not at all.
+//! Corrects the timestamps in a lease history for clock jumps that a test injected.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::LeaseView;
 
-/// Takes out of each time the one of `jumps`, in seconds, that brings it nearest to the moment at which it was first seen. That is the
-/// right one unless an event came later than half of a jump. `began` is the run's, since 1970.
+/// Subtracts from each timestamp the jump that brings it closest to when it was first observed.
+///
+/// `jumps` are in seconds, and `began` is the Unix time of the run's start. The result is correct
+/// unless an event was delayed by more than half of a jump.
 #[must_use]
 pub fn without_jumps(views: &[LeaseView], began: Duration, jumps: &[i32]) -> Vec<LeaseView> {
-    // When a lease was taken is written again with each renewal, however long ago that is.
+    // Every renewal repeats the acquire time, so each timestamp is corrected once and cached.
     let mut known: BTreeMap<Duration, Duration> = BTreeMap::new();
     let right_view = |view: &LeaseView| {
         let mut right = |written: Duration| {
@@ -38,15 +39,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_history_is_what_it_would_have_been_without_the_jump(
+        fn correction_restores_the_history_without_the_jump(
             jump in prop_oneof![-400_000..=-240_i32, 240..=400_000],
-            // Whether another one takes it, whether the writer's clock is wrong, how late the event is.
+            // Per write: whether the holder changes, whether its clock is wrong, the event's delay.
             writes in prop::collection::vec((prop::bool::weighted(0.02), any::<bool>(), 0..100_u64), 0..300),
         ) {
             let (mut right, mut written) = (Vec::new(), Vec::new());
             let mut acquired = (BEGAN, BEGAN);
             for (number, (taken, wrong, late)) in (1..).zip(writes) {
-                // Leases tell microseconds, so that no two times are whole seconds apart.
+                // Leases have microsecond precision, so timestamps are never whole seconds apart.
                 let at = Duration::from_micros(number * 2_000_001);
                 let renewed = (BEGAN + at, before_jump(BEGAN + at, if wrong { -jump } else { 0 }));
                 if taken {
@@ -58,7 +59,7 @@ mod tests {
                     acquired,
                     renewed,
                     term: Duration::from_secs(15),
-                    after_a_gap: false,
+                    after_relist: false,
                 };
                 right.push(view(acquired.0, renewed.0));
                 written.push(view(acquired.1, renewed.1));

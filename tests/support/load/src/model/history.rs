@@ -1,5 +1,4 @@
-//! Whether all reads and writes can have happened one after the other, each at one moment between its beginning and its end
-//! (linearizability), judged as they end. Refuses to keep what no later read can contradict.
+//! An online linearizability checker for reads and writes.
 
 mod register;
 
@@ -8,90 +7,104 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use self::register::{Register, Verdict};
-use super::{Change, Fate, Moment, Step};
+use super::{Change, Moment, Step, WriteResult};
 
-/// What became of all writes.
+/// The outcome of all writes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WriteSummary {
     /// Changes that were acknowledged.
     pub acknowledged: u64,
-    /// Changes without a clear answer.
+    /// Changes with an unknown outcome.
     pub ambiguous: u64,
-    /// Of those, how many turned out to have happened.
-    pub ambiguous_but_done: u64,
-    /// Acknowledged changes that the read-back at the end does not show.
+    /// Changes with an unknown outcome that a read later showed.
+    pub ambiguous_but_applied: u64,
+    /// Acknowledged changes that are missing from the final read-back.
     pub lost: Vec<String>,
-    /// Refused changes that a read shows all the same.
-    pub refused_but_done: Vec<String>,
+    /// Rejected changes that a read showed anyway.
+    pub rejected_but_applied: Vec<String>,
 }
 
-/// What reads showed, each object in a list being a read of its own. Each fault is told once of each object.
+/// The outcome of all reads. Each object in a list counts as one read.
+///
+/// Each kind of violation is reported once per object.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ReadSummary {
-    /// How many were compared with the writes and with each other.
+    /// The number of reads that were checked.
     pub compared: u64,
-    /// Those that show less than was acknowledged before they began.
+    /// Reads that are older than a write acknowledged before they started.
     pub stale: Vec<String>,
-    /// Those that show less than another one that had ended before they began.
-    pub went_back: Vec<String>,
-    /// Those that show what nobody had begun to write.
+    /// Reads that are older than another read that finished before they started.
+    pub non_monotonic: Vec<String>,
+    /// Reads of a value that no client had started to write.
     pub never_written: Vec<String>,
 }
 
-/// The reads and writes of many objects, told in the order of the moments that come with them.
+/// Checks the reads and writes of many objects. Callers must record events in time order.
 ///
-/// Linearizability is local: a history is linearizable if that of each object is (Herlihy and Wing, 1990), so objects are judged
-/// one by one, and a list is one read of each of its objects; that all are of one moment is not judged. Only reads that promise
-/// it may be told: a GET without `resourceVersion`, which every kube-apiserver answers from etcd by a quorum read, and a list
-/// without `resourceVersion`, which it answers from etcd or, since 1.31, from a cache that has caught up with etcd's revision of
-/// then (KEP-2340). Watches and reads at a given revision may be older.
+/// Linearizability is local: a history is linearizable if the history of each object is (Herlihy
+/// and Wing, 1990). Objects are therefore checked separately, and a list counts as one read of each
+/// object. The checker does not verify that a list is a consistent snapshot.
 ///
-/// In general the question is NP-complete. Here it is not, since each object has one writer, which begins a write when the one
-/// before has ended, never writes a value twice, and leaves the object for good after a deletion or a write without an answer.
-/// So the order of its writes is known, each read belongs to one of them, and an object is linearizable exactly when
+/// Record only reads that promise linearizability. A GET without `resourceVersion` is a quorum read
+/// from etcd. A list without `resourceVersion` comes from etcd or, since 1.31, from a cache that
+/// has caught up with etcd's revision (KEP-2340). Watches and reads at a given revision may be
+/// older.
 ///
-/// 1. no read shows a write that was refused, or that began after the read had ended;
-/// 2. no read shows less than a write that was acknowledged before the read began;
-/// 3. no read shows less than another read that had ended before it began.
+/// # Rules
 ///
-/// They are necessary: each forbids what took effect outside its time. They are enough: put every write that was acknowledged or
-/// shown into the order of its writer, and behind each the reads that show it, those first that began first. Then each read
-/// shows the last write before it. And nothing stands behind what began only after it had ended: no write behind an earlier one
-/// of its writer; no write behind a read that shows less (rule 2), and no read (rule 3); no read behind the write that it shows
-/// or an earlier one (rule 1). A write without an answer may take effect at any time from its beginning on: it never ends, so no
-/// place behind anything is wrong; where no read shows it, it never happened, and is left out. "Not there" alone is what two
-/// writes leave, the deletion and the nothing before the creation; it counts as the earlier one where rules 2 and 3 allow
-/// that, so that it binds no other read that could be free.
+/// The general problem is NP-complete, but this workload is restricted. Each object has one writer,
+/// which writes sequentially and never repeats a value. The writer abandons the object after a
+/// delete or an ambiguous write. So the order of writes is known, and each read maps to one write.
+/// An object is then linearizable if and only if:
 ///
-/// Each rule compares a read with what began or ended before the read did, so all of it can be judged when the read ends. Writes
-/// older than one that was acknowledged before every read on its way began are forgotten, and objects with their acknowledged
-/// deletion: what is kept grows with the objects that are there and with the writes that failed, not with the requests.
+/// 1. No read shows a write that was rejected, or that started after the read finished.
+/// 2. No read is older than a write that was acknowledged before the read started.
+/// 3. No read is older than another read that finished before it started.
+///
+/// The rules are necessary, because each forbids an operation that takes effect outside its
+/// interval. To see that they are sufficient, put all acknowledged or observed writes in the
+/// writer's order. After each write, put the reads that show it, ordered by start time. Each read
+/// now shows the preceding write. The order also respects real time: for two writes because the
+/// writer is sequential, for a write before a read by rule 2, for two reads by rule 3, and for a
+/// read before a write by rule 1.
+///
+/// An ambiguous write never finishes, so it may take effect at any time after its start. If no read
+/// shows it, it is left out. "Not found" is the only value with two sources: the state before the
+/// creation, and the deletion. It counts as the former if rules 2 and 3 allow that, which
+/// constrains other reads the least.
+///
+/// # Memory
+///
+/// Each rule compares a read only with earlier events, so a read is checked when it finishes. Once
+/// a write was acknowledged before all in-flight reads started, older writes are discarded. Deleted
+/// objects are discarded in the same way. Memory grows with live objects and failed writes, not
+/// with the number of requests.
 #[derive(Debug, Default)]
 pub struct History {
     registers: BTreeMap<u64, Register>,
-    /// When the reads that are on their way began, and how many then.
+    /// The number of in-flight reads by start time.
     reading: BTreeMap<Moment, usize>,
-    /// The highest number of an object that anybody began to write: numbers rise, so an unknown one below is gone.
+    /// The highest object number written so far. An unknown object below it has been deleted.
     newest: u64,
-    told: BTreeSet<(u64, Fault)>,
+    reported: BTreeSet<(u64, Fault)>,
     writes: WriteSummary,
     reads: ReadSummary,
 }
 
-/// As the summaries sort what is wrong.
+/// A kind of violation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
     Lost,
-    RefusedButDone,
+    RejectedButApplied,
     Stale,
-    WentBack,
+    NonMonotonic,
     NeverWritten,
 }
 
 impl History {
-    /// A write is about to be sent.
+    /// Records that a write is about to be sent.
     pub fn write_begun(&mut self, change: Change, at: Moment) {
         if !self.registers.contains_key(&change.object) {
             self.forget(at);
@@ -100,17 +113,19 @@ impl History {
         self.registers.entry(change.object).or_default().begin(change.step);
     }
 
-    /// What the writer was told of the write that it began last.
-    pub fn write_ended(&mut self, change: Change, fate: Fate, at: Moment) {
-        let shown = self.registers.get_mut(&change.object).is_some_and(|it| it.end(change.step, fate, at));
-        match fate {
-            Fate::Acknowledged(_) => self.writes.acknowledged += 1,
-            Fate::Ambiguous => {
+    /// Records the result of the object's most recent write.
+    pub fn write_ended(&mut self, change: Change, result: WriteResult, at: Moment) {
+        let shown = self.registers.get_mut(&change.object).is_some_and(|it| it.end(change.step, result, at));
+        match result {
+            WriteResult::Acknowledged(_) => self.writes.acknowledged += 1,
+            WriteResult::Ambiguous => {
                 self.writes.ambiguous += 1;
-                self.writes.ambiguous_but_done += u64::from(shown);
+                self.writes.ambiguous_but_applied += u64::from(shown);
             }
-            Fate::Refused if shown => self.tell(change.object, Fault::RefusedButDone, change.to_string()),
-            Fate::Refused => {}
+            WriteResult::Rejected if shown => {
+                self.report(change.object, Fault::RejectedButApplied, change.to_string());
+            }
+            WriteResult::Rejected => {}
         }
         let horizon = self.horizon(at);
         if let Some(register) = self.registers.get_mut(&change.object) {
@@ -118,103 +133,103 @@ impl History {
         }
     }
 
-    /// A read of one object or of all is about to be sent. Exactly one of the five below has to follow, with its moment.
+    /// Records that a read or list is about to be sent. One of the next five methods must follow.
     pub fn read_begun(&mut self, at: Moment) {
         *self.reading.entry(at).or_default() += 1;
     }
 
-    /// The read that began then told nothing.
+    /// Records that the read started at `begun` failed.
     pub fn read_failed(&mut self, begun: Moment) {
-        self.no_longer_reads(begun);
+        self.finish_read(begun);
     }
 
-    /// The read that began then shows an object's sequence number; none: it is not there.
+    /// Checks the sequence number that a read returned. `None` means not found.
     pub fn read_ended(&mut self, object: u64, found: Option<u32>, begun: Moment, at: Moment) {
-        self.judge(object, found, begun, at, false);
-        self.no_longer_reads(begun);
+        self.check(object, found, begun, at, false);
+        self.finish_read(begun);
     }
 
-    /// The list that began then shows all objects that are there.
+    /// Checks the result of a list of all objects.
     pub fn list_ended(&mut self, found: &BTreeMap<u64, u32>, begun: Moment, at: Moment) {
-        self.judge_all(found, begun, at, false);
-        self.no_longer_reads(begun);
+        self.check_all(found, begun, at, false);
+        self.finish_read(begun);
     }
 
-    /// The list that began then, when all writes had ended, shows what is left of them.
+    /// Checks the final list, which starts after all writes have finished.
     pub fn read_back(&mut self, found: &BTreeMap<u64, u32>, begun: Moment, at: Moment) {
-        self.judge_all(found, begun, at, true);
-        self.no_longer_reads(begun);
+        self.check_all(found, begun, at, true);
+        self.finish_read(begun);
     }
 
-    /// The read that began then shows what cannot be one of our objects; `what` says more.
-    pub fn read_of_something_else(&mut self, what: String, begun: Moment) {
+    /// Records a response that is not one of the run's objects. `what` describes it.
+    pub fn read_unexpected(&mut self, what: String, begun: Moment) {
         self.reads.compared += 1;
         self.reads.never_written.push(what);
-        self.no_longer_reads(begun);
+        self.finish_read(begun);
     }
 
-    /// What all of it comes to.
+    /// Returns the results.
     #[must_use]
     pub fn into_summaries(self) -> (WriteSummary, ReadSummary) {
         (self.writes, self.reads)
     }
 
-    fn judge_all(&mut self, found: &BTreeMap<u64, u32>, begun: Moment, at: Moment, is_last: bool) {
+    fn check_all(&mut self, found: &BTreeMap<u64, u32>, begun: Moment, at: Moment, is_last: bool) {
         let gone: Vec<u64> =
             self.registers.keys().filter(|object| !found.contains_key(object)).copied().collect();
         for object in gone {
-            self.judge(object, None, begun, at, is_last);
+            self.check(object, None, begun, at, is_last);
         }
         for (object, sequence) in found {
-            self.judge(*object, Some(*sequence), begun, at, is_last);
+            self.check(*object, Some(*sequence), begun, at, is_last);
         }
     }
 
-    fn judge(&mut self, object: u64, found: Option<u32>, begun: Moment, at: Moment, is_last: bool) {
+    fn check(&mut self, object: u64, found: Option<u32>, begun: Moment, at: Moment, is_last: bool) {
         self.reads.compared += 1;
         let verdict = match self.registers.get_mut(&object) {
             Some(register) => register.read(found, begun, at),
             None if found.is_none() => return,
-            None if object <= self.newest => Verdict::LessThanAcknowledged(Step::Deleted),
+            None if object <= self.newest => Verdict::OlderThanAcknowledged(Step::Deleted),
             None => Verdict::NeverWritten,
         };
         let shown = found.map_or("nothing".to_owned(), |sequence| format!("sequence {sequence}"));
         let (fault, text) = match verdict {
-            Verdict::Right { ambiguous_but_done } => {
-                self.writes.ambiguous_but_done += u64::from(ambiguous_but_done);
+            Verdict::Valid { ambiguous_but_applied } => {
+                self.writes.ambiguous_but_applied += u64::from(ambiguous_but_applied);
                 return;
             }
-            Verdict::Refused(step) => (Fault::RefusedButDone, Change { object, step }.to_string()),
-            Verdict::LessThanAcknowledged(step) if is_last => {
-                (Fault::Lost, format!("{}: {shown} is there", Change { object, step }))
+            Verdict::Rejected(step) => (Fault::RejectedButApplied, Change { object, step }.to_string()),
+            Verdict::OlderThanAcknowledged(step) if is_last => {
+                (Fault::Lost, format!("{}: found {shown}", Change { object, step }))
             }
-            Verdict::LessThanAcknowledged(step) => {
+            Verdict::OlderThanAcknowledged(step) => {
                 (Fault::Stale, format!("{}: acknowledged, then {shown} read", Change { object, step }))
             }
-            Verdict::LessThanRead(step) => {
-                (Fault::WentBack, format!("{}: read, then {shown}", Change { object, step }))
+            Verdict::OlderThanRead(step) => {
+                (Fault::NonMonotonic, format!("{}: read, then {shown}", Change { object, step }))
             }
             Verdict::NeverWritten => (Fault::NeverWritten, format!("object {object}: {shown}")),
         };
-        self.tell(object, fault, text);
+        self.report(object, fault, text);
     }
 
-    /// Once of each object: a value that is lost is missing in every read that follows.
-    fn tell(&mut self, object: u64, fault: Fault, text: String) {
-        if !self.told.insert((object, fault)) {
+    /// Reports a violation once per object, because a lost value is missing from every later read.
+    fn report(&mut self, object: u64, fault: Fault, text: String) {
+        if !self.reported.insert((object, fault)) {
             return;
         }
         match fault {
             Fault::Lost => &mut self.writes.lost,
-            Fault::RefusedButDone => &mut self.writes.refused_but_done,
+            Fault::RejectedButApplied => &mut self.writes.rejected_but_applied,
             Fault::Stale => &mut self.reads.stale,
-            Fault::WentBack => &mut self.reads.went_back,
+            Fault::NonMonotonic => &mut self.reads.non_monotonic,
             Fault::NeverWritten => &mut self.reads.never_written,
         }
         .push(text);
     }
 
-    fn no_longer_reads(&mut self, begun: Moment) {
+    fn finish_read(&mut self, begun: Moment) {
         if let Some(count) = self.reading.get_mut(&begun) {
             *count -= 1;
             if *count == 0 {
@@ -223,7 +238,7 @@ impl History {
         }
     }
 
-    /// No read that is still to end began before.
+    /// Returns the earliest time at which an unfinished read can have started.
     fn horizon(&self, now: Moment) -> Moment {
         self.reading.keys().next().copied().unwrap_or(now)
     }
@@ -232,7 +247,7 @@ impl History {
         let horizon = self.horizon(now);
         self.registers.retain(|_, register| {
             register.forget_before(horizon);
-            !register.is_gone_for_good()
+            !register.is_deleted()
         });
     }
 }

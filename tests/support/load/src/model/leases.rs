@@ -1,94 +1,95 @@
-//! The history of a leader lease: who held it when, how long nobody renewed it, and whether two ever led at once.
-//! Times are those that the holders wrote: a watch that arrives late makes no pause.
+//! Analyzes the history of a leader lease: its holders, pauses in renewal, and concurrent leaders.
+//!
+//! Pauses use the timestamps that the holders wrote, so a delayed watch event is not a pause.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
 
-use super::{Moment, Standstills, rounded};
+use super::{Moment, Stalls, rounded};
 
-/// A lease as one event shows it.
+/// The state of a lease in one watch event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaseView {
     /// When the event arrived.
     pub at: Moment,
-    /// Who holds it; empty: nobody.
+    /// The holder's identity, or empty if the lease is free.
     pub holder: String,
-    /// When the holder took it, by the holder's clock, since 1970.
+    /// The acquire time, as Unix time on the holder's clock.
     pub acquired: Duration,
-    /// When the holder last renewed it, by the holder's clock, since 1970.
+    /// The last renewal, as Unix time on the holder's clock.
     pub renewed: Duration,
-    /// How long the holder may be silent.
+    /// The lease duration.
     pub term: Duration,
-    /// A list brought it: what lay between it and the view before was perhaps not seen.
-    pub after_a_gap: bool,
+    /// Whether this view came from a list, so that earlier changes may have been missed.
+    pub after_relist: bool,
 }
 
-/// One holder's time.
+/// The period of one holder.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Tenure {
-    /// When it was seen, in seconds.
+    /// When the holder was first observed, in seconds.
     pub from: f64,
     /// `hostname_uuid`, or empty.
     pub holder: String,
 }
 
-/// What a lease's history says.
+/// The summary of a lease's history.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LeaseSummary {
     /// The lease's name.
     pub name: String,
-    /// Who held it, in order.
+    /// The holders, in order.
     pub tenures: Vec<Tenure>,
-    /// How often it was renewed.
+    /// The number of renewals.
     pub renewals: u64,
-    /// The longest time without a renewal, in seconds: a pause of the controllers behind it.
+    /// The longest time without a renewal, in seconds.
     pub longest_pause: f64,
     /// When that pause began, in seconds.
     pub pause_from: f64,
-    /// How long the longest is, perhaps another one, when standstills of the machine are taken out of each, in seconds.
-    pub longest_pause_without_standstills: f64,
-    /// Each time that somebody took it, or it was cleared, while its holder could still believe to lead.
+    /// The longest pause after subtracting stalls, in seconds. This may be a different pause.
+    pub longest_pause_without_stalls: f64,
+    /// Each time that the lease was taken or released while its holder could still act as leader.
     pub two_leaders: Vec<String>,
 }
 
 impl LeaseSummary {
-    /// How often another holder came.
+    /// Returns the number of leader changes.
     #[must_use]
     pub fn changes(&self) -> usize {
         self.tenures.iter().filter(|tenure| !tenure.holder.is_empty()).count().saturating_sub(1)
     }
 }
 
-/// Goes through the events of one lease. `began` and `ended` are the run's, since 1970.
+/// Analyzes the events of one lease. `began` and `ended` are the Unix times of the run.
 ///
-/// A holder's name is that of one process (hostname and a random part), which ends when it no longer leads
-/// (client-go/tools/leaderelection: `renew` returns, and every component of Kubernetes exits). So the history proves that somebody
-/// could believe to lead while another one was free to
+/// A holder identity (hostname and a random suffix) belongs to one process. That process exits when
+/// it loses leadership: `renew` in client-go/tools/leaderelection returns, and every Kubernetes
+/// component then exits. So each of these cases proves that two leaders were possible:
 ///
-/// - when the lease is taken from a holder before the term of its last renewal is over, unless it was cleared in between;
-/// - when a holder is there again after its lease was cleared, whether it noticed, and took it anew, or did not, and renewed it:
-///   only who is dead, or ends by itself, may be cleared;
-/// - when a holder took it anew without anybody's having been seen in between, which is the same, unseen;
-/// - when a holder renews with the time at which it took it before somebody else did.
+/// - The lease is taken before the last renewal expired, and was not released in between.
+/// - A holder renews or acquires the lease after it was released. A lease may be released only for
+///   a holder that is dead or exiting.
+/// - A holder acquires the lease twice in a row. This is the previous case with a missed event.
+/// - A holder renews with an acquire time from before another holder's tenure.
 ///
-/// What no history of a lease can show is a holder that is cleared while it lives and finds another one's name at its next
-/// attempt: it ends without having written anything.
+/// The history cannot show a live holder whose lease is released and then taken before its next
+/// renewal. That holder exits without writing anything.
 #[must_use]
 pub fn examine_lease(
     name: &str,
     views: &[LeaseView],
     began: Duration,
     ended: Duration,
-    standstills: &Standstills,
+    stalls: &Stalls,
 ) -> LeaseSummary {
     let mut summary = LeaseSummary { name: name.to_owned(), ..LeaseSummary::default() };
     let mut renewed: Option<Duration> = None;
-    // What was before the run is not its pause.
-    let of_run = |since_1970: Duration| since_1970.saturating_sub(began);
+    // Time before the run does not count as a pause.
+    let of_run = |unix_time: Duration| unix_time.saturating_sub(began);
     let mut before: Option<&LeaseView> = None;
     let mut cleared: BTreeSet<&str> = BTreeSet::new();
     for (index, view) in views.iter().enumerate() {
@@ -102,26 +103,26 @@ pub fn examine_lease(
             let was_cleared = cleared.remove(&*view.holder);
             summary.two_leaders.extend(fault(before, view, &views[..index], was_cleared));
         }
-        // Clearing a lease writes a time too, but renews nothing.
+        // Releasing a lease also writes a timestamp, but is not a renewal.
         if !view.holder.is_empty() && renewed != Some(view.renewed) {
             summary.renewals += 1;
-            pause(&mut summary, of_run(renewed.unwrap_or(began)), of_run(view.renewed), standstills);
+            pause(&mut summary, of_run(renewed.unwrap_or(began)), of_run(view.renewed), stalls);
             renewed = Some(view.renewed);
         }
         before = Some(view);
     }
-    pause(&mut summary, of_run(renewed.unwrap_or(began)), of_run(ended), standstills);
+    pause(&mut summary, of_run(renewed.unwrap_or(began)), of_run(ended), stalls);
     summary
 }
 
-fn pause(summary: &mut LeaseSummary, from: Moment, until: Moment, standstills: &Standstills) {
+fn pause(summary: &mut LeaseSummary, from: Moment, until: Moment, stalls: &Stalls) {
     let seconds = rounded(until.saturating_sub(from));
     if seconds > summary.longest_pause {
         summary.longest_pause = seconds;
         summary.pause_from = rounded(from);
     }
-    let without = rounded(standstills.taken_out_of(from, until));
-    summary.longest_pause_without_standstills = summary.longest_pause_without_standstills.max(without);
+    let without = rounded(stalls.adjusted(from, until));
+    summary.longest_pause_without_stalls = summary.longest_pause_without_stalls.max(without);
 }
 
 fn fault(before: &LeaseView, now: &LeaseView, earlier: &[LeaseView], was_cleared: bool) -> Option<String> {
@@ -131,19 +132,18 @@ fn fault(before: &LeaseView, now: &LeaseView, earlier: &[LeaseView], was_cleared
     }
     let at = rounded(now.at);
     if was_cleared {
-        return Some(format!("{at} s: {holder} was alive when its lease was cleared, and is there again"));
+        return Some(format!("{at} s: {holder} reappeared after its lease was released"));
     }
     if *holder == before.holder {
-        // A renewal leaves the time at which it was taken as it is.
-        return (*acquired != before.acquired).then(|| {
-            format!("{at} s: {holder} was alive when its lease was cleared or taken, and took it again")
-        });
+        // A renewal does not change the acquire time.
+        return (*acquired != before.acquired)
+            .then(|| format!("{at} s: {holder} acquired the lease again after it was released or taken"));
     }
     let still_held = *acquired < before.renewed + before.term;
-    if still_held && !before.holder.is_empty() && !now.after_a_gap {
+    if still_held && !before.holder.is_empty() && !now.after_relist {
         return Some(format!("{at} s: {holder} took it from {}, which still held it", before.holder));
     }
-    // Who takes a lease anew writes when; the old time means that it never noticed its loss.
+    // An old acquire time means that the holder never noticed that it had lost the lease.
     let unaware = earlier.iter().any(|view| view.holder == *holder && view.acquired == *acquired);
     unaware.then(|| format!("{at} s: {holder} renewed it after it was taken"))
 }

@@ -1,12 +1,11 @@
-//! What happened, as values with times, and what follows from it (pure): counts, gaps, lost writes, missed events, leaders.
-//! Refuses clocks and connections: whoever saw something says when.
+//! The recorded events of a run, and the checks and statistics derived from them. No I/O.
 
 mod changes;
 mod clock_jumps;
 mod history;
 mod leases;
 mod requests;
-mod standstills;
+mod stalls;
 mod watches;
 mod work;
 mod writes;
@@ -20,15 +19,15 @@ pub use leases::{LeaseSummary, LeaseView, Tenure, examine_lease};
 pub use requests::{
     Gap, Operation, OperationSummary, Outcome, Request, Second, gap, seconds, slowest_failure, summarize,
 };
-pub use standstills::{Standstill, Standstills};
+pub use stalls::{Stall, Stalls};
 pub use watches::{GROUPS, WatchEntry, WatchLog, WatchSummary, examine_watches};
 pub use work::{Work, WorkSummary};
-pub use writes::{Attempt, Fate};
+pub use writes::{Attempt, WriteResult};
 
 /// Time since the load began.
 pub type Moment = Duration;
 
-/// Whole milliseconds, as seconds: what reports show.
+/// Converts to seconds with millisecond precision, the format used in reports.
 #[must_use]
 pub fn rounded(duration: Duration) -> f64 {
     duration.as_millis() as f64 / 1000.0

@@ -1,12 +1,13 @@
-//! Requests and how they ended: counts by kind, by second, latencies, and the longest time without a success.
+//! Request statistics: counts by kind and by second, latencies, and the longest gap between
+//! successes.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{Moment, Standstills, rounded};
+use super::{Moment, Stalls, rounded};
 
-/// What a client asks for.
+/// The kind of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Operation {
@@ -18,15 +19,15 @@ pub enum Operation {
     Write,
     /// DELETE of one object.
     Delete,
-    /// The beginning of a watch; its breaks are counted with the watches.
+    /// The start of a watch. Broken streams are counted in the watch summary.
     Watch,
 }
 
 impl Operation {
-    /// All of them, in the order of reports.
+    /// All operations, in report order.
     pub const ALL: [Self; 5] = [Self::Read, Self::List, Self::Write, Self::Delete, Self::Watch];
 
-    /// As reports call it.
+    /// Returns the name used in reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -38,15 +39,15 @@ impl Operation {
         }
     }
 
-    /// Whether it changes something, so that it needs etcd's leader.
+    /// Returns whether this is a write or a delete, which needs the etcd leader.
     #[must_use]
-    pub fn changes(self) -> bool {
+    pub fn is_write(self) -> bool {
         matches!(self, Self::Write | Self::Delete)
     }
 
-    /// Whether it only looks, and ends.
+    /// Returns whether this is a read or a list.
     #[must_use]
-    pub fn looks(self) -> bool {
+    pub fn is_read(self) -> bool {
         matches!(self, Self::Read | Self::List)
     }
 }
@@ -54,53 +55,53 @@ impl Operation {
 /// How a request ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// As it should.
+    /// The request succeeded.
     Succeeded,
-    /// The protocol itself asked for another try, and nothing was done: GOAWAY before the request was taken, 429 with
-    /// Retry-After, 503 with Retry-After of a server that shuts down.
-    ToldToRetry(String),
-    /// In any other way; the kind says how.
+    /// The server did not process the request and asked for a retry: GOAWAY, 429 with Retry-After,
+    /// or 503 with Retry-After from a server that is shutting down.
+    Retryable(String),
+    /// The request failed. The string is the kind of failure.
     Failed(String),
 }
 
 /// One request.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// What was asked.
+    /// The kind of request.
     pub operation: Operation,
-    /// When it was begun, connecting included.
+    /// When it started, including the time to connect.
     pub begun: Moment,
-    /// When its end was known.
+    /// When it finished.
     pub ended: Moment,
     /// How it ended.
     pub outcome: Outcome,
 }
 
-/// All requests of one operation.
+/// Statistics for one kind of request.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct OperationSummary {
-    /// How many succeeded.
+    /// The number of successes.
     pub succeeded: u64,
-    /// How many failed, by kind.
+    /// The number of failures, by kind.
     pub failed: BTreeMap<String, u64>,
-    /// How many were told to retry by the protocol, by kind.
-    pub told_to_retry: BTreeMap<String, u64>,
+    /// The number of retryable responses, by kind.
+    pub retryable: BTreeMap<String, u64>,
     /// Median, 99th percentile and maximum of the successes, in seconds.
     pub latency: [f64; 3],
 }
 
 impl OperationSummary {
-    /// Failures of any kind.
+    /// Returns the total number of failures.
     #[must_use]
     pub fn failures(&self) -> u64 {
         self.failed.values().sum()
     }
 
-    /// Those told to retry, of any kind.
+    /// Returns the total number of retryable responses.
     #[must_use]
     pub fn retries(&self) -> u64 {
-        self.told_to_retry.values().sum()
+        self.retryable.values().sum()
     }
 }
 
@@ -115,7 +116,7 @@ pub fn summarize(requests: &[Request], operation: Operation) -> OperationSummary
                 summary.succeeded += 1;
                 latencies.push(request.ended.saturating_sub(request.begun));
             }
-            Outcome::ToldToRetry(kind) => *summary.told_to_retry.entry(kind.clone()).or_default() += 1,
+            Outcome::Retryable(kind) => *summary.retryable.entry(kind.clone()).or_default() += 1,
             Outcome::Failed(kind) => *summary.failed.entry(kind.clone()).or_default() += 1,
         }
     }
@@ -126,7 +127,7 @@ pub fn summarize(requests: &[Request], operation: Operation) -> OperationSummary
     summary
 }
 
-/// A time without a success.
+/// A period without a successful request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Gap {
@@ -134,19 +135,16 @@ pub struct Gap {
     pub from: f64,
     /// How long it was, in seconds.
     pub seconds: f64,
-    /// How long the longest is, perhaps another one, when standstills of the machine are taken out of each, in seconds.
-    pub without_standstills: f64,
+    /// The longest gap after subtracting stalls, in seconds. This may be a different gap.
+    pub without_stalls: f64,
 }
 
-/// The longest time between two successes of the operations in question; the beginning and `end` count as successes, so
-/// that an outage that lasts to the end is one.
+/// Returns the longest time between two successes of the selected operations.
+///
+/// The start of the run and `end` count as successes, so an outage that lasts until the end is a
+/// gap.
 #[must_use]
-pub fn gap(
-    requests: &[Request],
-    end: Moment,
-    standstills: &Standstills,
-    of: impl Fn(Operation) -> bool,
-) -> Gap {
+pub fn gap(requests: &[Request], end: Moment, stalls: &Stalls, of: impl Fn(Operation) -> bool) -> Gap {
     let counts = |request: &&Request| request.outcome == Outcome::Succeeded && of(request.operation);
     let mut successes: Vec<Moment> =
         requests.iter().filter(counts).map(|request| request.ended).filter(|ended| *ended < end).collect();
@@ -159,15 +157,16 @@ pub fn gap(
         if seconds > longest.seconds {
             (longest.from, longest.seconds) = (rounded(before), seconds);
         }
-        let without = rounded(standstills.taken_out_of(before, success));
-        longest.without_standstills = longest.without_standstills.max(without);
+        let without = rounded(stalls.adjusted(before, success));
+        longest.without_stalls = longest.without_stalls.max(without);
         before = success;
     }
     longest
 }
 
-/// The longest time that a request of the operations in question took to fail, in seconds. Standstills of the machine are a part of
-/// it: who gives up after seven seconds counts them, too.
+/// Returns the longest time that one of the selected operations took to fail, in seconds.
+///
+/// Stalls are not subtracted, because etcd's seven-second request timeout includes them too.
 #[must_use]
 pub fn slowest_failure(requests: &[Request], of: impl Fn(Operation) -> bool) -> f64 {
     let failed = |request: &&Request| matches!(request.outcome, Outcome::Failed(_)) && of(request.operation);
@@ -175,23 +174,23 @@ pub fn slowest_failure(requests: &[Request], of: impl Fn(Operation) -> bool) -> 
     requests.iter().filter(failed).map(took).fold(0.0, f64::max)
 }
 
-/// What ended within one second.
+/// The requests that finished within one second.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Second {
     /// Reads and lists that succeeded.
-    pub looked: u32,
+    pub reads: u32,
     /// Writes and deletes that succeeded.
-    pub changed: u32,
-    /// Requests that failed, by kind; watches that could not be begun are among them.
+    pub writes: u32,
+    /// Failed requests by kind, including watches that could not start.
     pub failed: BTreeMap<String, u32>,
-    /// Those told to retry.
-    pub told_to_retry: u32,
+    /// Retryable responses.
+    pub retryable: u32,
     /// Watches that broke.
     pub watch_breaks: u32,
 }
 
-/// One entry for each second until `end`; the last may be a part of one.
+/// Returns one entry for each second until `end`. The last entry may cover less than a second.
 #[must_use]
 pub fn seconds(requests: &[Request], watch_breaks: &[Moment], end: Moment) -> Vec<Second> {
     let mut seconds = vec![Second::default(); (end.as_secs_f64().ceil() as usize).max(1)];
@@ -200,11 +199,11 @@ pub fn seconds(requests: &[Request], watch_breaks: &[Moment], end: Moment) -> Ve
     for request in requests {
         let second = &mut seconds[index(request.ended)];
         match &request.outcome {
-            Outcome::Succeeded if request.operation.changes() => second.changed += 1,
-            Outcome::Succeeded if request.operation.looks() => second.looked += 1,
-            // A watch that begins has shown nothing yet.
+            Outcome::Succeeded if request.operation.is_write() => second.writes += 1,
+            Outcome::Succeeded if request.operation.is_read() => second.reads += 1,
+            // Starting a watch returns no data.
             Outcome::Succeeded => {}
-            Outcome::ToldToRetry(_) => second.told_to_retry += 1,
+            Outcome::Retryable(_) => second.retryable += 1,
             Outcome::Failed(kind) => *second.failed.entry(kind.clone()).or_default() += 1,
         }
     }
@@ -229,46 +228,46 @@ mod tests {
     #[test]
     fn an_outage_at_the_end_is_a_gap() {
         let requests = [request(Operation::Read, 1_000, Outcome::Succeeded)];
-        let (end, none) = (Duration::from_secs(9), Standstills::default());
-        let found = gap(&requests, end, &none, Operation::looks);
-        assert_eq!(found, Gap { from: 1.0, seconds: 8.0, without_standstills: 8.0 });
-        let found = gap(&requests, end, &none, Operation::changes);
-        assert_eq!(found, Gap { from: 0.0, seconds: 9.0, without_standstills: 9.0 });
+        let (end, none) = (Duration::from_secs(9), Stalls::default());
+        let found = gap(&requests, end, &none, Operation::is_read);
+        assert_eq!(found, Gap { from: 1.0, seconds: 8.0, without_stalls: 8.0 });
+        let found = gap(&requests, end, &none, Operation::is_write);
+        assert_eq!(found, Gap { from: 0.0, seconds: 9.0, without_stalls: 9.0 });
     }
 
     #[test]
-    fn a_standstill_hides_no_other_gap() {
+    fn a_stall_does_not_hide_another_gap() {
         let requests = [3, 7].map(|second| request(Operation::Write, second * 1_000, Outcome::Succeeded));
-        let mut standstills = Standstills::default();
-        standstills.note(Duration::from_secs(4), Duration::from_secs(6));
-        let found = gap(&requests, Duration::from_secs(7), &standstills, Operation::changes);
-        assert_eq!(found, Gap { from: 3.0, seconds: 4.0, without_standstills: 3.0 });
+        let mut stalls = Stalls::default();
+        stalls.record(Duration::from_secs(4), Duration::from_secs(6));
+        let found = gap(&requests, Duration::from_secs(7), &stalls, Operation::is_write);
+        assert_eq!(found, Gap { from: 3.0, seconds: 4.0, without_stalls: 3.0 });
     }
 
     #[test]
-    fn a_failure_that_took_long_is_not_hidden_by_quick_ones_of_its_kind() {
+    fn fast_failures_do_not_hide_a_slow_one() {
         let failed = || Outcome::Failed("HTTP 500".to_owned());
         let requests = [
             request(Operation::Write, 20, failed()),
             request(Operation::Delete, 7_002, failed()),
             request(Operation::Write, 9_000, Outcome::Succeeded),
-            request(Operation::Write, 9_000, Outcome::ToldToRetry("GOAWAY".to_owned())),
+            request(Operation::Write, 9_000, Outcome::Retryable("GOAWAY".to_owned())),
             request(Operation::Read, 8_000, failed()),
         ];
         let slowest =
-            |requests: &[Request]| Duration::from_secs_f64(slowest_failure(requests, Operation::changes));
+            |requests: &[Request]| Duration::from_secs_f64(slowest_failure(requests, Operation::is_write));
         assert_eq!(slowest(&requests), Duration::from_millis(7_002));
         assert_eq!(slowest(&requests[2..]), Duration::ZERO);
     }
 
     proptest! {
         #[test]
-        fn nothing_is_counted_twice_or_not_at_all(
+        fn every_request_is_counted_once(
             ends in prop::collection::vec((0..Operation::ALL.len(), 0_u64..9_999, 0_u8..3), 0..200),
         ) {
             let outcome = |kind| match kind {
                 0 => Outcome::Succeeded,
-                1 => Outcome::ToldToRetry("GOAWAY".to_owned()),
+                1 => Outcome::Retryable("GOAWAY".to_owned()),
                 _ => Outcome::Failed("refused".to_owned()),
             };
             let requests: Vec<_> = ends
@@ -281,9 +280,9 @@ mod tests {
             let seconds = seconds(&requests, &[], Duration::from_secs(10));
             let failed: u64 = seconds.iter().flat_map(|second| second.failed.values()).map(|it| u64::from(*it)).sum();
             prop_assert_eq!(failed, summaries.iter().map(OperationSummary::failures).sum::<u64>());
-            let retries: u64 = seconds.iter().map(|it| u64::from(it.told_to_retry)).sum();
+            let retries: u64 = seconds.iter().map(|it| u64::from(it.retryable)).sum();
             prop_assert_eq!(retries, summaries.iter().map(OperationSummary::retries).sum::<u64>());
-            let succeeded: u64 = seconds.iter().map(|it| u64::from(it.looked) + u64::from(it.changed)).sum();
+            let succeeded: u64 = seconds.iter().map(|it| u64::from(it.reads) + u64::from(it.writes)).sum();
             let [but_watches @ .., _] = &summaries;
             prop_assert_eq!(succeeded, but_watches.iter().map(|it| it.succeeded).sum::<u64>());
         }
@@ -292,7 +291,7 @@ mod tests {
         fn no_success_lies_inside_the_longest_gap(ends in prop::collection::vec(0_u64..9_999, 0..50)) {
             let requests: Vec<_> =
                 ends.iter().map(|ended| request(Operation::Write, *ended, Outcome::Succeeded)).collect();
-            let found = gap(&requests, Duration::from_secs(10), &Standstills::default(), Operation::changes);
+            let found = gap(&requests, Duration::from_secs(10), &Stalls::default(), Operation::is_write);
             for ended in &ends {
                 let at = *ended as f64 / 1000.0;
                 prop_assert!(at <= found.from + 1e-9 || at >= found.from + found.seconds - 1e-9);

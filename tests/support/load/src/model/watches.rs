@@ -1,16 +1,16 @@
-//! What watches showed against what was done: every change once, in order, none missing, none made up.
+//! Checks that every watch delivered each change exactly once and in order.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use serde::Serialize;
 
-use super::{Attempt, Change, Fate, Moment, rounded};
+use super::{Attempt, Change, Moment, WriteResult, rounded};
 
-/// Objects are in so many groups, by the remainder of their number.
+/// The number of object groups. An object's group is its number modulo this value.
 pub const GROUPS: u64 = 10;
 
-/// One line in the life of a watch.
+/// One entry in the log of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchEntry {
     /// An event.
@@ -19,22 +19,22 @@ pub enum WatchEntry {
         at: Moment,
         /// The object's revision in it.
         revision: u64,
-        /// What it shows.
+        /// The change that the event shows.
         change: Change,
     },
-    /// The stream ended; the kind says how.
+    /// The stream broke.
     Broke {
-        /// When.
+        /// When it broke.
         at: Moment,
-        /// How.
+        /// The kind of failure.
         kind: String,
     },
-    /// A stream is there again, from the last revision on.
+    /// A new stream started at the last revision.
     Resumed {
-        /// When.
+        /// When it started.
         at: Moment,
     },
-    /// The revision to resume from was too old, so a list took the place of what lay between.
+    /// The last revision was too old to resume from, so the client listed again.
     Relisted {
         /// The last revision seen before.
         from: u64,
@@ -43,14 +43,14 @@ pub enum WatchEntry {
     },
 }
 
-/// The life of one watch, from before the first change on.
+/// The log of one watch, which starts before the first change.
 #[derive(Debug, Clone, Default)]
 pub struct WatchLog {
-    /// What happened, in order.
+    /// The entries, in order.
     pub entries: Vec<WatchEntry>,
-    /// The revision up to which it has certainly seen everything, bookmarks included.
+    /// The last revision that the watch reached, including bookmarks.
     pub reached: u64,
-    /// The one [group](GROUPS) of objects that it asked for; none: all.
+    /// The [group](GROUPS) that the watch selects, or `None` for all objects.
     pub group: Option<u64>,
 }
 
@@ -59,7 +59,7 @@ impl WatchLog {
         self.group.is_none_or(|group| change.object % GROUPS == group)
     }
 
-    /// When its streams broke.
+    /// Returns the times at which the stream broke.
     pub fn breaks(&self) -> impl Iterator<Item = Moment> {
         self.entries.iter().filter_map(|entry| match entry {
             WatchEntry::Broke { at, .. } => Some(*at),
@@ -68,38 +68,38 @@ impl WatchLog {
     }
 }
 
-/// What all watches showed.
+/// The results of all watches.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WatchSummary {
-    /// How many there were.
+    /// The number of watches.
     pub watches: u64,
-    /// Events in all of them.
+    /// The total number of events.
     pub events: u64,
     /// Broken streams by kind.
     pub breaks: BTreeMap<String, u64>,
-    /// The largest number of streams that broke within one second, wherever that second begins: watches that are moved gently
-    /// come back spread over time.
+    /// The most breaks in any one-second window. A gradual drain spreads them over time.
     pub most_breaks_in_one_second: u64,
-    /// Too-old revisions, after which events are legitimately gone.
+    /// Relists after a revision was too old. A relist legitimately skips events.
     pub relists: u64,
     /// The longest time from a break to the next stream, in seconds.
     pub longest_break: f64,
-    /// The longest time from an acknowledgement to the event, in seconds.
+    /// The longest time from a write's acknowledgment to its event, in seconds.
     pub slowest_event: f64,
-    /// Events that a watch should have shown.
+    /// Events that a watch did not deliver.
     pub missed: Vec<String>,
-    /// Events that a watch showed again.
-    pub doubled: Vec<String>,
-    /// Events older than the one before.
+    /// Events that a watch delivered twice.
+    pub duplicate: Vec<String>,
+    /// Events that are older than the previous event.
     pub out_of_order: Vec<String>,
-    /// Events of changes that nobody attempted, that were refused, or that the watch did not ask for.
-    pub made_up: Vec<String>,
+    /// Events for changes that were never attempted, were rejected, or do not match the selector.
+    pub unexpected: Vec<String>,
     /// Watches that did not reach the last revision in time.
     pub behind: u64,
 }
 
-/// Compares the watches with the attempts and with each other. `last` is the revision that each must have reached.
+/// Compares the watches with the writes and with each other. Each must have reached revision
+/// `last`.
 #[must_use]
 pub fn examine_watches(logs: &[WatchLog], attempts: &[Attempt], last: u64, end: Moment) -> WatchSummary {
     let mut summary = WatchSummary { watches: logs.len() as u64, ..WatchSummary::default() };
@@ -107,19 +107,19 @@ pub fn examine_watches(logs: &[WatchLog], attempts: &[Attempt], last: u64, end: 
     let revisions = revisions(logs, attempts);
     let acknowledged: HashMap<Change, Moment> = attempts
         .iter()
-        .filter(|attempt| matches!(attempt.fate, Fate::Acknowledged(_)))
+        .filter(|attempt| matches!(attempt.result, WriteResult::Acknowledged(_)))
         .map(|attempt| (attempt.change, attempt.ended))
         .collect();
     let possible: HashSet<Change> = attempts
         .iter()
-        .filter(|attempt| attempt.fate != Fate::Refused)
+        .filter(|attempt| attempt.result != WriteResult::Rejected)
         .map(|attempt| attempt.change)
         .collect();
     for (number, log) in logs.iter().enumerate() {
         let seen = walk(number, log, end, &mut summary);
         for (change, at) in &seen {
             if !possible.contains(change) || !log.selects(*change) {
-                summary.made_up.push(format!("watch {number}: {change}"));
+                summary.unexpected.push(format!("watch {number}: {change}"));
             }
             if let Some(acknowledged) = acknowledged.get(change) {
                 let seconds = rounded(at.saturating_sub(*acknowledged));
@@ -143,12 +143,12 @@ fn most_in_one_second(moments: impl Iterator<Item = Moment>) -> usize {
     moments.iter().enumerate().map(within).max().unwrap_or(0)
 }
 
-/// All changes that happened, with their revisions: acknowledged ones, and what any watch showed. A deletion's answer
-/// names no revision, so without any watch that showed it there is none.
+/// Returns every acknowledged or observed change with its revision. The response to a delete has no
+/// revision, so that revision is known only if a watch delivered the event.
 fn revisions(logs: &[WatchLog], attempts: &[Attempt]) -> BTreeMap<Change, Option<u64>> {
     let mut revisions = BTreeMap::new();
     for attempt in attempts {
-        if let Fate::Acknowledged(revision) = attempt.fate {
+        if let WriteResult::Acknowledged(revision) = attempt.result {
             revisions.insert(attempt.change, revision);
         }
     }
@@ -160,7 +160,7 @@ fn revisions(logs: &[WatchLog], attempts: &[Attempt]) -> BTreeMap<Change, Option
     revisions
 }
 
-/// Goes along one watch and gives what it showed, with the moment of the first time.
+/// Adds one watch to the summary. Returns the changes that it delivered, with their first arrival.
 fn walk(number: usize, log: &WatchLog, end: Moment, summary: &mut WatchSummary) -> HashMap<Change, Moment> {
     let mut seen = HashMap::new();
     let mut newest = 0;
@@ -170,7 +170,7 @@ fn walk(number: usize, log: &WatchLog, end: Moment, summary: &mut WatchSummary) 
             WatchEntry::Seen { at, revision, change } => {
                 summary.events += 1;
                 if seen.contains_key(change) {
-                    summary.doubled.push(format!("watch {number}: {change}"));
+                    summary.duplicate.push(format!("watch {number}: {change}"));
                 } else {
                     seen.insert(*change, *at);
                     if *revision <= newest {
@@ -213,11 +213,11 @@ fn missing(
         })
         .collect();
     let demanded = |revision: Option<u64>| match revision {
-        // What it has not reached yet is not missed: the watch is behind, which is counted apart.
+        // Events past the reached revision are not missed. The watch is counted as behind instead.
         Some(revision) => {
             revision <= log.reached && !excused.iter().any(|(from, to)| *from < revision && revision <= *to)
         }
-        // No watch showed this deletion: each that got to the end without a list missed it.
+        // No watch delivered this deletion, so every watch without a relist missed it.
         None => excused.is_empty(),
     };
     for (change, revision) in revisions {

@@ -1,71 +1,80 @@
-//! Whether controllers work, not only who holds their lease: a new leader fills its caches before it does anything.
-//! Each thing that was asked of them has a number; how long one waited is told, not why.
+//! Measures how long controllers take to process probe objects.
+//!
+//! A renewed lease does not prove that a controller works, because a new leader first fills its
+//! caches.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{Moment, Standstills, rounded};
+use super::{Moment, Stalls, rounded};
 
-/// What one controller was asked to do, and when it had done it.
+/// When each probe object of one controller was created and processed, by object number.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Work {
-    asked: BTreeMap<u64, Moment>,
+    requested: BTreeMap<u64, Moment>,
     done: BTreeMap<u64, Moment>,
 }
 
-/// What its work says of a controller.
+/// The responsiveness of one controller.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WorkSummary {
-    /// The controller's name, which is its lease's.
+    /// The name of the controller and of its lease.
     pub name: String,
-    /// How many things it was asked to do.
-    pub asked: u64,
-    /// How many of them it did within the run.
+    /// The number of probe objects created.
+    pub requested: u64,
+    /// The number of probe objects processed during the run.
     pub done: u64,
-    /// The longest time in which something asked of it was not done, in seconds.
+    /// The longest time that a probe object waited, in seconds.
     pub longest_wait: f64,
-    /// When that was asked, in seconds.
+    /// When that object was created, in seconds.
     pub wait_from: f64,
-    /// How long the longest is, perhaps another one, when standstills of the machine are taken out of each, in seconds.
-    pub longest_wait_without_standstills: f64,
+    /// The longest wait after subtracting stalls, in seconds. This may be a different wait.
+    pub longest_wait_without_stalls: f64,
 }
 
 impl Work {
-    /// The object is there: it is the controller's turn.
-    pub fn asked(&mut self, number: u64, at: Moment) {
-        self.asked.insert(number, at);
+    /// Records that a probe object was created.
+    pub fn requested(&mut self, number: u64, at: Moment) {
+        self.requested.insert(number, at);
     }
 
-    /// The object shows that the controller has seen to it, perhaps before whoever made it had the answer. Told once more, it changes
-    /// nothing.
+    /// Records that a probe object was processed. Only the first call counts.
+    ///
+    /// The watch event may arrive before the response to the creation.
     pub fn done(&mut self, number: u64, at: Moment) {
         self.done.entry(number).or_insert(at);
     }
 
-    /// Whether this one is done.
+    /// Returns whether a probe object was processed.
     #[must_use]
     pub fn is_done(&self, number: u64) -> bool {
         self.done.contains_key(&number)
     }
 
-    /// The waits until the end of the run; what is not done by then has waited until then.
+    /// Returns the number of processed probe objects.
     #[must_use]
-    pub fn summary(&self, name: &str, ended: Moment, standstills: &Standstills) -> WorkSummary {
+    pub fn done_count(&self) -> usize {
+        self.done.len()
+    }
+
+    /// Summarizes the waits. An object that is unprocessed at `ended` has waited until then.
+    #[must_use]
+    pub fn summary(&self, name: &str, ended: Moment, stalls: &Stalls) -> WorkSummary {
         let mut summary = WorkSummary { name: name.to_owned(), ..WorkSummary::default() };
-        for (number, asked) in self.asked.iter().filter(|(_, asked)| **asked <= ended) {
+        for (number, requested) in self.requested.iter().filter(|(_, requested)| **requested <= ended) {
             let done = self.done.get(number).filter(|done| **done <= ended);
-            summary.asked += 1;
+            summary.requested += 1;
             summary.done += u64::from(done.is_some());
             let until = *done.unwrap_or(&ended);
-            let wait = rounded(until.saturating_sub(*asked));
+            let wait = rounded(until.saturating_sub(*requested));
             if wait > summary.longest_wait {
                 summary.longest_wait = wait;
-                summary.wait_from = rounded(*asked);
+                summary.wait_from = rounded(*requested);
             }
-            let without = rounded(standstills.taken_out_of(*asked, until));
-            summary.longest_wait_without_standstills = summary.longest_wait_without_standstills.max(without);
+            let without = rounded(stalls.adjusted(*requested, until));
+            summary.longest_wait_without_stalls = summary.longest_wait_without_stalls.max(without);
         }
         summary
     }
@@ -82,26 +91,26 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_wait_is_told_also_of_what_is_never_done() {
+    fn the_longest_wait_includes_unprocessed_objects() {
         let mut work = Work::default();
-        for (number, asked) in [(0, 1_000), (1, 2_000), (2, 3_000), (3, 9_500)] {
-            work.asked(number, millis(asked));
+        for (number, requested) in [(0, 1_000), (1, 2_000), (2, 3_000), (3, 9_500)] {
+            work.requested(number, millis(requested));
         }
-        // The first was seen to be done before its maker had the answer.
+        // The first object's event arrives before the response to its creation.
         work.done(0, millis(990));
         work.done(1, millis(5_000));
         work.done(1, millis(7_000));
-        let mut standstills = Standstills::default();
-        standstills.note(millis(4_000), millis(5_000));
-        let summary = work.summary("some", millis(10_000), &standstills);
-        assert_eq!((summary.asked, summary.done), (4, 2));
-        let told = |it: &WorkSummary| (it.longest_wait, it.wait_from, it.longest_wait_without_standstills);
-        assert_eq!(told(&summary), (7.0, 3.0, 6.0));
+        let mut stalls = Stalls::default();
+        stalls.record(millis(4_000), millis(5_000));
+        let summary = work.summary("some", millis(10_000), &stalls);
+        assert_eq!((summary.requested, summary.done), (4, 2));
+        let reported = |it: &WorkSummary| (it.longest_wait, it.wait_from, it.longest_wait_without_stalls);
+        assert_eq!(reported(&summary), (7.0, 3.0, 6.0));
 
         work.done(2, millis(3_100));
-        assert_eq!(told(&work.summary("some", millis(10_000), &standstills)), (3.0, 2.0, 2.0));
-        // What came after the end is not of the run.
-        assert_eq!(told(&work.summary("some", millis(2_500), &standstills)), (0.5, 2.0, 0.5));
+        assert_eq!(reported(&work.summary("some", millis(10_000), &stalls)), (3.0, 2.0, 2.0));
+        // Events after the end of the run do not count.
+        assert_eq!(reported(&work.summary("some", millis(2_500), &stalls)), (0.5, 2.0, 0.5));
         assert!(work.is_done(2) && !work.is_done(3));
     }
 }

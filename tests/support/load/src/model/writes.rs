@@ -1,27 +1,27 @@
-//! What a writer did and what it was told.
+//! Write attempts and their results.
 
 use super::{Change, Moment};
 
-/// What a writer was told.
+/// The result of a write, as the client sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
-    /// It happened; the revision where the answer named one (deletions do not).
+pub enum WriteResult {
+    /// The write was applied. The response has a revision, except for a delete.
     Acknowledged(Option<u64>),
-    /// Nobody knows: no answer, a broken connection, a server error.
+    /// The outcome is unknown after a timeout, a broken connection or a server error.
     Ambiguous,
-    /// It was refused, or never sent.
-    Refused,
+    /// The write was rejected or never sent.
+    Rejected,
 }
 
-/// One attempt of one change. The attempts at one object are in the order in which they were made, by one writer.
+/// One attempt at one change. A single writer makes all attempts on an object, in order.
 #[derive(Debug, Clone, Copy)]
 pub struct Attempt {
-    /// What was wanted.
+    /// The attempted change.
     pub change: Change,
-    /// When it was begun.
+    /// When the attempt started.
     pub begun: Moment,
-    /// When its fate was known.
+    /// When it finished.
     pub ended: Moment,
-    /// What the writer was told.
-    pub fate: Fate,
+    /// Its result.
+    pub result: WriteResult,
 }

@@ -1,137 +1,140 @@
-//! What clients noticed, for people (text, picture) and programs (JSON). Refuses verdicts but one: what must never happen.
+//! The report of a run, as text, JSON or a plot.
 
-mod picture;
+#[cfg(feature = "plots")]
+mod plot;
 mod text;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::Serialize;
 
 use crate::model::{
-    Gap, LeaseSummary, Operation, OperationSummary, ReadSummary, Second, Standstills, WatchSummary,
-    WorkSummary, WriteSummary,
+    Gap, LeaseSummary, Operation, OperationSummary, ReadSummary, Second, Stalls, WatchSummary, WorkSummary,
+    WriteSummary,
 };
 
-/// The load, as far as a reader must know it to judge the numbers.
+/// The settings that a reader needs to interpret the results.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Load {
-    /// The addresses that connections were made to.
+pub struct LoadSummary {
+    /// The server addresses.
     pub servers: Vec<String>,
-    /// Clients with kept connections.
+    /// Clients that reuse their connection.
     pub clients: usize,
     /// Clients with a new connection for each request.
     pub fresh_clients: usize,
-    /// Requests per second that were meant to be sent.
+    /// The target rate, in requests per second.
     pub rate: f64,
-    /// Watches.
+    /// The number of watches.
     pub watches: usize,
 }
 
-/// Something that was done to the server.
+/// A labeled point in time, such as an injected fault.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Mark {
-    /// When, in seconds.
+    /// Seconds since the start of the run.
     pub at: f64,
-    /// What.
+    /// The label.
     pub text: String,
 }
 
-/// Everything about one run.
+/// The results of one run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
-    /// What was asked of the server.
-    pub load: Load,
-    /// When the load began, in seconds since 1970.
+    /// The load that was generated.
+    pub load: LoadSummary,
+    /// The start of the run, in seconds of Unix time.
     pub began: u64,
     /// How long it lasted, in seconds.
     pub seconds: f64,
-    /// Every kind of request.
+    /// Statistics for each kind of request.
     pub operations: BTreeMap<Operation, OperationSummary>,
     /// The longest time in which no read and no list succeeded.
-    pub longest_gap_of_reads: Gap,
+    pub longest_read_gap: Gap,
     /// The longest time in which no write and no deletion succeeded.
-    pub longest_gap_of_writes: Gap,
-    /// How long the slowest of the failed writes and deletions took to fail, in seconds: after seven etcd gives up what was lost
-    /// on the way. The examples do not tell that, being the first of their kinds.
+    pub longest_write_gap: Gap,
+    /// The longest time that a write or delete took to fail, in seconds. Seven seconds means that
+    /// etcd dropped the write and timed it out.
     pub slowest_failed_write: f64,
-    /// Reads against the writes and each other.
+    /// The consistency of reads.
     pub reads: ReadSummary,
-    /// Writes against the reads and the read-back.
+    /// The durability of writes.
     pub writes: WriteSummary,
-    /// Watches against the writes and each other.
+    /// The completeness of watches.
     pub watches: WatchSummary,
     /// Leader leases.
     pub leases: Vec<LeaseSummary>,
-    /// What their holders were asked to do every second.
+    /// The responsiveness of the lease holders.
     pub work: Vec<WorkSummary>,
-    /// Requests that were due more than a second before their client had the answer to another.
+    /// Requests that were skipped because their client was more than a second behind schedule.
     pub not_sent: u64,
-    /// Kept connections that had ended between two requests, which is no failure.
+    /// Reused connections that closed between two requests. These are not failures.
     pub reconnects: u64,
-    /// When the machine of the clients stood still, which looks like a server that does.
-    pub standstills: Standstills,
-    /// Of the failed writes and deletions, those that one of these can have failed; how is told at `Standstills::to_blame_for`.
-    pub failed_in_standstills: u64,
-    /// What was done to the server.
+    /// Stalls of the machine that ran the clients.
+    pub stalls: Stalls,
+    /// Failed writes and deletes that a stall can explain. See [`Stalls::explained_failures`].
+    pub failed_in_stalls: u64,
+    /// The marks, in order.
     pub marks: Vec<Mark>,
-    /// What was said at the first failure of each kind.
+    /// The message of the first failure of each kind.
     pub examples: BTreeMap<String, String>,
-    /// Every second.
+    /// One entry per second.
     pub timeline: Vec<Second>,
-    /// What else a reader should know.
+    /// Warnings, such as a failed cleanup.
     pub notes: Vec<String>,
 }
 
 impl Report {
-    /// Reads and lists that failed.
+    /// Returns the number of failed reads and lists.
     #[must_use]
     pub fn failed_reads(&self) -> u64 {
-        self.sum(Operation::looks, OperationSummary::failures)
+        self.sum(Operation::is_read, OperationSummary::failures)
     }
 
-    /// Writes and deletions that failed.
+    /// Returns the number of failed writes and deletes.
     #[must_use]
     pub fn failed_writes(&self) -> u64 {
-        self.sum(Operation::changes, OperationSummary::failures)
+        self.sum(Operation::is_write, OperationSummary::failures)
     }
 
-    /// Watches that could not be begun, each try. A refused connection counts as it does for a read: an API server that ends has to
-    /// be left by all before it refuses anybody.
+    /// Returns the number of failed attempts to start a watch.
+    ///
+    /// A refused connection counts, because a terminating API server must leave its Service first.
     #[must_use]
     pub fn failed_watches(&self) -> u64 {
         self.sum(|operation| operation == Operation::Watch, OperationSummary::failures)
     }
 
-    /// Requests of any kind that failed.
+    /// Returns the number of failed requests of any kind.
     #[must_use]
     pub fn failed(&self) -> u64 {
         self.sum(|_| true, OperationSummary::failures)
     }
 
-    /// Requests that were told to retry by the protocol.
+    /// Returns the number of responses that asked the client to retry.
     #[must_use]
-    pub fn told_to_retry(&self) -> u64 {
+    pub fn retryable(&self) -> u64 {
         self.sum(|_| true, OperationSummary::retries)
     }
 
-    /// Requests that succeeded.
+    /// Returns the number of successful requests.
     #[must_use]
     pub fn succeeded(&self) -> u64 {
         self.sum(|_| true, |it| it.succeeded)
     }
 
-    /// Requests per second that were really sent, without watches. Each try is one.
+    /// Returns the requests per second that were sent, including retries and excluding watches.
     #[must_use]
     pub fn achieved_rate(&self) -> f64 {
         let sent = |it: &OperationSummary| it.succeeded + it.failures() + it.retries();
-        let requests = self.sum(|operation| operation.looks() || operation.changes(), sent);
+        let requests = self.sum(|operation| operation.is_read() || operation.is_write(), sent);
         if self.seconds > 0.0 { requests as f64 / self.seconds } else { 0.0 }
     }
 
-    /// Streams of watches that broke.
+    /// Returns the number of broken watch streams.
     #[must_use]
     pub fn watch_breaks(&self) -> u64 {
         self.watches.breaks.values().sum()
@@ -143,46 +146,71 @@ impl Report {
         self.leases.iter().map(|lease| lease.longest_pause).fold(0.0, f64::max)
     }
 
-    /// The same for limits that a standstill of the machine must not break: each pause without what of it was one.
+    /// Returns the longest controller pause after subtracting stalls, in seconds.
     #[must_use]
-    pub fn longest_controller_pause_without_standstills(&self) -> f64 {
-        self.leases.iter().map(|lease| lease.longest_pause_without_standstills).fold(0.0, f64::max)
+    pub fn longest_controller_pause_without_stalls(&self) -> f64 {
+        self.leases.iter().map(|lease| lease.longest_pause_without_stalls).fold(0.0, f64::max)
     }
 
-    /// The longest time in which a controller did not do what it was asked to, in seconds: a new leader fills its caches first.
+    /// Returns the longest time that a controller took to process a probe object, in seconds.
     #[must_use]
     pub fn longest_wait_for_controllers(&self) -> f64 {
         self.work.iter().map(|work| work.longest_wait).fold(0.0, f64::max)
     }
 
-    /// What must never happen, whatever is done to the server: lost writes, reads and writes that no order explains, missed and
-    /// doubled events, two leaders. Empty when none of it did.
+    /// Returns the longest wait for a controller after subtracting stalls, in seconds.
     #[must_use]
-    pub fn broken_promises(&self) -> Vec<String> {
+    pub fn longest_wait_for_controllers_without_stalls(&self) -> f64 {
+        self.work.iter().map(|work| work.longest_wait_without_stalls).fold(0.0, f64::max)
+    }
+
+    /// Returns the [violations](Self::violations) and the [reason](Self::invalid_reason) why the
+    /// run is invalid, if any. Tests assert that this is empty before they check any other result.
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        self.violations().into_iter().chain(self.invalid_reason()).collect()
+    }
+
+    /// Returns why the run proves nothing, if the machine stalled for too much of it.
+    #[must_use]
+    pub fn invalid_reason(&self) -> Option<String> {
+        self.stalls.invalid_reason(Duration::try_from_secs_f64(self.seconds).unwrap_or_default())
+    }
+
+    /// Returns the consistency violations, which no fault may cause: lost writes, non-linearizable
+    /// reads, missed or duplicate events, and concurrent leaders.
+    #[must_use]
+    pub fn violations(&self) -> Vec<String> {
         let watches = &self.watches;
-        let mut broken = Vec::new();
+        let mut violations = Vec::new();
         for (what, found) in [
             ("lost acknowledged write", &self.writes.lost),
-            ("refused write that was done", &self.writes.refused_but_done),
+            ("rejected write that was applied", &self.writes.rejected_but_applied),
             ("stale read", &self.reads.stale),
-            ("read that went back", &self.reads.went_back),
-            ("read of what nobody wrote", &self.reads.never_written),
+            ("non-monotonic read", &self.reads.non_monotonic),
+            ("read of an unwritten value", &self.reads.never_written),
             ("missed event", &watches.missed),
-            ("doubled event", &watches.doubled),
+            ("duplicate event", &watches.duplicate),
             ("event out of order", &watches.out_of_order),
-            ("event of no write", &watches.made_up),
+            ("unexpected event", &watches.unexpected),
         ] {
-            broken.extend(found.iter().map(|found| format!("{what}: {found}")));
+            violations.extend(found.iter().map(|found| format!("{what}: {found}")));
         }
         if watches.behind > 0 {
-            broken.push(format!("{} watches never came to the last event", watches.behind));
+            violations.push(format!("{} watches did not reach the last event", watches.behind));
         }
         for lease in &self.leases {
-            broken.extend(
+            violations.extend(
                 lease.two_leaders.iter().map(|found| format!("two leaders of {}: {found}", lease.name)),
             );
         }
-        broken
+        violations
+    }
+
+    /// Failed writes that stalls can explain, at most one per client.
+    #[must_use]
+    pub fn excused_writes(&self) -> u64 {
+        self.failed_in_stalls.min((self.load.clients + self.load.fresh_clients) as u64)
     }
 
     fn sum(&self, of: impl Fn(Operation) -> bool, count: impl Fn(&OperationSummary) -> u64) -> u64 {
@@ -193,10 +221,10 @@ impl Report {
             .sum()
     }
 
-    /// As JSON, for programs.
+    /// Renders the report as JSON.
     #[must_use]
     pub fn json(&self) -> String {
-        // Numbers, strings and maps with names as keys: serde_json takes all of it.
+        // Serialization cannot fail, because all map keys are strings.
         serde_json::to_string_pretty(self).unwrap_or_default()
     }
 }

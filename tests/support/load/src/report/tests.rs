@@ -1,6 +1,4 @@
-//! The report of a made-up outage, as people and programs see it.
-
-use std::time::Duration;
+//! Tests of the report formats, with a fictional outage.
 
 use super::*;
 use crate::model::Tenure;
@@ -9,22 +7,22 @@ fn outage() -> Report {
     let summary = |succeeded, failed: &[(&str, u64)]| OperationSummary {
         succeeded,
         failed: failed.iter().map(|(kind, count)| ((*kind).to_owned(), *count)).collect(),
-        told_to_retry: BTreeMap::new(),
+        retryable: BTreeMap::new(),
         latency: [0.002, 0.011, 0.3],
     };
     let second = |index: u32| Second {
-        looked: if index == 4 { 0 } else { 30 },
-        changed: if index == 4 { 0 } else { 10 },
+        reads: if index == 4 { 0 } else { 30 },
+        writes: if index == 4 { 0 } else { 10 },
         failed: if index == 4 {
             [("connect: connection refused".to_owned(), 3)].into()
         } else {
             BTreeMap::new()
         },
-        told_to_retry: u32::from(index == 5),
+        retryable: u32::from(index == 5),
         watch_breaks: if index == 4 { 6 } else { 0 },
     };
     Report {
-        load: Load {
+        load: LoadSummary {
             servers: vec!["192.0.2.1:6443".to_owned()],
             clients: 6,
             fresh_clients: 2,
@@ -39,7 +37,7 @@ fn outage() -> Report {
         ]
         .into(),
         slowest_failed_write: 7.0,
-        longest_gap_of_reads: Gap { from: 4.0, seconds: 1.1, without_standstills: 1.1 },
+        longest_read_gap: Gap { from: 4.0, seconds: 1.1, without_stalls: 1.1 },
         reads: ReadSummary { compared: 270, ..ReadSummary::default() },
         watches: WatchSummary {
             breaks: [("ended".to_owned(), 6)].into(),
@@ -55,16 +53,16 @@ fn outage() -> Report {
             renewals: 9,
             longest_pause: 1.9,
             pause_from: 3.2,
-            longest_pause_without_standstills: 1.9,
+            longest_pause_without_stalls: 1.9,
             two_leaders: Vec::new(),
         }],
         work: vec![WorkSummary {
             name: "kube-scheduler".to_owned(),
-            asked: 9,
+            requested: 9,
             done: 9,
             longest_wait: 2.4,
             wait_from: 3.6,
-            longest_wait_without_standstills: 2.4,
+            longest_wait_without_stalls: 2.4,
         }],
         marks: vec![Mark { at: 4.0, text: "one API server killed".to_owned() }],
         examples: [(
@@ -78,61 +76,77 @@ fn outage() -> Report {
 }
 
 #[test]
-fn the_text_tells_what_a_reader_asks_first() {
+fn the_text_contains_the_main_results() {
     let text = outage().text();
     for line in [
-        "6 clients, 2 more with new connections, 40 requests/s wanted, 36.3 sent, 6 watches\n",
-        "0 doubled; 6 breaks (6 ended), at most 6 in one second, longest 0.3 s; 0 relists",
-        "reads: 270 objects compared with their writes, 0 stale, 0 went back, 0 of what nobody wrote\n",
+        "6 clients, 2 more with new connections, 40 requests/s targeted, 36.3 sent, 6 watches\n",
+        "0 duplicate; 6 breaks (6 ended), at most 6 in one second, longest 0.3 s; 0 relists",
+        "reads: 270 checked, 0 stale, 0 non-monotonic, 0 of unwritten values\n",
         "failed: 2 x read: connect: connection refused (Connection refused (os error 111))\n",
         "\n  failed writes and deletions took 7.0 s at most\n",
         "longest gap: reads 1.10 s at 4.0 s, writes 0.00 s at 0.0 s\n",
-        "kube-scheduler: 1 changes of leader, longest pause 1.9 s at 3.2 s, 9 renewals\n",
+        "kube-scheduler: 1 leader changes, longest pause 1.9 s at 3.2 s, 9 renewals\n",
         "at 4.0 s: one API server killed\n",
     ] {
         assert!(text.contains(line), "{line:?} is not in\n{text}");
     }
-    assert!(!text.contains("BROKEN"));
+    assert!(!text.contains("VIOLATION"));
 }
 
 #[test]
-fn a_machine_that_stood_still_is_told_of() {
+fn stalls_are_reported() {
     let mut report = outage();
-    assert!(!report.text().contains("stood still"));
+    assert!(!report.text().contains("stalled"));
     for (due, came) in [(3_500, 4_300), (4_400, 4_900)] {
-        report.standstills.note(Duration::from_millis(due), Duration::from_millis(came));
+        report.stalls.record(Duration::from_millis(due), Duration::from_millis(came));
     }
-    report.leases[0].longest_pause_without_standstills = 0.6;
-    report.failed_in_standstills = 1;
+    report.leases[0].longest_pause_without_stalls = 0.6;
+    report.failed_in_stalls = 1;
     let text = report.text();
     for line in [
-        "the machine that ran this stood still for 1.3 s in all, longest 0.8 s at 3.5 s\n",
-        "to blame for 1 of the failed writes and deletions",
-        "longest pause 1.9 s at 3.2 s (0.60 s without standstills), 9 renewals\n",
+        "the machine stalled for 1.3 s in total, longest 0.8 s at 3.5 s\n",
+        "stalls can explain 1 of the failed writes and deletions",
+        "longest pause 1.9 s at 3.2 s (0.60 s without stalls), 9 renewals\n",
     ] {
         assert!(text.contains(line), "{line:?} is not in\n{text}");
     }
     let value: serde_json::Value = serde_json::from_str(&report.json()).unwrap();
-    assert_eq!(value["standstills"][1], serde_json::json!({ "from": 4.4, "until": 4.9 }));
+    assert_eq!(value["stalls"][1], serde_json::json!({ "from": 4.4, "until": 4.9 }));
 }
 
 #[test]
-fn what_must_never_happen_is_named() {
+fn a_run_with_too_many_stalls_is_invalid_but_has_no_violation() {
     let mut report = outage();
-    assert!(report.broken_promises().is_empty());
+    report.stalls.record(Duration::from_secs(2), Duration::from_secs(6));
+    assert_eq!(report.violations(), [""; 0]);
+    let problems = report.problems();
+    assert!(matches!(&problems[..], [one] if one.contains("proves nothing")), "{problems:?}");
+    assert!(report.text().contains("invalid run: the machine stalled for 4.0s of 10.0s"));
+}
+
+#[test]
+fn stalls_excuse_at_most_one_failed_write_per_client() {
+    let excused = |failed_in_stalls| Report { failed_in_stalls, ..outage() }.excused_writes();
+    assert_eq!([0, 8, 9].map(excused), [0, 8, 8]);
+}
+
+#[test]
+fn violations_are_listed() {
+    let mut report = outage();
+    assert!(report.problems().is_empty());
     assert_eq!((report.failed_reads(), report.failed_writes(), report.failed_watches()), (2, 1, 4));
     assert_eq!(report.failed(), 7);
-    report.writes.lost.push("object 3 sequence 9: nothing is there".to_owned());
+    report.writes.lost.push("object 3 sequence 9: found nothing".to_owned());
     report.watches.missed.push("watch 2: object 3 sequence 9".to_owned());
     report.watches.behind = 1;
     report.leases[0].two_leaders.push("b took it".to_owned());
-    report.reads.went_back.push("object 3 sequence 9: read, then sequence 8".to_owned());
-    assert_eq!(report.broken_promises().len(), 5);
-    assert!(report.text().contains("BROKEN: lost acknowledged write: object 3 sequence 9"));
+    report.reads.non_monotonic.push("object 3 sequence 9: read, then sequence 8".to_owned());
+    assert_eq!(report.problems().len(), 5);
+    assert!(report.text().contains("VIOLATION: lost acknowledged write: object 3 sequence 9"));
 }
 
 #[test]
-fn programs_can_read_it() {
+fn the_json_uses_camel_case_keys() {
     let value: serde_json::Value = serde_json::from_str(&outage().json()).unwrap();
     assert_eq!(value["operations"]["read"]["failed"]["connect: connection refused"], 2);
     assert_eq!(value["slowestFailedWrite"], 7.0);
@@ -140,19 +154,18 @@ fn programs_can_read_it() {
     assert_eq!(value["leases"][0]["longestPause"], 1.9);
     assert_eq!(value["work"][0]["longestWait"], 2.4);
     assert_eq!(value["watches"]["mostBreaksInOneSecond"], 6);
-    assert_eq!(value["reads"]["wentBack"].as_array().map(Vec::len), Some(0));
+    assert_eq!(value["reads"]["nonMonotonic"].as_array().map(Vec::len), Some(0));
 }
 
+#[cfg(feature = "plots")]
 #[test]
-fn the_picture_shows_every_second_every_mark_and_every_leader() {
+fn the_plot_shows_every_mark_and_every_leader() {
     let mut report = outage();
     report.marks.push(Mark { at: 4.1, text: "a < b & c".to_owned() });
-    let picture = report.picture();
-    assert!(picture.starts_with("<svg ") && picture.ends_with("</svg>\n"));
-    assert!(
-        picture.contains(">one API server killed</text>") && picture.contains(">a &lt; b &amp; c</text>")
-    );
-    assert!(picture.contains(">scheduler-0</text>") && picture.contains(">scheduler-1</text>"));
-    // A run without anything is a picture too.
-    assert!(Report::default().picture().ends_with("</svg>\n"));
+    let svg = report.plot().unwrap();
+    assert!(svg.starts_with("<svg ") && svg.ends_with("</svg>\n"));
+    for label in ["one API server killed", "a &lt; b &amp; c", "scheduler-0", "scheduler-1"] {
+        assert!(svg.contains(label), "{label} is missing");
+    }
+    assert!(Report::default().plot().is_ok());
 }

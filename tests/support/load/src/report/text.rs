@@ -1,4 +1,4 @@
-//! The report as text: what a person reads in a terminal or in a test's output.
+//! Renders the report as text, for a terminal or a test log.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -6,11 +6,11 @@ use std::fmt::Write as _;
 use super::Report;
 use crate::model::{Gap, LeaseSummary, OperationSummary, WorkSummary};
 
-/// How many examples of broken promises are shown.
-const MOST_SHOWN: usize = 10;
+/// The maximum number of violations in the text.
+const MAX_SHOWN: usize = 10;
 
 impl Report {
-    /// For people.
+    /// Renders the report as text.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
@@ -23,7 +23,7 @@ impl Report {
         let load = &self.load;
         writeln!(
             text,
-            "{:.1} s at {}: {} clients, {} more with new connections, {} requests/s wanted, {:.1} sent, {} watches",
+            "{:.1} s at {}: {} clients, {} more with new connections, {} requests/s targeted, {:.1} sent, {} watches",
             self.seconds,
             load.servers.join(" "),
             load.clients,
@@ -36,25 +36,25 @@ impl Report {
         writeln!(
             text,
             "longest gap: reads {}, writes {}",
-            shown(self.longest_gap_of_reads),
-            shown(self.longest_gap_of_writes)
+            shown(self.longest_read_gap),
+            shown(self.longest_write_gap)
         )?;
         let writes = &self.writes;
         writeln!(
             text,
-            "writes: {} acknowledged, {} lost; {} without a clear answer, of which {} were done",
+            "writes: {} acknowledged, {} lost; {} ambiguous, of which {} were applied",
             writes.acknowledged,
             writes.lost.len(),
             writes.ambiguous,
-            writes.ambiguous_but_done
+            writes.ambiguous_but_applied
         )?;
         let reads = &self.reads;
         writeln!(
             text,
-            "reads: {} objects compared with their writes, {} stale, {} went back, {} of what nobody wrote",
+            "reads: {} checked, {} stale, {} non-monotonic, {} of unwritten values",
             reads.compared,
             reads.stale.len(),
-            reads.went_back.len(),
+            reads.non_monotonic.len(),
             reads.never_written.len()
         )?;
         self.write_watches(text)?;
@@ -66,22 +66,22 @@ impl Report {
         }
         writeln!(
             text,
-            "not sent because a client still waited: {}; kept connections that ended between requests: {}",
+            "requests skipped by clients behind schedule: {}; reconnects between requests: {}",
             self.not_sent, self.reconnects
         )?;
-        if let Some(longest) = self.standstills.longest() {
+        if let Some(longest) = self.stalls.longest() {
             writeln!(
                 text,
-                "the machine that ran this stood still for {:.1} s in all, longest {:.1} s at {:.1} s",
-                self.standstills.total().as_secs_f64(),
+                "the machine stalled for {:.1} s in total, longest {:.1} s at {:.1} s",
+                self.stalls.total().as_secs_f64(),
                 longest.length().as_secs_f64(),
                 longest.from.as_secs_f64()
             )?;
-            if self.failed_in_standstills > 0 {
+            if self.failed_in_stalls > 0 {
                 writeln!(
                     text,
-                    "the machine is to blame for {} of the failed writes and deletions: etcd had them just then",
-                    self.failed_in_standstills
+                    "the machine's stalls can explain {} of the failed writes and deletions",
+                    self.failed_in_stalls
                 )?;
             }
         }
@@ -89,12 +89,12 @@ impl Report {
             writeln!(text, "at {:.1} s: {}", mark.at, mark.text)?;
         }
         self.notes.iter().try_for_each(|note| writeln!(text, "note: {note}"))?;
-        let broken = self.broken_promises();
-        broken.iter().take(MOST_SHOWN).try_for_each(|broken| writeln!(text, "BROKEN: {broken}"))?;
-        if broken.len() > MOST_SHOWN {
-            writeln!(text, "BROKEN: and {} more", broken.len() - MOST_SHOWN)?;
+        let violations = self.violations();
+        violations.iter().take(MAX_SHOWN).try_for_each(|found| writeln!(text, "VIOLATION: {found}"))?;
+        if violations.len() > MAX_SHOWN {
+            writeln!(text, "VIOLATION: and {} more", violations.len() - MAX_SHOWN)?;
         }
-        Ok(())
+        self.invalid_reason().map_or(Ok(()), |reason| writeln!(text, "{reason}"))
     }
 
     fn write_requests(&self, text: &mut String) -> std::fmt::Result {
@@ -111,7 +111,7 @@ impl Report {
             )?;
         }
         self.write_kinds(text, "failed", |summary| &summary.failed)?;
-        self.write_kinds(text, "told to retry", |summary| &summary.told_to_retry)?;
+        self.write_kinds(text, "retryable", |summary| &summary.retryable)?;
         if self.failed_writes() > 0 {
             writeln!(text, "  failed writes and deletions took {:.1} s at most", self.slowest_failed_write)?;
         }
@@ -122,11 +122,11 @@ impl Report {
         let watches = &self.watches;
         writeln!(
             text,
-            "watches: {} events, {} missed, {} doubled; {} breaks{}, at most {} in one second, \
+            "watches: {} events, {} missed, {} duplicate; {} breaks{}, at most {} in one second, \
              longest {:.1} s; {} relists; slowest event {:.2} s",
             watches.events,
             watches.missed.len(),
-            watches.doubled.len(),
+            watches.duplicate.len(),
             self.watch_breaks(),
             counted(&watches.breaks),
             watches.most_breaks_in_one_second,
@@ -155,12 +155,12 @@ impl Report {
 }
 
 fn shown(gap: Gap) -> String {
-    let without = without_standstills(gap.seconds, gap.without_standstills);
+    let without = without_stalls(gap.seconds, gap.without_stalls);
     format!("{:.2} s at {:.1} s{without}", gap.seconds, gap.from)
 }
 
-fn without_standstills(seconds: f64, without: f64) -> String {
-    if without < seconds { format!(" ({without:.2} s without standstills)") } else { String::new() }
+fn without_stalls(seconds: f64, without: f64) -> String {
+    if without < seconds { format!(" ({without:.2} s without stalls)") } else { String::new() }
 }
 
 fn counted(kinds: &BTreeMap<String, u64>) -> String {
@@ -173,24 +173,24 @@ fn counted(kinds: &BTreeMap<String, u64>) -> String {
 
 fn described(lease: &LeaseSummary) -> String {
     format!(
-        "{}: {} changes of leader, longest pause {:.1} s at {:.1} s{}, {} renewals",
+        "{}: {} leader changes, longest pause {:.1} s at {:.1} s{}, {} renewals",
         lease.name,
         lease.changes(),
         lease.longest_pause,
         lease.pause_from,
-        without_standstills(lease.longest_pause, lease.longest_pause_without_standstills),
+        without_stalls(lease.longest_pause, lease.longest_pause_without_stalls),
         lease.renewals
     )
 }
 
 fn work_described(work: &WorkSummary) -> String {
     format!(
-        "{}: did {} of {} things that it was asked to do, the slowest within {:.1} s at {:.1} s{}",
+        "{}: processed {} of {} probe objects, longest wait {:.1} s at {:.1} s{}",
         work.name,
         work.done,
-        work.asked,
+        work.requested,
         work.longest_wait,
         work.wait_from,
-        without_standstills(work.longest_wait, work.longest_wait_without_standstills)
+        without_stalls(work.longest_wait, work.longest_wait_without_stalls)
     )
 }

@@ -1,5 +1,6 @@
-//! One client: a steady rhythm of reads, lists, writes and deletes, one after the other, over one kept connection or a new
-//! one for each. Retries only what the protocol asks to retry, and writes that down apart.
+//! A client that sends reads, lists, writes and deletes sequentially at a steady rate.
+//!
+//! It retries only when the protocol asks for it, and records those retries separately.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,46 +11,47 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::connection::Connection;
+use super::failure::{Effect, Failure};
 use super::ledger::Ledger;
 use super::numbered_object::{Collection, Read, ReadList, body};
 use super::recorder::Recorder;
 use super::retries::Retries;
 use super::server::Server;
-use super::trouble::{Meaning, Trouble};
-use crate::model::{Change, Fate, Operation, Step};
+use crate::model::{Change, Operation, Step, WriteResult};
 use crate::settings::Mix;
 
-/// How many objects a client keeps; above it, it deletes.
-const MOST_OBJECTS: usize = 8;
-/// How late a request may be sent that was due while its client waited for another one's answer.
-const LATEST: Duration = Duration::from_secs(1);
+/// The maximum number of objects per client.
+const MAX_OBJECTS: usize = 8;
+/// The longest delay after which a client that is behind schedule still sends a request.
+const MAX_LATENESS: Duration = Duration::from_secs(1);
 
-/// What all clients have together.
+/// State that all clients share.
 pub(crate) struct ClientContext {
     pub(crate) server: Server,
     pub(crate) collection: Collection,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) ledger: Ledger,
-    pub(crate) limit: Duration,
+    pub(crate) time_limit: Duration,
     pub(crate) mix: Mix,
 }
 
 pub(crate) struct Client {
     context: Arc<ClientContext>,
-    turn: usize,
-    /// Whether each request gets a connection of its own.
+    attempt_number: usize,
+    /// Whether each request uses a new connection.
     fresh: bool,
     kept: Option<Connection>,
-    /// Ours alone to change: number, sequence number, revision.
+    /// The objects that only this client writes: number, sequence number and revision.
     objects: Vec<(u64, u32, u64)>,
 }
 
 impl Client {
     pub(crate) fn new(context: Arc<ClientContext>, number: usize, fresh: bool) -> Self {
-        Self { context, turn: number, fresh, kept: None, objects: Vec::new() }
+        Self { context, attempt_number: number, fresh, kept: None, objects: Vec::new() }
     }
 
-    /// Works until stopped; a request that is on its way is waited for. `delay` spreads the clients over one `period`.
+    /// Sends one request per `period`, starting after `delay`. Stopping waits for the last
+    /// response.
     pub(crate) async fn run(mut self, period: Duration, delay: Duration, stop: CancellationToken) {
         let mut due = Instant::now() + delay;
         while stop.run_until_cancelled(sleep_until(due)).await.is_some() {
@@ -78,17 +80,17 @@ impl Client {
         let Some(object) = self.context.ledger.any() else { return self.write().await };
         let path = self.context.collection.path_of(object);
         let begun = self.context.recorder.read_begins();
-        // Whether its absence is right is the history's to say; it is an answer either way.
-        let is_answer = |trouble: &Trouble| trouble.status == Some(404);
-        let answer = self.ask(Operation::Read, Method::GET, &path, None, is_answer).await;
-        self.context.recorder.read_ends(|history, now| match answer {
+        // A 404 is a valid response. The history decides whether it is correct.
+        let is_response = |failure: &Failure| failure.status == Some(404);
+        let response = self.send(Operation::Read, Method::GET, &path, None, is_response).await;
+        self.context.recorder.read_ends(|history, now| match response {
             Ok(body) => match serde_json::from_slice::<Read>(&body).ok().and_then(|read| read.numbered()) {
                 Some((found, sequence)) if found == object => {
                     history.read_ended(object, Some(sequence), begun, now);
                 }
-                _ => history.read_of_something_else(format!("{path}: not an object of ours"), begun),
+                _ => history.read_unexpected(format!("{path}: unexpected object"), begun),
             },
-            Err(trouble) if is_answer(&trouble) => history.read_ended(object, None, begun, now),
+            Err(failure) if is_response(&failure) => history.read_ended(object, None, begun, now),
             Err(_) => history.read_failed(begun),
         });
     }
@@ -96,20 +98,20 @@ impl Client {
     async fn list(&mut self) {
         let path = self.context.collection.path();
         let begun = self.context.recorder.read_begins();
-        let answer = self.ask(Operation::List, Method::GET, &path, None, |_| false).await;
-        // Outside of what others wait for: a list is long.
-        let list = answer.map(|body| serde_json::from_slice::<ReadList>(&body).map(|list| list.numbered()));
+        let response = self.send(Operation::List, Method::GET, &path, None, |_| false).await;
+        // Parse before taking the recorder's lock, because a list is large.
+        let list = response.map(|body| serde_json::from_slice::<ReadList>(&body).map(|list| list.numbered()));
         self.context.recorder.read_ends(|history, now| match list {
             Ok(Ok(found)) => history.list_ended(&found, begun, now),
-            Ok(Err(error)) => history.read_of_something_else(format!("{path}: no list: {error}"), begun),
+            Ok(Err(error)) => history.read_unexpected(format!("{path}: invalid list: {error}"), begun),
             Err(_) => history.read_failed(begun),
         });
     }
 
-    /// A new object or the next sequence number of one, which is never used again. An object whose fate is unclear is left
-    /// alone from then on.
+    /// Creates an object, or updates one to a new sequence number. Abandons the object if the
+    /// result is ambiguous.
     async fn write(&mut self) {
-        let create = self.objects.len() < MOST_OBJECTS && (self.objects.is_empty() || rand::random_bool(0.4));
+        let create = self.objects.len() < MAX_OBJECTS && (self.objects.is_empty() || rand::random_bool(0.4));
         let index = if create { self.objects.len() } else { rand::random_range(0..self.objects.len()) };
         let (object, before) = match self.objects.get(index) {
             Some((object, sequence, revision)) => (*object, Some((*sequence, *revision))),
@@ -124,23 +126,23 @@ impl Client {
         };
         let change = Change { object, step: Step::Put(sequence) };
         let begun = self.context.recorder.change_begins(change);
-        let answer = self.ask(Operation::Write, method, &path, Some(body), |_| false).await;
+        let response = self.send(Operation::Write, method, &path, Some(body), |_| false).await;
         let revision = |body: &Bytes| {
             serde_json::from_slice::<Read>(body).map(|read| read.metadata.revision()).unwrap_or_default()
         };
-        let fate = fate(answer.as_ref().map(|body| Some(revision(body))));
-        self.context.recorder.change_ends(change, begun, fate);
-        match (fate, before) {
-            (Fate::Acknowledged(revision), _) => {
+        let result = result(response.as_ref().map(|body| Some(revision(body))));
+        self.context.recorder.change_ends(change, begun, result);
+        match (result, before) {
+            (WriteResult::Acknowledged(revision), _) => {
                 let state = (object, sequence, revision.unwrap_or_default());
                 if create { self.objects.push(state) } else { self.objects[index] = state }
             }
-            (Fate::Refused, Some((_, revision))) if !conflicts(&answer) => {
+            (WriteResult::Rejected, Some((_, revision))) if !conflicts(&response) => {
                 self.objects[index] = (object, sequence, revision);
             }
-            // A conflict with ourselves means that an earlier write came through after all.
-            (Fate::Refused | Fate::Ambiguous, _) => {
-                self.context.ledger.left(object);
+            // There is only one writer, so a conflict means that an earlier write was applied.
+            (WriteResult::Rejected | WriteResult::Ambiguous, _) => {
+                self.context.ledger.abandoned(object);
                 if !create {
                     self.objects.swap_remove(index);
                 }
@@ -153,79 +155,80 @@ impl Client {
         let path = self.context.collection.path_of(object);
         let change = Change { object, step: Step::Deleted };
         let begun = self.context.recorder.change_begins(change);
-        let answer = self.ask(Operation::Delete, Method::DELETE, &path, None, |_| false).await;
-        self.context.recorder.change_ends(change, begun, fate(answer.as_ref().map(|_| None)));
-        self.context.ledger.left(object);
+        let response = self.send(Operation::Delete, Method::DELETE, &path, None, |_| false).await;
+        self.context.recorder.change_ends(change, begun, result(response.as_ref().map(|_| None)));
+        self.context.ledger.abandoned(object);
     }
 
-    /// One request, and again when the protocol asks for it. `is_answer` says which trouble counts as a success.
-    async fn ask(
+    /// Sends a request and retries it if asked to. `is_response` selects errors that count as
+    /// success.
+    async fn send(
         &mut self,
         operation: Operation,
         method: Method,
         path: &str,
         body: Option<Bytes>,
-        is_answer: impl Fn(&Trouble) -> bool,
-    ) -> Result<Bytes, Trouble> {
+        is_response: impl Fn(&Failure) -> bool,
+    ) -> Result<Bytes, Failure> {
         let mut retries = Retries::default();
         loop {
             let begun = self.context.recorder.now();
-            let answer = self.ask_once(method.clone(), path, body.clone()).await;
-            let answer = answer.map_err(|trouble| retries.judged(trouble));
-            let outcome = match &answer {
-                Err(trouble) if !is_answer(trouble) => Err(trouble),
+            let response = self.send_once(method.clone(), path, body.clone()).await;
+            let response = response.map_err(|failure| retries.classify(failure));
+            let outcome = match &response {
+                Err(failure) if !is_response(failure) => Err(failure),
                 _ => Ok(()),
             };
             self.context.recorder.request(operation, begun, outcome);
-            match &answer {
-                Err(Trouble { meaning: Meaning::TryAgain(after), .. }) => tokio::time::sleep(*after).await,
-                _ => return answer,
+            match &response {
+                Err(Failure { effect: Effect::Retry(after), .. }) => tokio::time::sleep(*after).await,
+                _ => return response,
             }
         }
     }
 
-    async fn ask_once(&mut self, method: Method, path: &str, body: Option<Bytes>) -> Result<Bytes, Trouble> {
-        let limit = self.context.limit;
+    async fn send_once(&mut self, method: Method, path: &str, body: Option<Bytes>) -> Result<Bytes, Failure> {
+        let time_limit = self.context.time_limit;
         if self.fresh {
             let mut connection = self.connect().await?;
-            return connection.ask(method, path, body, limit).await;
+            return connection.send(method, path, body, time_limit).await;
         }
-        // Who is given new credentials shows the old ones no longer, as client-go does.
+        // Like client-go, reconnect after the credentials have changed.
         let server = &self.context.server;
-        if self.kept.as_ref().is_none_or(|kept| kept.is_closed() || server.is_of_before(kept)) {
+        if self.kept.as_ref().is_none_or(|kept| kept.is_closed() || server.has_stale_credentials(kept)) {
             if self.kept.take().is_some() {
                 self.context.recorder.records().reconnects += 1;
             }
             self.kept = Some(self.connect().await?);
         }
         match &mut self.kept {
-            Some(connection) => connection.ask(method, path, body, limit).await,
-            None => Err(Trouble::new("no connection", "", Meaning::NotDone)),
+            Some(connection) => connection.send(method, path, body, time_limit).await,
+            None => Err(Failure::new("no connection", "", Effect::NotApplied)),
         }
     }
 
-    async fn connect(&mut self) -> Result<Connection, Trouble> {
-        self.turn += 1;
-        self.context.server.connect(self.turn).await
+    async fn connect(&mut self) -> Result<Connection, Failure> {
+        self.attempt_number += 1;
+        self.context.server.connect(self.attempt_number).await
     }
 }
 
-/// How many requests are left out, one in each `period`, so that the next is not later than may be.
+/// Returns how many requests to skip, so that the next request is at most [`MAX_LATENESS`] late.
 fn too_late(late: Duration, period: Duration) -> u32 {
-    let periods = late.saturating_sub(LATEST).as_secs_f64() / period.as_secs_f64().max(1e-6);
+    let periods = late.saturating_sub(MAX_LATENESS).as_secs_f64() / period.as_secs_f64().max(1e-6);
     periods.ceil() as u32
 }
 
-fn fate(answer: Result<Option<u64>, &Trouble>) -> Fate {
-    match answer {
-        Ok(revision) => Fate::Acknowledged(revision),
-        Err(trouble) if trouble.meaning == Meaning::Unclear => Fate::Ambiguous,
-        Err(_) => Fate::Refused,
+fn result(response: Result<Option<u64>, &Failure>) -> WriteResult {
+    match response {
+        Ok(revision) => WriteResult::Acknowledged(revision),
+        Err(failure) if failure.effect == Effect::Unknown => WriteResult::Ambiguous,
+        Err(_) => WriteResult::Rejected,
     }
 }
 
-fn conflicts(answer: &Result<Bytes, Trouble>) -> bool {
-    answer.as_ref().is_err_and(|trouble| matches!(trouble.status, Some(404 | 409)))
+fn conflicts(response: &Result<Bytes, Failure>) -> bool {
+    response.as_ref().is_err_and(|failure| matches!(failure.status, Some(404 | 409)))
 }
 
 #[cfg(test)]
@@ -233,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_makes_up_for_a_second_and_no_more() {
+    fn a_client_catches_up_on_at_most_one_second() {
         let late = |millis| too_late(Duration::from_millis(millis), Duration::from_millis(100));
         assert_eq!([0, 90, 1_000].map(late), [0; 3]);
         assert_eq!([1_001, 1_100, 1_101, 10_000].map(late), [1, 1, 2, 90]);

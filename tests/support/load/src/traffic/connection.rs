@@ -1,4 +1,4 @@
-//! One HTTP/2 connection and single requests over it. It ends when dropped. Refuses to reconnect: whoever holds it decides.
+//! One HTTP/2 connection, which closes when it is dropped. The caller decides when to reconnect.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::credentials::Caller;
-use super::trouble::{Meaning, Trouble};
+use super::failure::{Effect, Failure};
 
-/// More than all objects of a run in one list.
-const BODY_LIMIT: usize = 64 << 20;
+/// Larger than a list of all objects in a run.
+const MAX_BODY_BYTES: usize = 64 << 20;
 
 pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
@@ -30,56 +30,57 @@ impl Connection {
         driver: impl Future<Output = hyper::Result<()>> + Send + 'static,
         caller: Caller,
     ) -> Self {
-        // Its error reaches whoever waits for an answer; on an idle connection it is no failure of any request.
+        // Pending requests receive the error. On an idle connection, no request has failed.
         let driver = tokio::spawn(async {
-            let _told_to_the_requests = driver.await;
+            let _reported_to_requests = driver.await;
         });
         Self { sender, driver, caller }
     }
 
-    /// The kubeconfig of which it is.
-    pub(super) fn made_with(&self) -> Option<FileIdentity> {
+    /// Identifies the version of the kubeconfig that this connection uses.
+    pub(super) fn kubeconfig_identity(&self) -> Option<FileIdentity> {
         self.caller.file
     }
 
-    /// Whether it can take no more requests: closed, or told to go away.
+    /// Returns whether the connection is closed or has received a GOAWAY.
     pub(crate) fn is_closed(&self) -> bool {
         self.sender.is_closed()
     }
 
-    /// One request, answered as a whole within `limit`; an answer that is no success is trouble.
-    pub(crate) async fn ask(
+    /// Sends a request and reads the whole response within `time_limit`. A non-2xx status is an
+    /// error.
+    pub(crate) async fn send(
         &mut self,
         method: Method,
         path: &str,
         body: Option<Bytes>,
-        limit: Duration,
-    ) -> Result<Bytes, Trouble> {
-        let answer = async {
+        time_limit: Duration,
+    ) -> Result<Bytes, Failure> {
+        let response = async {
             let response = self.begin(method, path, body).await?;
             let (parts, body) = response.into_parts();
             let body = collect(body).await?;
             if parts.status.is_success() {
                 Ok(body)
             } else {
-                Err(Trouble::status(parts.status, retry_after(&parts.headers), &body))
+                Err(Failure::status(parts.status, retry_after(&parts.headers), &body))
             }
         };
-        timeout(limit, answer).await.unwrap_or_else(|_elapsed| Err(Trouble::no_answer(limit)))
+        timeout(time_limit, response).await.unwrap_or_else(|_elapsed| Err(Failure::timed_out(time_limit)))
     }
 
-    /// One request whose answer has just begun, within `limit`; for watches.
-    pub(crate) async fn open(&mut self, path: &str, limit: Duration) -> Result<Incoming, Trouble> {
-        let answer = async {
+    /// Starts a watch and returns its body once the headers arrive, within `time_limit`.
+    pub(crate) async fn open(&mut self, path: &str, time_limit: Duration) -> Result<Incoming, Failure> {
+        let response = async {
             let response = self.begin(Method::GET, path, None).await?;
             let (parts, body) = response.into_parts();
             if parts.status.is_success() {
                 return Ok(body);
             }
             let body = collect(body).await?;
-            Err(Trouble::status(parts.status, retry_after(&parts.headers), &body))
+            Err(Failure::status(parts.status, retry_after(&parts.headers), &body))
         };
-        timeout(limit, answer).await.unwrap_or_else(|_elapsed| Err(Trouble::no_answer(limit)))
+        timeout(time_limit, response).await.unwrap_or_else(|_elapsed| Err(Failure::timed_out(time_limit)))
     }
 
     async fn begin(
@@ -87,7 +88,7 @@ impl Connection {
         method: Method,
         path: &str,
         body: Option<Bytes>,
-    ) -> Result<Response<Incoming>, Trouble> {
+    ) -> Result<Response<Incoming>, Failure> {
         let mut request = Request::builder()
             .method(method)
             .uri(format!("https://{}{path}", self.caller.authority))
@@ -99,12 +100,12 @@ impl Connection {
         if let Some(token) = &self.caller.token {
             request = request.header(AUTHORIZATION, token.clone());
         }
-        let request = request.body(Full::new(body.unwrap_or_default())).map_err(|error| {
-            Trouble::new("a request that cannot be written", error.to_string(), Meaning::NotDone)
-        })?;
+        let request = request
+            .body(Full::new(body.unwrap_or_default()))
+            .map_err(|error| Failure::new("invalid request", error.to_string(), Effect::NotApplied))?;
         self.sender.try_send_request(request).await.map_err(|mut error| {
             let unsent = error.take_message().is_some();
-            Trouble::sending(error.error(), unsent)
+            Failure::sending(error.error(), unsent)
         })
     }
 }
@@ -115,12 +116,12 @@ impl Drop for Connection {
     }
 }
 
-async fn collect(body: Incoming) -> Result<Bytes, Trouble> {
-    match Limited::new(body, BODY_LIMIT).collect().await {
+async fn collect(body: Incoming) -> Result<Bytes, Failure> {
+    match Limited::new(body, MAX_BODY_BYTES).collect().await {
         Ok(body) => Ok(body.to_bytes()),
         Err(error) => Err(match error.downcast_ref::<hyper::Error>() {
-            Some(error) => Trouble::sending(error, false),
-            None => Trouble::new("an answer that is too long", error.to_string(), Meaning::Unclear),
+            Some(error) => Failure::sending(error, false),
+            None => Failure::new("response too large", error.to_string(), Effect::Unknown),
         }),
     }
 }
@@ -138,85 +139,86 @@ mod tests {
 
     use super::*;
 
-    const LIMIT: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
-    /// A connection to a fake server, which is the other end of a pipe.
+    /// Returns a connection, and the server's end of its pipe.
     async fn connection() -> (Connection, DuplexStream) {
-        let (ours, theirs) = tokio::io::duplex(1 << 16);
+        let (client_end, server_end) = tokio::io::duplex(1 << 16);
         let (sender, driver) =
-            http2::handshake(TokioExecutor::new(), TokioIo::new(ours)).await.expect("a handshake");
+            http2::handshake(TokioExecutor::new(), TokioIo::new(client_end)).await.expect("a handshake");
         let caller = Caller { authority: "server.example:6443".to_owned(), ..Caller::default() };
-        (Connection::new(sender, driver, caller), theirs)
+        (Connection::new(sender, driver, caller), server_end)
     }
 
-    async fn ask(connection: &mut Connection) -> Result<Bytes, Trouble> {
-        connection.ask(Method::GET, "/some", None, LIMIT).await
+    async fn send(connection: &mut Connection) -> Result<Bytes, Failure> {
+        connection.send(Method::GET, "/some", None, TIMEOUT).await
     }
 
     #[tokio::test]
-    async fn a_stream_that_is_refused_is_to_be_tried_again_and_one_that_is_broken_off_is_unclear() {
-        let (mut connection, theirs) = connection().await;
+    async fn a_refused_stream_is_retryable_and_a_reset_stream_is_ambiguous() {
+        let (mut connection, server_end) = connection().await;
         let server = async {
-            let mut server = h2::server::handshake(theirs).await.expect("a handshake");
+            let mut server = h2::server::handshake(server_end).await.expect("a handshake");
             for reason in [Reason::REFUSED_STREAM, Reason::INTERNAL_ERROR] {
-                let (_request, mut answer) = server.accept().await.expect("a request").expect("a whole one");
-                answer.send_reset(reason);
+                let (_request, mut response) =
+                    server.accept().await.expect("a request").expect("a whole one");
+                response.send_reset(reason);
             }
-            // Nothing more comes, but what was decided must be written.
+            // Keep polling, so that the resets are flushed.
             let _closed = server.accept().await;
         };
         let client = async {
-            assert_eq!(ask(&mut connection).await.unwrap_err().meaning, Meaning::TryAgain(Duration::ZERO));
-            let trouble = ask(&mut connection).await.unwrap_err();
+            assert_eq!(send(&mut connection).await.unwrap_err().effect, Effect::Retry(Duration::ZERO));
+            let failure = send(&mut connection).await.unwrap_err();
             assert_eq!(
-                (&*trouble.kind, trouble.meaning),
-                ("connection broken: INTERNAL_ERROR", Meaning::Unclear)
+                (&*failure.kind, failure.effect),
+                ("connection broken: INTERNAL_ERROR", Effect::Unknown)
             );
         };
         tokio::select! { () = server => panic!("the server ended first"), () = client => {} }
     }
 
     #[tokio::test]
-    async fn a_request_that_a_server_did_not_take_before_it_went_away_is_to_be_tried_again() {
-        let (mut connection, theirs) = connection().await;
+    async fn a_request_rejected_by_goaway_is_retryable() {
+        let (mut connection, server_end) = connection().await;
         let server = async {
-            let mut server = h2::server::handshake(theirs).await.expect("a handshake");
+            let mut server = h2::server::handshake(server_end).await.expect("a handshake");
             server.abrupt_shutdown(Reason::NO_ERROR);
             let _closed = server.accept().await;
         };
-        let (answer, ()) = tokio::join!(ask(&mut connection), server);
-        let trouble = answer.unwrap_err();
-        assert_eq!(trouble.meaning, Meaning::TryAgain(Duration::ZERO), "{trouble:?}");
-        // The connection knows by now that it is of no more use.
-        let again = ask(&mut connection).await.unwrap_err();
+        let (response, ()) = tokio::join!(send(&mut connection), server);
+        let failure = response.unwrap_err();
+        assert_eq!(failure.effect, Effect::Retry(Duration::ZERO), "{failure:?}");
+        // The connection has now seen the GOAWAY.
+        let again = send(&mut connection).await.unwrap_err();
         assert_eq!(again.kind, "connection ended before the request was sent");
         assert!(connection.is_closed());
     }
 
     #[tokio::test]
-    async fn a_connection_that_breaks_while_a_request_is_answered_leaves_open_what_was_done() {
-        let (mut connection, theirs) = connection().await;
+    async fn a_request_on_a_broken_connection_is_ambiguous() {
+        let (mut connection, server_end) = connection().await;
         let server = async {
-            let mut server = h2::server::handshake(theirs).await.expect("a handshake");
+            let mut server = h2::server::handshake(server_end).await.expect("a handshake");
             let _taken = server.accept().await.expect("a request").expect("a whole one");
         };
-        let (answer, ()) = tokio::join!(ask(&mut connection), server);
-        let trouble = answer.unwrap_err();
-        assert_eq!(trouble.meaning, Meaning::Unclear, "{trouble:?}");
-        assert!(trouble.kind.starts_with("connection broken"), "{trouble:?}");
+        let (response, ()) = tokio::join!(send(&mut connection), server);
+        let failure = response.unwrap_err();
+        assert_eq!(failure.effect, Effect::Unknown, "{failure:?}");
+        assert!(failure.kind.starts_with("connection broken"), "{failure:?}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_server_that_does_not_answer_is_given_up() {
-        let (mut connection, theirs) = connection().await;
+    async fn a_request_without_a_response_times_out() {
+        let (mut connection, server_end) = connection().await;
         let server = async {
-            let mut server = h2::server::handshake(theirs).await.expect("a handshake");
+            let mut server = h2::server::handshake(server_end).await.expect("a handshake");
             let _kept_waiting = server.accept().await;
             std::future::pending::<()>().await;
         };
         tokio::select! {
             () = server => {}
-            answer = ask(&mut connection) => assert_eq!(answer.unwrap_err().kind, "no answer within 10 s"),
+            response = send(&mut connection) => assert_eq!(response.unwrap_err().kind, "no response within 10 s"),
         }
     }
 }

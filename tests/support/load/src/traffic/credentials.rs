@@ -1,5 +1,6 @@
-//! Who we are and whom we trust, as a kubeconfig says it; read again when the file was replaced, as client-go does with
-//! its certificates. Refuses plugins that fetch credentials: what they cost would be measured too.
+//! Reads the client credentials and the trusted CA from a kubeconfig.
+//!
+//! Credential plugins are not supported, because their latency would distort the measurements.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use tokio_rustls::TlsConnector;
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 
-/// What each request says.
+/// The values that every request carries.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Caller {
-    /// Of the file it was read from.
+    /// Identifies the version of the kubeconfig that these values came from.
     pub(super) file: Option<FileIdentity>,
     /// HOST:PORT.
     pub(super) authority: String,
@@ -31,7 +32,7 @@ pub(super) struct Credentials {
 
 impl Credentials {
     pub(super) async fn read(path: &Path) -> Result<Self, Cause> {
-        // Before the file is read: one that is replaced meanwhile is read once more.
+        // Identify the file first, so that a concurrent replacement triggers another read.
         let file = FileIdentity::of(path);
         let kubeconfig = Kubeconfig::read_from(path)?;
         let configuration =
@@ -54,7 +55,7 @@ fn bearer(identity: &kube::config::AuthInfo) -> Result<Option<HeaderValue>, Caus
     if identity.exec.is_some() || identity.auth_provider.is_some() || identity.username.is_some() {
         return Err("only client certificates and tokens can be used".into());
     }
-    // kube keeps the token in a type of a crate that it does not export; its own serialization opens it.
+    // kube stores the token in a secret type that it does not export. Serialization exposes it.
     let written = serde_json::to_value(identity)?;
     let token = match (written.get("token").and_then(serde_json::Value::as_str), &identity.token_file) {
         (Some(token), _) => token.to_owned(),

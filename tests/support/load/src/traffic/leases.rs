@@ -1,4 +1,4 @@
-//! Leader leases, watched for their history. Refuses to touch them.
+//! Watches leader leases and records their history.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::numbered_object::Read;
 use super::recorder::Recorder;
 use super::server::Server;
-use super::watch_stream::{Target, Told, follow};
+use super::watch_stream::{Target, WatchEvent, follow};
 use crate::model::{LeaseView, Moment};
 
 /// Follows one lease of kube-system until stopped.
@@ -18,26 +18,26 @@ pub(crate) async fn follow_lease(
     server: Server,
     recorder: Arc<Recorder>,
     name: String,
-    limit: Duration,
+    time_limit: Duration,
     stop: CancellationToken,
 ) {
     let target = Target {
         path: "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases".to_owned(),
         selector: Some(format!("fieldSelector=metadata.name%3D{name}")),
-        limit,
+        time_limit,
     };
-    let write_down = |read: &Read, after_a_gap: bool| {
-        let view = LeaseView { after_a_gap, ..view(recorder.now(), &read.spec) };
+    let record = |read: &Read, after_relist: bool| {
+        let view = LeaseView { after_relist, ..view(recorder.now(), &read.spec) };
         let mut records = recorder.records();
         let views = records.leases.entry(name.clone()).or_default();
-        // A list shows again what the watch showed before.
-        if views.last().is_none_or(|last| LeaseView { at: view.at, after_a_gap, ..last.clone() } != view) {
+        // A list repeats the state that the watch has already delivered.
+        if views.last().is_none_or(|last| LeaseView { at: view.at, after_relist, ..last.clone() } != view) {
             views.push(view);
         }
     };
-    follow(&server, 0, &target, None, &stop, |told| match told {
-        Told::Put(read) => write_down(read, false),
-        Told::Relisted { list, .. } => list.items.iter().for_each(|read| write_down(read, true)),
+    follow(&server, 0, &target, None, &stop, |event| match event {
+        WatchEvent::Put(read) => record(read, false),
+        WatchEvent::Relisted { list, .. } => list.items.iter().for_each(|read| record(read, true)),
         _ => {}
     })
     .await;
@@ -57,7 +57,7 @@ fn view(at: Moment, spec: &serde_json::Value) -> LeaseView {
         term: Duration::from_secs(
             spec.get("leaseDurationSeconds").and_then(serde_json::Value::as_u64).unwrap_or_default(),
         ),
-        after_a_gap: false,
+        after_relist: false,
     }
 }
 
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_is_read_as_client_go_writes_it() {
+    fn parses_a_lease_written_by_client_go() {
         let spec = serde_json::json!({
             "holderIdentity": "scheduler-0_1f",
             "leaseDurationSeconds": 15,

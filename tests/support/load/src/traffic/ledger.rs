@@ -1,12 +1,13 @@
-//! Which objects there are to read, shared by all clients. Refuses to know what a read must show: that is `model::History`'s.
+//! The set of objects that clients choose from for reads.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// So many of the objects that their writers left last are still read: deleted ones must not come back, and those whose
-/// last write had no answer must not change to and fro. Few beside the 160 of 20 clients: most reads shall find something.
-const LEFT: usize = 8;
+/// The number of abandoned objects that are still read. Deleted objects must not reappear, and
+/// ambiguous writes must not flip back and forth. The number is small compared with the 160 live
+/// objects of 20 clients, so that most reads find an object.
+const MAX_ABANDONED: usize = 8;
 
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
@@ -17,32 +18,32 @@ pub(crate) struct Ledger {
 #[derive(Debug, Default)]
 struct Objects {
     written: Vec<u64>,
-    left: VecDeque<u64>,
+    abandoned: VecDeque<u64>,
 }
 
 impl Ledger {
-    /// A number that no object of this run had before, and whose object is about to be created.
+    /// Allocates the number of an object that is about to be created.
     pub(crate) fn new_object(&self) -> u64 {
         let object = self.next.fetch_add(1, Ordering::Relaxed) + 1;
         self.objects().written.push(object);
         object
     }
 
-    /// Nobody writes it any more: it is deleted, or the fate of a write is unclear.
-    pub(crate) fn left(&self, object: u64) {
+    /// Records that an object was abandoned after a delete or an ambiguous write.
+    pub(crate) fn abandoned(&self, object: u64) {
         let mut objects = self.objects();
         objects.written.retain(|written| *written != object);
-        objects.left.push_back(object);
-        if objects.left.len() > LEFT {
-            objects.left.pop_front();
+        objects.abandoned.push_back(object);
+        if objects.abandoned.len() > MAX_ABANDONED {
+            objects.abandoned.pop_front();
         }
     }
 
-    /// Any of them.
+    /// Returns a random object.
     pub(crate) fn any(&self) -> Option<u64> {
         let objects = self.objects();
-        let all = objects.written.iter().chain(&objects.left);
-        let count = objects.written.len() + objects.left.len();
+        let all = objects.written.iter().chain(&objects.abandoned);
+        let count = objects.written.len() + objects.abandoned.len();
         all.copied().nth(rand::random_range(0..count.max(1)))
     }
 
@@ -56,18 +57,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_that_are_written_and_the_last_that_were_left_are_read() {
+    fn live_and_recently_abandoned_objects_are_read() {
         let ledger = Ledger::default();
         assert_eq!(ledger.any(), None);
         let written = ledger.new_object();
-        let left: Vec<u64> = (0..20).map(|_| ledger.new_object()).collect();
-        for object in &left {
-            ledger.left(*object);
+        let abandoned: Vec<u64> = (0..20).map(|_| ledger.new_object()).collect();
+        for object in &abandoned {
+            ledger.abandoned(*object);
         }
         let objects = ledger.objects();
         assert_eq!(objects.written, [written]);
-        assert_eq!(objects.left, &left[20 - LEFT..]);
+        assert_eq!(objects.abandoned, &abandoned[20 - MAX_ABANDONED..]);
         drop(objects);
-        assert!(ledger.any().is_some_and(|object| object == written || left.contains(&object)));
+        assert!(ledger.any().is_some_and(|object| object == written || abandoned.contains(&object)));
     }
 }

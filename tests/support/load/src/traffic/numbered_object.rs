@@ -1,4 +1,4 @@
-//! Numbered objects as ConfigMaps of one namespace: their paths, their JSON, and reading both back (pure).
+//! Represents numbered objects as ConfigMaps: their paths, request bodies and parsing. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ impl Collection {
     }
 }
 
-/// The object with this sequence number; `revision` makes the write conditional.
+/// Returns the request body for an object. A `revision` makes the write conditional.
 pub(crate) fn body(object: u64, sequence: u32, revision: Option<u64>) -> Bytes {
     let labels = json!({ GROUP_LABEL: (object % GROUPS).to_string() });
     let mut metadata = json!({ "name": format!("{NAME_PREFIX}{object}"), "labels": labels });
@@ -52,13 +52,13 @@ pub(crate) fn body(object: u64, sequence: u32, revision: Option<u64>) -> Bytes {
     Bytes::from(object.to_string())
 }
 
-/// The query for one group, and for what is in none: by the last object of a run each watch knows that it has seen all.
+/// Returns a selector for one group and for unlabeled objects, such as the final marker object.
 pub(crate) fn selector(group: u64) -> String {
     let others: Vec<String> = (0..GROUPS).filter(|other| *other != group).map(|it| it.to_string()).collect();
     format!("labelSelector={GROUP_LABEL}+notin+({})", others.join(","))
 }
 
-/// What is read of any object.
+/// The fields that the load generator reads from any object.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Read {
@@ -66,7 +66,7 @@ pub(crate) struct Read {
     pub(crate) data: BTreeMap<String, String>,
     pub(crate) spec: serde_json::Value,
     pub(crate) status: serde_json::Value,
-    /// Of a Status that a watch brings.
+    /// Set only for a Status in a watch error event.
     pub(crate) code: u16,
     pub(crate) message: String,
 }
@@ -78,7 +78,7 @@ pub(crate) struct Metadata {
     pub(crate) resource_version: String,
 }
 
-/// A list of them.
+/// A list of objects.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct ReadList {
@@ -94,7 +94,8 @@ impl Metadata {
 }
 
 impl Read {
-    /// The object's number and sequence number; none if it is not one of ours.
+    /// Returns the object number and sequence number, or `None` if the run did not create the
+    /// object.
     pub(crate) fn numbered(&self) -> Option<(u64, u32)> {
         let object = self.metadata.name.strip_prefix(NAME_PREFIX)?.parse().ok()?;
         Some((object, self.data.get(SEQUENCE)?.parse().ok()?))
@@ -102,7 +103,7 @@ impl Read {
 }
 
 impl ReadList {
-    /// The sequence numbers of all objects of ours in it.
+    /// Returns the sequence numbers of the run's objects.
     pub(crate) fn numbered(&self) -> BTreeMap<u64, u32> {
         self.items.iter().filter_map(Read::numbered).collect()
     }
@@ -113,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_can_be_read() {
+    fn a_body_round_trips() {
         let read: Read = serde_json::from_slice(&body(17, 3, Some(99))).unwrap();
         assert_eq!(read.numbered(), Some((17, 3)));
         assert_eq!(read.metadata.revision(), 99);
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn others_objects_are_not_ours() {
+    fn foreign_objects_are_ignored() {
         let other = br#"{"metadata":{"name":"kube-root-ca.crt","resourceVersion":"5"},"data":{"ca.crt":""}}"#;
         let read: Read = serde_json::from_slice(other).unwrap();
         assert_eq!((read.numbered(), read.metadata.revision()), (None, 5));

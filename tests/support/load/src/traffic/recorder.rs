@@ -1,4 +1,4 @@
-//! Where everybody writes down what happened, with one clock. Refuses conclusions.
+//! Records the events of all clients on one clock.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -6,26 +6,26 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::time::Instant;
 
-use super::trouble::{Meaning, Trouble};
+use super::failure::{Effect, Failure};
 use crate::model::{
-    Attempt, Change, Fate, History, LeaseView, Moment, Operation, Outcome, Request, Standstills, Work,
+    Attempt, Change, History, LeaseView, Moment, Operation, Outcome, Request, Stalls, Work, WriteResult,
 };
 use crate::report::Mark;
 
-/// What was written down so far.
+/// The events recorded so far.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
     pub(crate) requests: Vec<Request>,
     pub(crate) attempts: Vec<Attempt>,
     pub(crate) history: History,
     pub(crate) leases: BTreeMap<String, Vec<LeaseView>>,
-    /// By how many seconds clocks of their holders may have been wrong.
+    /// Injected offsets of the lease holders' clocks, in seconds.
     pub(crate) clock_jumps: Vec<i32>,
-    /// What the holders of these leases were asked to do.
+    /// The probe objects of each controller, by lease name.
     pub(crate) work: BTreeMap<String, Work>,
-    pub(crate) standstills: Standstills,
-    /// From when until when changes were on their way that an API server had to give up since etcd did.
-    pub(crate) given_up_by_etcd: Vec<(Moment, Moment)>,
+    pub(crate) stalls: Stalls,
+    /// The start and end of each write that failed with an etcd error.
+    pub(crate) aborted_by_etcd: Vec<(Moment, Moment)>,
     pub(crate) marks: Vec<Mark>,
     pub(crate) examples: BTreeMap<String, String>,
     pub(crate) not_sent: u64,
@@ -39,74 +39,75 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// The load begins now; until then all moments are zero.
+    /// Starts the clock. Until then, [`Self::now`] is zero.
     pub(crate) fn begin(&self) {
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.began.get_or_init(|| (Instant::now(), since_1970));
+        let unix_time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.began.get_or_init(|| (Instant::now(), unix_time));
     }
 
     pub(crate) fn now(&self) -> Moment {
         self.began.get().map_or(Moment::ZERO, |(began, _)| began.elapsed())
     }
 
-    /// When the load began, since 1970.
+    /// Returns the start of the run as Unix time.
     pub(crate) fn began(&self) -> Duration {
-        self.began.get().map_or(Duration::ZERO, |(_, since_1970)| *since_1970)
+        self.began.get().map_or(Duration::ZERO, |(_, unix_time)| *unix_time)
     }
 
     pub(crate) fn records(&self) -> MutexGuard<'_, Records> {
         self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes down a request that began then and has just ended.
-    pub(crate) fn request(&self, operation: Operation, begun: Moment, outcome: Result<(), &Trouble>) {
+    /// Records a request that started at `begun` and has just finished.
+    pub(crate) fn request(&self, operation: Operation, begun: Moment, outcome: Result<(), &Failure>) {
         let ended = self.now();
         let mut records = self.records();
         let outcome = match outcome {
             Ok(()) => Outcome::Succeeded,
-            Err(trouble) => {
-                let example = || trouble.message.chars().take(300).collect();
-                records.examples.entry(trouble.kind.clone()).or_insert_with(example);
-                if operation.changes() && trouble.is_etcds() {
-                    records.given_up_by_etcd.push((begun, ended));
+            Err(failure) => {
+                let example = || failure.message.chars().take(300).collect();
+                records.examples.entry(failure.kind.clone()).or_insert_with(example);
+                if operation.is_write() && failure.is_etcd_error() {
+                    records.aborted_by_etcd.push((begun, ended));
                 }
-                match trouble.meaning {
-                    Meaning::TryAgain(_) => Outcome::ToldToRetry(trouble.kind.clone()),
-                    Meaning::NotDone | Meaning::Unclear => Outcome::Failed(trouble.kind.clone()),
+                match failure.effect {
+                    Effect::Retry(_) => Outcome::Retryable(failure.kind.clone()),
+                    Effect::NotApplied | Effect::Unknown => Outcome::Failed(failure.kind.clone()),
                 }
             }
         };
         records.requests.push(Request { operation, begun, ended, outcome });
     }
 
-    /// A read or a list is about to be sent; gives the moment by which to tell how it ended.
+    /// Records that a read or list is about to be sent. Returns its start time.
     pub(crate) fn read_begins(&self) -> Moment {
         let (mut records, at) = self.records_now();
         records.history.read_begun(at);
         at
     }
 
-    /// The end of a read or a list: `tell` says which, with the moment of now.
-    pub(crate) fn read_ends(&self, tell: impl FnOnce(&mut History, Moment)) {
+    /// Calls `notify` with the history and the current time, to record the result of a read or
+    /// list.
+    pub(crate) fn read_ends(&self, notify: impl FnOnce(&mut History, Moment)) {
         let (mut records, at) = self.records_now();
-        tell(&mut records.history, at);
+        notify(&mut records.history, at);
     }
 
-    /// A change is about to be sent.
+    /// Records that a change is about to be sent. Returns its start time.
     pub(crate) fn change_begins(&self, change: Change) -> Moment {
         let (mut records, at) = self.records_now();
         records.history.write_begun(change, at);
         at
     }
 
-    /// What came of the change that began then.
-    pub(crate) fn change_ends(&self, change: Change, begun: Moment, fate: Fate) {
+    /// Records the result of the change that started at `begun`.
+    pub(crate) fn change_ends(&self, change: Change, begun: Moment, result: WriteResult) {
         let (mut records, ended) = self.records_now();
-        records.history.write_ended(change, fate, ended);
-        records.attempts.push(Attempt { change, begun, ended, fate });
+        records.history.write_ended(change, result, ended);
+        records.attempts.push(Attempt { change, begun, ended, result });
     }
 
-    /// The moment is taken when nobody else can write anything down: all is told in the order of its moments.
+    /// Reads the clock while holding the lock, so that events are recorded in time order.
     fn records_now(&self) -> (MutexGuard<'_, Records>, Moment) {
         let records = self.records();
         (records, self.now())

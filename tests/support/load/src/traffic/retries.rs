@@ -1,29 +1,29 @@
-//! How often one request may be told to try again until that is a failure. Refuses to wait: whoever asks does.
+//! Turns too many retryable responses to one request into a failure.
 
-use super::trouble::{Meaning, Trouble};
+use super::failure::{Effect, Failure};
 
-/// As often as client-go sends a request again before its caller gets the error (`maxRetries` in rest/request.go).
-const MOST: usize = 10;
+/// The same as client-go (`maxRetries` in rest/request.go).
+const MAX_RETRIES: usize = 10;
 
-/// Those of one request so far.
+/// The number of retries of the current request.
 #[derive(Debug, Default)]
 pub(super) struct Retries(usize);
 
 impl Retries {
-    /// What one more try without success means: told to try again once too often, the request has failed, and nothing was done.
-    /// The try after a failure is another request's first.
-    pub(super) fn judged(&mut self, trouble: Trouble) -> Trouble {
-        let told = matches!(trouble.meaning, Meaning::TryAgain(_));
-        if told && self.0 < MOST {
+    /// Counts an unsuccessful attempt, and makes it a failure if no retries are left. Any failure
+    /// resets the count for the next request.
+    pub(super) fn classify(&mut self, failure: Failure) -> Failure {
+        let retryable = matches!(failure.effect, Effect::Retry(_));
+        if retryable && self.0 < MAX_RETRIES {
             self.0 += 1;
-            return trouble;
+            return failure;
         }
         self.0 = 0;
-        if told {
-            let kind = format!("still told to retry: {}", trouble.kind);
-            return Trouble { kind, meaning: Meaning::NotDone, ..trouble };
+        if retryable {
+            let kind = format!("retries exhausted: {}", failure.kind);
+            return Failure { kind, effect: Effect::NotApplied, ..failure };
         }
-        trouble
+        failure
     }
 }
 
@@ -33,30 +33,30 @@ mod tests {
 
     use super::*;
 
-    const AGAIN: Meaning = Meaning::TryAgain(Duration::from_secs(1));
+    const AGAIN: Effect = Effect::Retry(Duration::from_secs(1));
 
-    fn judged(retries: &mut Retries, meaning: Meaning) -> Trouble {
-        retries.judged(Trouble::new("HTTP 429", "too many requests", meaning))
+    fn classify(retries: &mut Retries, effect: Effect) -> Failure {
+        retries.classify(Failure::new("HTTP 429", "too many requests", effect))
     }
 
     #[test]
-    fn a_request_that_is_told_to_retry_without_an_end_has_failed() {
+    fn a_request_fails_when_its_retries_are_exhausted() {
         let mut retries = Retries::default();
         for _request in 0..2 {
-            for _retry in 0..MOST {
-                assert_eq!(judged(&mut retries, AGAIN).meaning, AGAIN);
+            for _retry in 0..MAX_RETRIES {
+                assert_eq!(classify(&mut retries, AGAIN).effect, AGAIN);
             }
-            let last = judged(&mut retries, AGAIN);
-            assert_eq!((&*last.kind, last.meaning), ("still told to retry: HTTP 429", Meaning::NotDone));
+            let last = classify(&mut retries, AGAIN);
+            assert_eq!((&*last.kind, last.effect), ("retries exhausted: HTTP 429", Effect::NotApplied));
         }
     }
 
     #[test]
-    fn another_failure_is_what_it_was_and_ends_the_request_too() {
+    fn another_failure_is_unchanged_and_resets_the_count() {
         let mut retries = Retries::default();
-        judged(&mut retries, AGAIN);
-        let failed = judged(&mut retries, Meaning::Unclear);
-        assert_eq!((&*failed.kind, failed.meaning), ("HTTP 429", Meaning::Unclear));
+        classify(&mut retries, AGAIN);
+        let failed = classify(&mut retries, Effect::Unknown);
+        assert_eq!((&*failed.kind, failed.effect), ("HTTP 429", Effect::Unknown));
         assert_eq!(retries.0, 0);
     }
 }

@@ -1,5 +1,6 @@
-//! The API server as a kubeconfig names it, perhaps under several addresses, and how to connect.
-//! Refuses proxies: what lies between would be measured too.
+//! Connects to the API server at one or more addresses.
+//!
+//! Proxy settings are ignored, because a proxy would distort the measurements.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,16 +14,15 @@ use tokio::time::timeout;
 
 use super::connection::Connection;
 use super::credentials::Credentials;
-use super::trouble::{Meaning, Trouble};
+use super::failure::{Effect, Failure};
 
-/// A connection attempt that takes longer has failed.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// Kept connections are given up as the controllers under Pilothouse give theirs up: silent for 5 s, then 3 s for an
-/// answer to a ping.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same HTTP/2 health check as the supervised controllers: ping after 5 s without traffic, then
+/// wait 3 s for the response.
 const PING_AFTER: Duration = Duration::from_secs(5);
-const PING_LIMIT: Duration = Duration::from_secs(3);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Why no load can be put on a server.
+/// An invalid server configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
     /// The kubeconfig cannot be read or used.
@@ -30,7 +30,7 @@ pub enum ServerError {
     Kubeconfig {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
@@ -42,7 +42,7 @@ pub enum ServerError {
     },
 }
 
-/// Where requests go.
+/// The API server under test.
 #[derive(Clone)]
 pub(crate) struct Server {
     kubeconfig: PathBuf,
@@ -51,7 +51,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// `addresses` (HOST:PORT) take the place of the kubeconfig's own address; the name in the certificate stays.
+    /// `addresses` (`HOST:PORT`) replace the kubeconfig's address, but not its TLS server name.
     pub(crate) async fn from_kubeconfig(path: &Path, addresses: &[String]) -> Result<Self, ServerError> {
         net_tls::install_provider();
         let credentials = Credentials::read(path)
@@ -74,13 +74,13 @@ impl Server {
         Ok(Self { kubeconfig: path.to_owned(), addresses, credentials })
     }
 
-    /// Whether a connection was made with what the kubeconfig said before it was replaced.
-    pub(crate) fn is_of_before(&self, connection: &Connection) -> bool {
+    /// Returns whether the kubeconfig has been replaced since the connection was opened.
+    pub(crate) fn has_stale_credentials(&self, connection: &Connection) -> bool {
         let now = FileIdentity::of(&self.kubeconfig);
-        now.is_some() && connection.made_with() != now
+        now.is_some() && connection.kubeconfig_identity() != now
     }
 
-    /// What the kubeconfig says now. One that cannot be used, since somebody is at it, changes nothing.
+    /// Returns the current credentials. Keeps the previous ones if the kubeconfig is unreadable.
     async fn credentials(&self) -> Arc<Credentials> {
         let known = self.known();
         if FileIdentity::of(&self.kubeconfig) == known.caller.file {
@@ -100,38 +100,39 @@ impl Server {
         &self.addresses
     }
 
-    /// One attempt at one address: the `turn`th, counted around.
-    pub(crate) async fn connect(&self, turn: usize) -> Result<Connection, Trouble> {
-        let address = &self.addresses[turn % self.addresses.len()];
-        match timeout(CONNECT_LIMIT, self.connect_to(address)).await {
+    /// Makes one connection attempt. `attempt_number` selects the address, modulo the number of
+    /// addresses.
+    pub(crate) async fn connect(&self, attempt_number: usize) -> Result<Connection, Failure> {
+        let address = &self.addresses[attempt_number % self.addresses.len()];
+        match timeout(CONNECT_TIMEOUT, self.connect_to(address)).await {
             Ok(outcome) => outcome,
             Err(_elapsed) => {
-                let kind = format!("connect: no answer within {} s", CONNECT_LIMIT.as_secs());
-                Err(Trouble::new(kind, address, Meaning::NotDone))
+                let kind = format!("connect: no response within {} s", CONNECT_TIMEOUT.as_secs());
+                Err(Failure::new(kind, address, Effect::NotApplied))
             }
         }
     }
 
-    async fn connect_to(&self, address: &str) -> Result<Connection, Trouble> {
+    async fn connect_to(&self, address: &str) -> Result<Connection, Failure> {
         let credentials = self.credentials().await;
         let stream = TcpStream::connect(address)
             .await
-            .map_err(|error| Trouble::connecting(&error.kind().to_string(), &error))?;
-        // Small requests one after the other: waiting to fill a packet would be measured.
-        stream.set_nodelay(true).map_err(|error| Trouble::connecting("socket", &error))?;
+            .map_err(|error| Failure::connecting(&error.kind().to_string(), &error))?;
+        // Nagle's algorithm would add latency to small sequential requests.
+        stream.set_nodelay(true).map_err(|error| Failure::connecting("socket", &error))?;
         let stream = credentials
             .tls
             .connect(credentials.name.clone(), stream)
             .await
-            .map_err(|error| Trouble::connecting(&format!("TLS, {}", error.kind()), &error))?;
+            .map_err(|error| Failure::connecting(&format!("TLS, {}", error.kind()), &error))?;
         let (sender, driver) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_AFTER)
-            .keep_alive_timeout(PING_LIMIT)
+            .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .handshake(TokioIo::new(stream))
             .await
-            .map_err(|error| Trouble::connecting("HTTP/2", &error))?;
+            .map_err(|error| Failure::connecting("HTTP/2", &error))?;
         Ok(Connection::new(sender, driver, credentials.caller.clone()))
     }
 }

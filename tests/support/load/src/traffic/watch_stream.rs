@@ -1,5 +1,4 @@
-//! One watch request at a time, resumed from the last revision: what came, and how each stream ended.
-//! Refuses to hide anything: breaks, failed attempts and too-old revisions are told like events.
+//! A watch that resumes from its last revision, and reports breaks, failed attempts and relists.
 
 use std::time::Duration;
 
@@ -10,41 +9,41 @@ use serde::Deserialize;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::failure::{Effect, Failure, broken};
 use super::numbered_object::{Read, ReadList};
 use super::server::Server;
-use super::trouble::{Meaning, Trouble, broken};
 
-/// Between a failed attempt to begin a stream and the next, at least.
+/// The minimum delay between attempts to start a stream.
 const PAUSE: Duration = Duration::from_millis(250);
-/// An API server ends a watch by itself after this; longer than runs last, so that an end means something.
+/// The server-side watch timeout. It is longer than a run, so that every closed stream is a break.
 const STREAM_SECONDS: u32 = 3600;
-/// One line is one object.
-const LINE_LIMIT: usize = 4 << 20;
+/// The maximum size of one event.
+const MAX_EVENT_BYTES: usize = 4 << 20;
 
-/// What a watch tells.
-pub(super) enum Told<'told> {
-    /// A stream has begun.
+/// A notification from a watch.
+pub(super) enum WatchEvent<'a> {
+    /// A stream has started.
     Begun,
-    /// No stream could be begun.
-    NotBegun(&'told Trouble),
+    /// An attempt to start a stream failed.
+    NotBegun(&'a Failure),
     /// ADDED or MODIFIED.
-    Put(&'told Read),
+    Put(&'a Read),
     /// DELETED.
-    Deleted(&'told Read),
-    /// Everything up to this revision was told.
+    Deleted(&'a Read),
+    /// All events up to this revision have been delivered.
     Reached(u64),
     /// The stream ended.
     Broke(String),
-    /// The revision was too old; the list is what is there now.
-    Relisted { from: u64, list: &'told ReadList },
+    /// The revision was too old. The list is the current state.
+    Relisted { from: u64, list: &'a ReadList },
 }
 
-/// A collection to be watched, its query without the watch's own parameters.
+/// The collection to watch.
 pub(super) struct Target {
     pub(super) path: String,
     pub(super) selector: Option<String>,
-    /// What a single request may take.
-    pub(super) limit: Duration,
+    /// The timeout of one request.
+    pub(super) time_limit: Duration,
 }
 
 #[derive(Deserialize)]
@@ -54,36 +53,36 @@ struct Line {
     object: Read,
 }
 
-/// Why a stream is over.
-enum Over {
+/// Why a stream closed.
+enum StreamEnd {
     TooOld,
     Broken(String),
 }
 
-/// Watches until stopped. Without a revision it lists first, which is told as [`Told::Relisted`] from 0.
+/// Watches until stopped. Without a revision, it lists first and reports a relist from 0.
 pub(super) async fn follow(
     server: &Server,
     number: usize,
     target: &Target,
     revision: Option<u64>,
     stop: &CancellationToken,
-    mut tell: impl FnMut(Told<'_>),
+    mut notify: impl FnMut(WatchEvent<'_>),
 ) {
     let work = async {
         let mut revision = revision;
-        let mut turn = number;
+        let mut attempt_number = number;
         loop {
             let from = match revision {
                 Some(revision) => revision,
-                None => match list(server, turn, target).await {
+                None => match list(server, attempt_number, target).await {
                     Ok(list) => {
-                        tell(Told::Relisted { from: 0, list: &list });
+                        notify(WatchEvent::Relisted { from: 0, list: &list });
                         list.metadata.revision()
                     }
-                    Err(trouble) => {
-                        tell(Told::NotBegun(&trouble));
-                        turn += 1;
-                        pause_after(&trouble).await;
+                    Err(failure) => {
+                        notify(WatchEvent::NotBegun(&failure));
+                        attempt_number += 1;
+                        pause_after(&failure).await;
                         continue;
                     }
                 },
@@ -96,85 +95,87 @@ pub(super) async fn follow(
             );
             let begun_at = Instant::now();
             let begun = async {
-                let mut connection = server.connect(turn).await?;
-                let body = connection.open(&path, target.limit).await?;
-                Ok::<_, Trouble>((connection, body))
+                let mut connection = server.connect(attempt_number).await?;
+                let body = connection.open(&path, target.time_limit).await?;
+                Ok::<_, Failure>((connection, body))
             };
-            let over = match begun.await {
+            let stream_end = match begun.await {
                 Ok((_connection, body)) => {
-                    tell(Told::Begun);
+                    notify(WatchEvent::Begun);
                     let mut reached = from;
-                    let over = read(body, &mut reached, &mut tell).await;
+                    let stream_end = read(body, &mut reached, &mut notify).await;
                     revision = Some(reached);
-                    over
+                    stream_end
                 }
-                Err(trouble) if trouble.status == Some(410) => Over::TooOld,
-                Err(trouble) => {
-                    tell(Told::NotBegun(&trouble));
-                    pause_after(&trouble).await;
-                    turn += 1;
+                Err(failure) if failure.status == Some(410) => StreamEnd::TooOld,
+                Err(failure) => {
+                    notify(WatchEvent::NotBegun(&failure));
+                    pause_after(&failure).await;
+                    attempt_number += 1;
                     continue;
                 }
             };
-            turn += 1;
-            match over {
-                Over::Broken(kind) => {
-                    tell(Told::Broke(kind));
-                    // At once after a stream that lived; a server that ends each one immediately is not hammered.
+            attempt_number += 1;
+            match stream_end {
+                StreamEnd::Broken(kind) => {
+                    notify(WatchEvent::Broke(kind));
+                    // Reconnect at once, unless the server closed the stream right after it
+                    // started.
                     tokio::time::sleep_until(begun_at + PAUSE).await;
                 }
-                Over::TooOld => {
-                    tell(Told::Broke("revision too old".to_owned()));
-                    revision = relist(server, turn, target, revision.unwrap_or(from), &mut tell).await;
+                StreamEnd::TooOld => {
+                    notify(WatchEvent::Broke("revision too old".to_owned()));
+                    revision =
+                        relist(server, attempt_number, target, revision.unwrap_or(from), &mut notify).await;
                 }
             }
         }
     };
-    // Whoever stops us has seen what was to be seen.
     let _stopped = stop.run_until_cancelled(work).await;
 }
 
 async fn relist(
     server: &Server,
-    turn: usize,
+    attempt_number: usize,
     target: &Target,
     from: u64,
-    tell: &mut impl FnMut(Told<'_>),
+    notify: &mut impl FnMut(WatchEvent<'_>),
 ) -> Option<u64> {
-    match list(server, turn, target).await {
+    match list(server, attempt_number, target).await {
         Ok(list) => {
-            tell(Told::Relisted { from, list: &list });
+            notify(WatchEvent::Relisted { from, list: &list });
             Some(list.metadata.revision())
         }
-        Err(trouble) => {
-            tell(Told::NotBegun(&trouble));
-            pause_after(&trouble).await;
-            // The old revision leads here again.
+        Err(failure) => {
+            notify(WatchEvent::NotBegun(&failure));
+            pause_after(&failure).await;
+            // Resuming from the old revision triggers another relist.
             Some(from)
         }
     }
 }
 
-/// As long as the server asks for, if it does: each try that comes sooner would count as one more that was told to retry.
-async fn pause_after(trouble: &Trouble) {
-    let asked = if let Meaning::TryAgain(after) = trouble.meaning { after } else { Duration::ZERO };
-    tokio::time::sleep(asked.max(PAUSE)).await;
+/// Honors Retry-After, because earlier attempts would inflate the count of retryable responses.
+async fn pause_after(failure: &Failure) {
+    let requested = if let Effect::Retry(after) = failure.effect { after } else { Duration::ZERO };
+    tokio::time::sleep(requested.max(PAUSE)).await;
 }
 
-async fn list(server: &Server, turn: usize, target: &Target) -> Result<ReadList, Trouble> {
+async fn list(server: &Server, attempt_number: usize, target: &Target) -> Result<ReadList, Failure> {
     let selector = target.selector.as_deref().map(|it| format!("?{it}")).unwrap_or_default();
     let path = format!("{}{selector}", target.path);
-    let body = server.connect(turn).await?.ask(Method::GET, &path, None, target.limit).await?;
+    let body =
+        server.connect(attempt_number).await?.send(Method::GET, &path, None, target.time_limit).await?;
     serde_json::from_slice(&body)
-        .map_err(|error| Trouble::new("an answer that is no list", error.to_string(), Meaning::Unclear))
+        .map_err(|error| Failure::new("invalid list", error.to_string(), Effect::Unknown))
 }
 
-async fn read(mut body: Incoming, reached: &mut u64, tell: &mut impl FnMut(Told<'_>)) -> Over {
+async fn read(mut body: Incoming, reached: &mut u64, notify: &mut impl FnMut(WatchEvent<'_>)) -> StreamEnd {
     let mut pending = Vec::new();
     loop {
         let data = match body.frame().await {
-            None => return Over::Broken("ended by the server".to_owned()),
-            Some(Err(error)) => return Over::Broken(broken(&error)),
+            None => return StreamEnd::Broken("ended by the server".to_owned()),
+            Some(Err(error)) => return StreamEnd::Broken(broken(&error)),
             Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
         };
         pending.extend_from_slice(&data);
@@ -184,22 +185,24 @@ async fn read(mut body: Incoming, reached: &mut u64, tell: &mut impl FnMut(Told<
             begin += length + 1;
             let line: Line = match serde_json::from_slice(line) {
                 Ok(line) => line,
-                Err(error) => return Over::Broken(format!("not understood: {error}")),
+                Err(error) => return StreamEnd::Broken(format!("invalid event: {error}")),
             };
             let revision = line.object.metadata.revision();
             match line.kind.as_str() {
-                "ADDED" | "MODIFIED" => tell(Told::Put(&line.object)),
-                "DELETED" => tell(Told::Deleted(&line.object)),
+                "ADDED" | "MODIFIED" => notify(WatchEvent::Put(&line.object)),
+                "DELETED" => notify(WatchEvent::Deleted(&line.object)),
                 "BOOKMARK" => {}
-                _ if line.object.code == 410 => return Over::TooOld,
-                _ => return Over::Broken(format!("error {}: {}", line.object.code, line.object.message)),
+                _ if line.object.code == 410 => return StreamEnd::TooOld,
+                _ => {
+                    return StreamEnd::Broken(format!("error {}: {}", line.object.code, line.object.message));
+                }
             }
             *reached = revision.max(*reached);
-            tell(Told::Reached(*reached));
+            notify(WatchEvent::Reached(*reached));
         }
         pending.drain(..begin);
-        if pending.len() > LINE_LIMIT {
-            return Over::Broken("a line without an end".to_owned());
+        if pending.len() > MAX_EVENT_BYTES {
+            return StreamEnd::Broken("event too large".to_owned());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One watch of the numbered objects, written down for the checker.
+//! Watches the numbered objects and logs the events for the checker.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::numbered_object::{Read, selector};
 use super::recorder::Recorder;
 use super::retries::Retries;
 use super::server::Server;
-use super::watch_stream::{Target, Told, follow};
+use super::watch_stream::{Target, WatchEvent, follow};
 use crate::model::{Change, Operation, Step, WatchEntry, WatchLog};
 
 pub(crate) struct Watcher {
@@ -17,47 +17,50 @@ pub(crate) struct Watcher {
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) number: usize,
     pub(crate) path: String,
-    /// None: all.
+    /// The group to select, or `None` for all objects.
     pub(crate) group: Option<u64>,
-    /// Everything after it is to be seen.
+    /// The revision after which the watch starts.
     pub(crate) revision: u64,
-    pub(crate) limit: std::time::Duration,
+    pub(crate) time_limit: std::time::Duration,
 }
 
 impl Watcher {
-    /// Watches until stopped and gives what it saw.
+    /// Watches until stopped and returns the log.
     pub(crate) async fn run(self, progress: watch::Sender<Option<u64>>, stop: CancellationToken) -> WatchLog {
         let mut log = WatchLog { entries: Vec::new(), reached: self.revision, group: self.group };
-        let target =
-            Target { path: self.path.clone(), selector: self.group.map(selector), limit: self.limit };
+        let target = Target {
+            path: self.path.clone(),
+            selector: self.group.map(selector),
+            time_limit: self.time_limit,
+        };
         let recorder = &self.recorder;
-        let mut looked_for_since = recorder.now();
+        let mut connecting_since = recorder.now();
         let mut retries = Retries::default();
-        follow(&self.server, self.number, &target, Some(self.revision), &stop, |told| {
+        follow(&self.server, self.number, &target, Some(self.revision), &stop, |event| {
             let at = recorder.now();
-            match told {
-                Told::Begun => {
+            match event {
+                WatchEvent::Begun => {
                     retries = Retries::default();
-                    recorder.request(Operation::Watch, looked_for_since, Ok(()));
+                    recorder.request(Operation::Watch, connecting_since, Ok(()));
                     log.entries.push(WatchEntry::Resumed { at });
                     progress.send_replace(Some(log.reached));
                 }
-                Told::NotBegun(trouble) => {
-                    let trouble = retries.judged(trouble.clone());
-                    recorder.request(Operation::Watch, looked_for_since, Err(&trouble));
-                    looked_for_since = at;
+                WatchEvent::NotBegun(failure) => {
+                    let failure = retries.classify(failure.clone());
+                    recorder.request(Operation::Watch, connecting_since, Err(&failure));
+                    connecting_since = at;
                 }
-                Told::Put(read) => log.entries.extend(seen(at, read, Step::Put)),
-                Told::Deleted(read) => log.entries.extend(seen(at, read, |_| Step::Deleted)),
-                Told::Reached(revision) => {
+                WatchEvent::Put(read) => log.entries.extend(seen(at, read, Step::Put)),
+                WatchEvent::Deleted(read) => log.entries.extend(seen(at, read, |_| Step::Deleted)),
+                WatchEvent::Reached(revision) => {
                     log.reached = revision;
                     progress.send_replace(Some(revision));
                 }
-                Told::Broke(kind) => {
+                WatchEvent::Broke(kind) => {
                     log.entries.push(WatchEntry::Broke { at, kind });
-                    looked_for_since = at;
+                    connecting_since = at;
                 }
-                Told::Relisted { from, list } => {
+                WatchEvent::Relisted { from, list } => {
                     let to = list.metadata.revision();
                     log.entries.push(WatchEntry::Relisted { from, to });
                     log.reached = to;

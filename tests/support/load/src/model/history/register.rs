@@ -1,62 +1,60 @@
-//! One object: its one writer's writes in order, and what each read of it may show. The rules, and why they are enough, are told
-//! at `History`.
+//! The writes to one object, and the values that a read may return. `History` explains the rules.
 
 use std::collections::VecDeque;
 
-use crate::model::{Fate, Moment, Step};
+use crate::model::{Moment, Step, WriteResult};
 
-/// What a read is worth.
+/// The result of checking one read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It may show that. Perhaps it is the first to tell that a write without an answer was done.
-    Right { ambiguous_but_done: bool },
-    /// It shows this write, which was refused.
-    Refused(Step),
-    /// It shows less than this write, which was acknowledged before the read began.
-    LessThanAcknowledged(Step),
-    /// It shows less than this write, which was read before the read began.
-    LessThanRead(Step),
-    /// It shows what nobody has begun to write.
+    /// The read is valid. It may be the first evidence that an ambiguous write was applied.
+    Valid { ambiguous_but_applied: bool },
+    /// The read shows this rejected write.
+    Rejected(Step),
+    /// The read is older than this write, which was acknowledged before the read started.
+    OlderThanAcknowledged(Step),
+    /// The read is older than this write, which another read had already shown.
+    OlderThanRead(Step),
+    /// The read shows a value that no client has started to write.
     NeverWritten,
 }
 
 #[derive(Debug)]
 struct Write {
     step: Step,
-    /// None while it is on its way.
-    fate: Option<Fate>,
-    /// When its writer was told that it was done.
+    /// `None` while the write is in flight.
+    result: Option<WriteResult>,
+    /// When the writer received the acknowledgment.
     acknowledged: Option<Moment>,
-    /// When the first read ended that showed it.
+    /// When the first read that showed this write finished.
     read: Option<Moment>,
 }
 
-/// The writes of one object that a read may still show, in order. Before the first of all it is not there.
+/// The writes to one object that a read may still show, in order.
 #[derive(Debug, Default)]
 pub(super) struct Register {
     writes: VecDeque<Write>,
 }
 
 impl Register {
-    /// The next write.
     pub(super) fn begin(&mut self, step: Step) {
-        self.writes.push_back(Write { step, fate: None, acknowledged: None, read: None });
+        self.writes.push_back(Write { step, result: None, acknowledged: None, read: None });
     }
 
-    /// The fate of the last write; gives whether a read has shown it.
-    pub(super) fn end(&mut self, step: Step, fate: Fate, at: Moment) -> bool {
+    /// Records the result of the last write. Returns whether a read has already shown it.
+    pub(super) fn end(&mut self, step: Step, result: WriteResult, at: Moment) -> bool {
         let Some(write) = self.writes.back_mut().filter(|write| write.step == step) else { return false };
-        write.fate = Some(fate);
-        write.acknowledged = matches!(fate, Fate::Acknowledged(_)).then_some(at);
+        write.result = Some(result);
+        write.acknowledged = matches!(result, WriteResult::Acknowledged(_)).then_some(at);
         write.read.is_some()
     }
 
-    /// A read from `begun` to `at` shows the sequence number `found`, or that nothing is there.
+    /// Checks a read that ran from `begun` to `at`. `found` is `None` if the object was not found.
     pub(super) fn read(&mut self, found: Option<u32>, begun: Moment, at: Moment) -> Verdict {
         let acknowledged = self.last(begun, |write| write.acknowledged);
         let read = self.last(begun, |write| write.read);
         let index = match self.writes.iter().position(|write| write.step.state() == found) {
-            // It was there at no time that matters: this is the nothing before its creation.
+            // No write is known to precede the read, so this is the state before the creation.
             Some(_) if found.is_none() && acknowledged.is_none() && read.is_none() => None,
             None if found.is_some_and(|sequence| !self.has_forgotten(sequence)) => {
                 return Verdict::NeverWritten;
@@ -64,51 +62,53 @@ impl Register {
             index => index,
         };
         if let Some(index) = index
-            && self.writes[index].fate == Some(Fate::Refused)
+            && self.writes[index].result == Some(WriteResult::Rejected)
         {
-            return Verdict::Refused(self.writes[index].step);
+            return Verdict::Rejected(self.writes[index].step);
         }
-        // What came before all that is known is less than anything that is.
+        // `None` stands for a state before all retained writes, and sorts before every index.
         match (acknowledged, read) {
-            (Some(least), _) if index < Some(least) => Verdict::LessThanAcknowledged(self.writes[least].step),
-            (_, Some(least)) if index < Some(least) => Verdict::LessThanRead(self.writes[least].step),
-            _ => Verdict::Right { ambiguous_but_done: index.is_some_and(|index| self.show(index, at)) },
+            (Some(least), _) if index < Some(least) => {
+                Verdict::OlderThanAcknowledged(self.writes[least].step)
+            }
+            (_, Some(least)) if index < Some(least) => Verdict::OlderThanRead(self.writes[least].step),
+            _ => Verdict::Valid { ambiguous_but_applied: index.is_some_and(|index| self.show(index, at)) },
         }
     }
 
-    /// Forgets what no read may show that began at `horizon` or later.
+    /// Discards the writes that no read starting at `horizon` or later may show.
     pub(super) fn forget_before(&mut self, horizon: Moment) {
         let acknowledged = self.last(horizon, |write| write.acknowledged);
         self.writes.drain(..acknowledged.unwrap_or(0));
     }
 
-    /// Whether nothing but its deletion is left to be shown.
-    pub(super) fn is_gone_for_good(&self) -> bool {
+    /// Returns whether the deletion is the only state that a read may still show.
+    pub(super) fn is_deleted(&self) -> bool {
         self.writes.front().is_some_and(|write| write.step == Step::Deleted)
     }
 
-    /// How many writes are kept.
+    /// Returns the number of retained writes.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.writes.len()
     }
 
-    /// The last write of which something is known since before that moment.
+    /// Returns the index of the last write whose `known` time is before `moment`.
     fn last(&self, moment: Moment, known: impl Fn(&Write) -> Option<Moment>) -> Option<usize> {
         self.writes.iter().rposition(|write| known(write).is_some_and(|since| since < moment))
     }
 
-    /// Whether it is older than all that is kept.
+    /// Returns whether `sequence` is older than all retained writes.
     fn has_forgotten(&self, sequence: u32) -> bool {
         let first = self.writes.front().map(|write| write.step);
         sequence > 0 && first.is_some_and(|first| Step::Put(sequence) < first)
     }
 
-    /// Gives whether that is the first that is known of a write without an answer.
+    /// Marks a write as read. Returns whether this is the first evidence of an ambiguous write.
     fn show(&mut self, index: usize, at: Moment) -> bool {
         let write = &mut self.writes[index];
         let first = write.read.is_none();
         write.read.get_or_insert(at);
-        first && write.fate == Some(Fate::Ambiguous)
+        first && write.result == Some(WriteResult::Ambiguous)
     }
 }

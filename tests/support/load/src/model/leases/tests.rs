@@ -1,4 +1,4 @@
-//! Histories of leases, made up and generated: leaders that follow each other have no fault, two at once are found.
+//! Example and property tests of the lease analysis.
 
 use proptest::prelude::*;
 
@@ -6,7 +6,7 @@ use super::*;
 
 const BEGAN: Duration = Duration::from_secs(1_000);
 
-/// Holder, acquired, renewed: seconds of the run.
+/// `acquired` and `renewed` are seconds since the start of the run.
 fn view(holder: &str, acquired: u64, renewed: u64) -> LeaseView {
     LeaseView {
         at: Duration::from_secs(renewed),
@@ -14,26 +14,28 @@ fn view(holder: &str, acquired: u64, renewed: u64) -> LeaseView {
         acquired: BEGAN + Duration::from_secs(acquired),
         renewed: BEGAN + Duration::from_secs(renewed),
         term: Duration::from_secs(15),
-        after_a_gap: false,
+        after_relist: false,
     }
 }
 
 fn examine(views: &[LeaseView], seconds: u64) -> LeaseSummary {
-    examine_lease("some", views, BEGAN, BEGAN + Duration::from_secs(seconds), &Standstills::default())
+    examine_lease("some", views, BEGAN, BEGAN + Duration::from_secs(seconds), &Stalls::default())
 }
 
 #[test]
-fn a_standstill_is_taken_out_of_the_pause_in_which_it_was() {
+fn a_stall_is_subtracted_from_the_pause_that_it_overlaps() {
     let views = [view("a_1", 0, 2), view("a_1", 0, 9), view("a_1", 0, 13)];
-    let mut standstills = Standstills::default();
-    // Longer than the pause: the holder writes down when it began to renew.
-    standstills.note(Duration::from_secs(3), Duration::from_secs(10));
-    let summary = examine_lease("some", &views, BEGAN, BEGAN + Duration::from_secs(14), &standstills);
-    assert_eq!((summary.longest_pause, summary.longest_pause_without_standstills), (7.0, 3.0));
+    let mut stalls = Stalls::default();
+    // The stall outlasts the pause, because the holder writes the time at which the renewal
+    // started.
+    stalls.record(Duration::from_secs(3), Duration::from_secs(10));
+    let summary = examine_lease("some", &views, BEGAN, BEGAN + Duration::from_secs(14), &stalls);
+    // The first pause overlaps the stall for 6 s, of which at most 3 s are subtracted.
+    assert_eq!((summary.longest_pause, summary.longest_pause_without_stalls), (7.0, 4.0));
 }
 
 #[test]
-fn a_lease_that_is_cleared_and_taken_is_one_change_and_a_short_pause() {
+fn a_handover_is_one_change_and_a_short_pause() {
     let summary = examine(
         &[view("a_1", 0, 1), view("a_1", 0, 3), view("", 0, 4), view("b_2", 6, 6), view("b_2", 6, 7)],
         8,
@@ -45,57 +47,57 @@ fn a_lease_that_is_cleared_and_taken_is_one_change_and_a_short_pause() {
 }
 
 #[test]
-fn a_lease_that_ran_out_may_be_taken() {
+fn an_expired_lease_may_be_taken() {
     let summary = examine(&[view("a_1", 0, 1), view("b_2", 16, 16)], 17);
     assert_eq!((summary.longest_pause, summary.two_leaders.len()), (15.0, 0));
 }
 
 #[test]
-fn a_lease_that_is_taken_from_a_living_holder_is_found() {
+fn finds_a_lease_taken_from_a_live_holder() {
     let summary = examine(&[view("a_1", 0, 1), view("b_2", 15, 15)], 16);
     assert_eq!(summary.two_leaders, ["15 s: b_2 took it from a_1, which still held it"]);
 }
 
 #[test]
-fn a_holder_that_renews_what_was_taken_from_it_is_found() {
+fn finds_a_holder_that_renews_a_lost_lease() {
     let summary =
         examine(&[view("a_1", 0, 1), view("b_2", 16, 16), view("", 17, 17), view("a_1", 0, 18)], 19);
     assert_eq!(summary.two_leaders, ["18 s: a_1 renewed it after it was taken"]);
 }
 
 #[test]
-fn a_holder_that_was_cleared_and_is_there_again_was_alive() {
-    let told = ["3 s: a_1 was alive when its lease was cleared, and is there again"];
-    // It did not notice; it did, and took it anew; somebody else had it meanwhile.
+fn finds_a_holder_that_reappears_after_a_release() {
+    let reported = ["3 s: a_1 reappeared after its lease was released"];
+    // The holder renews, acquires the lease again, or acquires it after another holder.
     let unaware = [view("a_1", 0, 1), view("", 2, 2), view("a_1", 0, 3), view("a_1", 0, 5)];
-    assert_eq!(examine(&unaware, 6).two_leaders, told);
+    assert_eq!(examine(&unaware, 6).two_leaders, reported);
     let again = [view("a_1", 0, 1), view("", 2, 2), view("a_1", 3, 3), view("a_1", 3, 5)];
-    assert_eq!(examine(&again, 6).two_leaders, told);
+    assert_eq!(examine(&again, 6).two_leaders, reported);
     let later = [view("a_1", 0, 1), view("", 2, 2), view("b_2", 2, 2), view("", 3, 3), view("a_1", 3, 3)];
-    assert_eq!(examine(&later, 4).two_leaders, told);
+    assert_eq!(examine(&later, 4).two_leaders, reported);
 }
 
 #[test]
-fn what_was_not_seen_excuses_a_lease_that_is_taken_early_and_no_holder_that_takes_it_twice() {
-    let unseen = |view| LeaseView { after_a_gap: true, ..view };
+fn missed_events_excuse_an_early_takeover_but_not_a_repeated_acquisition() {
+    let unseen = |view| LeaseView { after_relist: true, ..view };
     let taken = [view("a_1", 0, 1), unseen(view("b_2", 3, 3)), view("b_2", 3, 5)];
     assert_eq!(examine(&taken, 6).two_leaders, [""; 0]);
     let again = [view("a_1", 0, 1), unseen(view("a_1", 3, 3))];
     assert_eq!(
         examine(&again, 4).two_leaders,
-        ["3 s: a_1 was alive when its lease was cleared or taken, and took it again"]
+        ["3 s: a_1 acquired the lease again after it was released or taken"]
     );
 }
 
 #[test]
-fn silence_to_the_end_is_a_pause() {
+fn a_pause_can_last_until_the_end_of_the_run() {
     let pause = |views: &[LeaseView]| Duration::from_secs_f64(examine(views, 31).longest_pause);
     assert_eq!(pause(&[view("a_1", 0, 1)]), Duration::from_secs(30));
     assert_eq!(pause(&[]), Duration::from_secs(31));
 }
 
-/// Holders that come and go as client-go's do: each renews every two seconds; then it is cleared, by itself or when it is
-/// dead, or silent until its term is over. Every process has a name of its own.
+/// Generates holders that behave like client-go. Each has a unique identity and renews every two
+/// seconds. Its lease is then released or expires.
 fn history() -> impl Strategy<Value = Vec<LeaseView>> {
     let tenure = (1_u64..20, any::<bool>(), 0_u64..30);
     prop::collection::vec(tenure, 2..8).prop_map(|tenures| {
@@ -118,40 +120,40 @@ fn history() -> impl Strategy<Value = Vec<LeaseView>> {
     })
 }
 
-/// Of the run.
-fn seconds(since_1970: Duration) -> u64 {
-    since_1970.as_secs() - BEGAN.as_secs()
+/// Converts Unix time to seconds since the start of the run.
+fn seconds(unix_time: Duration) -> u64 {
+    unix_time.as_secs() - BEGAN.as_secs()
 }
 
 fn two_leaders(views: &[LeaseView]) -> Vec<String> {
     examine(views, 1_000).two_leaders
 }
 
-/// Where one view is followed by another holder's, or by nobody's.
+/// Returns the indexes at which the holder changes.
 fn ends(views: &[LeaseView]) -> Vec<usize> {
     (1..views.len()).filter(|next| views[*next].holder != views[next - 1].holder).collect()
 }
 
 proptest! {
     #[test]
-    fn leaders_that_follow_each_other_have_no_fault(
+    fn accepts_successive_leaders(
         views in history(),
         from in any::<prop::sample::Index>(),
         unseen in 0_usize..6,
     ) {
         prop_assert_eq!(two_leaders(&views), [""; 0]);
-        // Nor when a part of it was not seen.
+        // Missed events do not change the result.
         let from = from.index(views.len());
         let mut views = views;
         views.drain(from..(from + unseen).min(views.len()));
         if let Some(view) = views.get_mut(from) {
-            view.after_a_gap = true;
+            view.after_relist = true;
         }
         prop_assert_eq!(two_leaders(&views), [""; 0]);
     }
 
     #[test]
-    fn a_holder_that_is_back_is_found(
+    fn finds_a_holder_that_returns(
         views in history(),
         victim in any::<prop::sample::Index>(),
         later in any::<prop::sample::Index>(),
@@ -162,12 +164,12 @@ proptest! {
         let end = ends[victim.index(ends.len())];
         let holder = views[end - 1].clone();
         prop_assume!(!holder.holder.is_empty());
-        // After some of what followed.
+        // The holder returns after some of the later events.
         let at = end + 1 + later.index(views.len() - end);
         let mut views = views;
         let now = seconds(views[at - 1].renewed);
         let was_cleared = views[end].holder.is_empty();
-        // Who finds its lease expired, and takes it back, was not wronged.
+        // Acquiring an expired lease again is legitimate.
         let acquired = if notices && was_cleared { now } else { seconds(holder.acquired) };
         views.insert(at, view(&holder.holder, acquired, now));
         views.truncate(at + 1);
@@ -175,7 +177,7 @@ proptest! {
     }
 
     #[test]
-    fn a_lease_that_is_taken_early_is_found(views in history(), early in 1_u64..15) {
+    fn finds_a_lease_taken_before_it_expires(views in history(), early in 1_u64..15) {
         let mut views = views;
         let taken = |next: &usize| !views[*next - 1].holder.is_empty() && !views[*next].holder.is_empty();
         let Some(next) = ends(&views).into_iter().find(taken) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! Generated histories, watched without and with one injected fault each: the checker finds that fault and nothing else.
+//! Property tests of the watch checker: it finds exactly the fault that was injected.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ fn millis(number: u64) -> Duration {
     Duration::from_millis(number)
 }
 
-/// Acknowledged changes with rising revisions that other writers' revisions lie between; deletions without theirs.
+/// Generates acknowledged changes with increasing, non-contiguous revisions. Deletes return none.
 fn history() -> impl Strategy<Value = Vec<(u64, Attempt)>> {
     prop::collection::vec((0_u64..4, any::<bool>(), 1_u64..5), 2..60).prop_map(|steps| {
         let mut state: BTreeMap<u64, (u64, u32)> = BTreeMap::new();
@@ -30,14 +30,14 @@ fn history() -> impl Strategy<Value = Vec<(u64, Attempt)>> {
                 state.insert(writer, (object, sequence + 1));
                 Step::Put(sequence + 1)
             };
-            let told = (step != Step::Deleted).then_some(revision);
+            let reported = (step != Step::Deleted).then_some(revision);
             history.push((
                 revision,
                 Attempt {
                     change: Change { object, step },
                     begun: millis(revision * 10),
                     ended: millis(revision * 10 + 5),
-                    fate: Fate::Acknowledged(told),
+                    result: WriteResult::Acknowledged(reported),
                 },
             ));
         }
@@ -66,22 +66,22 @@ fn examine(logs: &[WatchLog], history: &[(u64, Attempt)]) -> WatchSummary {
     examine_watches(logs, &attempts, last(history), millis(100_000))
 }
 
-/// Missed, doubled, out of order, made up, behind.
+/// Counts violations: missed, duplicate, out of order, unexpected, behind.
 fn faults(summary: &WatchSummary) -> [usize; 5] {
     [
         summary.missed.len(),
-        summary.doubled.len(),
+        summary.duplicate.len(),
         summary.out_of_order.len(),
-        summary.made_up.len(),
+        summary.unexpected.len(),
         summary.behind as usize,
     ]
 }
 
 proptest! {
     #[test]
-    fn a_faultless_watch_has_no_fault(history in history(), cut in any::<prop::sample::Index>()) {
+    fn accepts_a_correct_watch(history in history(), cut in any::<prop::sample::Index>()) {
         let mut broken = watch(&history);
-        // Its stream broke somewhere and went on where it was.
+        // The stream breaks once and resumes at the same revision.
         let at = cut.index(history.len());
         broken.entries.insert(at, WatchEntry::Resumed { at: millis(900) });
         broken.entries.insert(at, WatchEntry::Broke { at: millis(400), kind: "ended".to_owned() });
@@ -93,7 +93,7 @@ proptest! {
     }
 
     #[test]
-    fn an_event_that_is_left_out_is_missed(history in history(), victim in any::<prop::sample::Index>()) {
+    fn finds_a_missed_event(history in history(), victim in any::<prop::sample::Index>()) {
         let mut log = watch(&history);
         log.entries.remove(victim.index(history.len()));
         prop_assert_eq!(faults(&examine(&[log.clone()], &history)), [1, 0, 0, 0, 0]);
@@ -101,7 +101,7 @@ proptest! {
     }
 
     #[test]
-    fn an_event_that_comes_again_is_doubled(
+    fn finds_a_duplicate_event(
         history in history(),
         victim in any::<prop::sample::Index>(),
         later in any::<prop::sample::Index>(),
@@ -114,7 +114,7 @@ proptest! {
     }
 
     #[test]
-    fn two_events_that_change_places_are_out_of_order(history in history(), victim in any::<prop::sample::Index>()) {
+    fn finds_swapped_events(history in history(), victim in any::<prop::sample::Index>()) {
         let mut log = watch(&history);
         let at = victim.index(history.len() - 1);
         log.entries.swap(at, at + 1);
@@ -122,7 +122,7 @@ proptest! {
     }
 
     #[test]
-    fn an_event_that_nobody_caused_is_made_up(history in history()) {
+    fn finds_an_event_without_a_write(history in history()) {
         let mut log = watch(&history);
         let change = Change { object: 9, step: Step::Put(1) };
         let entry = WatchEntry::Seen { at: millis(1), revision: last(&history) + 1, change };
@@ -131,7 +131,7 @@ proptest! {
     }
 
     #[test]
-    fn what_a_list_took_the_place_of_is_not_missed(
+    fn events_skipped_by_a_relist_are_not_missed(
         history in history(),
         from in any::<prop::sample::Index>(),
         length in any::<prop::sample::Index>(),
@@ -143,12 +143,12 @@ proptest! {
         let relisted = WatchEntry::Relisted { from: before, to: history[end - 1].0 };
         log.entries.splice(first..end, [relisted]);
         let summary = examine(&[watch(&history), log], &history);
-        // Nothing is demanded of that time, so that it was there must be told.
+        // The skipped events are not checked, so the relist itself must be reported.
         prop_assert_eq!((faults(&summary), summary.relists), ([0; 5], 1));
     }
 
     #[test]
-    fn a_watch_that_stands_still_is_behind_and_misses_nothing(
+    fn a_stuck_watch_is_behind_and_misses_nothing(
         history in history(),
         from in any::<prop::sample::Index>(),
     ) {
@@ -162,9 +162,9 @@ proptest! {
 }
 
 #[test]
-fn a_write_without_an_answer_that_one_watch_shows_must_be_shown_by_all() {
+fn an_ambiguous_write_delivered_by_one_watch_must_be_delivered_by_all() {
     let change = Change { object: 1, step: Step::Put(1) };
-    let attempt = Attempt { change, begun: millis(0), ended: millis(10), fate: Fate::Ambiguous };
+    let attempt = Attempt { change, begun: millis(0), ended: millis(10), result: WriteResult::Ambiguous };
     let seen = WatchLog {
         entries: vec![WatchEntry::Seen { at: millis(5), revision: 7, change }],
         reached: 8,
@@ -177,9 +177,9 @@ fn a_write_without_an_answer_that_one_watch_shows_must_be_shown_by_all() {
 }
 
 #[test]
-fn a_refused_write_that_a_watch_shows_is_made_up() {
+fn an_event_for_a_rejected_write_is_unexpected() {
     let change = Change { object: 1, step: Step::Put(1) };
-    let attempt = Attempt { change, begun: millis(0), ended: millis(10), fate: Fate::Refused };
+    let attempt = Attempt { change, begun: millis(0), ended: millis(10), result: WriteResult::Rejected };
     let log = WatchLog {
         entries: vec![WatchEntry::Seen { at: millis(5), revision: 7, change }],
         reached: 7,
@@ -189,7 +189,7 @@ fn a_refused_write_that_a_watch_shows_is_made_up() {
 }
 
 #[test]
-fn breaks_are_counted_in_the_second_that_holds_most_of_them_wherever_it_begins() {
+fn breaks_are_counted_in_a_sliding_window() {
     let log = |at: &[u64]| WatchLog {
         entries: at
             .iter()
@@ -200,29 +200,29 @@ fn breaks_are_counted_in_the_second_that_holds_most_of_them_wherever_it_begins()
     };
     let most = |logs: &[WatchLog]| examine_watches(logs, &[], 1, millis(9_000)).most_breaks_in_one_second;
     assert_eq!(most(&[log(&[]), log(&[])]), 0);
-    // Two in the second from 0, two in that from 1, three in the one between them.
+    // The windows from 0 s and from 1 s hold two breaks each. The window from 0.7 s holds three.
     assert_eq!(most(&[log(&[100, 1_500]), log(&[700, 1_690]), log(&[5_000])]), 3);
     assert_eq!(most(&[log(&[0, 1_000, 2_000])]), 1);
 }
 
 #[test]
-fn a_watch_of_one_group_must_show_all_of_it_and_nothing_else() {
+fn a_selective_watch_must_deliver_exactly_its_group() {
     let change = |object| Change { object, step: Step::Put(1) };
     let objects = [3, 4, 3 + GROUPS];
     let attempt = |object| Attempt {
         change: change(object),
-        fate: Fate::Acknowledged(Some(object)),
+        result: WriteResult::Acknowledged(Some(object)),
         begun: millis(0),
         ended: millis(1),
     };
-    let missed_and_made_up = |shown: &[u64]| {
+    let missed_and_unexpected = |shown: &[u64]| {
         let seen =
             |object: &u64| WatchEntry::Seen { at: millis(2), revision: *object, change: change(*object) };
         let log = WatchLog { entries: shown.iter().map(seen).collect(), reached: 99, group: Some(3) };
         let summary = examine_watches(&[log], &objects.map(attempt), 99, millis(3));
-        (summary.missed.len(), summary.made_up.len())
+        (summary.missed.len(), summary.unexpected.len())
     };
-    assert_eq!(missed_and_made_up(&[3, 3 + GROUPS]), (0, 0));
-    assert_eq!(missed_and_made_up(&[3]), (1, 0));
-    assert_eq!(missed_and_made_up(&objects), (0, 1));
+    assert_eq!(missed_and_unexpected(&[3, 3 + GROUPS]), (0, 0));
+    assert_eq!(missed_and_unexpected(&[3]), (1, 0));
+    assert_eq!(missed_and_unexpected(&objects), (0, 1));
 }

@@ -1,5 +1,6 @@
-//! Asks controllers every second to do something that they do at once, and watches when it is done.
-//! Refuses to measure the API: while that is away, nothing is asked.
+//! Creates a probe object for a controller every second, and watches for the controller's response.
+//!
+//! A wait starts only after the creation succeeds, so failed creations do not count.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,22 +15,22 @@ use super::connection::Connection;
 use super::numbered_object::Read;
 use super::recorder::Recorder;
 use super::server::Server;
-use super::watch_stream::{Target, Told, follow};
+use super::watch_stream::{Target, WatchEvent, follow};
 
-const EVERY: Duration = Duration::from_secs(1);
-const NAME_PREFIX: &str = "chore-";
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const NAME_PREFIX: &str = "probe-";
 
-/// What a controller is asked to do.
+/// The kind of object that a controller must process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Chore {
-    /// kube-controller-manager: to see to a new Deployment, which wants no Pods.
+pub(crate) enum ProbeObject {
+    /// A Deployment with zero replicas, for which kube-controller-manager writes a status.
     Deployment,
-    /// kube-scheduler: to say that a Pod fits on no node, as this one does nowhere.
+    /// A Pod that fits on no node, which kube-scheduler marks as unschedulable.
     Pod,
 }
 
-impl Chore {
-    /// That of whoever holds this lease, if there is one for it.
+impl ProbeObject {
+    /// Returns the probe object for the holder of `lease`, if there is one.
     pub(crate) fn of(lease: &str) -> Option<Self> {
         match lease {
             "kube-controller-manager" => Some(Self::Deployment),
@@ -47,9 +48,9 @@ impl Chore {
 
     fn body(self, number: u64) -> Bytes {
         let name = format!("{NAME_PREFIX}{number}");
-        let labels = json!({ "chore": name });
+        let labels = json!({ "probe": name });
         let pod = json!({
-            "nodeSelector": { "chore": "no-node-has-this" },
+            "nodeSelector": { "probe": "no-node-has-this" },
             "containers": [{ "name": "none", "image": "none" }],
         });
         let (version, kind, spec) = match self {
@@ -66,7 +67,7 @@ impl Chore {
         Bytes::from(object.to_string())
     }
 
-    /// Whether the controller has seen to it: only it writes this.
+    /// Returns whether the object has a field that only the controller writes.
     fn is_done(self, read: &Read) -> bool {
         match self {
             Self::Deployment => {
@@ -84,71 +85,75 @@ fn number_of(read: &Read) -> Option<u64> {
     read.metadata.name.strip_prefix(NAME_PREFIX)?.parse().ok()
 }
 
-/// Whoever asks, and where.
-pub(crate) struct Taskmaster {
+/// Probes one controller.
+pub(crate) struct ControllerProbe {
     pub(crate) server: Server,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) namespace: String,
-    /// The lease's, which is the controller's.
+    /// The name of the controller and of its lease.
     pub(crate) name: String,
-    pub(crate) chore: Chore,
-    /// What a single request may take.
-    pub(crate) limit: Duration,
+    pub(crate) object_kind: ProbeObject,
+    /// The timeout of one request.
+    pub(crate) time_limit: Duration,
 }
 
-impl Taskmaster {
-    /// Asks until told to, and watches until `watching` ends: what was asked last is done a little later.
-    pub(crate) async fn run(self, asking: CancellationToken, watching: CancellationToken) {
-        let ask = asking.run_until_cancelled(self.ask());
-        tokio::join!(ask, self.watch(&watching));
+impl ControllerProbe {
+    /// Creates objects until `creating` is canceled, and watches them until `watching` is canceled.
+    pub(crate) async fn run(self, creating: CancellationToken, watching: CancellationToken) {
+        let send = creating.run_until_cancelled(self.send());
+        tokio::join!(send, self.watch(&watching));
     }
 
-    async fn ask(&self) {
-        let path = self.chore.path(&self.namespace);
-        let mut every = interval(EVERY);
+    async fn send(&self) {
+        let path = self.object_kind.path(&self.namespace);
+        let mut every = interval(PROBE_INTERVAL);
         every.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut connection: Option<Connection> = None;
-        let (mut turn, mut number, mut oldest) = (0, 0, 0);
+        let (mut attempt_number, mut number, mut oldest) = (0, 0, 0);
         loop {
             every.tick().await;
-            connection = connection.filter(|it| !it.is_closed() && !self.server.is_of_before(it));
+            connection = connection.filter(|it| !it.is_closed() && !self.server.has_stale_credentials(it));
             if connection.is_none() {
-                turn += 1;
-                connection = self.server.connect(turn).await.ok();
+                attempt_number += 1;
+                connection = self.server.connect(attempt_number).await.ok();
             }
             let Some(open) = &mut connection else { continue };
-            match open.ask(Method::POST, &path, Some(self.chore.body(number)), self.limit).await {
+            match open.send(Method::POST, &path, Some(self.object_kind.body(number)), self.time_limit).await {
                 Ok(_) => {}
-                // It was made the time before, when nobody said so.
-                Err(trouble) if trouble.status == Some(409) => {}
-                Err(_asked_again) => {
+                // The previous attempt created the object, but its response was lost.
+                Err(failure) if failure.status == Some(409) => {}
+                Err(_retried_next_tick) => {
                     connection = None;
                     continue;
                 }
             }
             let at = self.recorder.now();
-            self.work(|work| work.asked(number, at));
+            self.work(|work| work.requested(number, at));
             number += 1;
-            // What is done is in nobody's way for long.
+            // Delete processed objects, so that they do not accumulate.
             while oldest < number && self.work(|work| work.is_done(oldest)) {
                 let gone = format!("{path}/{NAME_PREFIX}{oldest}");
-                let _goes_with_the_namespace = open.ask(Method::DELETE, &gone, None, self.limit).await;
+                let _goes_with_the_namespace = open.send(Method::DELETE, &gone, None, self.time_limit).await;
                 oldest += 1;
             }
         }
     }
 
     async fn watch(&self, stop: &CancellationToken) {
-        let target = Target { path: self.chore.path(&self.namespace), selector: None, limit: self.limit };
+        let target = Target {
+            path: self.object_kind.path(&self.namespace),
+            selector: None,
+            time_limit: self.time_limit,
+        };
         let seen = |read: &Read| {
-            if let Some(number) = number_of(read).filter(|_| self.chore.is_done(read)) {
+            if let Some(number) = number_of(read).filter(|_| self.object_kind.is_done(read)) {
                 let at = self.recorder.now();
                 self.work(|work| work.done(number, at));
             }
         };
-        follow(&self.server, 0, &target, None, stop, |told| match told {
-            Told::Put(read) => seen(read),
-            Told::Relisted { list, .. } => list.items.iter().for_each(seen),
+        follow(&self.server, 0, &target, None, stop, |event| match event {
+            WatchEvent::Put(read) => seen(read),
+            WatchEvent::Relisted { list, .. } => list.items.iter().for_each(seen),
             _ => {}
         })
         .await;
@@ -163,20 +168,20 @@ impl Taskmaster {
 mod tests {
     use super::*;
 
-    fn read(chore: Chore, status: &serde_json::Value) -> Read {
-        let mut object: serde_json::Value = serde_json::from_slice(&chore.body(7)).unwrap();
+    fn read(object_kind: ProbeObject, status: &serde_json::Value) -> Read {
+        let mut object: serde_json::Value = serde_json::from_slice(&object_kind.body(7)).unwrap();
         object["status"] = status.clone();
         serde_json::from_value(object).unwrap()
     }
 
     #[test]
-    fn done_is_what_the_controller_has_written() {
+    fn an_object_is_done_once_its_controller_has_written_to_it() {
         let new = json!({});
-        assert!(!Chore::Deployment.is_done(&read(Chore::Deployment, &new)));
-        assert!(!Chore::Pod.is_done(&read(Chore::Pod, &json!({ "phase": "Pending" }))));
-        let seen = read(Chore::Deployment, &json!({ "observedGeneration": 1 }));
-        assert_eq!((Chore::Deployment.is_done(&seen), number_of(&seen)), (true, Some(7)));
+        assert!(!ProbeObject::Deployment.is_done(&read(ProbeObject::Deployment, &new)));
+        assert!(!ProbeObject::Pod.is_done(&read(ProbeObject::Pod, &json!({ "phase": "Pending" }))));
+        let seen = read(ProbeObject::Deployment, &json!({ "observedGeneration": 1 }));
+        assert_eq!((ProbeObject::Deployment.is_done(&seen), number_of(&seen)), (true, Some(7)));
         let refused = json!({ "conditions": [{ "type": "PodScheduled", "status": "False" }] });
-        assert!(Chore::Pod.is_done(&read(Chore::Pod, &refused)));
+        assert!(ProbeObject::Pod.is_done(&read(ProbeObject::Pod, &refused)));
     }
 }
