@@ -1,22 +1,21 @@
-//! helm as the tenant runs it.
-//! Refuses to hide what helm says: a failed expectation prints all of it.
+//! Runs Helm with a tenant's kubeconfig.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_process::{ChildEnding, Spawn, capture};
+use base_process::{ChildExit, Spawn, capture};
 use tokio::time::Instant;
 
-/// The chart under test, from this checkout.
+/// Returns the path of the chart under test.
 #[must_use]
 pub fn chart() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../charts/hosted-control-plane")
 }
 
-/// What a command said and how it ended.
+/// The result of a Helm command.
 #[derive(Debug)]
-pub struct Told {
-    /// Whether it ended with 0.
+pub struct HelmOutput {
+    /// Whether it exited with code 0.
     pub succeeded: bool,
     /// Its standard output.
     pub output: String,
@@ -26,7 +25,7 @@ pub struct Told {
     pub took: Duration,
 }
 
-/// One of the helm binaries with one kubeconfig.
+/// A Helm binary with a kubeconfig.
 pub struct Helm {
     binary: PathBuf,
     kubeconfig: PathBuf,
@@ -34,7 +33,7 @@ pub struct Helm {
 }
 
 impl Helm {
-    /// `binary` acts with `kubeconfig`; its caches go into a directory of its own.
+    /// Creates a runner with its own cache and configuration directory.
     #[must_use]
     pub fn new(binary: impl Into<PathBuf>, kubeconfig: &Path) -> Self {
         Self {
@@ -44,12 +43,11 @@ impl Helm {
         }
     }
 
-    /// Runs helm; `limit` is how long it may take before that is a failed test.
-    pub async fn run(&self, arguments: &[impl AsRef<str>], limit: Duration) -> Told {
-        let began = Instant::now();
-        let mut spawn = Spawn::new(self.binary.clone())
-            .arguments(arguments.iter().map(AsRef::as_ref))
-            .from_thread_that_outlives_it();
+    /// Runs Helm. Panics if it takes longer than `timeout`.
+    pub async fn run(&self, arguments: &[impl AsRef<str>], timeout: Duration) -> HelmOutput {
+        let started = Instant::now();
+        let mut spawn =
+            Spawn::new(self.binary.clone()).arguments(arguments.iter().map(AsRef::as_ref)).allow_any_thread();
         for (name, value) in [
             ("KUBECONFIG", self.kubeconfig.as_path()),
             ("HELM_CACHE_HOME", self.directory.path()),
@@ -58,20 +56,20 @@ impl Helm {
         ] {
             spawn = spawn.environment(name, value);
         }
-        let captured = capture(&spawn, limit).await.expect("helm ends in time");
-        Told {
-            succeeded: captured.ending == ChildEnding::Exited(0),
+        let captured = capture(&spawn, timeout).await.expect("helm exits before the timeout");
+        HelmOutput {
+            succeeded: captured.ending == ChildExit::Exited(0),
             output: String::from_utf8_lossy(&captured.stdout).into_owned(),
             errors: String::from_utf8_lossy(&captured.stderr).into_owned(),
-            took: began.elapsed(),
+            took: started.elapsed(),
         }
     }
 
-    /// Runs helm and panics with what it said if it fails.
-    pub async fn succeeds(&self, arguments: &[impl AsRef<str>], limit: Duration) -> Told {
-        let told = self.run(arguments, limit).await;
+    /// Runs Helm. Panics with its output if it fails.
+    pub async fn succeeds(&self, arguments: &[impl AsRef<str>], timeout: Duration) -> HelmOutput {
+        let result = self.run(arguments, timeout).await;
         let line: Vec<&str> = arguments.iter().map(AsRef::as_ref).collect();
-        assert!(told.succeeded, "helm {}: {}{}", line.join(" "), told.output, told.errors);
-        told
+        assert!(result.succeeded, "helm {}: {}{}", line.join(" "), result.output, result.errors);
+        result
     }
 }

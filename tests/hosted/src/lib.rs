@@ -1,40 +1,47 @@
-//! What the tests of the chart share: a tenant who may do nothing but administer one namespace, releases that he installs,
-//! and looks at what they become. Refuses fakes: kubelets, containerd, kube-proxy, CNI and helm are the real ones.
+//! Shared code of the `hosted` suite and the benchmarks.
+//!
+//! A tenant with the `admin` role in one namespace installs the chart on a management cluster.
+//! The kubelets, containerd, kube-proxy, the CNI plugins and Helm are real.
 #![allow(
     clippy::expect_used,
     clippy::panic,
     clippy::print_stdout,
     clippy::unwrap_used,
     clippy::missing_panics_doc,
-    reason = "test code: a broken expectation is a failed test, and measurements are printed"
+    reason = "test code panics on failure and prints measurements"
 )]
 
-mod bad_network;
+pub mod fault_plan;
+
+mod api;
+mod control_plane;
 mod helm;
-mod hosted;
 mod load;
 mod network;
+mod packet_loss;
 mod pods;
 mod release;
-mod replaced;
-mod scene;
-mod stage;
+mod rotation;
+mod setup;
 mod status;
 mod tenant;
-mod three_nodes;
+mod test_nodes;
 mod upgrade;
 
-pub use bad_network::BadNetwork;
-pub use helm::{Helm, Told, chart};
-pub use hosted::{Hosted, Place};
-pub use load::{Load, leader_killed, leadership_moved, nobody_waited, nothing_failed, nothing_noticed};
-pub use network::NodeNetwork;
+pub use api::{HostedApi, Location};
+pub use control_plane::{COMPONENTS, HostedControlPlane, node_of};
+pub use helm::{Helm, HelmOutput, chart};
+pub use load::{
+    Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
+    assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
+};
+pub use network::NetworkNamespace;
+pub use packet_loss::PacketLoss;
 pub use pods::{PodView, pod_view, pod_views};
 pub use release::Release;
-pub use replaced::{key_in_use, make_secrets, read_secrets, until_replaced, value_to_raise};
-pub use scene::{COMPONENTS, Scene, node_of};
-pub use stage::{Stage, helm_3_binary, helm_binary, older_clusters};
+pub use rotation::{create_secrets, current_key, read_secrets, rotation_value, until_rotated};
+pub use setup::{with_release, with_release_on};
 pub use status::{Status, StatusRow};
 pub use tenant::Tenant;
-pub use three_nodes::{on_stage, on_three_nodes};
+pub use test_nodes::{TestNodes, helm_3_binary, helm_binary, older_clusters};
 pub use upgrade::{Upgrade, etcd_version, kubernetes_version, series};

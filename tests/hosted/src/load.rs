@@ -1,5 +1,4 @@
-//! Clients of a hosted control plane while it is hurt: `disruption`'s load and checker, at home in a node's network.
-//! Refuses what must never happen, where it is asked to: a lost write, a missed event, a second leader.
+//! Runs `test-load` in a node's network namespace, and asserts on the disruption that it observes.
 
 use std::time::Duration;
 
@@ -7,106 +6,123 @@ use management_cluster::ManagementCluster;
 use test_harness::eventually;
 use test_load::{Disruption, Report, Settings, WorkSummary};
 
-use crate::hosted::Hosted;
-use crate::network::NodeNetwork;
+use crate::api::HostedApi;
+use crate::network::NetworkNamespace;
 
-/// Successes that show that clients are at work.
-const AT_WORK: u64 = 30;
-/// Clients give up a silent connection after 8 s and a request after 10 s.
-const AT_WORK_LIMIT: Duration = Duration::from_secs(60);
+/// The number of successful requests that counts as progress.
+const PROGRESS_REQUESTS: u64 = 30;
+/// Clients time out an unresponsive connection after 8 s, and a request after 10 s.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A lease that nobody hands on is free after 15 s, and a standby of plain Pods looks every 4.4 s at the latest.
-const LEASE_RUNS_OUT: Duration = Duration::from_secs(20);
+/// A lease expires after 15 s, and an unsupervised standby polls it at least every 4.4 s.
+const LEASE_EXPIRY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Longer than any change takes, whatever befalls it: clients that went home before could not tell of its end.
-const LONGEST: Duration = Duration::from_secs(3600);
+/// Longer than any change takes with any fault, so that the load covers the whole change.
+const MAX_LOAD_DURATION: Duration = Duration::from_secs(3600);
 
-/// Seconds without a renewal of a controller's lease. Two processors run three nodes, two control planes and the clients: 1.1 to
-/// 2.9 were measured where a lease is handed over, 3.7 once with eight times the load. A renewal that etcd drops takes 6 and more,
-/// a lease that runs out 13 and more. As with gaps, what the machine stood still itself does not count.
-const LONGEST_PAUSE: f64 = 5.0;
-/// Seconds without a read, or without a write, that succeeds. 1.1 at most were measured; an election of etcd, which somebody
-/// notices, takes up to two. Who waits for longer has lost a connection without being told.
-const LONGEST_GAP: f64 = 3.0;
-/// Failed writes for each time that leadership of etcd moves (issue 5).
-const FAILED_WRITES: u64 = 2;
+/// The longest allowed time without a renewal of a controller's lease, excluding stalls.
+///
+/// On two CPUs, a handover took 1.1 to 2.9 s, and once 3.7 s under eight times the load. A renewal
+/// that etcd drops takes at least 6 s, and an expired lease at least 13 s.
+const MAX_PAUSE_SECONDS: f64 = 5.0;
+/// The longest allowed time until a controller processes a new object, excluding stalls.
+///
+/// The slowest documented case takes 7.2 s (both controllers rolled), or 12.2 s on a machine that
+/// is 1.7 times slower. An expired lease takes at least 13 s, plus 1.6 s to fill the caches.
+const MAX_CONTROLLER_WAIT_SECONDS: f64 = 12.5;
+/// The longest allowed time without a successful read or write, excluding stalls.
+///
+/// The longest measured gap was 1.1 s, and an etcd election takes up to 2 s. A longer gap means
+/// that a connection was lost silently.
+const MAX_GAP_SECONDS: f64 = 3.0;
+/// The failed writes allowed per etcd leadership transfer (issue 5).
+const FAILED_WRITES_PER_TRANSFER: u64 = 2;
+/// The failed writes allowed when etcd is scaled down to one member.
+///
+/// The last member to leave is removed while it runs, which fails the writes in flight to it. At 50
+/// writes/s, that failed 2 writes. The worst of seven runs with an extra leadership transfer failed
+/// 5.
+const FAILED_WRITES_SCALING_TO_ONE: u64 = 5;
 
-/// Load that goes on until it is [ended](Self::end).
+/// Load that runs until [`Self::finish`] or [`Self::report`] is called.
 pub struct Load {
-    /// Before what runs in it: dropped in this order.
-    network: NodeNetwork,
+    /// Declared first, so that the runtime is dropped before the run.
+    network: NetworkNamespace,
     run: Option<Disruption>,
 }
 
 impl Load {
-    /// Starts on a node, through the Service, what tests can have beside everything else; returns when clients are at work.
-    pub async fn start(cluster: &ManagementCluster, node: u8, hosted: &Hosted<'_>) -> Self {
+    /// Starts a light load from `node` through the Service. Returns once requests succeed.
+    pub async fn start(cluster: &ManagementCluster, node: u8, hosted: &HostedApi<'_>) -> Self {
         let light = Settings {
             clients: 4,
             fresh_clients: 1,
             rate: 25.0,
             watches: 5,
-            duration: LONGEST,
+            duration: MAX_LOAD_DURATION,
             ..Settings::light(hosted.kubeconfig())
         };
-        Self::start_as(cluster, node, hosted, light).await
+        Self::start_with(cluster, node, hosted, light).await
     }
 
-    /// Starts as much as `settings` say, through the Service.
-    pub async fn start_as(
+    /// Like [`Self::start`], with custom settings.
+    pub async fn start_with(
         cluster: &ManagementCluster,
         node: u8,
-        hosted: &Hosted<'_>,
+        hosted: &HostedApi<'_>,
         settings: Settings,
     ) -> Self {
-        let network = NodeNetwork::enter(cluster, node);
+        let network = NetworkNamespace::enter(cluster, node);
         let servers = vec![hosted.server().trim_start_matches("https://").to_owned()];
         let settings = Settings { servers, ..settings };
-        let run = network.run(Disruption::start(settings)).await.expect("the load begins");
+        let run = network.run(Disruption::start(settings)).await.expect("the load starts");
         let load = Self { network, run: Some(run) };
-        load.goes_on().await;
+        load.wait_for_progress().await;
         load
     }
 
     /// Waits until more requests have succeeded.
-    pub async fn goes_on(&self) {
-        let (before, _) = self.so_far();
-        eventually("requests succeed", AT_WORK_LIMIT, async || match self.so_far() {
-            (succeeded, _) if succeeded >= before + AT_WORK => Ok(()),
-            so_far => Err(so_far),
+    pub async fn wait_for_progress(&self) {
+        let (before, _) = self.request_counts();
+        eventually("requests succeed", PROGRESS_TIMEOUT, async || match self.request_counts() {
+            (succeeded, _) if succeeded >= before + PROGRESS_REQUESTS => Ok(()),
+            counts => Err(counts),
         })
         .await;
     }
 
-    /// Writes down that something is done now.
+    /// Adds a label at the current time to the report.
     pub fn mark(&self, text: &str) {
         self.run.as_ref().unwrap().mark(text);
     }
 
-    /// Writes down that some clocks of the control plane are wrong by so many seconds for a while.
-    pub fn clocks_jump(&self, seconds: i32) {
-        self.run.as_ref().unwrap().clocks_jump(seconds);
+    /// Records that some clocks in the control plane are temporarily off by `seconds`.
+    pub fn record_clock_jump(&self, seconds: i32) {
+        self.run.as_ref().unwrap().record_clock_jump(seconds);
     }
 
-    /// How many requests succeeded and failed so far.
+    /// Returns the numbers of successful and failed requests so far.
     #[must_use]
-    pub fn so_far(&self) -> (u64, u64) {
-        self.run.as_ref().unwrap().so_far()
+    pub fn request_counts(&self) -> (u64, u64) {
+        self.run.as_ref().unwrap().request_counts()
     }
 
-    /// Ends it, reads everything back, and tells what clients noticed of `what`.
-    pub async fn end(self, what: &str) -> Report {
+    /// Stops the load and prints a summary labeled `what`.
+    ///
+    /// Panics on a consistency violation, or if the machine stalled so much that the run is
+    /// invalid.
+    pub async fn finish(self, what: &str) -> Report {
         let report = self.report().await;
         let within = |work: &WorkSummary| format!("{} within {:.1} s", work.name, work.longest_wait);
         let worked: Vec<String> = report.work.iter().map(within).collect();
         println!(
-            "{what}: longest gap of reads {:.1} s, of writes {:.1} s; {} requests failed, {} were told to retry, {} \
-             succeeded; {} breaks of watches, the longest {:.1} s, {} relists; controllers paused {:.1} s, and did what \
-             they were asked to: {}",
-            report.longest_gap_of_reads.seconds,
-            report.longest_gap_of_writes.seconds,
+            "{what}: longest read gap {:.1} s, write gap {:.1} s; {} requests failed, {} retryable, {} \
+             succeeded; {} watch breaks, longest {:.1} s, {} relists; controllers paused {:.1} s and \
+             processed new objects: {}",
+            report.longest_read_gap.seconds,
+            report.longest_write_gap.seconds,
             report.failed(),
-            report.told_to_retry(),
+            report.retryable(),
             report.succeeded(),
             report.watch_breaks(),
             report.watches.longest_break,
@@ -115,83 +131,100 @@ impl Load {
             worked.join(", "),
         );
         let text = report.text();
-        let beginnings = ["  failed", "  told to retry", "the machine"];
-        let worth_it = |line: &&str| beginnings.iter().any(|beginning| line.starts_with(beginning));
-        text.lines().filter(worth_it).for_each(|line| println!("{line}"));
-        assert_eq!(report.broken_promises(), [""; 0], "{what}: {text}");
+        let prefixes = ["  failed", "  retryable", "the machine"];
+        let is_detail = |line: &&str| prefixes.iter().any(|prefix| line.starts_with(prefix));
+        text.lines().filter(is_detail).for_each(|line| println!("{line}"));
+        assert_eq!(report.problems(), [""; 0], "{what}: {text}");
         report
     }
 
-    /// Ends it, reads everything back, and tells nothing but what happened.
+    /// Stops the load and returns the report, without printing or asserting anything.
     pub async fn report(mut self) -> Report {
-        tokio::join!(self.goes_on(), self.until_renewed());
+        tokio::join!(self.wait_for_progress(), self.until_controllers_work());
         let run = self.run.take().unwrap();
-        self.network.run(run.stop()).await.expect("what happened is checked")
+        self.network.run(run.stop()).await.expect("the final checks succeed")
     }
 
-    /// A pause of the controllers is measured up to the load's end: were that sooner than theirs, no limit of it could be passed.
-    async fn until_renewed(&self) {
+    /// Waits until every controller has renewed its lease and processed another object.
+    ///
+    /// Pauses and waits are measured only until the load stops, so stopping earlier would hide
+    /// them.
+    async fn until_controllers_work(&self) {
         let run = self.run.as_ref().unwrap();
-        let before = run.renewed();
-        let renewed = eventually("every lease is renewed", LONGEST, async || {
-            let now = run.renewed();
-            before.iter().find(|(name, at)| now.get(*name) == Some(*at)).map_or(Ok(()), Err)
+        let (renewed, processed) = (run.renewed(), run.processed_probes());
+        let working = eventually("every controller works", MAX_LOAD_DURATION, async || {
+            let (renewed_now, processed_now) = (run.renewed(), run.processed_probes());
+            let paused = renewed.keys().find(|name| renewed_now.get(*name) == renewed.get(*name));
+            let idle = processed.keys().find(|name| processed_now.get(*name) == processed.get(*name));
+            paused.or(idle).map_or(Ok(()), Err)
         });
-        let _the_report_tells = tokio::time::timeout(LEASE_RUNS_OUT, renewed).await;
+        // After a timeout, the report shows the long pause or wait.
+        let _timed_out = tokio::time::timeout(LEASE_EXPIRY_TIMEOUT, working).await;
     }
 }
 
-/// Where leadership of etcd moved so often: no read and no watch failed, few writes, and nobody stood still for long.
-pub fn leadership_moved(report: &Report, moves: u64) {
-    only_writes_failed(report, FAILED_WRITES * moves);
-    goes_on(report);
+/// Asserts that etcd leadership `transfers` failed only a few writes and caused no long delay.
+pub fn assert_leader_transfers(report: &Report, transfers: u64) {
+    assert_only_writes_failed(report, FAILED_WRITES_PER_TRANSFER * transfers);
+    assert_short_delays(report);
 }
 
-/// Where the leader of etcd was killed: who reads or watches goes on at another member, and a client loses no more than the write that
-/// was on its way. On a machine without processor time twenty clients lost nine (docs/hosted-measurements.md).
-pub fn leader_killed(report: &Report) {
-    only_writes_failed(report, clients(report) + excused(report));
+/// Asserts that scaling etcd down to one member failed only a few writes and caused no long delay.
+pub fn assert_scaled_to_one_member(report: &Report) {
+    assert_only_writes_failed(report, FAILED_WRITES_SCALING_TO_ONE);
+    assert_short_delays(report);
 }
 
-fn only_writes_failed(report: &Report, most: u64) {
+/// Asserts that a crash of the etcd leader failed at most the in-flight write of each client.
+///
+/// On a CPU-starved machine, nine writes of twenty clients failed.
+pub fn assert_leader_crash(report: &Report) {
+    let clients = (report.load.clients + report.load.fresh_clients) as u64;
+    assert_only_writes_failed(report, clients + report.excused_writes());
+}
+
+fn assert_only_writes_failed(report: &Report, max: u64) {
     assert_eq!((report.failed_reads(), report.failed_watches()), (0, 0), "{}", report.text());
-    assert!(report.failed_writes() <= most, "more than {most} writes failed: {}", report.text());
+    assert!(report.failed_writes() <= max, "more than {max} writes failed: {}", report.text());
 }
 
-/// Not one request failed, as where etcd is left alone, but for writes that the machine itself kept from it. That holds for
-/// watches, too: when their API server ends, another one is there to begin them again.
-pub fn nothing_failed(report: &Report) {
+/// Asserts that no request failed, except for writes that a machine stall explains.
+///
+/// This includes watches, which must restart on another API server when theirs exits.
+pub fn assert_no_failures(report: &Report) {
     let failed = (report.failed_reads(), report.failed_writes(), report.failed_watches());
-    assert_eq!(failed, (0, excused(report), 0), "{}", report.text());
+    assert_eq!(failed, (0, report.excused_writes(), 0), "{}", report.text());
 }
 
-/// Failed writes that the machine is to blame for: one of each client, which waits while the machine stands still. More than that are
-/// not the machine's alone.
-fn excused(report: &Report) -> u64 {
-    report.failed_in_standstills.min(clients(report))
+/// Asserts that no request failed, and that neither clients nor controllers had a long delay.
+pub fn assert_no_delays(report: &Report) {
+    assert_no_failures(report);
+    assert_short_delays(report);
 }
 
-fn clients(report: &Report) -> u64 {
-    (report.load.clients + report.load.fresh_clients) as u64
-}
-
-/// And neither clients nor controllers stood still for long.
-pub fn nobody_waited(report: &Report) {
-    nothing_failed(report);
-    goes_on(report);
-}
-
-fn goes_on(report: &Report) {
-    for gap in [report.longest_gap_of_reads, report.longest_gap_of_writes] {
-        assert!(gap.without_standstills < LONGEST_GAP, "{gap:?}: {}", report.text());
+fn assert_short_delays(report: &Report) {
+    for gap in [report.longest_read_gap, report.longest_write_gap] {
+        assert!(gap.without_stalls < MAX_GAP_SECONDS, "{gap:?}: {}", report.text());
     }
-    assert!(report.longest_controller_pause_without_standstills() <= LONGEST_PAUSE, "{}", report.text());
+    assert!(report.longest_controller_pause_without_stalls() <= MAX_PAUSE_SECONDS, "{}", report.text());
+    assert_controllers_resumed(report);
 }
 
-/// And no watch had to list again, after which no event is demanded of the time before. For several API servers: where there is one
-/// only, all watches go to a successor that knows nothing from before its own start.
-pub fn nothing_noticed(report: &Report) {
-    nobody_waited(report);
+/// Asserts that the controllers processed every new object sooner than a lease could have expired.
+pub fn assert_controllers_resumed(report: &Report) {
+    let wait = report.longest_wait_for_controllers_without_stalls();
+    assert!(
+        wait <= MAX_CONTROLLER_WAIT_SECONDS,
+        "a controller took {wait} s to process an object, more than {MAX_CONTROLLER_WAIT_SECONDS} s: {}",
+        report.text()
+    );
+}
+
+/// Like [`assert_no_delays`], and also asserts that no watch had to relist.
+///
+/// This needs several API servers. With one, all watches move to a server with an empty cache.
+pub fn assert_no_disruption(report: &Report) {
+    assert_no_delays(report);
     assert_eq!(report.watches.relists, 0, "{}", report.text());
 }
 
@@ -203,71 +236,88 @@ mod tests {
 
     use super::*;
 
-    /// Whether a report of two clients is refused in which nothing happened but this.
-    fn refuses(judge: fn(&Report), happened: impl FnOnce(&mut Report)) -> bool {
+    /// Returns whether the assertion fails for an otherwise empty report of two clients.
+    fn rejects(assertion: fn(&Report), happened: impl FnOnce(&mut Report)) -> bool {
         let mut report = Report::default();
         (report.load.clients, report.load.fresh_clients) = (1, 1);
         happened(&mut report);
-        catch_unwind(AssertUnwindSafe(|| judge(&report))).is_err()
+        catch_unwind(AssertUnwindSafe(|| assertion(&report))).is_err()
     }
 
-    /// The same where so many requests failed, so many of them while the machine stood still.
-    fn refuses_failures(judge: fn(&Report), operation: Operation, times: u64, in_standstills: u64) -> bool {
-        refuses(judge, |report| {
+    /// Like `rejects`, with `times` failed requests, of which stalls explain `in_stalls`.
+    fn rejects_failures(assertion: fn(&Report), operation: Operation, times: u64, in_stalls: u64) -> bool {
+        rejects(assertion, |report| {
             let failed = [("HTTP 500".to_owned(), times)].into();
             report.operations.insert(operation, OperationSummary { failed, ..OperationSummary::default() });
-            report.failed_in_standstills = in_standstills;
+            report.failed_in_stalls = in_stalls;
         })
     }
 
     #[test]
-    fn any_request_that_failed_is_a_failure_but_for_writes_that_the_machine_is_to_blame_for() {
-        assert!(!refuses(nothing_failed, |_| ()));
+    fn only_writes_during_a_stall_are_excused() {
+        assert!(!rejects(assert_no_failures, |_| ()));
         for operation in Operation::ALL {
-            assert!(refuses_failures(nothing_failed, operation, 1, 0), "{operation:?}");
-            let of_the_machine = refuses_failures(nothing_failed, operation, 1, 1);
-            assert_eq!(of_the_machine, !operation.changes(), "{operation:?}");
+            assert!(rejects_failures(assert_no_failures, operation, 1, 0), "{operation:?}");
+            let during_stall = rejects_failures(assert_no_failures, operation, 1, 1);
+            assert_eq!(during_stall, !operation.is_write(), "{operation:?}");
         }
-        assert!(!refuses_failures(nothing_failed, Operation::Write, 2, 2));
-        assert!(refuses_failures(nothing_failed, Operation::Write, 3, 3), "more than there are clients");
+        assert!(!rejects_failures(assert_no_failures, Operation::Write, 2, 2));
+        assert!(rejects_failures(assert_no_failures, Operation::Write, 3, 3), "more than there are clients");
     }
 
     #[test]
-    fn a_new_leader_of_etcd_costs_few_writes_and_nothing_else() {
-        let moved: fn(&Report) = |report| leadership_moved(report, 1);
-        for judge in [moved, leader_killed] {
-            assert!(refuses_failures(judge, Operation::Read, 1, 0));
-            assert!(refuses_failures(judge, Operation::Watch, 1, 0));
-            assert!(!refuses_failures(judge, Operation::Write, 2, 0));
-            assert!(refuses_failures(judge, Operation::Write, 3, 0));
+    fn a_new_etcd_leader_may_fail_only_a_few_writes() {
+        let moved: fn(&Report) = |report| assert_leader_transfers(report, 1);
+        for assertion in [moved, assert_leader_crash] {
+            assert!(rejects_failures(assertion, Operation::Read, 1, 0));
+            assert!(rejects_failures(assertion, Operation::Watch, 1, 0));
+            assert!(!rejects_failures(assertion, Operation::Write, 2, 0));
+            assert!(rejects_failures(assertion, Operation::Write, 3, 0));
         }
-        assert!(refuses_failures(moved, Operation::Write, 3, 1));
-        assert!(!refuses_failures(leader_killed, Operation::Write, 3, 1), "the machine stood still as well");
+        assert!(rejects_failures(moved, Operation::Write, 3, 1));
+        assert!(!rejects_failures(assert_leader_crash, Operation::Write, 3, 1), "a stall explains one");
     }
 
     #[test]
-    fn who_waits_for_long_notices_it_though_nothing_failed() {
-        who_waits_for_long_notices_it(nothing_noticed);
-        who_waits_for_long_notices_it(|report| leadership_moved(report, 1));
+    fn scaling_to_one_member_may_fail_only_a_few_writes() {
+        assert!(!rejects_failures(assert_scaled_to_one_member, Operation::Write, 5, 0));
+        assert!(rejects_failures(assert_scaled_to_one_member, Operation::Write, 6, 0));
+        assert!(rejects_failures(assert_scaled_to_one_member, Operation::Read, 1, 0));
     }
 
-    fn who_waits_for_long_notices_it(judge: fn(&Report)) {
-        let noticed = |gap_of_reads, gap_of_writes, pause| {
-            refuses(judge, |report| {
-                report.longest_gap_of_reads.without_standstills = gap_of_reads;
-                report.longest_gap_of_writes.without_standstills = gap_of_writes;
+    #[test]
+    fn a_slow_machine_passes_and_an_expired_lease_fails() {
+        let waited = |seconds| {
+            let work = WorkSummary { longest_wait_without_stalls: seconds, ..WorkSummary::default() };
+            rejects(assert_no_disruption, |report| report.work = vec![work])
+        };
+        assert!(!waited(7.2 * 1.7) && waited(13.0));
+    }
+
+    #[test]
+    fn a_long_delay_fails_without_a_failed_request() {
+        rejects_long_delays(assert_no_disruption);
+        rejects_long_delays(|report| assert_leader_transfers(report, 1));
+        rejects_long_delays(assert_scaled_to_one_member);
+    }
+
+    fn rejects_long_delays(assertion: fn(&Report)) {
+        let is_rejected = |gap_of_reads, gap_of_writes, pause| {
+            rejects(assertion, |report| {
+                report.longest_read_gap.without_stalls = gap_of_reads;
+                report.longest_write_gap.without_stalls = gap_of_writes;
                 let lease = LeaseSummary::default();
-                report.leases = vec![LeaseSummary { longest_pause_without_standstills: pause, ..lease }];
+                report.leases = vec![LeaseSummary { longest_pause_without_stalls: pause, ..lease }];
             })
         };
-        assert!(!noticed(2.9, 2.9, 2.9));
-        assert!(noticed(3.0, 0.2, 1.1) && noticed(0.2, 3.0, 1.1) && noticed(0.2, 0.2, 13.2));
+        assert!(!is_rejected(2.9, 2.9, 2.9));
+        assert!(is_rejected(3.0, 0.2, 1.1) && is_rejected(0.2, 3.0, 1.1) && is_rejected(0.2, 0.2, 13.2));
     }
 
     #[test]
-    fn a_watch_that_had_to_list_again_is_noticed() {
-        assert!(!refuses(nothing_noticed, |_| ()));
-        assert!(refuses(nothing_noticed, |report| report.watches.relists = 1));
-        assert!(!refuses(nobody_waited, |report| report.watches.relists = 1));
+    fn a_relist_counts_as_disruption() {
+        assert!(!rejects(assert_no_disruption, |_| ()));
+        assert!(rejects(assert_no_disruption, |report| report.watches.relists = 1));
+        assert!(!rejects(assert_no_delays, |report| report.watches.relists = 1));
     }
 }

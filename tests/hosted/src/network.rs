@@ -1,6 +1,6 @@
-//! A node's network, a Pod's or the one outside, entered by threads of their own: what runs on a node or in a Pod meets
-//! Services as kubelets and Pods do.
-//! Refuses to move a thread that others use.
+//! Runs async code in the network namespace of a node, a Pod or the outside network.
+//!
+//! Only the threads of a dedicated runtime enter the namespace, so other tests are not affected.
 
 use std::fs::File;
 use std::future::Future;
@@ -11,34 +11,35 @@ use management_cluster::ManagementCluster;
 use nix::sched::{CloneFlags, setns};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::control_plane::node_of;
 use crate::pods::PodView;
-use crate::scene::node_of;
 
-/// Clients at home in another network; they end when this is dropped.
-pub struct NodeNetwork {
-    /// Never dropped where it would block: see `drop`.
+/// A runtime in another network namespace. Dropping it aborts its tasks.
+pub struct NetworkNamespace {
+    /// An `Option`, so that `drop` can shut it down without blocking.
     runtime: Option<Runtime>,
 }
 
-impl NodeNetwork {
-    /// Enters the network of a node that lives.
+impl NetworkNamespace {
+    /// Enters the network of a running node.
     #[must_use]
     pub fn enter(cluster: &ManagementCluster, node: u8) -> Self {
         Self::try_enter(cluster, node).unwrap()
     }
 
-    /// The same of one that may be dead; the error is for people.
+    /// Like [`Self::enter`], but returns an error message if the node is down.
     pub fn try_enter(cluster: &ManagementCluster, node: u8) -> Result<Self, String> {
         Self::open(&cluster.node_network(node).map_err(|error| error.to_string())?)
     }
 
-    /// Enters the network outside of all nodes: who is at home there stays when they die. No route leads to Services.
+    /// Enters the network outside the nodes, which survives their failure. It has no route to
+    /// Services.
     #[must_use]
     pub fn outside(cluster: &ManagementCluster) -> Self {
         Self::open(&cluster.outside_network().unwrap()).unwrap()
     }
 
-    /// Enters the network of a Pod, through one of its processes: whatever looks at addresses takes it for the Pod.
+    /// Enters the network of a Pod, so that connections come from the Pod's address.
     #[must_use]
     pub fn of_pod(cluster: &ManagementCluster, pod: &PodView) -> Self {
         let processes = cluster.pod_processes(node_of(pod), &pod.uid).unwrap();
@@ -58,13 +59,13 @@ impl NodeNetwork {
         Ok(Self { runtime: Some(runtime) })
     }
 
-    /// Runs something there to its end.
+    /// Runs a future to completion in the namespace.
     pub async fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
         self.runtime.as_ref().unwrap().spawn(work).await.unwrap()
     }
 }
 
-impl Drop for NodeNetwork {
+impl Drop for NetworkNamespace {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();

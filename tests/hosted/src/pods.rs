@@ -1,5 +1,4 @@
-//! Pods as the tests judge them: ready, restarted, where.
-//! Refuses to judge: a view is plain data.
+//! A summary of the Pod fields that tests check.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
@@ -9,9 +8,9 @@ use kube::api::{Api, ListParams};
 pub struct PodView {
     /// Its name.
     pub name: String,
-    /// Its UID: another Pod of the same name has another.
+    /// Its UID, which distinguishes it from an earlier Pod with the same name.
     pub uid: String,
-    /// The component it runs, by its label.
+    /// The value of its component label.
     pub component: String,
     /// The image of its first container.
     pub image: String,
@@ -23,24 +22,24 @@ pub struct PodView {
     pub ready: bool,
     /// Restarts of all its containers.
     pub restarts: i32,
-    /// Why containers wait, where they do: `ErrImagePull`, `ContainerCreating`.
+    /// The reasons of waiting containers, such as `ErrImagePull` or `ContainerCreating`.
     pub waiting: Vec<String>,
     /// Whether it is being deleted.
-    pub going: bool,
+    pub terminating: bool,
 }
 
-/// The Pods of one release, by its name, in the order of their names.
+/// Lists the Pods of a release, sorted by name.
 pub async fn pod_views(pods: &Api<Pod>, release: &str) -> Vec<PodView> {
-    let labelled = ListParams::default().labels(&format!("app.kubernetes.io/instance={release}"));
-    let listed = pods.list(&labelled).await.expect("the Pods are listed");
+    let labeled = ListParams::default().labels(&format!("app.kubernetes.io/instance={release}"));
+    let listed = pods.list(&labeled).await.expect("the Pods are listed");
     let mut views: Vec<PodView> = listed.items.into_iter().map(view).collect();
     views.sort_by(|one, other| one.name.cmp(&other.name));
     views
 }
 
-/// One Pod, by its name.
+/// Gets one Pod by name.
 pub async fn pod_view(pods: &Api<Pod>, name: &str) -> PodView {
-    view(pods.get(name).await.expect("the Pod is there"))
+    view(pods.get(name).await.expect("the Pod exists"))
 }
 
 fn view(pod: Pod) -> PodView {
@@ -62,6 +61,6 @@ fn view(pod: Pod) -> PodView {
         ready: status.conditions.iter().flatten().any(|condition| ready(&condition.type_, &condition.status)),
         restarts: all.iter().map(|container| container.restart_count).sum(),
         waiting: all.into_iter().filter_map(|container| container.state?.waiting?.reason).collect(),
-        going: pod.metadata.deletion_timestamp.is_some(),
+        terminating: pod.metadata.deletion_timestamp.is_some(),
     }
 }

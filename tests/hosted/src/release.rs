@@ -1,5 +1,4 @@
-//! One release of the chart in a tenant's namespace: installed, watched, uninstalled, always by the tenant.
-//! Refuses to wait without a limit, and to forget what it last saw.
+//! A Helm release that a tenant installs, upgrades and uninstalls.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,14 +8,14 @@ use k8s_openapi::api::core::v1::Pod;
 use test_harness::eventually;
 use tokio::time::Instant;
 
-use crate::helm::{Helm, Told, chart};
+use crate::helm::{Helm, HelmOutput, chart};
 use crate::pods::{PodView, pod_views};
 use crate::tenant::Tenant;
 
-/// helm itself takes seconds; what it waits for with `--wait` is limited by its own flag.
-const HELM_LIMIT: Duration = Duration::from_secs(300);
+/// Helm itself takes seconds. Waits with `--wait` have their own, shorter `--timeout`.
+const HELM_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A release, installed or to be installed.
+/// A Helm release, which may not be installed yet.
 pub struct Release<'a> {
     tenant: &'a Tenant,
     helm: &'a Helm,
@@ -26,95 +25,95 @@ pub struct Release<'a> {
 }
 
 impl<'a> Release<'a> {
-    /// A release that is not installed yet; `values` are further arguments of helm (`--set=…`, `--values=…`).
+    /// Describes a release. `values` are extra Helm arguments, such as `--set` and `--values`.
     #[must_use]
     pub fn new(tenant: &'a Tenant, helm: &'a Helm, name: &str, values: &[&str]) -> Self {
         let values = values.iter().map(|value| (*value).to_owned()).collect();
         Self { tenant, helm, name: name.to_owned(), chart: chart(), values }
     }
 
-    /// The same from another chart than this checkout's `hosted-control-plane`.
+    /// Uses another chart instead of `hosted-control-plane`.
     #[must_use]
     pub fn from_chart(mut self, chart: impl Into<PathBuf>) -> Self {
         self.chart = chart.into();
         self
     }
 
-    /// The values of a file of the chart.
+    /// Returns the `--values` argument for a file in the chart's directory.
     #[must_use]
     pub fn values_file(name: &str) -> String {
         format!("--values={}", chart().join(name).display())
     }
 
-    /// Its name.
+    /// Returns the release name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Where it is.
+    /// Returns the namespace.
     #[must_use]
     pub fn namespace(&self) -> &str {
         self.tenant.namespace()
     }
 
-    /// The names of its objects.
+    /// Returns the names of the release's objects.
     #[must_use]
     pub fn objects(&self) -> ReleaseObjects {
         ReleaseObjects::of(&self.name)
     }
 
-    /// Installs it; returns as soon as helm does.
-    pub async fn install(&self) -> Told {
-        self.helm.succeeds(&self.line("install"), HELM_LIMIT).await
+    /// Runs `helm install`, without waiting for Pods.
+    pub async fn install(&self) -> HelmOutput {
+        self.helm.succeeds(&self.line("install"), HELM_TIMEOUT).await
     }
 
-    /// Installs it where that must fail.
-    pub async fn install_refused(&self) -> String {
-        let told = self.helm.run(&self.line("install"), HELM_LIMIT).await;
-        assert!(!told.succeeded, "{} was installed: {}", self.name, told.output);
-        told.errors
+    /// Runs `helm install`, asserts that it fails, and returns its stderr.
+    pub async fn install_rejected(&self) -> String {
+        let result = self.helm.run(&self.line("install"), HELM_TIMEOUT).await;
+        assert!(!result.succeeded, "{} was installed: {}", self.name, result.output);
+        result.errors
     }
 
-    /// Upgrades it to another chart, or to further values than those of the installation.
-    pub async fn upgrade(&self, chart: &Path, values: &[&str]) -> Told {
+    /// Runs `helm upgrade` with the original values plus `values`.
+    pub async fn upgrade(&self, chart: &Path, values: &[&str]) -> HelmOutput {
         let chart = chart.display().to_string();
         let mut line =
             vec!["upgrade", self.name.as_str(), chart.as_str(), "--namespace", self.tenant.namespace()];
         line.extend(self.values.iter().map(String::as_str));
         line.extend(values);
-        self.helm.succeeds(&line, HELM_LIMIT).await
+        self.helm.succeeds(&line, HELM_TIMEOUT).await
     }
 
-    /// Sets further values and leaves all others as they are now, as `docs/operations/upgrades.md` says.
-    pub async fn change(&self, values: &[&str]) -> Told {
+    /// Runs `helm upgrade` with the current values plus `values`, as the upgrade guide describes.
+    pub async fn change(&self, values: &[&str]) -> HelmOutput {
         let chart = chart().display().to_string();
         let mut line = vec!["upgrade", &self.name, &chart, "--namespace", self.tenant.namespace()];
         line.push("--reset-then-reuse-values");
         line.extend(values);
-        self.helm.succeeds(&line, HELM_LIMIT).await
+        self.helm.succeeds(&line, HELM_TIMEOUT).await
     }
 
-    /// `helm rollback`, to the revision before the last.
-    pub async fn roll_back(&self) -> Told {
+    /// Runs `helm rollback` to the previous revision.
+    pub async fn roll_back(&self) -> HelmOutput {
         let line = ["rollback", &self.name, "--namespace", self.tenant.namespace()];
-        self.helm.succeeds(&line, HELM_LIMIT).await
+        self.helm.succeeds(&line, HELM_TIMEOUT).await
     }
 
-    /// `helm test`.
-    pub async fn test(&self) -> Told {
+    /// Runs `helm test`.
+    pub async fn test(&self) -> HelmOutput {
         let line = ["test", &self.name, "--namespace", self.tenant.namespace(), "--timeout=180s"];
-        self.helm.run(&line, HELM_LIMIT).await
+        self.helm.run(&line, HELM_TIMEOUT).await
     }
 
-    /// `helm uninstall --wait`.
-    pub async fn uninstall(&self) -> Told {
+    /// Runs `helm uninstall --wait`.
+    pub async fn uninstall(&self) -> HelmOutput {
         let line =
             ["uninstall", &self.name, "--namespace", self.tenant.namespace(), "--wait", "--timeout=180s"];
-        self.helm.succeeds(&line, HELM_LIMIT).await
+        self.helm.succeeds(&line, HELM_TIMEOUT).await
     }
 
-    /// Its Pods.
+    /// Lists the release's Pods, except for the Pod of `helm test`.
     pub async fn pods(&self) -> Vec<PodView> {
         let pods = self.tenant.objects::<Pod>();
         let mut views = pod_views(&pods, &self.name).await;
@@ -122,16 +121,16 @@ impl<'a> Release<'a> {
         views
     }
 
-    /// Waits until `count` Pods are there and all are Ready; gives how long that took.
-    pub async fn until_ready(&self, count: usize, limit: Duration) -> Duration {
-        let began = Instant::now();
-        eventually(&format!("{count} Pods of {} are Ready", self.name), limit, async || {
+    /// Waits until exactly `count` Pods exist and all are Ready. Returns how long that took.
+    pub async fn until_ready(&self, count: usize, timeout: Duration) -> Duration {
+        let started = Instant::now();
+        eventually(&format!("{count} Pods of {} are Ready", self.name), timeout, async || {
             let pods = self.pods().await;
-            let ready = pods.iter().filter(|pod| pod.ready && !pod.going).count();
+            let ready = pods.iter().filter(|pod| pod.ready && !pod.terminating).count();
             if ready == count && pods.len() == count { Ok(()) } else { Err(summary(&pods)) }
         })
         .await;
-        began.elapsed()
+        started.elapsed()
     }
 
     fn line(&self, verb: &str) -> Vec<String> {
@@ -147,7 +146,7 @@ impl<'a> Release<'a> {
     }
 }
 
-/// Pods as one short line each.
+/// Describes each Pod in one line.
 fn summary(pods: &[PodView]) -> Vec<String> {
     let line = |pod: &PodView| {
         let state = if pod.ready { "ready" } else { "not ready" };

@@ -1,51 +1,50 @@
-//! `pilothouse status` as an operator runs it against the management cluster.
-//! Refuses to read more of a row than programs may rely on.
+//! Runs `pilothouse status` against the management cluster, and parses its stable JSON fields.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base_names::Component;
-use base_process::{ChildEnding, Spawn, capture};
+use base_process::{ChildExit, Spawn, capture};
 use serde::Deserialize;
 use test_harness::{Rotation, binary};
 
 use crate::release::Release;
 
-/// A look takes milliseconds; with Pods on a dead node its own 5 s.
-const LIMIT: Duration = Duration::from_secs(30);
+/// The command takes milliseconds, or its own 5 s timeout if Pods are on a dead node.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One row of `pilothouse status -o json`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StatusRow {
-    /// The Pod, or the workload that lacks one.
+    /// The name of the Pod, or of a workload that is missing a Pod.
     pub name: String,
     /// Its component.
     pub component: String,
-    /// The supervisor's state, or Kubernetes' word.
+    /// The state that the supervisor or Kubernetes reports.
     pub state: String,
-    /// Whether it serves its purpose.
+    /// Whether the instance is ready.
     pub ready: bool,
-    /// Why not.
+    /// Why it is not ready.
     pub reason: String,
-    /// Whether it leads.
+    /// Whether it is the leader.
     pub leader: Option<bool>,
     /// The node that it is bound to.
     pub node: Option<String>,
-    /// What only its component knows.
+    /// Component-specific details.
     #[serde(default)]
     pub details: BTreeMap<String, String>,
-    /// etcd's data.
+    /// etcd's data directory.
     pub data_directory: Option<PathBuf>,
-    /// What its present wait last saw.
+    /// The last observation of the current wait.
     pub last_observation: Option<String>,
-    /// What a certificate-authority says of shared keys.
+    /// The rotation status that a certificate authority reports.
     #[serde(default)]
     pub rotations: Vec<Rotation>,
 }
 
-/// What the command told.
+/// The result of `pilothouse status`.
 #[derive(Debug)]
 pub struct Status {
     /// Its exit code.
@@ -59,21 +58,19 @@ pub struct Status {
 }
 
 impl Status {
-    /// Looks at a release with somebody's kubeconfig.
+    /// Gets the status of a release as JSON.
     pub async fn of(release: &Release<'_>, kubeconfig: &Path) -> Self {
-        Self::told(release.name(), release.namespace(), kubeconfig, &["--output=json"]).await
+        Self::run(release.name(), release.namespace(), kubeconfig, &["--output=json"]).await
     }
 
-    /// Looks with arguments of one's own.
-    pub async fn told(release: &str, namespace: &str, kubeconfig: &Path, more: &[&str]) -> Self {
+    /// Runs the command with extra arguments.
+    pub async fn run(release: &str, namespace: &str, kubeconfig: &Path, more: &[&str]) -> Self {
         let kubeconfig = kubeconfig.display().to_string();
         let line =
             ["status", "--release", release, "--namespace", namespace, "--kubeconfig", kubeconfig.as_str()];
-        let spawn = Spawn::new(binary("pilothouse"))
-            .arguments(line.iter().chain(more))
-            .from_thread_that_outlives_it();
-        let captured = capture(&spawn, LIMIT).await.expect("`pilothouse status` ends in time");
-        let ChildEnding::Exited(code) = captured.ending else { panic!("{captured:?}") };
+        let spawn = Spawn::new(binary("pilothouse")).arguments(line.iter().chain(more)).allow_any_thread();
+        let captured = capture(&spawn, TIMEOUT).await.expect("`pilothouse status` exits before the timeout");
+        let ChildExit::Exited(code) = captured.ending else { panic!("{captured:?}") };
         let output = String::from_utf8(captured.stdout).unwrap();
         Self {
             code,
@@ -83,13 +80,13 @@ impl Status {
         }
     }
 
-    /// The row of this name.
+    /// Returns the row with this name.
     #[must_use]
     pub fn row(&self, name: &str) -> Option<&StatusRow> {
         self.rows.iter().find(|row| row.name == name)
     }
 
-    /// The one member of etcd that leads; else all members.
+    /// Returns the etcd leader. Fails with all members unless there is exactly one leader.
     pub fn etcd_leader(&self) -> Result<&StatusRow, Vec<StatusRow>> {
         let members = || self.rows.iter().filter(|row| row.component == Component::Etcd.name());
         match members().filter(|row| row.leader == Some(true)).collect::<Vec<_>>()[..] {
@@ -98,34 +95,40 @@ impl Status {
         }
     }
 
-    /// Whether it lists exactly the first `members` Pods; else what was told.
+    /// Checks that the etcd member list consists of exactly the first `members` Pods.
     pub fn etcd_lists(&self, release: &Release<'_>, members: usize) -> Result<(), String> {
         let set = release.objects().component(Component::Etcd);
         let wanted: Vec<String> = (0..members).map(|ordinal| format!("{set}-{ordinal}")).collect();
-        let told = &self.etcd_leader().map_err(|rows| format!("{rows:?}"))?.details;
-        if told.get("members") == Some(&wanted.join(", ")) { Ok(()) } else { Err(format!("{told:?}")) }
+        let reported = &self.etcd_leader().map_err(|rows| format!("{rows:?}"))?.details;
+        if reported.get("members") == Some(&wanted.join(", ")) {
+            Ok(())
+        } else {
+            Err(format!("{reported:?}"))
+        }
     }
 
-    /// The reason of a member of etcd that will have no quorum until there are so many.
+    /// Returns the message of a member that has no quorum and asks for `members` replicas, if any.
     #[must_use]
-    pub fn asks_for_members(&self, members: usize) -> Option<String> {
-        self.not_ready().into_iter().find(|told| told.contains(&format!("etcd.replicas) to {members},")))
+    pub fn scale_up_remedy(&self, members: usize) -> Option<String> {
+        self.not_ready()
+            .into_iter()
+            .find(|reported| reported.contains(&format!("etcd.replicas) to {members},")))
     }
 
-    /// The rotation of each set, as the replica says that is furthest behind.
+    /// Returns the rotation status of each key set, from the replica that is furthest behind.
     #[must_use]
     pub fn rotations(&self) -> BTreeMap<String, Rotation> {
         let mut furthest_behind: BTreeMap<String, Rotation> = BTreeMap::new();
-        for told in self.rows.iter().flat_map(|row| &row.rotations) {
-            let known = furthest_behind.entry(told.key_set.clone()).or_insert_with(|| told.clone());
-            if (told.generation, !told.under_way) < (known.generation, !known.under_way) {
-                *known = told.clone();
+        for reported in self.rows.iter().flat_map(|row| &row.rotations) {
+            let known = furthest_behind.entry(reported.key_set.clone()).or_insert_with(|| reported.clone());
+            if (reported.generation, !reported.in_progress) < (known.generation, !known.in_progress) {
+                *known = reported.clone();
             }
         }
         furthest_behind
     }
 
-    /// Rows that are not ready, in short.
+    /// Describes each row that is not ready.
     #[must_use]
     pub fn not_ready(&self) -> Vec<String> {
         let rows = self.rows.iter().filter(|row| !row.ready);

@@ -1,5 +1,5 @@
-//! A namespace with the restricted Pod Security Standard enforced, and somebody who holds the built-in role `admin` in it
-//! and nothing else. Refuses to act as the cluster's administrator once that is set up.
+//! A namespace that enforces the restricted Pod Security Standard, and a user who has only the
+//! built-in `admin` role in it.
 
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -12,10 +12,10 @@ use kube::api::{Api, DeleteParams, PostParams};
 use kube::config::Kubeconfig;
 use serde_json::json;
 
-/// His name.
+/// The name of the tenant's service account.
 const NAME: &str = "tenant";
 
-/// Who installs releases.
+/// The user who installs releases.
 pub struct Tenant {
     namespace: String,
     kubeconfig: PathBuf,
@@ -24,9 +24,9 @@ pub struct Tenant {
 }
 
 impl Tenant {
-    /// Makes the namespace and the tenant, with the cluster's administrator's kubeconfig.
-    pub async fn new(administrators: &Path, namespace: &str) -> Self {
-        let administrator = test_harness::client(administrators).await;
+    /// Creates the namespace and the tenant, using the cluster administrator's kubeconfig.
+    pub async fn new(admin_kubeconfig: &Path, namespace: &str) -> Self {
+        let administrator = test_harness::client(admin_kubeconfig).await;
         let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
         let object = json!({"metadata": {"name": namespace, "labels": labels}});
         create::<Namespace>(&Api::all(administrator.clone()), object).await;
@@ -34,12 +34,12 @@ impl Tenant {
         let kubeconfig = directory.path().join("kubeconfig");
         let tenant = Self { namespace: namespace.to_owned(), kubeconfig, administrator, directory };
         let token = tenant.account(NAME, "ClusterRole", "admin").await;
-        write_kubeconfig(&tenant.kubeconfig, administrators, namespace, &token);
+        write_kubeconfig(&tenant.kubeconfig, admin_kubeconfig, namespace, &token);
         tenant
     }
 
-    /// The kubeconfig of somebody else who may do in the namespace what these rules say, and nothing else.
-    pub async fn visitor(&self, name: &str, rules: serde_json::Value) -> PathBuf {
+    /// Creates a user with only these RBAC `rules` in the namespace. Returns the user's kubeconfig.
+    pub async fn restricted_user(&self, name: &str, rules: serde_json::Value) -> PathBuf {
         create(&self.objects::<Role>(), json!({"metadata": {"name": name}, "rules": rules})).await;
         let token = self.account(name, "Role", name).await;
         let kubeconfig = self.directory.path().join(name);
@@ -47,7 +47,7 @@ impl Tenant {
         kubeconfig
     }
 
-    /// A `ServiceAccount` with a role, and a token of it.
+    /// Creates a service account that is bound to a role. Returns a token for it.
     async fn account(&self, name: &str, kind: &str, role: &str) -> String {
         let accounts = self.objects::<ServiceAccount>();
         create(&accounts, json!({"metadata": {"name": name}})).await;
@@ -61,38 +61,38 @@ impl Tenant {
             spec: TokenRequestSpec { expiration_seconds: Some(6 * 3600), ..TokenRequestSpec::default() },
             ..TokenRequest::default()
         };
-        let answer = accounts.create_token_request(name, &PostParams::default(), &request).await.unwrap();
-        answer.status.expect("a token").token
+        let response = accounts.create_token_request(name, &PostParams::default(), &request).await.unwrap();
+        response.status.expect("a token").token
     }
 
-    /// The namespace.
+    /// Returns the namespace.
     #[must_use]
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
 
-    /// His kubeconfig; its context is in the namespace.
+    /// Returns the tenant's kubeconfig, which defaults to the namespace.
     #[must_use]
     pub fn kubeconfig(&self) -> &Path {
         &self.kubeconfig
     }
 
-    /// What kubectl tells him; he is warned of nothing.
+    /// Runs kubectl as the tenant. Panics if it prints a warning.
     pub async fn kubectl(&self, line: &[&str]) -> Result<String, String> {
         let components = test_harness::components();
         let ran = management_cluster::kubectl(&components, &self.kubeconfig, line).await;
         let ran = ran.map_err(|error| error.to_string())?;
-        assert!(!ran.complaints.contains("Warning"), "{line:?}: {}", ran.complaints);
+        assert!(!ran.stderr.contains("Warning"), "{line:?}: {}", ran.stderr);
         Ok(ran.output)
     }
 
-    /// The cluster's administrator, for looks at what the tenant has no right to see.
+    /// Returns a cluster administrator's client, for checks that the tenant has no permission for.
     #[must_use]
     pub fn administrator(&self) -> &kube::Client {
         &self.administrator
     }
 
-    /// The namespace's objects of one kind, as the administrator sees them.
+    /// Returns the administrator's API for one kind of object in the namespace.
     #[must_use]
     pub fn objects<K>(&self) -> Api<K>
     where
@@ -101,7 +101,7 @@ impl Tenant {
         Api::namespaced(self.administrator.clone(), &self.namespace)
     }
 
-    /// Deletes the namespace with all that is in it.
+    /// Deletes the namespace and its contents.
     pub async fn delete(&self) {
         let namespaces: Api<Namespace> = Api::all(self.administrator.clone());
         namespaces.delete(&self.namespace, &DeleteParams::default()).await.unwrap();
@@ -116,9 +116,9 @@ where
     api.create(&PostParams::default(), &object).await.unwrap();
 }
 
-/// The administrator's kubeconfig with another's token in place of his credentials.
-pub(crate) fn write_kubeconfig(path: &Path, administrators: &Path, namespace: &str, token: &str) {
-    let read = Kubeconfig::read_from(administrators).unwrap();
+/// Writes a kubeconfig with the administrator's cluster entry and `token` as the credentials.
+pub(crate) fn write_kubeconfig(path: &Path, admin_kubeconfig: &Path, namespace: &str, token: &str) {
+    let read = Kubeconfig::read_from(admin_kubeconfig).unwrap();
     let cluster = read.clusters.first().and_then(|named| named.cluster.clone()).expect("a cluster");
     let kubeconfig = json!({
         "apiVersion": "v1",

@@ -1,5 +1,4 @@
-//! The steps of an upgrade of Kubernetes: what cannot work, what skips, what is half done, what is done, what goes back.
-//! Refuses a new controller before the last old API server is gone.
+//! Test steps for Kubernetes upgrades, rollbacks and rejected version changes.
 
 use base_names::{Component, ports};
 use management_cluster::ComponentVersions;
@@ -7,85 +6,91 @@ use test_harness::eventually;
 use tokio::time::Instant;
 
 use super::milestones::Milestones;
-use super::{CONTROLLERS, LIMIT, Upgrade, kubernetes_version, saw, series, told};
-use crate::load::nothing_noticed;
+use super::{CONTROLLERS, TIMEOUT, Upgrade, kubernetes_version, last_observation, print_row, series};
+use crate::load::assert_no_disruption;
 use crate::status::{Status, StatusRow};
 
-/// No such image was ever made.
-const NOWHERE: &str = "1.37.99";
+/// A version for which no image exists.
+const MISSING_VERSION: &str = "1.37.99";
 
 impl Upgrade<'_> {
-    /// An image that does not exist, then a flag that the binary refuses: the old ones serve, and it is told why.
-    pub async fn fails_and_heals(&self) {
+    /// Sets a missing image, then an unknown flag. The old Pods keep serving, and the status says
+    /// why.
+    pub async fn roll_back_broken_upgrades(&self) {
         let load = self.load().await;
-        self.set(&[&format!("--set=kubernetesVersion={NOWHERE}")]).await;
+        self.set(&[&format!("--set=kubernetesVersion={MISSING_VERSION}")]).await;
         for component in [Component::KubeApiserver, Component::KubeControllerManager] {
             let row = self.row_of(component, "the image is missing", |row| {
-                row.state.contains("Image") && row.reason.contains(NOWHERE)
+                row.state.contains("Image") && row.reason.contains(MISSING_VERSION)
             });
-            told(&row.await);
+            print_row(&row.await);
         }
-        self.all_old_ones_serve().await;
-        self.rolls_back().await;
+        self.check_old_servers_ready().await;
+        self.roll_back().await;
 
         self.set(&["--set=apiServer.extraArgs={--no-such-flag}"]).await;
         let row = self
-            .row_of(Component::KubeApiserver, "the flag is refused", |row| {
+            .row_of(Component::KubeApiserver, "the flag is rejected", |row| {
                 row.state == "Stopped" && row.reason.contains("unknown flag: --no-such-flag")
             })
             .await;
-        told(&row);
-        self.event_of(&row.name, "unknown flag: --no-such-flag").await;
-        self.all_old_ones_serve().await;
-        self.rolls_back().await;
-        nothing_noticed(&load.end("two upgrades that cannot work, and their rollbacks").await);
+        print_row(&row);
+        self.until_rejection_event(&row.name, "unknown flag: --no-such-flag").await;
+        self.check_old_servers_ready().await;
+        self.roll_back().await;
+        assert_no_disruption(&load.finish("two broken upgrades rolled back").await);
     }
 
-    /// A version beyond the next is refused to API servers and to controllers, each with a sentence, while the old ones serve;
-    /// it is rolled back, and once more set, from where [`Self::is_done`] can go on.
-    pub async fn skips_none(&self, beyond: &ComponentVersions) {
+    /// Checks that skipping a minor version is rejected while the old Pods keep serving.
+    ///
+    /// It rolls back and sets the version again, so that [`Self::upgrade_kubernetes`] starts from
+    /// that state.
+    pub async fn check_skip_rejected(&self, beyond: &ComponentVersions) {
         let load = self.load().await;
-        self.skip_is_refused(beyond).await;
-        self.rolls_back().await;
-        nothing_noticed(&load.end("a skipped minor version refused, and its rollback").await);
-        self.skip_is_refused(beyond).await;
+        self.until_skip_rejected(beyond).await;
+        self.roll_back().await;
+        assert_no_disruption(&load.finish("a skipped minor version rejected and rolled back").await);
+        self.until_skip_rejected(beyond).await;
         self.recorded(self.older).await;
     }
 
-    async fn skip_is_refused(&self, beyond: &ComponentVersions) {
+    async fn until_skip_rejected(&self, beyond: &ComponentVersions) {
         self.set(&[&kubernetes_version(beyond)]).await;
-        let sentence =
+        let message =
             format!("no minor version can be skipped; set {} first", series(&self.newer.kubernetes));
         for component in [Component::KubeApiserver].into_iter().chain(CONTROLLERS) {
-            self.is_refused(
+            self.until_rejected(
                 component,
-                &[&beyond.kubernetes, "is refused", &self.older.kubernetes, &sentence],
+                &[&beyond.kubernetes, "is refused", &self.older.kubernetes, &message],
             )
             .await;
         }
-        self.all_old_ones_serve().await;
+        self.check_old_servers_ready().await;
     }
 
-    /// One new API server serves beside the old ones, and controllers wait for the others; then back.
-    pub async fn is_half_done_and_undone(&self) {
+    /// Pauses the upgrade after one new API server, checks that controllers wait, and rolls back.
+    pub async fn roll_back_partial_upgrade(&self) {
         let load = self.load().await;
         self.set(&[&kubernetes_version(self.newer)]).await;
         let new_one = async || {
-            let pods = self.scene.pods_of(Component::KubeApiserver).await;
+            let pods = self.plane.pods_of(Component::KubeApiserver).await;
             pods.into_iter().find(|pod| pod.image.ends_with(&self.newer.kubernetes))
         };
-        eventually("one of the new API servers is there", LIMIT, async || new_one().await.ok_or(())).await;
+        eventually("a new API server exists", TIMEOUT, async || new_one().await.ok_or(())).await;
         self.pause(true).await;
         for component in CONTROLLERS {
             let row = self.row_of(component, "controllers wait for API servers", |row| {
-                row.state == "Waiting" && saw(row).contains("it starts once all API servers are upgraded")
+                row.state == "Waiting"
+                    && last_observation(row).contains("it starts once all API servers are upgraded")
             });
-            told(&row.await);
+            print_row(&row.await);
         }
-        let both = eventually("one new API server serves beside the old ones", LIMIT, async || {
-            let pods = self.scene.pods_of(Component::KubeApiserver).await;
+        let both = eventually("one new and two old API servers are ready", TIMEOUT, async || {
+            let pods = self.plane.pods_of(Component::KubeApiserver).await;
             let ready = |version: &str| {
-                pods.iter().filter(|pod| pod.ready && !pod.going && pod.image.ends_with(version)).count()
+                pods.iter()
+                    .filter(|pod| pod.ready && !pod.terminating && pod.image.ends_with(version))
+                    .count()
             };
             match (ready(&self.older.kubernetes), ready(&self.newer.kubernetes)) {
                 both @ (2, 1) => Ok(both),
@@ -95,67 +100,70 @@ impl Upgrade<'_> {
         .await;
         println!("half done: {} old and {} new API servers serve", both.0, both.1);
         load.mark("half done");
-        load.goes_on().await;
+        load.wait_for_progress().await;
         self.pause(false).await;
-        self.rolls_back().await;
-        nothing_noticed(&load.end("an upgrade undone when it was half done").await);
+        self.roll_back().await;
+        assert_no_disruption(&load.finish("a partial upgrade rolled back").await);
         self.recorded(self.older).await;
     }
 
-    /// All the way, by one value.
-    pub async fn is_done(&self) {
+    /// Runs the complete upgrade by changing one value.
+    pub async fn upgrade_kubernetes(&self) {
         let load = self.load().await;
-        let began = Instant::now();
+        let started = Instant::now();
         self.set(&[&kubernetes_version(self.newer)]).await;
         let mut milestones = Milestones::default();
-        eventually("all run the new version", LIMIT, async || {
-            let pods = self.scene.release.pods().await;
-            milestones.look(&pods, self.newer, began.elapsed());
+        eventually("all run the new version", TIMEOUT, async || {
+            let pods = self.plane.release.pods().await;
+            milestones.observe(&pods, self.newer, started.elapsed());
             let old = pods.iter().filter(|pod| pod.image.ends_with(&self.older.kubernetes)).count();
-            let whole = pods.len() == self.scene.pods && pods.iter().all(|pod| pod.ready && !pod.going);
-            if old == 0 && whole { Ok(()) } else { Err(old) }
+            let healthy =
+                pods.len() == self.plane.pods && pods.iter().all(|pod| pod.ready && !pod.terminating);
+            if old == 0 && healthy { Ok(()) } else { Err(old) }
         })
         .await;
         let what = format!("from Kubernetes {} to {}", self.older.kubernetes, self.newer.kubernetes);
         println!("{what}: {milestones:?}");
-        nothing_noticed(&load.end(&format!("{what} by one value")).await);
+        assert_no_disruption(&load.finish(&format!("{what} by one value")).await);
         self.recorded(self.newer).await;
-        let status = Status::of(self.scene.release, self.tenant.kubeconfig()).await;
+        let status = Status::of(self.plane.release, self.tenant.kubeconfig()).await;
         for row in &status.rows {
             assert!(
-                row.details.get("kubernetesVersion").is_none_or(|told| *told == self.newer.kubernetes),
+                row.details
+                    .get("kubernetesVersion")
+                    .is_none_or(|reported| *reported == self.newer.kubernetes),
                 "{row:?}"
             );
         }
     }
 
-    /// Not by setting the old version again. Old controllers may work with new API servers, so the lease moves to them and back,
-    /// and has to be handed over both times.
-    pub async fn is_not_undone(&self) {
+    /// Checks that a downgrade is rejected. Old controllers may work with new API servers, so the
+    /// lease moves to them and back. It must be handed over both times.
+    pub async fn check_downgrade_rejected(&self) {
         let load = self.load().await;
         self.set(&[&kubernetes_version(self.older)]).await;
-        let sentence = format!("every API server of this control plane has run {}", self.newer.kubernetes);
-        let row = self.is_refused(Component::KubeApiserver, &[&sentence]).await;
-        let pod = self.scene.pods_of(Component::KubeApiserver).await;
+        let message = format!("every API server of this control plane has run {}", self.newer.kubernetes);
+        let row = self.until_rejected(Component::KubeApiserver, &[&message]).await;
+        let pod = self.plane.pods_of(Component::KubeApiserver).await;
         let pod = pod.into_iter().find(|pod| pod.name == row.name).expect("it waits");
-        let statusz = self.scene.get(&pod, ports::HEALTH, "/statusz").await.unwrap();
-        assert!(statusz.contains(&sentence), "{statusz}");
+        let statusz = self.plane.get(&pod, ports::HEALTH, "/statusz").await.unwrap();
+        assert!(statusz.contains(&message), "{statusz}");
         assert_eq!(pod.restarts, 0, "{pod:?}");
-        self.all_old_ones_serve().await;
-        self.rolls_back().await;
-        nothing_noticed(&load.end("a downgrade refused, and its rollback").await);
+        self.check_old_servers_ready().await;
+        self.roll_back().await;
+        assert_no_disruption(&load.finish("a downgrade rejected and rolled back").await);
         self.recorded(self.newer).await;
     }
 
-    /// A new Pod of a component waits because of all these words, and an Event tells the same.
-    async fn is_refused(&self, component: Component, words: &[&str]) -> StatusRow {
+    /// Waits for a Pod whose status contains all `words`, and for an Event with the same message.
+    async fn until_rejected(&self, component: Component, words: &[&str]) -> StatusRow {
         let row = self
-            .row_of(component, "the version is refused", |row| {
-                row.state == "Waiting" && words.iter().all(|word| saw(row).contains(word))
+            .row_of(component, "the version is rejected", |row| {
+                row.state == "Waiting" && words.iter().all(|word| last_observation(row).contains(word))
             })
             .await;
-        told(&row);
-        self.event_of(&row.name, saw(&row)).await;
+        print_row(&row);
+        self.until_rejection_event(&row.name, last_observation(&row)).await;
         row
     }
 }

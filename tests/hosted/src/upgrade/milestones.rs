@@ -1,5 +1,4 @@
-//! When what was first seen of an upgrade, from the moment of `helm upgrade` on.
-//! Refuses a new controller that is ready before the last old API server is gone.
+//! Tracks the phases of an upgrade, and asserts that API servers are upgraded before controllers.
 
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use management_cluster::ComponentVersions;
 use super::CONTROLLERS;
 use crate::pods::PodView;
 
-/// How far it has come.
+/// When each phase was first observed, measured from `helm upgrade`.
 #[derive(Debug, Default)]
 pub(super) struct Milestones {
     first_new_api_server: Option<Duration>,
@@ -19,11 +18,11 @@ pub(super) struct Milestones {
 }
 
 impl Milestones {
-    pub(super) fn look(&mut self, pods: &[PodView], newer: &ComponentVersions, now: Duration) {
+    pub(super) fn observe(&mut self, pods: &[PodView], newer: &ComponentVersions, now: Duration) {
         let is_new = |pod: &&PodView| pod.image.ends_with(&newer.kubernetes);
         let of = |components: &[Component]| -> Vec<&PodView> {
             let named = |pod: &&PodView| components.iter().any(|component| component.name() == pod.component);
-            pods.iter().filter(named).filter(|pod| pod.ready && !pod.going).collect()
+            pods.iter().filter(named).filter(|pod| pod.ready && !pod.terminating).collect()
         };
         let (servers, controllers) = (of(&[Component::KubeApiserver]), of(&CONTROLLERS));
         let old_server = servers.iter().find(|pod| !is_new(pod));

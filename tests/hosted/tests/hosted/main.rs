@@ -1,0 +1,31 @@
+//! Tests of the Helm chart on real nodes. They need root.
+//!
+//! `cargo xtask test --suite install` runs `readme`, `--suite hosted` runs all tests that are not
+//! ignored, and `--suite nightly` runs the ignored tests. Each test creates and removes its own
+//! management cluster.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    reason = "test code panics on failure, prints measurements and writes files that are not secret"
+)]
+
+mod ca_rotation;
+mod etcd;
+mod etcd_network;
+mod faults;
+mod isolation;
+mod key_rotation;
+mod lifecycle;
+mod network_policies;
+mod older_nodes;
+mod readme;
+mod recovery;
+mod rollouts;
+mod self_healing;
+mod services;
+mod shell;
+mod tenants;
+mod upgrade;

@@ -1,0 +1,54 @@
+//! Runs command blocks from the documentation as a tenant.
+
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base_process::{ChildExit, Spawn, capture};
+use hosted_tests::{Tenant, helm_binary};
+use test_harness::{component, repository_root};
+
+/// Longer than the waits in any block: 120 s for `kubectl wait`, plus 300 s for `helm test`.
+const TIMEOUT: Duration = Duration::from_secs(480);
+
+/// A temporary working directory with a link to `charts/`, and with `helm` and `kubectl` on the
+/// PATH.
+pub(crate) struct Shell {
+    kubeconfig: PathBuf,
+    directory: tempfile::TempDir,
+}
+
+impl Shell {
+    pub(crate) fn new(tenant: &Tenant) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, target) in [
+            ("kubectl", component("kubectl")),
+            ("helm", helm_binary()),
+            ("charts", repository_root().join("charts")),
+        ] {
+            symlink(std::path::absolute(target).unwrap(), directory.path().join(name)).unwrap();
+        }
+        Self { kubeconfig: tenant.kubeconfig().to_owned(), directory }
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Runs `commands` with `interpreter`, such as `["sh", "-e"]`. Returns stdout and stderr, or
+    /// panics with them if the commands fail.
+    pub(crate) async fn run(&self, interpreter: &[&str], commands: &str) -> String {
+        let path = format!("{}:{}", self.directory().display(), std::env::var("PATH").unwrap());
+        let spawn = Spawn::new("/usr/bin/env")
+            .arguments([interpreter, &["-c", commands]].concat())
+            .working_directory(self.directory())
+            .environment("PATH", path)
+            .environment("HOME", self.directory())
+            .environment("KUBECONFIG", self.kubeconfig.as_path())
+            .allow_any_thread();
+        let captured = capture(&spawn, TIMEOUT).await.expect("the commands exit before the timeout");
+        let output = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
+        assert_eq!(captured.ending, ChildExit::Exited(0), "{commands}\n{output}");
+        output
+    }
+}
