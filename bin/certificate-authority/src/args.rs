@@ -1,50 +1,52 @@
-//! The command line of certificate-authority. Refuses logic: it only says what may be given.
+//! The command line of certificate-authority.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use base_names::is_dns_label;
-use base_names::objects::LONGEST_RELEASE_NAME;
+use base_names::objects::MAX_RELEASE_NAME_LENGTH;
 use base_telemetry::LogArguments;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use ipnet::IpNet;
 use net_management_api::ManagementArguments;
-use pki_authority::{ExternalAddress, PlannedInstance, parse_duration};
-use pki_certificates::LeafName;
+use pki_authority::{ExternalAddress, PlannedInstance, whole_seconds};
+use pki_certificates::SubjectAltName;
 
 /// The first line of `--help`.
-pub(crate) const ABOUT: &str = "The only holder of a hosted control plane's CA keys: signs what a caller is entitled to, hands out shared keys";
+pub(crate) const ABOUT: &str =
+    "Signs certificates and serves shared keys for a control plane, and is the only holder of its CA keys";
 
-/// What can be done beside running.
+/// The subcommands other than `run`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Further {
-    /// Print every certificate in the state directory of a control plane
+pub(crate) enum Extra {
+    /// List the certificates in the state directory of a local control plane
     Inspect(Inspect),
 }
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("keys").required(true).args(["release", "state_directory"]))]
 pub(crate) struct Run {
-    /// The instance's name; the Pod's name in a cluster [default: the hostname]
+    /// Name of this instance. In a cluster, use the Pod name [default: the hostname]
     #[arg(long, env = "PILOTHOUSE_INSTANCE_NAME", value_name = "NAME")]
-    pub(crate) instance_name: Option<LeafName>,
-    /// Where to serve, HTTPS
+    pub(crate) instance_name: Option<SubjectAltName>,
+    /// Address of the HTTPS API
     #[arg(long, env = "PILOTHOUSE_LISTEN_ADDRESS", default_value = "0.0.0.0:8443", value_name = "IP:PORT")]
     pub(crate) listen_address: SocketAddr,
     /// Address of the health endpoints: /livez /readyz /startupz /statusz /metrics
     #[arg(long, env = "PILOTHOUSE_HEALTH_ADDRESS", default_value = "0.0.0.0:8686", value_name = "IP:PORT")]
     pub(crate) health_address: SocketAddr,
-    /// Subnet of Services in the hosted cluster; API servers' certificates carry its first address (repeat)
+    /// Service subnet of the hosted cluster. API server certificates include its first address
+    /// (repeatable)
     #[arg(long, env = "PILOTHOUSE_SERVICE_SUBNET", value_delimiter = ',', value_name = "CIDR")]
     pub(crate) service_subnet: Vec<IpNet>,
-    /// Further name or address in API servers' certificates (repeat)
+    /// Additional DNS name or IP address for API server certificates (repeatable)
     #[arg(long, env = "PILOTHOUSE_CERTIFICATE_NAME", value_delimiter = ',', value_name = "NAME")]
-    pub(crate) certificate_name: Vec<LeafName>,
+    pub(crate) certificate_name: Vec<SubjectAltName>,
     /// DNS domain inside the hosted cluster
     #[arg(long, env = "PILOTHOUSE_CLUSTER_DOMAIN", default_value = "cluster.local", value_name = "DOMAIN")]
-    pub(crate) cluster_domain: LeafName,
-    /// How long certificates of a profile live, such as etcd-server=72h (repeat)
+    pub(crate) cluster_domain: SubjectAltName,
+    /// Certificate lifetime for a profile, such as etcd-server=72h (repeatable)
     #[arg(long, env = "PILOTHOUSE_LIFETIME", value_delimiter = ',', value_name = "PROFILE=DURATION")]
     pub(crate) lifetime: Vec<String>,
     #[command(flatten)]
@@ -52,64 +54,66 @@ pub(crate) struct Run {
     #[command(flatten)]
     pub(crate) logs: LogArguments,
     #[command(flatten)]
-    pub(crate) directories: OnOneMachine,
+    pub(crate) directories: Local,
     #[command(flatten)]
     pub(crate) release: InCluster,
     #[command(flatten)]
     pub(crate) management: ManagementArguments,
 }
 
-/// Rotation of the keys that several processes share, and of the CAs.
+/// Rotation of shared keys and CAs.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Rotation of shared keys and CAs")]
 pub(crate) struct Rotation {
-    /// Number of the service-account key that is wanted, from 1; a rotation begins when it is above that of the key in use
+    /// Desired number of the service account signing key. Increase it to start a rotation
     #[arg(long, env = "PILOTHOUSE_SERVICE_ACCOUNT_KEY", default_value_t = 1, value_name = "NUMBER")]
     pub(crate) service_account_key: u64,
-    /// Number of the encryption key that is wanted, likewise
+    /// Desired number of the encryption key for Secrets. Increase it to start a rotation
     #[arg(long, env = "PILOTHOUSE_ENCRYPTION_KEY", default_value_t = 1, value_name = "NUMBER")]
     pub(crate) encryption_key: u64,
-    /// How long a new service-account key is known before anybody signs with it, such as 2h: for those outside who check
-    /// tokens by a copy of the API servers' /openid/v1/jwks. Read anew at each start
+    /// Time between publishing a new service account key and signing with it. Allows external
+    /// verifiers to refresh their copy of /openid/v1/jwks. A change also applies to a rotation in
+    /// progress
     #[arg(
         long,
         env = "PILOTHOUSE_SERVICE_ACCOUNT_KEY_NOTICE",
         default_value = "0s",
         value_name = "DURATION",
-        value_parser = duration
+        value_parser = whole_seconds
     )]
     pub(crate) service_account_key_notice: Duration,
-    /// How long an old service-account key is trusted after nobody signs with it any more, such as 25h: kubelet renews
-    /// the tokens of Pods after 24 hours at the latest, and tokens that were asked for with longer lives end with the key
+    /// Time that an old service account key stays trusted after it stops signing. kubelet renews
+    /// Pod tokens within 24 hours. Tokens with longer lifetimes become invalid when the key is
+    /// removed
     #[arg(
         long,
         env = "PILOTHOUSE_SERVICE_ACCOUNT_KEY_OVERLAP",
         default_value = "25h",
         value_name = "DURATION",
-        value_parser = duration
+        value_parser = whole_seconds
     )]
     pub(crate) service_account_key_overlap: Duration,
-    /// Number of the CAs that are wanted, from 1, likewise; all CAs are replaced in step
+    /// Desired number of the CAs. Increase it to rotate all CAs together
     #[arg(long, env = "PILOTHOUSE_CERTIFICATE_AUTHORITIES", default_value_t = 1, value_name = "NUMBER")]
     pub(crate) certificate_authorities: u64,
-    /// How long new CAs are known before they sign, and old ones are trusted after nobody inside shows their certificates
-    /// any more: for kubeconfigs, nodes and Pods outside, of which nobody here knows what they trust. Read anew at each
-    /// start: a longer one holds a rotation up, a shorter one lets it go on
+    /// Time for external kubeconfigs, nodes and Pods to adapt to a CA rotation. Applies twice:
+    /// before the new CAs sign, and before the old CAs are removed. A change also applies to a
+    /// rotation in progress
     #[arg(
         long,
         env = "PILOTHOUSE_CERTIFICATE_AUTHORITY_OVERLAP",
         default_value = "7d",
         value_name = "DURATION",
-        value_parser = duration
+        value_parser = whole_seconds
     )]
     pub(crate) certificate_authority_overlap: Duration,
 }
 
-/// Keys in files; exactly one of this and [`InCluster`].
+/// Flags for storing keys in files. Mutually exclusive with [`InCluster`].
 #[derive(Debug, Args)]
-#[command(next_help_heading = "On one machine, all three")]
-pub(crate) struct OnOneMachine {
-    /// Directory of the CA keys and shared keys, made at the first start; back it up
+#[command(next_help_heading = "On one machine (requires all three directories)")]
+pub(crate) struct Local {
+    /// Directory of the CA keys and shared keys, created at the first start. Back it up
     #[arg(
         long,
         env = "PILOTHOUSE_STATE_DIRECTORY",
@@ -117,7 +121,7 @@ pub(crate) struct OnOneMachine {
         requires_all = ["callers_directory", "publish_directory"]
     )]
     pub(crate) state_directory: Option<PathBuf>,
-    /// Directory of those who may ask, by the hashes of their tokens
+    /// Directory with the token hashes of the enrolled callers
     #[arg(
         long,
         env = "PILOTHOUSE_CALLERS_DIRECTORY",
@@ -126,7 +130,7 @@ pub(crate) struct OnOneMachine {
         requires = "state_directory"
     )]
     pub(crate) callers_directory: Option<PathBuf>,
-    /// Directory where trust bundles are published
+    /// Directory in which to publish the trust bundles
     #[arg(
         long,
         env = "PILOTHOUSE_PUBLISH_DIRECTORY",
@@ -135,17 +139,17 @@ pub(crate) struct OnOneMachine {
         requires = "state_directory"
     )]
     pub(crate) publish_directory: Option<PathBuf>,
-    /// File that `pilothouse rotate` writes: the numbers of the keys and CAs that are wanted
+    /// File with the desired key and CA numbers, written by `pilothouse rotate`
     #[arg(
         long,
-        env = "PILOTHOUSE_WANTED_KEYS_FILE",
+        env = "PILOTHOUSE_DESIRED_KEYS_FILE",
         value_name = "FILE",
         conflicts_with = "release",
         requires = "state_directory"
     )]
-    pub(crate) wanted_keys_file: Option<PathBuf>,
-    /// An instance and its health endpoints, such as kube-apiserver-0=http://127.0.0.1:8686: a rotation goes on when it
-    /// has taken keys and CAs up (repeat)
+    pub(crate) desired_keys_file: Option<PathBuf>,
+    /// Instance that must confirm each rotation stage, with the URL of its health endpoints, such
+    /// as kube-apiserver-0=http://127.0.0.1:8686 (repeatable)
     #[arg(
         long = "planned-instance",
         env = "PILOTHOUSE_PLANNED_INSTANCE",
@@ -155,7 +159,8 @@ pub(crate) struct OnOneMachine {
         requires = "state_directory"
     )]
     pub(crate) planned_instances: Vec<PlannedInstance>,
-    /// The administrators' kubeconfig, which somebody else keeps: a rotation of CAs goes on when it has been written anew
+    /// Admin kubeconfig that `pilothouse up` maintains. Each stage of a CA rotation waits for its
+    /// update
     #[arg(
         long,
         env = "PILOTHOUSE_KUBECONFIG",
@@ -166,11 +171,11 @@ pub(crate) struct OnOneMachine {
     pub(crate) kubeconfig: Option<PathBuf>,
 }
 
-/// Keys in Secrets; exactly one of this and [`OnOneMachine`].
+/// Flags for storing keys in Secrets. Mutually exclusive with [`Local`].
 #[derive(Debug, Args)]
-#[command(next_help_heading = "In a management cluster, instead of the directories")]
+#[command(next_help_heading = "In a management cluster")]
 pub(crate) struct InCluster {
-    /// The release: keys in its Secrets, callers by the tokens of its Pods, bundles and kubeconfig in its objects
+    /// Name of the Helm release. Stores keys in its Secrets and authenticates its Pods
     #[arg(
         long,
         env = "PILOTHOUSE_RELEASE",
@@ -179,10 +184,12 @@ pub(crate) struct InCluster {
         requires = "pod_uid"
     )]
     pub(crate) release: Option<String>,
-    /// The UID of this Pod, by which it is told from other replicas (metadata.uid of the downward API)
+    /// UID of this Pod (metadata.uid from the downward API), which distinguishes it from other
+    /// replicas
     #[arg(long, env = "PILOTHOUSE_POD_UID", value_name = "UID", requires = "release")]
     pub(crate) pod_uid: Option<String>,
-    /// Whether Secrets with keys outlive the release; if not, they go with its ConfigMap NAME-anchor
+    /// Keep the key Secrets on uninstall. If false, they are deleted with the ConfigMap
+    /// RELEASE-anchor
     #[arg(
         long,
         env = "PILOTHOUSE_KEEP_STATE",
@@ -191,7 +198,9 @@ pub(crate) struct InCluster {
         action = clap::ArgAction::Set
     )]
     pub(crate) keep_state: bool,
-    /// Where clients outside reach the API servers; the first is in the admin kubeconfig (repeat) [default: the Service's load balancer, else its name; port 6443]
+    /// Address of the API servers for external clients (repeatable). The admin kubeconfig uses the
+    /// first address. The port defaults to 6443 [default: the Service's load balancer, or else its
+    /// DNS name]
     #[arg(
         long,
         env = "PILOTHOUSE_EXTERNAL_ADDRESS",
@@ -204,31 +213,29 @@ pub(crate) struct InCluster {
 
 #[derive(Debug, Args)]
 pub(crate) struct Inspect {
-    /// The state directory of `pilothouse up`
+    /// State directory of `pilothouse up`
     #[arg(long, value_name = "DIR")]
-    pub(crate) state_directory: PathBuf,
-    /// How to print
+    pub(crate) state_dir: PathBuf,
+    /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     pub(crate) output: Output,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
-    /// A table for people
+    /// A table
     #[default]
     Table,
     /// A JSON list of objects
     Json,
 }
 
-fn duration(given: &str) -> Result<Duration, String> {
-    parse_duration(given).ok_or_else(|| "a duration is a number and s, m, h or d".to_owned())
-}
-
 fn release_name(given: &str) -> Result<String, String> {
-    if given.len() <= LONGEST_RELEASE_NAME && is_dns_label(given) {
+    if given.len() <= MAX_RELEASE_NAME_LENGTH && is_dns_label(given) {
         Ok(given.to_owned())
     } else {
-        Err(format!("a release is named by at most {LONGEST_RELEASE_NAME} lower-case letters, digits and -"))
+        Err(format!(
+            "a release name has at most {MAX_RELEASE_NAME_LENGTH} lowercase letters, digits and hyphens"
+        ))
     }
 }

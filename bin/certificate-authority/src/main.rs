@@ -1,5 +1,4 @@
-//! certificate-authority: parses, sets up the process, hands over to certificate-signing.
-//! Refuses logic.
+//! The certificate-authority binary. Parses the command line and runs `pki-authority`.
 
 mod args;
 
@@ -7,23 +6,23 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use args::{ABOUT, Further, InCluster, Inspect, OnOneMachine, Output, Run};
+use args::{ABOUT, Extra, InCluster, Inspect, Local, Output, Run};
 use base_names::{Component, ReleaseObjects};
 use base_process::Signals;
-use net_health::{HealthServer, State, StatusBoard};
+use net_health::{HealthServer, State, StatusRegistry};
 use net_management_api::ManagementArguments;
 use pki_authority::{
-    Directories, Lifetimes, Place, ReleaseSettings, RotationSettings, ServerSettings, inspect, serve,
+    Directories, Environment, Lifetimes, ReleaseSettings, RotationSettings, ServerSettings, inspect, serve,
 };
-use pki_certificates::{NamingSettings, WantedKeys};
-use supervisor_runtime::{FurtherCommand, LastError, process_main};
+use pki_certificates::{DesiredKeys, NamingSettings};
+use supervisor_runtime::{ExtraCommand, FatalError, process_main};
 use tokio_util::sync::CancellationToken;
 
-/// `inspect` found certificates that cannot be read.
+/// The exit code of `inspect` if a certificate cannot be read.
 const EXIT_PROBLEMS: u8 = 1;
 
 fn main() -> ExitCode {
-    process_main::<Run, Further, anyhow::Error, _>(Component::CertificateAuthority, ABOUT, run)
+    process_main::<Run, Extra, anyhow::Error, _>(Component::CertificateAuthority, ABOUT, run)
 }
 
 async fn run(arguments: Run, signals: Signals) -> anyhow::Result<u8> {
@@ -34,30 +33,31 @@ async fn run(arguments: Run, signals: Signals) -> anyhow::Result<u8> {
             nix::unistd::gethostname().context("cannot read the hostname")?.to_string_lossy().into_owned()
         }
     };
-    let board = StatusBoard::new(&instance, Component::CertificateAuthority, base_telemetry::VERSION);
+    let registry = StatusRegistry::new(&instance, Component::CertificateAuthority, base_telemetry::VERSION);
     let stop = CancellationToken::new();
     let health_address = arguments.health_address;
     let settings = settings(arguments, &instance)?;
     let health = HealthServer::bind(health_address).await?;
     tracing::info!(instance, version = base_telemetry::VERSION, "started");
-    let health = health.serve(board.clone(), stop.clone());
+    let health = health.serve(registry.clone(), stop.clone());
     let stopping = async {
-        let signal = signals.stop_asked().await;
-        board.enter(State::Draining, signal.as_ref());
+        let signal = signals.stop_requested().await;
+        registry.enter(State::Draining, signal.as_ref());
         stop.cancel();
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        served = serve(settings, board.clone(), stop.clone()) => served?,
+        served = serve(settings, registry.clone(), stop.clone()) => served?,
         () = async { health.await; std::future::pending().await } => {}
         () = stopping => {}
     }
-    board.enter(State::Stopped, "all requests are answered");
+    registry.enter(State::Stopped, "all requests have completed");
     Ok(0)
 }
 
 fn settings(arguments: Run, instance: &str) -> anyhow::Result<ServerSettings> {
-    let lifetimes = Lifetimes::parse(arguments.lifetime.iter().map(String::as_str)).context("--lifetime")?;
+    let lifetimes =
+        Lifetimes::parse(arguments.lifetime.iter().map(String::as_str)).context("invalid --lifetime")?;
     Ok(ServerSettings {
         instance: instance.to_owned(),
         listen_address: arguments.listen_address,
@@ -68,7 +68,7 @@ fn settings(arguments: Run, instance: &str) -> anyhow::Result<ServerSettings> {
         },
         lifetimes,
         rotation: RotationSettings {
-            wanted: WantedKeys {
+            desired: DesiredKeys {
                 service_account_key: arguments.rotation.service_account_key,
                 encryption_key: arguments.rotation.encryption_key,
                 certificate_authorities: arguments.rotation.certificate_authorities,
@@ -77,17 +77,17 @@ fn settings(arguments: Run, instance: &str) -> anyhow::Result<ServerSettings> {
             token_overlap: arguments.rotation.service_account_key_overlap,
             authority_overlap: arguments.rotation.certificate_authority_overlap,
         },
-        place: place(arguments.directories, arguments.release, arguments.management)?,
+        environment: environment(arguments.directories, arguments.release, arguments.management)?,
     })
 }
 
-fn place(
-    directories: OnOneMachine,
+fn environment(
+    directories: Local,
     release: InCluster,
     management: ManagementArguments,
-) -> anyhow::Result<Place> {
+) -> anyhow::Result<Environment> {
     if let (Some(name), Some(pod_uid)) = (release.release, release.pod_uid) {
-        return Ok(Place::Release(Box::new(ReleaseSettings {
+        return Ok(Environment::Release(Box::new(ReleaseSettings {
             objects: ReleaseObjects::of(name),
             management,
             pod_uid,
@@ -96,28 +96,28 @@ fn place(
         })));
     }
     match (directories.state_directory, directories.callers_directory, directories.publish_directory) {
-        (Some(state), Some(callers), Some(publish)) => Ok(Place::Directories(Directories {
+        (Some(state), Some(callers), Some(publish)) => Ok(Environment::Directories(Directories {
             state,
             callers,
             publish,
-            wanted_keys: directories.wanted_keys_file,
+            desired_keys: directories.desired_keys_file,
             instances: directories.planned_instances,
             kubeconfig: directories.kubeconfig,
         })),
-        // clap lets nothing else through.
-        _ => anyhow::bail!("give --release with --pod-uid, or the three directories"),
+        // clap rejects all other combinations.
+        _ => anyhow::bail!("set --release and --pod-uid, or the state, callers and publish directories"),
     }
 }
 
-impl FurtherCommand for Further {
-    async fn carry_out(self) -> Result<u8, LastError> {
+impl ExtraCommand for Extra {
+    async fn execute(self) -> Result<u8, FatalError> {
         let Self::Inspect(arguments) = self;
         Ok(print(&arguments)?)
     }
 }
 
 fn print(arguments: &Inspect) -> anyhow::Result<u8> {
-    let found = inspect::inspect(&arguments.state_directory)?;
+    let found = inspect::inspect(&arguments.state_dir)?;
     let text = match arguments.output {
         Output::Table => inspect::table(&found),
         Output::Json => inspect::json(&found),

@@ -1,75 +1,74 @@
-//! A proven caller and the trait by which one is proven.
-//! Refuses to keep the token: it is looked at once and never stored or printed.
+//! The authenticated caller, and the trait that authenticates bearer tokens.
 
 use std::future::Future;
 
 use base_names::Component;
-use pki_certificates::{LeafName, Requester};
+use pki_certificates::{Requester, SubjectAltName};
 use time::OffsetDateTime;
 
-use crate::TokenRefusal;
+use crate::TokenError;
 
-/// Who asks, as proven.
+/// An authenticated caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caller {
-    /// What it is.
+    /// The caller's component.
     pub component: Component,
-    /// Which one of them.
+    /// The caller's instance name.
     pub instance: String,
-    /// Names of its own that its serving certificates carry.
-    pub names: Vec<LeafName>,
+    /// Additional names for the caller's serving certificates.
+    pub names: Vec<SubjectAltName>,
 }
 
-/// Why a bearer token proves nothing.
+/// Authentication failed.
 #[derive(Debug, thiserror::Error)]
-pub enum Unidentified {
-    /// Nobody has this token: forged, of another control plane, or of a caller that was removed. Registry files that
-    /// could not be used are named, for the log and not for the caller.
-    #[error("the token is not known here{}", unusable_text(unusable))]
+pub enum AuthnError {
+    /// The token is not in the registry: it is forged, belongs to another control plane, or its
+    /// caller was removed.
+    #[error("the token is not known to this certificate-authority{}", unusable_text(unusable))]
     Unknown {
-        /// What is wrong with registry files.
+        /// Errors of registry files that were skipped. For the log only, not for the caller.
         unusable: Vec<String>,
     },
-    /// It was good once.
+    /// The token has expired.
     #[error("the token of {instance} expired at {expired}")]
     Expired {
-        /// Whose it is.
+        /// The token's owner.
         instance: String,
-        /// Since when it is over.
+        /// The expiry time.
         expired: OffsetDateTime,
     },
-    /// The token of a Pod does not prove it.
+    /// A `ServiceAccount` token was rejected.
     #[error(transparent)]
-    Refused(#[from] TokenRefusal),
-    /// It asks more often than anybody needs to.
-    #[error("{instance} asks too often")]
-    TooOften {
-        /// Who.
+    Rejected(#[from] TokenError),
+    /// The caller exceeded its rate limit.
+    #[error("{instance} exceeded the rate limit")]
+    RateLimited {
+        /// The caller.
         instance: String,
     },
-    /// Callers cannot be looked up now.
-    #[error("callers cannot be looked up")]
+    /// The registry or the management API is unavailable.
+    #[error("authentication is unavailable")]
     Unavailable(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// Proves callers by their bearer tokens.
-pub trait IdentifyCaller {
-    /// Whose token `bearer` is at `now`.
-    fn identify(
+/// Authenticates callers by bearer token. Implementations never store or log the token.
+pub trait Authenticator {
+    /// Returns the owner of `bearer` if the token is valid at `now`.
+    fn authenticate(
         &self,
         bearer: &str,
         now: OffsetDateTime,
-    ) -> impl Future<Output = Result<Caller, Unidentified>>;
+    ) -> impl Future<Output = Result<Caller, AuthnError>>;
 }
 
-impl<I: IdentifyCaller> IdentifyCaller for std::rc::Rc<I> {
-    async fn identify(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, Unidentified> {
-        I::identify(self, bearer, now).await
+impl<I: Authenticator> Authenticator for std::rc::Rc<I> {
+    async fn authenticate(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
+        I::authenticate(self, bearer, now).await
     }
 }
 
 impl Caller {
-    /// What the profile table needs to know about it.
+    /// The parts of the caller's identity that go into a certificate.
     #[must_use]
     pub fn requester(&self) -> Requester<'_> {
         Requester { instance: &self.instance, names: &self.names }
@@ -77,5 +76,5 @@ impl Caller {
 }
 
 fn unusable_text(unusable: &[String]) -> String {
-    if unusable.is_empty() { String::new() } else { format!("; not considered: {}", unusable.join("; ")) }
+    if unusable.is_empty() { String::new() } else { format!("; skipped: {}", unusable.join("; ")) }
 }

@@ -1,16 +1,18 @@
-//! Who is asking the certificate-authority, proven by a bearer token. One trait; behind it embedded callers with 0600
-//! token files, and Pods with the tokens of their service accounts. Refuses to decide what a caller may have:
-//! `certificates` does.
+//! Authenticates callers of the certificate-authority by bearer token.
+//!
+//! There are two [`Authenticator`]s. [`EmbeddedCallers`] checks token files on one machine.
+//! [`ServiceAccountCallers`] checks the projected tokens of Pods in a management cluster. The
+//! authorization rules are in `pki-certificates`.
 
 mod caller;
-mod enrolment;
+mod enrollment;
 mod rate_limit;
 mod registry;
 mod service_account;
 mod token;
 
-pub use caller::{Caller, IdentifyCaller, Unidentified};
-pub use enrolment::{Enrolment, enrol, forget, rotate_if_due};
+pub use caller::{Authenticator, AuthnError, Caller};
+pub use enrollment::{Enrollment, enroll, rotate_if_due, unenroll};
 pub use rate_limit::RateLimit;
 pub use registry::{EmbeddedCallers, RegistryError};
-pub use service_account::{PublishedKeysError, ServiceAccountCallers, TokenRefusal, Unavailable};
+pub use service_account::{PublishedKeysError, ServiceAccountCallers, TokenError, Unavailable};

@@ -1,26 +1,25 @@
-//! At most so many requests of one caller: a bucket that refills. Pure; time is an argument.
-//! Refuses to know callers: a name is a name.
+//! A token bucket rate limiter with one bucket per caller. No I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A caller's whole set of leaves and keys several times over.
+/// Enough for a caller to request all of its certificates and keys several times.
 const BURST: f64 = 60.0;
-/// What the shortest leaves need, with retries.
+/// Enough to renew the shortest-lived certificates, including retries.
 const PER_SECOND: f64 = 5.0;
-/// Callers are few and proven; beyond this the oldest news is forgotten.
-const CALLERS: usize = 1024;
+/// Above this number of buckets, those that have been idle for a minute are evicted.
+const MAX_BUCKETS: usize = 1024;
 
-/// How much each caller may still ask.
+/// The remaining request allowance of each caller.
 #[derive(Debug, Default)]
 pub struct RateLimit {
     buckets: BTreeMap<String, (f64, Duration)>,
 }
 
 impl RateLimit {
-    /// Whether `caller` may ask at `now`, a monotonic time since any beginning.
+    /// Counts a request by `caller` and returns whether it is allowed. `now` is monotonic time.
     pub fn allows(&mut self, caller: &str, now: Duration) -> bool {
-        if self.buckets.len() >= CALLERS {
+        if self.buckets.len() >= MAX_BUCKETS {
             self.buckets.retain(|_, (_, at)| now.saturating_sub(*at) < Duration::from_secs(60));
         }
         let (left, at) = self.buckets.get(caller).copied().unwrap_or((BURST, now));
@@ -36,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_of_one_caller_is_bounded_and_hurts_nobody_else() {
+    fn a_flood_is_limited_and_does_not_affect_other_callers() {
         let mut limit = RateLimit::default();
         let allowed = (0..1000).filter(|_| limit.allows("noisy", Duration::ZERO)).count();
         assert_eq!(allowed, 60);

@@ -1,22 +1,25 @@
-//! The registry of embedded callers: one 0600 file per instance with the hashes of its tokens, read anew for every
-//! question. Refuses files that lie open or are not what they should be, one by one; the others stay good.
+//! The registry of callers on one machine: one file (mode 0600) per instance, with its token
+//! hashes.
+//!
+//! The files are read for every request. A malformed or insecure file is skipped without affecting
+//! the other callers.
 
 use std::path::{Path, PathBuf};
 
-use base_fs::{FileError, is_private, read_private, write_private};
+use base_fs::{FileError, ensure_private, read_private, write_private};
 use base_names::Component;
-use pki_certificates::LeafName;
+use pki_certificates::SubjectAltName;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
-use crate::token::{NoRandomness, TokenHash};
-use crate::{Caller, IdentifyCaller, Unidentified};
+use crate::token::TokenHash;
+use crate::{Authenticator, AuthnError, Caller};
 
-/// A registry file holds a few hashes and names, in bytes.
-const FILE_LIMIT: u64 = 64 * 1024;
+/// Maximum size of a registry file in bytes.
+const MAX_FILE_SIZE: u64 = 64 * 1024;
 const EXTENSION: &str = "json";
 
-/// What is on disk about one caller.
+/// The registry file of one caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) component: Component,
@@ -26,7 +29,7 @@ pub(crate) struct Entry {
     pub(crate) names: Vec<String>,
 }
 
-/// A token by its hash.
+/// A registered token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownToken {
     pub(crate) sha256: TokenHash,
@@ -34,7 +37,7 @@ pub(crate) struct KnownToken {
     pub(crate) expires: OffsetDateTime,
 }
 
-/// Why a caller cannot be enrolled or looked up.
+/// A caller cannot be enrolled or authenticated.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
     /// A file or directory cannot be used.
@@ -45,66 +48,67 @@ pub enum RegistryError {
     List {
         /// The directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// Not a registry file.
-    #[error("{} is no registry file; remove it, and `pilothouse up` makes it anew", path.display())]
+    /// A registry file is malformed.
+    #[error("{} is not a valid registry file; remove it, and `pilothouse up` will recreate it", path.display())]
     Content {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// Not a name for an instance: it becomes a file name and a certificate's subject.
-    #[error("{name:?} cannot be an instance's name; use letters, digits and -")]
+    /// The instance name cannot be used as a file name and certificate subject.
+    #[error("invalid instance name {name:?}; use lowercase letters, digits and -")]
     Name {
-        /// What was given.
+        /// The invalid name.
         name: String,
     },
     /// The caller was never enrolled.
     #[error("{instance} is not enrolled in {}", directory.display())]
     NotEnrolled {
-        /// Who.
+        /// The instance.
         instance: String,
-        /// Where.
+        /// The registry directory.
         directory: PathBuf,
     },
-    /// No token can be made.
-    #[error("no token for {instance} can be made: the system gives no random bytes")]
+    /// The system's random number generator failed.
+    #[error("cannot generate a token for {instance}: the random number generator failed")]
     Randomness {
-        /// For whom.
+        /// The instance.
         instance: String,
     },
 }
 
-/// Embedded callers, known by a registry directory (0700).
+/// Authenticates callers against a registry directory (mode 0700).
 #[derive(Debug, Clone)]
 pub struct EmbeddedCallers {
     directory: PathBuf,
 }
 
 impl EmbeddedCallers {
-    /// Callers enrolled in `directory`; nothing is read yet.
+    /// Uses the registry in `directory`. Performs no I/O.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self { directory: directory.into() }
     }
 
-    fn look_up(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, Unidentified> {
-        let unavailable = |error: RegistryError| Unidentified::Unavailable(error.into());
-        is_private(&self.directory).map_err(|error| unavailable(error.into()))?;
-        let asked = TokenHash::of(bearer);
+    fn find_caller(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
+        let unavailable = |error: RegistryError| AuthnError::Unavailable(error.into());
+        ensure_private(&self.directory).map_err(|error| unavailable(error.into()))?;
+        let requested = TokenHash::of(bearer);
         let mut unusable = Vec::new();
         let mut found = None;
         for path in entry_paths(&self.directory).map_err(unavailable)? {
             match Entry::read(&path).and_then(|entry| entry.caller(&path).map(|caller| (entry, caller))) {
                 Ok((entry, caller)) => {
-                    // Every hash is compared, found or not: the time must not tell which caller it was.
+                    // Compare all hashes even after a match, so that timing does not reveal the
+                    // caller.
                     for token in &entry.tokens {
-                        if token.sha256.is(&asked) {
+                        if token.sha256.is(&requested) {
                             found = Some((caller.clone(), token.expires));
                         }
                     }
@@ -114,23 +118,23 @@ impl EmbeddedCallers {
         }
         match found {
             Some((caller, expires)) if now < expires => Ok(caller),
-            Some((caller, expired)) => Err(Unidentified::Expired { instance: caller.instance, expired }),
-            None => Err(Unidentified::Unknown { unusable }),
+            Some((caller, expired)) => Err(AuthnError::Expired { instance: caller.instance, expired }),
+            None => Err(AuthnError::Unknown { unusable }),
         }
     }
 }
 
-impl IdentifyCaller for EmbeddedCallers {
-    async fn identify(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, Unidentified> {
-        self.look_up(bearer, now)
+impl Authenticator for EmbeddedCallers {
+    async fn authenticate(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
+        self.find_caller(bearer, now)
     }
 }
 
 impl Entry {
     pub(crate) fn path(directory: &Path, instance: &str) -> Result<PathBuf, RegistryError> {
-        // A DNS name has no slash and does not begin with a dot.
+        // A DNS name is a safe file name: it has no slash and no leading dot.
         match instance.parse() {
-            Ok(LeafName::Dns(name)) if name == instance => {
+            Ok(SubjectAltName::Dns(name)) if name == instance => {
                 Ok(directory.join(format!("{instance}.{EXTENSION}")))
             }
             _ => Err(RegistryError::Name { name: instance.to_owned() }),
@@ -138,7 +142,7 @@ impl Entry {
     }
 
     pub(crate) fn read(path: &Path) -> Result<Self, RegistryError> {
-        let content = read_private(path, FILE_LIMIT)?;
+        let content = read_private(path, MAX_FILE_SIZE)?;
         serde_json::from_slice(&content)
             .map_err(|source| RegistryError::Content { path: path.to_owned(), source: source.into() })
     }
@@ -150,7 +154,7 @@ impl Entry {
     }
 
     fn caller(&self, path: &Path) -> Result<Caller, RegistryError> {
-        let wrong = |source: pki_certificates::ContentsError| RegistryError::Content {
+        let wrong = |source: pki_certificates::InvalidName| RegistryError::Content {
             path: path.to_owned(),
             source: source.into(),
         };
@@ -159,18 +163,12 @@ impl Entry {
     }
 }
 
-impl From<(NoRandomness, &str)> for RegistryError {
-    fn from((_, instance): (NoRandomness, &str)) -> Self {
-        Self::Randomness { instance: instance.to_owned() }
-    }
-}
-
 fn entry_paths(directory: &Path) -> Result<Vec<PathBuf>, RegistryError> {
     let failed = |source| RegistryError::List { path: directory.to_owned(), source };
     let mut paths = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
-        // What is being staged begins with a dot.
+        // Files that are still being written have a leading dot.
         let hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
         if !hidden && path.extension().is_some_and(|extension| extension == EXTENSION) {
             paths.push(path);

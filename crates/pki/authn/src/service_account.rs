@@ -1,13 +1,13 @@
-//! Callers in a management cluster: Pods that show the token of their ServiceAccount, checked against the cluster's
-//! published keys and its Pods. Refuses to believe a token of which the cluster itself cannot be asked now.
+//! Authenticates Pods in a management cluster by their projected `ServiceAccount` tokens.
+//!
+//! A token is verified against the cluster's published keys, and then against the live Pod and
+//! `ServiceAccount`.
 
-mod claims;
 mod decision;
+mod error;
 mod issuers;
-mod observed;
+mod jwt;
 mod published_keys;
-mod refusal;
-mod signature;
 
 #[cfg(test)]
 mod properties;
@@ -22,27 +22,27 @@ use pki_certificates::pod_names;
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use self::claims::UnverifiedToken;
-use self::decision::{Expected, judge_claims, judge_observed};
-use self::observed::{ObservedPod, ObservedServiceAccount};
+use self::decision::{Expected, ObservedPod, ObservedServiceAccount, check_claims, check_objects};
+pub use self::error::TokenError;
+use self::jwt::UnverifiedToken;
 use self::published_keys::PublishedKeys;
 pub use self::published_keys::PublishedKeysError;
-pub use self::refusal::TokenRefusal;
 use crate::rate_limit::RateLimit;
-use crate::{Caller, IdentifyCaller, Unidentified};
+use crate::{Authenticator, AuthnError, Caller};
 
-/// How long a caller waits for the management cluster's answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+/// Timeout for authenticating one request. Must be shorter than the client's timeout of 4 s.
+const AUTHN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The Pods of one release, known by the tokens that kubelet mounts into them.
+/// Authenticates the Pods of one release by the tokens that kubelet mounts into them.
 ///
-/// Every question is answered by the management cluster itself: keys at most 5 minutes old, Pod and `ServiceAccount` as
-/// they are now. While its API is away nobody is identified (503, and requesters try again), not even whoever was a
-/// minute ago: a Pod that was deleted meanwhile could not be told from one that lives, and nobody needs to hurry, since
-/// leaves are renewed at half of their life and outlive any outage that leaves the cluster itself in a state to use them.
+/// Every request is checked against the management cluster. Signing keys are cached for at most 5
+/// minutes, and the Pod and `ServiceAccount` are read each time. While the management API is down,
+/// all callers get 503 and retry, because a deleted Pod could not be distinguished from a live Pod.
+/// This is acceptable because certificates are renewed at half of their lifetime, so they outlast
+/// any outage that the cluster itself survives.
 ///
-/// Whoever may create Pods or tokens for `ServiceAccount`s in the release's namespace owns the control plane: such a
-/// person can be any of its components.
+/// A user who can create Pods or `ServiceAccount` tokens in the release's namespace can impersonate
+/// any component, and therefore controls the control plane.
 #[derive(Debug)]
 pub struct ServiceAccountCallers {
     api: ManagementApi,
@@ -50,21 +50,23 @@ pub struct ServiceAccountCallers {
     audience: String,
     keys: PublishedKeys,
     rate: RefCell<RateLimit>,
-    began: Instant,
+    started: Instant,
 }
 
 impl ServiceAccountCallers {
-    /// The Pods of the release that `objects` names, in the namespace of `api`. Asks nobody yet.
+    /// Authenticates the Pods of the release `objects` in the namespace of `api`. Performs no I/O.
     #[must_use]
     pub fn new(api: ManagementApi, objects: ReleaseObjects) -> Self {
         let audience = objects.audience(api.namespace());
         let keys = PublishedKeys::new(api.clone());
-        Self { api, objects, audience, keys, rate: RefCell::default(), began: Instant::now() }
+        Self { api, objects, audience, keys, rate: RefCell::default(), started: Instant::now() }
     }
 
-    /// Whether callers could be identified now: asks everything that a token makes it ask, about our own Pod
-    /// `own_pod`. An error names what cannot be read; 403 in it means that a right is missing.
-    pub async fn rehearse(&self, own_pod: &str) -> Result<(), Unavailable> {
+    /// Checks that authentication would work, by making the same API requests for `own_pod`.
+    ///
+    /// The error names the object that cannot be read. A 403 means that an RBAC permission is
+    /// missing.
+    pub async fn self_check(&self, own_pod: &str) -> Result<(), Unavailable> {
         self.keys.find(None, OffsetDateTime::now_utc()).await?;
         find::<Pod>(&self.api, own_pod).await?;
         let own_account = self.objects.component(Component::CertificateAuthority);
@@ -72,30 +74,23 @@ impl ServiceAccountCallers {
         Ok(())
     }
 
-    /// One look at the cluster must not take longer than whoever asks would wait for its answer (4 s).
-    async fn prove_in_time(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, Unidentified> {
-        tokio::time::timeout(ANSWER_LIMIT, self.prove(bearer, now)).await.unwrap_or_else(|_late| {
-            let server = self.api.server().to_owned();
-            Err(unavailable(&Unavailable::Silent { server, limit: ANSWER_LIMIT }))
-        })
-    }
-
-    async fn prove(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, Unidentified> {
+    async fn verify(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
         let token = UnverifiedToken::parse(bearer)?;
         let published =
             self.keys.find(Some(&token), now).await.map_err(|error| unavailable(&error.into()))?;
-        let Some(key) = published.key else { return Err(TokenRefusal::KeyUnknown.into()) };
-        key.verify(&token)?;
+        let Some(key) = published.key else { return Err(TokenError::KeyUnknown.into()) };
+        token.verify(&key)?;
         let expected = Expected {
             issuers: &published.issuers,
             audience: &self.audience,
             namespace: self.api.namespace(),
             objects: &self.objects,
         };
-        let claimed = judge_claims(&token.claims, &expected, now)?;
-        // Before the cluster is asked about the Pod: whoever has a good token must not make us load its API either.
-        if !self.rate.borrow_mut().allows(&claimed.pod.uid, self.began.elapsed()) {
-            return Err(Unidentified::TooOften { instance: claimed.pod.name.clone() });
+        let claimed = check_claims(&token.claims, &expected, now)?;
+        // Limit the rate before reading the Pod, so that even a valid token cannot overload the
+        // API.
+        if !self.rate.borrow_mut().allows(&claimed.pod.uid, self.started.elapsed()) {
+            return Err(AuthnError::RateLimited { instance: claimed.pod.name.clone() });
         }
         let (pod, account) = tokio::try_join!(
             find::<Pod>(&self.api, &claimed.pod.name),
@@ -104,7 +99,7 @@ impl ServiceAccountCallers {
         .map_err(|error| unavailable(&error.into()))?;
         let pod = pod.as_ref().map(ObservedPod::from);
         let account = account.as_ref().map(ObservedServiceAccount::from);
-        judge_observed(claimed, pod.as_ref(), account.as_ref(), now)?;
+        check_objects(claimed, pod.as_ref(), account.as_ref(), now)?;
         let (component, instance) = (claimed.component, claimed.pod.name.clone());
         let names = pod_names(component, &instance, self.api.namespace(), &self.objects)
             .map_err(|error| unavailable(&Unavailable::Names(error)))?;
@@ -112,47 +107,50 @@ impl ServiceAccountCallers {
     }
 }
 
-/// Why the management cluster cannot be asked about a caller now.
+/// The management cluster cannot be queried to authenticate a caller.
 #[derive(Debug, thiserror::Error)]
 pub enum Unavailable {
-    /// Its keys cannot be read.
+    /// The signing keys cannot be read.
     #[error(transparent)]
     Keys(#[from] PublishedKeysError),
     /// A Pod or `ServiceAccount` cannot be read.
     #[error(transparent)]
     Object(#[from] ManagementError),
-    /// The API does not answer in time.
-    #[error("the management API at {server} does not answer within {limit:?}")]
-    Silent {
-        /// Its URL.
+    /// The management API did not respond in time.
+    #[error("the management API at {server} did not respond within {timeout:?}")]
+    Timeout {
+        /// The API's URL.
         server: String,
-        /// How long was waited.
-        limit: Duration,
+        /// The timeout.
+        timeout: Duration,
     },
-    /// The Pod's name does not make a certificate's; Kubernetes gives no such names.
-    #[error("the Pod's names cannot go into a certificate")]
-    Names(#[source] pki_certificates::ContentsError),
+    /// The Pod's name is not a valid DNS name. Kubernetes does not allow such names.
+    #[error("the Pod's names are not valid in a certificate")]
+    Names(#[source] pki_certificates::InvalidName),
 }
 
 impl Unavailable {
-    /// What is missing, in few words: in the API's own where it said something.
+    /// A one-line summary that includes the API's own message, if there is one.
     #[must_use]
-    pub fn told(&self) -> String {
+    pub fn summary(&self) -> String {
         match self {
-            // An API that was silent has said nothing to add.
-            Self::Object(error @ ManagementError::Silent { .. }) => error.to_string(),
-            Self::Object(error) => format!("{error}: {}", error.told()),
+            // After a timeout there is no API message to append.
+            Self::Object(error @ ManagementError::Timeout { .. }) => error.to_string(),
+            Self::Object(error) => format!("{error}: {}", error.summary()),
             other => base_telemetry::error_chain(other),
         }
     }
 }
 
-fn unavailable(error: &Unavailable) -> Unidentified {
-    Unidentified::Unavailable(error.told().into())
+fn unavailable(error: &Unavailable) -> AuthnError {
+    AuthnError::Unavailable(error.summary().into())
 }
 
-impl IdentifyCaller for ServiceAccountCallers {
-    async fn identify(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, Unidentified> {
-        self.prove_in_time(bearer, now).await
+impl Authenticator for ServiceAccountCallers {
+    async fn authenticate(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
+        tokio::time::timeout(AUTHN_TIMEOUT, self.verify(bearer, now)).await.unwrap_or_else(|_elapsed| {
+            let server = self.api.server().to_owned();
+            Err(unavailable(&Unavailable::Timeout { server, timeout: AUTHN_TIMEOUT }))
+        })
     }
 }

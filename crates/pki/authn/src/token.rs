@@ -1,5 +1,5 @@
-//! Bearer tokens of embedded callers: 32 random bytes in base64url, known elsewhere by their SHA-256 only.
-//! Refuses to print them.
+//! Bearer tokens of callers on one machine: 32 random bytes in base64url. The registry stores only
+//! their SHA-256.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::rand;
@@ -8,23 +8,19 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use pki_certificates::sha256_hex;
 use serde::{Deserialize, Serialize};
 
-/// Random bytes of a token: far beyond guessing.
+/// Number of random bytes in a token.
 const LENGTH: usize = 32;
 
-/// SHA-256 of a token's text, in hexadecimal on disk.
+/// The SHA-256 of a token, in hexadecimal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct TokenHash(String);
 
-/// No randomness from the system.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the system gives no random bytes")]
-pub(crate) struct NoRandomness;
-
-pub(crate) fn fresh_token() -> Result<String, NoRandomness> {
+/// Generates a token. Returns `None` if the random number generator fails.
+pub(crate) fn fresh_token() -> Option<String> {
     let mut bytes = [0_u8; LENGTH];
-    rand::fill(&mut bytes).map_err(|_| NoRandomness)?;
-    Ok(URL_SAFE_NO_PAD.encode(bytes))
+    rand::fill(&mut bytes).ok()?;
+    Some(URL_SAFE_NO_PAD.encode(bytes))
 }
 
 impl TokenHash {
@@ -32,7 +28,7 @@ impl TokenHash {
         Self(sha256_hex(token.trim().as_bytes()))
     }
 
-    /// Compares in constant time: how much of a hash is right must not be measurable.
+    /// Compares in constant time, so that timing does not reveal how much of a hash matches.
     pub(crate) fn is(&self, other: &Self) -> bool {
         verify_slices_are_equal(self.0.as_bytes(), other.0.as_bytes()).is_ok()
     }

@@ -1,9 +1,9 @@
-//! Embedded callers are known by their tokens while those are good, and by nothing else.
+//! Tests of enrollment and authentication on one machine.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
     clippy::disallowed_methods,
-    reason = "a test may panic and spoils files"
+    reason = "tests may panic and corrupt files"
 )]
 
 use std::fs;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use base_names::Component;
 use pki_authn::{
-    Caller, EmbeddedCallers, IdentifyCaller, RegistryError, Unidentified, enrol, forget, rotate_if_due,
+    Authenticator, AuthnError, Caller, EmbeddedCallers, RegistryError, enroll, rotate_if_due, unenroll,
 };
 use time::OffsetDateTime;
 use time::macros::datetime;
@@ -21,11 +21,11 @@ use time::macros::datetime;
 const NOW: OffsetDateTime = datetime!(2026-11-22 12:00 UTC);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-struct Place {
+struct Fixture {
     root: tempfile::TempDir,
 }
 
-impl Place {
+impl Fixture {
     fn new() -> Self {
         Self { root: tempfile::tempdir().unwrap() }
     }
@@ -38,13 +38,13 @@ impl Place {
         self.root.path().join("instances").join(instance).join("caller-token")
     }
 
-    fn enrol(&self, caller: &Caller, now: OffsetDateTime) -> String {
-        enrol(&self.registry(), caller, &self.token_file(&caller.instance), now, DAY).unwrap();
+    fn enroll(&self, caller: &Caller, now: OffsetDateTime) -> String {
+        enroll(&self.registry(), caller, &self.token_file(&caller.instance), now, DAY).unwrap();
         fs::read_to_string(self.token_file(&caller.instance)).unwrap()
     }
 
-    async fn identify(&self, token: &str, now: OffsetDateTime) -> Result<Caller, Unidentified> {
-        EmbeddedCallers::new(self.registry()).identify(token, now).await
+    async fn authenticate(&self, token: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
+        EmbeddedCallers::new(self.registry()).authenticate(token, now).await
     }
 }
 
@@ -53,118 +53,118 @@ fn caller(component: Component, ordinal: u32) -> Caller {
 }
 
 #[tokio::test]
-async fn a_caller_is_known_by_its_own_token() {
-    let place = Place::new();
+async fn a_caller_is_authenticated_by_its_token() {
+    let fixture = Fixture::new();
     let (etcd, scheduler) = (caller(Component::Etcd, 0), caller(Component::KubeScheduler, 1));
-    let (etcd_token, scheduler_token) = (place.enrol(&etcd, NOW), place.enrol(&scheduler, NOW));
-    assert_eq!(place.identify(&etcd_token, NOW).await.unwrap(), etcd);
-    assert_eq!(place.identify(&format!("{scheduler_token}\n"), NOW).await.unwrap(), scheduler);
+    let (etcd_token, scheduler_token) = (fixture.enroll(&etcd, NOW), fixture.enroll(&scheduler, NOW));
+    assert_eq!(fixture.authenticate(&etcd_token, NOW).await.unwrap(), etcd);
+    assert_eq!(fixture.authenticate(&format!("{scheduler_token}\n"), NOW).await.unwrap(), scheduler);
     let mode = |path: PathBuf| fs::metadata(path).unwrap().permissions().mode() & 0o777;
-    assert_eq!(mode(place.token_file("etcd-0")), 0o600);
-    assert_eq!(mode(place.registry()), 0o700);
-    let registry = fs::read_to_string(place.registry().join("etcd-0.json")).unwrap();
-    assert!(!registry.contains(&etcd_token), "the registry knows hashes only");
+    assert_eq!(mode(fixture.token_file("etcd-0")), 0o600);
+    assert_eq!(mode(fixture.registry()), 0o700);
+    let registry = fs::read_to_string(fixture.registry().join("etcd-0.json")).unwrap();
+    assert!(!registry.contains(&etcd_token), "the registry stores only hashes");
 }
 
 #[tokio::test]
-async fn forged_foreign_and_expired_tokens_prove_nothing() {
-    let (place, other) = (Place::new(), Place::new());
-    let token = place.enrol(&caller(Component::Etcd, 0), NOW);
-    let foreign = other.enrol(&caller(Component::Etcd, 0), NOW);
+async fn forged_foreign_and_expired_tokens_are_rejected() {
+    let (fixture, other) = (Fixture::new(), Fixture::new());
+    let token = fixture.enroll(&caller(Component::Etcd, 0), NOW);
+    let foreign = other.enroll(&caller(Component::Etcd, 0), NOW);
     for wrong in [foreign.as_str(), "forged", "", &token[1..]] {
-        let refused = place.identify(wrong, NOW).await.unwrap_err();
-        assert!(matches!(&refused, Unidentified::Unknown { unusable } if unusable.is_empty()), "{refused:?}");
+        let error = fixture.authenticate(wrong, NOW).await.unwrap_err();
+        assert!(matches!(&error, AuthnError::Unknown { unusable } if unusable.is_empty()), "{error:?}");
     }
-    let refused = place.identify(&token, NOW + DAY).await.unwrap_err();
-    assert!(
-        matches!(&refused, Unidentified::Expired { instance, .. } if instance == "etcd-0"),
-        "{refused:?}"
-    );
+    let error = fixture.authenticate(&token, NOW + DAY).await.unwrap_err();
+    assert!(matches!(&error, AuthnError::Expired { instance, .. } if instance == "etcd-0"), "{error:?}");
 }
 
 #[tokio::test]
-async fn a_token_is_rotated_at_half_life_and_the_old_one_stays_good() {
-    let place = Place::new();
+async fn a_token_is_rotated_at_half_life_and_the_old_token_stays_valid() {
+    let fixture = Fixture::new();
     let etcd = caller(Component::Etcd, 0);
-    let old = place.enrol(&etcd, NOW);
+    let old = fixture.enroll(&etcd, NOW);
     let rotate =
-        |now| rotate_if_due(&place.registry(), "etcd-0", &place.token_file("etcd-0"), now, DAY).unwrap();
+        |now| rotate_if_due(&fixture.registry(), "etcd-0", &fixture.token_file("etcd-0"), now, DAY).unwrap();
     assert!(!rotate(NOW + DAY / 2 - Duration::from_secs(1)).fresh_token);
     let later = NOW + DAY / 2;
     let rotated = rotate(later);
     assert!(rotated.fresh_token && rotated.rotate_at == later + DAY / 2);
-    let new = fs::read_to_string(place.token_file("etcd-0")).unwrap();
+    let new = fs::read_to_string(fixture.token_file("etcd-0")).unwrap();
     assert_ne!(old, new);
     for token in [&old, &new] {
-        assert_eq!(place.identify(token, later).await.unwrap(), etcd);
+        assert_eq!(fixture.authenticate(token, later).await.unwrap(), etcd);
     }
-    assert!(place.identify(&old, NOW + DAY).await.is_err());
-    assert!(place.identify(&new, NOW + DAY).await.is_ok());
+    assert!(fixture.authenticate(&old, NOW + DAY).await.is_err());
+    assert!(fixture.authenticate(&new, NOW + DAY).await.is_ok());
     rotate(later + DAY / 2);
-    let registry = fs::read_to_string(place.registry().join("etcd-0.json")).unwrap();
-    assert_eq!(registry.matches("sha256").count(), 2, "expired tokens are forgotten: {registry}");
+    let registry = fs::read_to_string(fixture.registry().join("etcd-0.json")).unwrap();
+    assert_eq!(registry.matches("sha256").count(), 2, "expired tokens are removed: {registry}");
 }
 
 #[tokio::test]
-async fn a_token_that_was_made_while_the_clock_was_ahead_lives_no_longer_than_others() {
-    let place = Place::new();
+async fn the_lifetime_of_a_token_from_a_fast_clock_is_capped() {
+    let fixture = Fixture::new();
     let etcd = caller(Component::Etcd, 0);
-    let old = place.enrol(&etcd, NOW + 400 * DAY);
-    let new = place.enrol(&etcd, NOW);
+    let old = fixture.enroll(&etcd, NOW + 400 * DAY);
+    let new = fixture.enroll(&etcd, NOW);
     assert_ne!(old, new);
     for token in [&old, &new] {
-        assert_eq!(place.identify(token, NOW).await.unwrap(), etcd, "whoever still has the old one may ask");
-        assert!(place.identify(token, NOW + DAY).await.is_err());
+        assert_eq!(fixture.authenticate(token, NOW).await.unwrap(), etcd, "both tokens are valid");
+        assert!(fixture.authenticate(token, NOW + DAY).await.is_err());
     }
 }
 
 #[tokio::test]
-async fn enrolling_again_keeps_a_good_token_and_takes_over_new_names() {
-    let place = Place::new();
+async fn enrolling_again_keeps_the_token_and_updates_the_names() {
+    let fixture = Fixture::new();
     let mut etcd = caller(Component::Etcd, 0);
-    let token = place.enrol(&etcd, NOW);
+    let token = fixture.enroll(&etcd, NOW);
     etcd.names.push("etcd.example.com".parse().unwrap());
-    assert_eq!(place.enrol(&etcd, NOW), token);
-    assert_eq!(place.identify(&token, NOW).await.unwrap(), etcd);
-    fs::remove_file(place.token_file("etcd-0")).unwrap();
-    let anew = place.enrol(&etcd, NOW);
-    assert_eq!(place.identify(&anew, NOW).await.unwrap(), etcd);
-    let turned = Caller { component: Component::KubeApiserver, ..etcd };
-    place.enrol(&turned, NOW);
-    assert!(place.identify(&anew, NOW).await.is_err(), "what proved an etcd must not prove an API server");
+    assert_eq!(fixture.enroll(&etcd, NOW), token);
+    assert_eq!(fixture.authenticate(&token, NOW).await.unwrap(), etcd);
+    fs::remove_file(fixture.token_file("etcd-0")).unwrap();
+    let replacement = fixture.enroll(&etcd, NOW);
+    assert_eq!(fixture.authenticate(&replacement, NOW).await.unwrap(), etcd);
+    let other_component = Caller { component: Component::KubeApiserver, ..etcd };
+    fixture.enroll(&other_component, NOW);
+    assert!(
+        fixture.authenticate(&replacement, NOW).await.is_err(),
+        "an etcd token must not authenticate an API server"
+    );
 }
 
 #[tokio::test]
-async fn open_and_damaged_registry_files_are_refused_one_by_one() {
-    let place = Place::new();
-    let etcd = place.enrol(&caller(Component::Etcd, 0), NOW);
-    let scheduler = place.enrol(&caller(Component::KubeScheduler, 0), NOW);
-    let file = place.registry().join("etcd-0.json");
+async fn insecure_and_corrupt_registry_files_are_skipped_individually() {
+    let fixture = Fixture::new();
+    let etcd = fixture.enroll(&caller(Component::Etcd, 0), NOW);
+    let scheduler = fixture.enroll(&caller(Component::KubeScheduler, 0), NOW);
+    let file = fixture.registry().join("etcd-0.json");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
-    let refused = place.identify(&etcd, NOW).await.unwrap_err().to_string();
-    assert!(refused.contains("chmod 600") && refused.contains("etcd-0.json"), "{refused}");
+    let error = fixture.authenticate(&etcd, NOW).await.unwrap_err().to_string();
+    assert!(error.contains("chmod 600") && error.contains("etcd-0.json"), "{error}");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
     fs::write(&file, "{\"component\":").unwrap();
-    let refused = place.identify(&etcd, NOW).await.unwrap_err().to_string();
-    assert!(refused.contains("is no registry file"), "{refused}");
-    assert!(place.identify(&scheduler, NOW).await.is_ok());
-    fs::set_permissions(place.registry(), fs::Permissions::from_mode(0o755)).unwrap();
-    assert!(matches!(place.identify(&scheduler, NOW).await.unwrap_err(), Unidentified::Unavailable(_)));
+    let error = fixture.authenticate(&etcd, NOW).await.unwrap_err().to_string();
+    assert!(error.contains("is not a valid registry file"), "{error}");
+    assert!(fixture.authenticate(&scheduler, NOW).await.is_ok());
+    fs::set_permissions(fixture.registry(), fs::Permissions::from_mode(0o755)).unwrap();
+    assert!(matches!(fixture.authenticate(&scheduler, NOW).await.unwrap_err(), AuthnError::Unavailable(_)));
 }
 
 #[tokio::test]
-async fn whoever_is_forgotten_is_unknown_and_names_cannot_leave_the_directory() {
-    let place = Place::new();
-    let token = place.enrol(&caller(Component::Etcd, 0), NOW);
-    forget(&place.registry(), "etcd-0").unwrap();
-    forget(&place.registry(), "etcd-0").unwrap();
-    assert!(place.identify(&token, NOW).await.is_err());
-    let file = place.token_file("etcd-0");
-    let missing = rotate_if_due(&place.registry(), "etcd-0", &file, NOW, DAY).unwrap_err();
+async fn unenrolling_revokes_the_token_and_names_cannot_escape_the_directory() {
+    let fixture = Fixture::new();
+    let token = fixture.enroll(&caller(Component::Etcd, 0), NOW);
+    unenroll(&fixture.registry(), "etcd-0").unwrap();
+    unenroll(&fixture.registry(), "etcd-0").unwrap();
+    assert!(fixture.authenticate(&token, NOW).await.is_err());
+    let file = fixture.token_file("etcd-0");
+    let missing = rotate_if_due(&fixture.registry(), "etcd-0", &file, NOW, DAY).unwrap_err();
     assert!(matches!(missing, RegistryError::NotEnrolled { .. }));
     for name in ["../etcd-0", "a/b", ".hidden", "", "UPPER"] {
         assert!(matches!(
-            rotate_if_due(&place.registry(), name, &file, NOW, DAY),
+            rotate_if_due(&fixture.registry(), name, &file, NOW, DAY),
             Err(RegistryError::Name { .. })
         ));
     }

@@ -1,38 +1,37 @@
-//! Reading a CSR: its public key is taken, and whatever else it asks for must be what the profile gives anyway. Pure.
-//! Refuses keys that are not P-256, and every request for more.
+//! Validates a certificate signing request (CSR) and extracts its P-256 public key. No I/O.
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, ParsedPublicKey};
-use pki_certificates::{LeafContents, LeafName, Usage};
+use pki_certificates::{CertificateContents, SubjectAltName, Usage};
 use rcgen::{
     CertificateSigningRequestParams, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, PublicKey, PublicKeyData, SanType,
 };
 use x509_parser::pem::Pem;
 
-/// Why a CSR is not signed.
+/// Why a CSR is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CsrError {
-    #[error("the body is not one certificate signing request in PEM: {0}")]
+    #[error("the body is not a single PEM certificate signing request: {0}")]
     Malformed(String),
     #[error("the key is not an ECDSA P-256 key")]
     Key,
-    #[error("the request asks for {0}, which its profile does not give")]
-    AsksForMore(String),
+    #[error("the CSR requests {0}, which the profile does not allow")]
+    NotAllowed(String),
 }
 
-/// The public key of a CSR that asks for nothing but `contents`, or for nothing.
-pub(crate) fn public_key(body: &[u8], contents: &LeafContents) -> Result<PublicKey, CsrError> {
-    let malformed = |why: &dyn ToString| CsrError::Malformed(why.to_string());
+/// Returns the public key of a CSR, provided that the CSR requests nothing beyond `contents`.
+pub(crate) fn public_key(body: &[u8], contents: &CertificateContents) -> Result<PublicKey, CsrError> {
+    let malformed = |reason: &dyn ToString| CsrError::Malformed(reason.to_string());
     let blocks: Vec<Pem> =
         Pem::iter_from_buffer(body).collect::<Result<_, _>>().map_err(|error| malformed(&error))?;
-    let [block] = blocks.as_slice() else { return Err(malformed(&format!("{} blocks", blocks.len()))) };
+    let [block] = blocks.as_slice() else { return Err(malformed(&format!("found {} blocks", blocks.len()))) };
     if block.label != "CERTIFICATE REQUEST" {
-        return Err(malformed(&format!("a block {:?}", block.label)));
+        return Err(malformed(&format!("found a {:?} block", block.label)));
     }
     let request =
         CertificateSigningRequestParams::from_der(&block.contents.as_slice().into()).map_err(|error| {
             match error {
-                rcgen::Error::UnsupportedExtension => CsrError::AsksForMore("an extension".to_owned()),
+                rcgen::Error::UnsupportedExtension => CsrError::NotAllowed("an extension".to_owned()),
                 rcgen::Error::UnsupportedSignatureAlgorithm => CsrError::Key,
                 other => malformed(&other),
             }
@@ -43,25 +42,28 @@ pub(crate) fn public_key(body: &[u8], contents: &LeafContents) -> Result<PublicK
     {
         return Err(CsrError::Key);
     }
-    refuse_more(&request.params, contents).map(|()| key)
+    reject_extra_requests(&request.params, contents).map(|()| key)
 }
 
-fn refuse_more(asked: &rcgen::CertificateParams, contents: &LeafContents) -> Result<(), CsrError> {
+fn reject_extra_requests(
+    asked: &rcgen::CertificateParams,
+    contents: &CertificateContents,
+) -> Result<(), CsrError> {
     for (kind, value) in asked.distinguished_name.iter() {
         let value = text(value);
         let given = match kind {
             DnType::CommonName => Some(contents.common_name.as_str()),
-            DnType::OrganizationName => contents.organisation.as_deref(),
+            DnType::OrganizationName => contents.organization.as_deref(),
             _ => None,
         };
         if given != Some(value.as_str()) {
-            return Err(CsrError::AsksForMore(format!("the subject {value:?}")));
+            return Err(CsrError::NotAllowed(format!("the subject {value:?}")));
         }
     }
     for name in &asked.subject_alt_names {
-        let known = leaf_name(name).is_some_and(|name| contents.names.contains(&name));
+        let known = subject_alt_name(name).is_some_and(|name| contents.names.contains(&name));
         if !known {
-            return Err(CsrError::AsksForMore(format!("the name {name:?}")));
+            return Err(CsrError::NotAllowed(format!("the name {name:?}")));
         }
     }
     for usage in &asked.extended_key_usages {
@@ -71,15 +73,15 @@ fn refuse_more(asked: &rcgen::CertificateParams, contents: &LeafContents) -> Res
             _ => false,
         };
         if !given {
-            return Err(CsrError::AsksForMore(format!("the usage {usage:?}")));
+            return Err(CsrError::NotAllowed(format!("the usage {usage:?}")));
         }
     }
     if asked.key_usages.iter().any(|usage| *usage != KeyUsagePurpose::DigitalSignature) {
-        return Err(CsrError::AsksForMore("key usages".to_owned()));
+        return Err(CsrError::NotAllowed("key usages".to_owned()));
     }
     match asked.is_ca {
         IsCa::NoCa | IsCa::ExplicitNoCa => Ok(()),
-        IsCa::Ca(_) => Err(CsrError::AsksForMore("a CA".to_owned())),
+        IsCa::Ca(_) => Err(CsrError::NotAllowed("a CA".to_owned())),
     }
 }
 
@@ -88,15 +90,15 @@ fn text(value: &DnValue) -> String {
         DnValue::Utf8String(text) => text.clone(),
         DnValue::PrintableString(text) => text.as_str().to_owned(),
         DnValue::Ia5String(text) => text.as_str().to_owned(),
-        // Rare encodings never equal what a profile gives.
+        // Other encodings never match a profile's subject.
         other => format!("{other:?}"),
     }
 }
 
-fn leaf_name(name: &SanType) -> Option<LeafName> {
+fn subject_alt_name(name: &SanType) -> Option<SubjectAltName> {
     match name {
-        SanType::DnsName(name) => Some(LeafName::Dns(name.as_str().to_ascii_lowercase())),
-        SanType::IpAddress(address) => Some(LeafName::Ip(*address)),
+        SanType::DnsName(name) => Some(SubjectAltName::Dns(name.as_str().to_ascii_lowercase())),
+        SanType::IpAddress(address) => Some(SubjectAltName::Ip(*address)),
         _ => None,
     }
 }

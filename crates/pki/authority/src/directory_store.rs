@@ -1,70 +1,79 @@
-//! CA keys and shared keys in a directory: made once, then only ever read and checked against the manifest.
-//! Refuses a set that is half there, damaged, swapped or open to others.
+//! Stores CA keys and shared keys in a directory, and publishes trust bundles to another directory.
+//!
+//! Stored files are verified against the manifest. Missing or damaged keys are reported and never
+//! regenerated, because a new CA would lock out the whole cluster.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use base_fs::{FileError, create_directory_once, is_private, read_limited, read_private, write_private};
+use base_fs::{
+    FileError, create_directory_once, create_private_directory, ensure_private, read_limited, read_private,
+    write_private, write_public,
+};
 use pki_certificates::{Authority, bundle_certificates, sha256_hex};
 use rcgen::KeyPair;
 use time::OffsetDateTime;
 
-use crate::authority_keys::PairError;
-use crate::founding::{
-    FORMAT_VERSION, MANIFEST, Manifest, certificate_file, found, json, key_file, stored_file,
+use crate::generate::{
+    FORMAT_VERSION, MANIFEST, Manifest, certificate_file, generate_files, json, key_file, stored_file,
 };
-use crate::kept::Kept;
+use crate::key_set_id::KeySetId;
+use crate::keys::PairError;
 use crate::rotation::StoredKeys;
-use crate::{AuthorityKeys, Origin, StateError};
+use crate::{AuthorityKeys, GenerateError, Origin};
 
-/// No file of the set is longer, in bytes.
-const FILE_LIMIT: u64 = 256 * 1024;
+/// Maximum size of a key file or trust bundle in bytes.
+const MAX_FILE_SIZE: u64 = 256 * 1024;
 
 impl AuthorityKeys {
-    /// Reads the set in `directory` (0700), making it first if the directory is absent or empty. Of several processes
-    /// that do so at once one makes it, and all read the same.
-    pub fn open_or_found(directory: &Path, now: OffsetDateTime) -> Result<(Self, Origin), StateError> {
+    /// Reads the keys in `directory` (mode 0700), and creates them if it is missing or empty.
+    ///
+    /// If several processes start at once, exactly one creates the keys and all read the same keys.
+    pub fn open_or_create(directory: &Path, now: OffsetDateTime) -> Result<(Self, Origin), StateError> {
         let is_absent_or_empty = match std::fs::read_dir(directory) {
             Ok(mut entries) => entries.next().is_none(),
             Err(error) => error.kind() == std::io::ErrorKind::NotFound,
         };
-        let mut origin = Origin::Found;
+        let mut origin = Origin::Existing;
         if is_absent_or_empty {
             if let Some(parent) = directory.parent().filter(|parent| !parent.exists()) {
-                base_fs::create_private_directory(parent)?;
+                create_private_directory(parent)?;
             }
-            if create_directory_once(directory, &found(now)?)? {
-                origin = Origin::Founded;
+            if create_directory_once(directory, &generate_files(now)?)? {
+                origin = Origin::Created;
             }
         }
         Ok((Self::open(directory)?, origin))
     }
 
     fn open(directory: &Path) -> Result<Self, StateError> {
-        is_private(directory)?;
-        let (manifest, founding) = read_manifest(directory)?;
+        ensure_private(directory)?;
+        let (manifest, manifest_hash) = read_manifest(directory)?;
         let mut stored = BTreeMap::new();
-        for kept in *Kept::ALL {
-            let keys = match kept {
-                Kept::Authority(authority) => read_authority(directory, &manifest, &founding, authority)?,
-                Kept::Shared(_) => read_set(directory, &manifest, &founding, kept)?,
+        for id in *KeySetId::ALL {
+            let keys = match id {
+                KeySetId::Authority(authority) => {
+                    read_authority(directory, &manifest, &manifest_hash, authority)?
+                }
+                KeySetId::Shared(_) => read_set(directory, &manifest, &manifest_hash, id)?,
             };
-            stored.insert(kept, keys);
+            stored.insert(id, keys);
         }
-        Self::assemble(stored, founding).map_err(|(authority, error)| not_a_pair(directory, authority, error))
+        Self::assemble(stored, manifest_hash)
+            .map_err(|(authority, error)| invalid_pair(directory, authority, error))
     }
 
-    /// Refuses to go on when what was published before holds none of these CAs: then the directories were mixed up. While
-    /// they are rotated a bundle may be a stage behind.
+    /// Detects mixed-up directories: fails if a published bundle has no certificate in common with
+    /// its CA. The bundles need not be equal, because a bundle may be one rotation stage behind.
     pub fn check_published(&self, directory: &Path, published: &Path) -> Result<(), StateError> {
         for authority in Authority::ALL {
             let published = published.join(authority.bundle());
-            let bundle = match read_limited(&published, FILE_LIMIT) {
+            let bundle = match read_limited(&published, MAX_FILE_SIZE) {
                 Ok(bundle) => bundle,
                 Err(error) if error.is_not_found() => continue,
                 Err(error) => return Err(error.into()),
             };
-            // What is no bundle is replaced by a right one.
+            // A malformed bundle is overwritten later.
             let Ok(known) = bundle_certificates(&bundle) else { continue };
             let own = bundle_certificates(self.bundle(authority).as_bytes()).unwrap_or_default();
             if !own.iter().any(|certificate| known.contains(certificate)) {
@@ -78,56 +87,62 @@ impl AuthorityKeys {
     }
 }
 
-/// Puts what is stored next in the place of what is, at once.
-pub(crate) fn write_stored(directory: &Path, kept: Kept, stored: &StoredKeys) -> Result<(), FileError> {
-    write_private(&directory.join(stored_file(kept)), &json(stored))?;
-    if let Kept::Authority(authority) = kept {
-        remove_founded_pair(directory, authority)?;
+/// Atomically replaces a stored key set.
+pub(crate) fn write_stored(directory: &Path, id: KeySetId, stored: &StoredKeys) -> Result<(), FileError> {
+    write_private(&directory.join(stored_file(id)), &json(stored))?;
+    if let KeySetId::Authority(authority) = id {
+        remove_initial_pair(directory, authority)?;
     }
     Ok(())
 }
 
-/// A CA that was rotated lies in one file. Its first pair must not be taken for it, should that file be lost.
-fn remove_founded_pair(directory: &Path, authority: Authority) -> Result<(), FileError> {
+/// A rotated CA is stored in a single file. Removes the original certificate and key, so that they
+/// are not loaded by mistake if that file is lost.
+fn remove_initial_pair(directory: &Path, authority: Authority) -> Result<(), FileError> {
     for name in [certificate_file(authority), key_file(authority)] {
         base_fs::remove_file(&directory.join(name))?;
     }
     Ok(())
 }
 
-/// The manifest vouches for a set as it was founded, its own seal for what came later.
+/// Reads a shared key set. The initial set is verified by the manifest, and later versions by their
+/// own checksum.
 fn read_set(
     directory: &Path,
     manifest: &Manifest,
-    founding: &str,
-    kept: Kept,
+    manifest_hash: &str,
+    id: KeySetId,
 ) -> Result<StoredKeys, StateError> {
-    let name = stored_file(kept);
-    if let Some(stored) = read_sealed(directory, founding, kept)? {
+    let name = stored_file(id);
+    if let Some(stored) = read_checksummed(directory, manifest_hash, id)? {
         return Ok(stored);
     }
-    let content = read_known(directory, manifest, &name, |_| None)?;
+    let content = read_verified(directory, manifest, &name, |_| None)?;
     serde_json::from_slice(&content)
-        .map_err(|error| StateError::Damaged { path: directory.join(&name), why: error.to_string() })
+        .map_err(|error| StateError::Damaged { path: directory.join(&name), reason: error.to_string() })
 }
 
-/// What carries a seal, which must be right; none when it carries none.
-fn read_sealed(directory: &Path, founding: &str, kept: Kept) -> Result<Option<StoredKeys>, StateError> {
-    let path = directory.join(stored_file(kept));
+/// Reads and verifies a file that has a checksum. Returns `None` if it has no checksum.
+fn read_checksummed(
+    directory: &Path,
+    manifest_hash: &str,
+    id: KeySetId,
+) -> Result<Option<StoredKeys>, StateError> {
+    let path = directory.join(stored_file(id));
     let Ok(stored) = serde_json::from_slice::<StoredKeys>(&read(&path)?) else { return Ok(None) };
-    match stored.is_sealed(kept, founding) {
+    match stored.verify_checksum(id, manifest_hash) {
         Some(true) => Ok(Some(stored)),
-        Some(false) => Err(StateError::Damaged { path, why: "it is not what was written last".to_owned() }),
+        Some(false) => Err(StateError::Damaged { path, reason: "the checksum does not match".to_owned() }),
         None => Ok(None),
     }
 }
 
-/// The manifest, and its fingerprint.
+/// Returns the manifest and its SHA-256.
 fn read_manifest(directory: &Path) -> Result<(Manifest, String), StateError> {
     let path = directory.join(MANIFEST);
     let content = read(&path)?;
     let manifest: Manifest = serde_json::from_slice(&content)
-        .map_err(|error| StateError::Damaged { path: path.clone(), why: error.to_string() })?;
+        .map_err(|error| StateError::Damaged { path: path.clone(), reason: error.to_string() })?;
     if manifest.format_version == FORMAT_VERSION {
         Ok((manifest, sha256_hex(&content)))
     } else {
@@ -135,75 +150,165 @@ fn read_manifest(directory: &Path) -> Result<(Manifest, String), StateError> {
     }
 }
 
-/// A CA that was rotated has a seal, one that was not the manifest.
+/// Reads a CA. The initial CA is verified by the manifest, and a rotated CA by its own checksum.
 fn read_authority(
     directory: &Path,
     manifest: &Manifest,
-    founding: &str,
+    manifest_hash: &str,
     authority: Authority,
 ) -> Result<StoredKeys, StateError> {
-    let kept = Kept::Authority(authority);
-    let path = directory.join(stored_file(kept));
+    let id = KeySetId::Authority(authority);
+    let path = directory.join(stored_file(id));
     if path.exists() {
-        let stored = read_sealed(directory, founding, kept)?;
-        let stored = stored.ok_or_else(|| StateError::Damaged { path, why: "it has no seal".to_owned() })?;
-        // Left by a life that was ended between two writes.
-        remove_founded_pair(directory, authority)?;
+        let stored = read_checksummed(directory, manifest_hash, id)?;
+        let stored = stored
+            .ok_or_else(|| StateError::Damaged { path, reason: "the checksum is missing".to_owned() })?;
+        // A previous run may have been killed before it removed these files.
+        remove_initial_pair(directory, authority)?;
         return Ok(stored);
     }
     let (certificate_name, key_name) = (certificate_file(authority), key_file(authority));
     let (certificate_path, key_path) = (directory.join(&certificate_name), directory.join(&key_name));
-    let damaged = |path: &PathBuf, why: String| StateError::Damaged { path: path.clone(), why };
-    let certificate = read_known(directory, manifest, &certificate_name, |content| {
-        // Something else that is a certificate is another CA; the rest is damage.
-        (is_whole(content) && bundle_certificates(content).is_ok())
+    let damaged = |path: &PathBuf, reason: String| StateError::Damaged { path: path.clone(), reason };
+    let certificate = read_verified(directory, manifest, &certificate_name, |content| {
+        // A well-formed certificate belongs to another CA. Anything else is damage.
+        (is_complete(content) && bundle_certificates(content).is_ok())
             .then(|| StateError::Swapped { path: certificate_path.clone() })
     })?;
-    let key = read_known(directory, manifest, &key_name, |content| {
+    let key = read_verified(directory, manifest, &key_name, |content| {
         let is_key =
-            is_whole(content) && str::from_utf8(content).is_ok_and(|text| KeyPair::from_pem(text).is_ok());
+            is_complete(content) && str::from_utf8(content).is_ok_and(|text| KeyPair::from_pem(text).is_ok());
         is_key.then(|| StateError::Mismatch { key: key_path.clone(), certificate: certificate_path.clone() })
     })?;
     let certificate_pem =
         String::from_utf8(certificate).map_err(|error| damaged(&certificate_path, error.to_string()))?;
     let key_pem = String::from_utf8(key).map_err(|error| damaged(&key_path, error.to_string()))?;
-    Ok(StoredKeys::founded_authority(certificate_pem, key_pem))
+    Ok(StoredKeys::initial_authority(certificate_pem, key_pem))
 }
 
-fn not_a_pair(directory: &Path, authority: Authority, error: PairError) -> StateError {
-    let rotated = directory.join(stored_file(Kept::Authority(authority)));
-    let file = |founded: String| if rotated.exists() { rotated.clone() } else { directory.join(founded) };
+fn invalid_pair(directory: &Path, authority: Authority, error: PairError) -> StateError {
+    let rotated = directory.join(stored_file(KeySetId::Authority(authority)));
+    let file = |initial: String| if rotated.exists() { rotated.clone() } else { directory.join(initial) };
     let (certificate, key) = (file(certificate_file(authority)), file(key_file(authority)));
     match error {
-        PairError::Certificate(why) => StateError::Damaged { path: certificate, why },
-        PairError::Key(why) => StateError::Damaged { path: key, why },
+        PairError::Certificate(reason) => StateError::Damaged { path: certificate, reason },
+        PairError::Key(reason) => StateError::Damaged { path: key, reason },
         PairError::Mismatch => StateError::Mismatch { key, certificate },
     }
 }
 
-/// Readers of PEM forgive a cut off end, which is damage all the same.
-fn is_whole(pem: &[u8]) -> bool {
+/// Detects a truncated last line, which PEM parsers tolerate.
+fn is_complete(pem: &[u8]) -> bool {
     pem.ends_with(b"-----\n") || pem.ends_with(b"-----\r\n")
 }
 
-/// Reads a file and compares it with the manifest; `verdict` may know better than "damaged".
-fn read_known(
+/// Reads a file and verifies it against the manifest. On a mismatch, `diagnose` may return a more
+/// specific error than [`StateError::Damaged`].
+fn read_verified(
     directory: &Path,
     manifest: &Manifest,
     name: &str,
-    verdict: impl FnOnce(&[u8]) -> Option<StateError>,
+    diagnose: impl FnOnce(&[u8]) -> Option<StateError>,
 ) -> Result<Vec<u8>, StateError> {
     let path = directory.join(name);
     let content = read(&path)?;
     if manifest.sha256.get(name) == Some(&sha256_hex(&content)) {
         return Ok(content);
     }
-    let why = if content.is_empty() { "it is empty" } else { "it is not what was written when it was made" };
-    Err(verdict(&content).unwrap_or_else(|| StateError::Damaged { path, why: why.to_owned() }))
+    let reason =
+        if content.is_empty() { "the file is empty" } else { "the checksum does not match the manifest" };
+    Err(diagnose(&content).unwrap_or_else(|| StateError::Damaged { path, reason: reason.to_owned() }))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, StateError> {
-    read_private(path, FILE_LIMIT).map_err(|error: FileError| {
+    read_private(path, MAX_FILE_SIZE).map_err(|error: FileError| {
         if error.is_not_found() { StateError::Missing { path: path.to_owned() } } else { error.into() }
     })
+}
+
+/// The trust bundles cannot be written.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot publish the trust bundles")]
+pub struct PublishError(#[from] FileError);
+
+/// Writes each CA's bundle (mode 0644) to `directory` if it differs. Returns whether a file
+/// changed.
+pub fn publish_bundles(keys: &AuthorityKeys, directory: &Path) -> Result<bool, PublishError> {
+    if !directory.exists() {
+        create_private_directory(directory)?;
+    }
+    let mut changed = false;
+    for authority in Authority::ALL {
+        let path = directory.join(authority.bundle());
+        let bundle = keys.bundle(authority);
+        if read_limited(&path, MAX_FILE_SIZE).is_ok_and(|published| published == bundle.as_bytes()) {
+            continue;
+        }
+        write_public(&path, bundle.as_bytes())?;
+        changed = true;
+    }
+    Ok(changed)
+}
+
+/// The keys in the state directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum StateError {
+    /// A file or directory cannot be read or written, or other users can access it.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// One of the files is missing.
+    #[error("{} is missing, but other keys exist; restore it from a backup of the directory", path.display())]
+    Missing {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A file is truncated or was modified.
+    #[error("{} is damaged: {reason}; restore it from a backup of the directory", path.display())]
+    Damaged {
+        /// The file.
+        path: PathBuf,
+        /// The defect.
+        reason: String,
+    },
+    /// The file holds the certificate of a different CA.
+    #[error(
+        "{} is not the certificate that this control plane was created with; restore it from a backup of the directory",
+        path.display()
+    )]
+    Swapped {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A key does not match its certificate.
+    #[error("{} is not the key of {}; restore the matching file from a backup of the directory", key.display(), certificate.display())]
+    Mismatch {
+        /// The key file.
+        key: PathBuf,
+        /// The certificate file.
+        certificate: PathBuf,
+    },
+    /// The whole directory belongs to another control plane.
+    #[error(
+        "{} does not contain the certificate in {}: these keys belong to another control plane; correct --state-directory, or remove the published file if the keys are correct",
+        published.display(), certificate.display()
+    )]
+    Foreign {
+        /// The published trust bundle.
+        published: PathBuf,
+        /// The CA certificate that is missing from the bundle.
+        certificate: PathBuf,
+    },
+    /// The format version is not supported.
+    #[error("{} has format version {found}, but this release supports version {known}; use the release that wrote it", path.display())]
+    Version {
+        /// The manifest.
+        path: PathBuf,
+        /// The version in the manifest.
+        found: u32,
+        /// The supported version.
+        known: u32,
+    },
+    /// A key or certificate cannot be generated.
+    #[error(transparent)]
+    Make(#[from] GenerateError),
 }

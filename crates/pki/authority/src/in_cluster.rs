@@ -1,22 +1,22 @@
-//! The certificate-authority as Pods of a management cluster: keys in Secrets, callers by their service accounts, bundles
-//! in a config map, the administrators' kubeconfig in a Secret. Any number of replicas at once.
-//! Refuses to end because the API is away or a right is missing: it waits, and says for what.
+//! Runs the certificate-authority in a management cluster, with any number of replicas.
+//!
+//! Keys and the admin kubeconfig are stored in Secrets, and trust bundles in a ConfigMap. Callers
+//! authenticate with `ServiceAccount` tokens. If the management API is down or an RBAC permission
+//! is missing, the replica waits and reports the reason.
 
 mod addresses;
-mod anchor;
-mod carried;
-mod kept_secrets;
 mod kubeconfig_secret;
-mod reports;
-mod rotating;
+mod name_probe;
+mod ownership;
+mod readiness;
+mod reconcile;
+mod rotation_backend;
 mod secret_contents;
-mod secret_set;
+mod secret_plan;
+mod secret_reconciler;
 mod secret_store;
-mod secret_store_error;
-mod set_back;
-mod tend;
+mod startup;
 mod trust;
-mod waits;
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -26,10 +26,10 @@ use std::time::Duration;
 use base_names::{Component, ReleaseObjects};
 use base_wait::{Pace, wait_for};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service};
-use net_health::{HealthClient, StatusBoard};
+use net_health::{HealthClient, StatusRegistry};
 use net_management_api::{Followed, ManagementApi, ManagementArguments, follow};
 use pki_authn::ServiceAccountCallers;
-use pki_certificates::{ContentsError, LeafName, PublishedGenerations, pod_names};
+use pki_certificates::{InvalidName, PublishedGenerations, SubjectAltName, pod_names};
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -37,45 +37,45 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::addresses::{AddressError, ExternalAddress};
 use self::addresses::{Addresses, load_balancer_names};
-use self::anchor::Owner;
-use self::reports::Reports;
-use self::rotating::{GOOD_FOR, InRelease};
+use self::ownership::Owner;
+use self::readiness::Reports;
+use self::reconcile::{ReconcileError, reconcile_forever};
+use self::rotation_backend::{ClusterBackend, FRESH_FOR};
 use self::secret_store::{OpenedSecrets, SecretStore};
-use self::tend::{TendError, tend};
-use self::waits::{CallersIdentifiable, KeysOpened, OnBoard, ServiceRead};
+use self::startup::{AuthenticationWorks, KeysOpened, ServiceRead, StatusProgress};
 use crate::rotation::Rotations;
-use crate::server::{LOOK_EVERY, ServeError, ServerSettings, serves, sign};
-use crate::serving::{OwnLeafError, ServingLeaf};
-use crate::{AuthorityKeys, IssueError, Issuing};
+use crate::server::{CHECK_INTERVAL, ServeError, ServerSettings, serving_reason, sign};
+use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
+use crate::{AuthorityKeys, IssueError, Signer};
 
-/// An answer of a Pod comes from its memory.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
-/// How often it is asked whether callers could be identified now.
-const REHEARSE_EVERY: Duration = Duration::from_secs(10);
-/// Looking at all Secrets of a set takes as many calls, each of which may take 5 s.
+/// Timeout for a Pod's `/statusz`, which is served from memory.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often the replica checks that authentication works.
+const SELF_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The probe timeout allows for reading six Secrets, at up to 5 s each.
 const PACE: Pace = Pace {
     first: Duration::from_millis(100),
     longest: Duration::from_secs(2),
-    look_limit: Duration::from_secs(30),
-    ..Pace::USUAL
+    probe_timeout: Duration::from_secs(30),
+    ..Pace::DEFAULT
 };
 
-/// What an operator decides about a release.
+/// Settings for running in a management cluster.
 #[derive(Debug, Clone)]
 pub struct ReleaseSettings {
-    /// Its objects.
+    /// The names of the release's objects.
     pub objects: ReleaseObjects,
-    /// How the management cluster is reached.
+    /// How to connect to the management cluster.
     pub management: ManagementArguments,
-    /// The UID of our own Pod.
+    /// The UID of this Pod.
     pub pod_uid: String,
-    /// Whether keys outlive the release.
+    /// Whether the keys are kept when the release is uninstalled.
     pub keep_state: bool,
-    /// Where clients outside reach the API servers; the first is written into the administrators' kubeconfig.
+    /// Addresses of the API servers for external clients. The admin kubeconfig uses the first.
     pub external_addresses: Vec<ExternalAddress>,
 }
 
-/// What the parts of one replica share.
+/// State that the tasks of one replica share.
 #[derive(Debug)]
 struct Release {
     api: ManagementApi,
@@ -84,11 +84,12 @@ struct Release {
     owner: Owner,
     addresses: Addresses,
     reports: Reports,
-    /// What this replica tells about shared keys and CAs.
+    /// The generations that this replica publishes.
     published: RefCell<PublishedGenerations>,
-    /// Whether the Secrets hold less than what was published: then nothing may be stored that would only catch up by its number.
-    set_back: Cell<bool>,
-    /// Wakes whoever keeps the kubeconfig: the address or the CAs may be others.
+    /// Whether the Secrets are older than the published generations. Rotations then pause, because
+    /// a new stage would reuse a generation number with different keys.
+    rolled_back: Cell<bool>,
+    /// Wakes the kubeconfig reconciler when the address or the CAs may have changed.
     kubeconfig_due: Notify,
 }
 
@@ -96,7 +97,7 @@ pub(crate) async fn serve_release(
     listener: TcpListener,
     settings: ServerSettings,
     release: ReleaseSettings,
-    board: StatusBoard,
+    registry: StatusRegistry,
     stop: CancellationToken,
 ) -> Result<(), ServeError> {
     let api = release.management.connect()?;
@@ -107,67 +108,69 @@ pub(crate) async fn serve_release(
         creator: release.pod_uid.clone(),
         owner: Owner::new(api.clone(), &objects, release.keep_state),
         addresses: Addresses::new(release.external_addresses, &objects, api.namespace()),
-        reports: Reports::new(board.clone()),
+        reports: Reports::new(registry.clone()),
         published: RefCell::default(),
-        set_back: Cell::default(),
+        rolled_back: Cell::default(),
         kubeconfig_due: Notify::new(),
         api,
         objects,
     });
     let callers = Rc::new(ServiceAccountCallers::new(release.api.clone(), release.objects.clone()));
     let store = release.store();
-    let (opened, learnt) = tokio::select! {
-        found = release.wait(&store, &callers, &instance, &board) => found,
+    let (opened, discovered) = tokio::select! {
+        found = release.wait(&store, &callers, &instance, &registry) => found,
         () = stop.cancelled() => return Ok(()),
     };
     let keys = Rc::new(opened.keys);
-    // Others may have stored something else while we waited.
-    keys.seen(opened.read_from, GOOD_FOR);
-    let issuing = Rc::new(Issuing::new(Rc::clone(&keys), naming, lifetimes));
-    issuing.name_api_servers(learnt.clone());
-    release.addresses.set_load_balancer(learnt);
-    let own_names =
-        release.own_names(&instance).map_err(|error| OwnLeafError::from(IssueError::from(error)))?;
+    // Another replica may have stored newer keys during the wait.
+    keys.mark_fresh(opened.read_from, FRESH_FOR);
+    let ca = Rc::new(Signer::new(Rc::clone(&keys), naming, lifetimes));
+    ca.set_discovered_names(discovered.clone());
+    release.addresses.set_load_balancer(discovered);
+    let own_names = release
+        .own_names(&instance)
+        .map_err(|error| ServingCertificateError::from(IssueError::from(error)))?;
     let now = OffsetDateTime::now_utc();
-    let leaf = ServingLeaf::new(Rc::clone(&issuing), &instance, own_names, board.clone(), now)?;
-    let rehearsals = rehearse(&release, Rc::clone(&callers), &instance);
+    let cert = ServingCertificate::new(Rc::clone(&ca), &instance, own_names, registry.clone(), now)?;
+    let self_checks = self_check(&release, Rc::clone(&callers), &instance);
     let contents = Rc::new(RefCell::new(opened.contents));
     let published = Rc::new(Notify::new());
-    let place = InRelease {
+    let backend = ClusterBackend {
         release: Rc::clone(&release),
         contents: Rc::clone(&contents),
-        health: HealthClient::new(ANSWER_LIMIT)?,
+        health: HealthClient::new(STATUS_TIMEOUT)?,
         published: Rc::clone(&published),
     };
-    let rotations = Rotations::new(Rc::clone(&keys), place, rotation, board.clone(), serves(listen_address));
+    let rotations =
+        Rotations::new(Rc::clone(&keys), backend, rotation, registry.clone(), serving_reason(listen_address));
     release.published.replace(rotations.published());
-    let tending = release.tend_all(&keys, &issuing, &instance, &published, &board);
-    let keeping = release.tend_secrets(&store, &keys, &contents);
-    let serving = sign(listener, callers, Rc::clone(&issuing), leaf, listen_address, board.clone(), stop);
+    let reconciling = release.reconcile_all(&keys, &ca, &instance, &published, &registry);
+    let reconciling_secrets = release.reconcile_secrets_forever(&store, &keys, &contents);
+    let serving = sign(listener, callers, Rc::clone(&ca), cert, listen_address, registry.clone(), stop);
     let readiness = async {
         loop {
-            board.readiness(release.reports.verdict());
-            tokio::time::sleep(LOOK_EVERY).await;
+            registry.readiness(release.reports.readiness());
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     };
     tokio::select! {
         () = serving => Ok(()),
-        never = tending => match never {},
-        never = keeping => match never {},
-        never = rehearsals => never,
-        never = rotations.carry_out() => match never {},
+        never = reconciling => match never {},
+        never = reconciling_secrets => match never {},
+        never = self_checks => never,
+        never = rotations.run() => match never {},
         never = release.refresh_keys(&keys, &contents) => never,
         never = readiness => never,
     }
 }
 
-/// Asks ever and again what identifying a caller would ask.
-async fn rehearse<T>(release: &Release, callers: Rc<ServiceAccountCallers>, own_pod: &str) -> T {
+/// Periodically checks that authentication works, and reports the result for readiness.
+async fn self_check<T>(release: &Release, callers: Rc<ServiceAccountCallers>, own_pod: &str) -> T {
     loop {
-        let rehearsed = callers.rehearse(own_pod).await;
-        let failed = rehearsed.is_err();
-        release.reports.required("callers", rehearsed.map_err(|error| error.told()));
-        tokio::time::sleep(if failed { LOOK_EVERY } else { REHEARSE_EVERY }).await;
+        let result = callers.self_check(own_pod).await;
+        let failed = result.is_err();
+        release.reports.required("callers", result.map_err(|error| error.summary()));
+        tokio::time::sleep(if failed { CHECK_INTERVAL } else { SELF_CHECK_INTERVAL }).await;
     }
 }
 
@@ -176,63 +179,64 @@ impl Release {
         SecretStore { api: self.api.clone(), objects: self.objects.clone(), creator: self.creator.clone() }
     }
 
-    /// Waits for everything without which nothing can be signed, or would be signed with too few names.
+    /// Waits for everything that is needed to sign certificates with the complete list of names.
     async fn wait(
         &self,
         store: &SecretStore,
         callers: &ServiceAccountCallers,
         own_pod: &str,
-        board: &StatusBoard,
-    ) -> (OpenedSecrets, Vec<LeafName>) {
-        let progress = OnBoard { board };
-        let opened = wait_for(&mut KeysOpened { store: store.clone(), told: None }, PACE, &progress).await;
-        wait_for(&mut CallersIdentifiable { callers, own_pod }, PACE, &progress).await;
+        registry: &StatusRegistry,
+    ) -> (OpenedSecrets, Vec<SubjectAltName>) {
+        let progress = StatusProgress { registry };
+        let opened =
+            wait_for(&mut KeysOpened { store: store.clone(), last_error: None }, PACE, &progress).await;
+        wait_for(&mut AuthenticationWorks { callers, own_pod }, PACE, &progress).await;
         let service = self.objects.component(Component::KubeApiserver);
-        let learnt = wait_for(&mut ServiceRead { api: &self.api, service }, PACE, &progress).await;
-        (opened, learnt)
+        let discovered = wait_for(&mut ServiceRead { api: &self.api, service }, PACE, &progress).await;
+        (opened, discovered)
     }
 
-    fn own_names(&self, instance: &str) -> Result<Vec<LeafName>, ContentsError> {
+    fn own_names(&self, instance: &str) -> Result<Vec<SubjectAltName>, InvalidName> {
         pod_names(Component::CertificateAuthority, instance, self.api.namespace(), &self.objects)
     }
 
-    /// Keeps everything that is derived from the keys, for ever.
-    async fn tend_all(
+    /// Reconciles the trust bundles and the admin kubeconfig, and watches the API server Service.
+    async fn reconcile_all(
         &self,
         keys: &AuthorityKeys,
-        issuing: &Issuing,
+        ca: &Signer,
         instance: &str,
         published: &Notify,
-        board: &StatusBoard,
+        registry: &StatusRegistry,
     ) -> Infallible {
         let (trust, kubeconfig) = (self.objects.trust(), self.objects.kubeconfig());
-        let trust = tend::<ConfigMap>(
+        let trust = reconcile_forever::<ConfigMap>(
             &self.api,
             &trust,
             published,
-            |told| self.reports.required("trust", told),
+            |outcome| self.reports.required("trust", outcome),
             async || self.publish(keys).await,
         );
-        let kubeconfig = tend::<Secret>(
+        let kubeconfig = reconcile_forever::<Secret>(
             &self.api,
             &kubeconfig,
             &self.kubeconfig_due,
-            |told| self.reports.told("kubeconfig", told),
-            async || self.write_kubeconfig(keys, issuing, instance, board).await,
+            |outcome| self.reports.optional("kubeconfig", outcome),
+            async || self.write_kubeconfig(keys, ca, instance, registry).await,
         );
         let service = self.objects.component(Component::KubeApiserver);
         let service = follow::<Service>(&self.api, &service, |seen| {
-            let learnt = match &seen {
-                Followed::Seen(service) => load_balancer_names(service),
+            let discovered = match &seen {
+                Followed::Present(service) => load_balancer_names(service),
                 Followed::Absent => Vec::new(),
-                Followed::Trouble(error) => {
-                    return self.reports.told("load balancer", Err(error.told()));
+                Followed::Unavailable(error) => {
+                    return self.reports.optional("load balancer", Err(error.summary()));
                 }
             };
-            self.reports.told("load balancer", Ok(()));
-            if self.addresses.set_load_balancer(learnt.clone()) {
-                tracing::info!(addresses = ?learnt, "the API servers' load balancer");
-                issuing.name_api_servers(learnt);
+            self.reports.optional("load balancer", Ok(()));
+            if self.addresses.set_load_balancer(discovered.clone()) {
+                tracing::info!(addresses = ?discovered, "API server load balancer changed");
+                ca.set_discovered_names(discovered);
                 self.kubeconfig_due.notify_one();
             }
         });

@@ -1,29 +1,29 @@
-//! The only holder of CA keys: makes them and the shared keys once, signs leaves by the profile table for proven
-//! callers, publishes trust bundles. Refuses to let a CA key out but for the cluster-signing set.
+//! The certificate-authority server, which is the only holder of the CA keys.
+//!
+//! It creates and rotates the CAs and shared keys, signs certificates for authenticated callers and
+//! publishes trust bundles. The only CA key that it serves is the cluster-signing set, which
+//! kube-controller-manager needs. Start with [`serve`].
 
-mod answer;
-mod authority_keys;
 mod csr;
 mod directory_store;
-mod founding;
+mod generate;
 mod in_cluster;
 pub mod inspect;
-mod issuing;
-mod kept;
+mod key_set_id;
+mod keys;
 mod lifetimes;
-mod publishing;
 mod rotation;
 mod server;
 mod service;
-mod serving;
-mod state_error;
+mod serving_certificate;
+mod signer;
 
-pub use authority_keys::{AuthorityKeys, Origin};
+pub use directory_store::{PublishError, StateError, publish_bundles};
+pub use generate::GenerateError;
 pub use in_cluster::{AddressError, ExternalAddress, ReleaseSettings};
-pub use issuing::{IssueError, Issuing};
-pub use lifetimes::{LifetimeError, Lifetimes, parse_duration};
-pub use publishing::{PublishError, publish_bundles};
-pub use rotation::{PlannedInstance, RotationSettings};
-pub use server::{Directories, Place, ServeError, ServerSettings, serve, serve_on};
+pub use keys::{AuthorityKeys, Origin};
+pub use lifetimes::{DurationError, LifetimeError, Lifetimes, whole_seconds};
+pub use rotation::{InvalidInstance, PlannedInstance, RotationSettings};
+pub use server::{Directories, Environment, ServeError, ServerSettings, serve, serve_on};
 pub use service::SigningService;
-pub use state_error::{MakeError, StateError};
+pub use signer::{IssueError, Signer};

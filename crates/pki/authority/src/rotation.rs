@@ -1,21 +1,24 @@
-//! Rotation of shared keys and CAs: the next one is trusted by everybody, then used, then the old one goes; where that
-//! stands is stored with the keys. Refuses to go on before every instance has confirmed what it has in use.
+//! Rotation of shared keys and CAs.
+//!
+//! A new key is first trusted by all instances, then used, and finally the old key is removed. Each
+//! stage waits until every instance has confirmed the previous stage. The current stage is stored
+//! with the keys, so a rotation survives restarts.
 
-mod change;
 mod driver;
-mod on_one_machine;
+mod instance_status;
+mod local_backend;
 mod planner;
-mod sighted;
-mod standing;
+mod stage_timer;
 mod stored;
+mod transition;
 
-#[cfg(test)]
-pub(crate) use change::changed;
-pub(crate) use change::encryption_name;
 pub use driver::RotationSettings;
-pub(crate) use driver::{RotationPlace, Rotations};
-pub(crate) use on_one_machine::OnOneMachine;
-pub use on_one_machine::PlannedInstance;
+pub(crate) use driver::{RotationBackend, Rotations, StoreError};
+pub(crate) use instance_status::InstanceStatus;
+pub(crate) use local_backend::LocalBackend;
+pub use local_backend::{InvalidInstance, PlannedInstance};
 pub(crate) use planner::{Position, Stage};
-pub(crate) use sighted::Sighted;
 pub(crate) use stored::StoredKeys;
+pub(crate) use transition::encryption_name;
+#[cfg(test)]
+pub(crate) use transition::next_stage;

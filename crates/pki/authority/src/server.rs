@@ -1,53 +1,52 @@
-//! The running certificate-authority: opens or founds its keys, publishes, serves, renews its own leaf, tells the board.
-//! Refuses to start with keys that are not whole.
+//! Starts the certificate-authority and runs its tasks until shutdown.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use net_health::{HealthClientError, State, StatusBoard};
+use net_health::{HealthClientError, State, StatusRegistry};
 use net_http::Limits;
 use net_management_api::ManagementError;
-use pki_authn::{EmbeddedCallers, IdentifyCaller};
-use pki_certificates::{LeafName, NamingSettings};
+use pki_authn::{Authenticator, EmbeddedCallers};
+use pki_certificates::{NamingSettings, SubjectAltName};
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::authority_keys::{AuthorityKeys, Origin};
+use crate::directory_store::{PublishError, StateError, publish_bundles};
 use crate::in_cluster::{ReleaseSettings, serve_release};
-use crate::issuing::Issuing;
+use crate::keys::{AuthorityKeys, Origin};
 use crate::lifetimes::Lifetimes;
-use crate::publishing::{PublishError, publish_bundles};
-use crate::rotation::{OnOneMachine, PlannedInstance, RotationSettings, Rotations};
+use crate::rotation::{LocalBackend, PlannedInstance, RotationSettings, Rotations};
 use crate::service::SigningService;
-use crate::serving::{OwnLeafError, ServingLeaf};
-use crate::state_error::StateError;
+use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
+use crate::signer::Signer;
 
-/// How often the own leaf, the published bundles and readiness are looked after; readiness is stale after 2 s.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often the serving certificate, the published bundles and readiness are checked. Readiness
+/// becomes stale after 2 s.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What an operator decides.
+/// Settings of the certificate-authority.
 #[derive(Debug, Clone)]
 pub struct ServerSettings {
-    /// The instance's name.
+    /// The instance name.
     pub instance: String,
-    /// Where keys are kept, callers are known and bundles are published.
-    pub place: Place,
-    /// Where to serve.
+    /// Where the certificate-authority runs.
+    pub environment: Environment,
+    /// The address of the HTTPS API.
     pub listen_address: SocketAddr,
-    /// What API servers are called.
+    /// The names in API server certificates.
     pub naming: NamingSettings,
-    /// How long leaves live.
+    /// Certificate lifetimes.
     pub lifetimes: Lifetimes,
-    /// How shared keys are rotated.
+    /// Rotation of shared keys and CAs.
     pub rotation: RotationSettings,
 }
 
-/// Where keys are kept, callers are known and bundles are published.
+/// Determines where keys are stored, how callers authenticate and where bundles are published.
 #[derive(Debug, Clone)]
-pub enum Place {
+pub enum Environment {
     /// On one machine.
     Directories(Directories),
     /// In a management cluster.
@@ -59,74 +58,76 @@ pub enum Place {
 pub struct Directories {
     /// Directory of CA keys and shared keys (0700).
     pub state: PathBuf,
-    /// Directory of embedded callers (0700).
+    /// Directory of the caller registry (0700).
     pub callers: PathBuf,
     /// Directory for trust bundles.
     pub publish: PathBuf,
-    /// File of the numbers of the keys that are wanted.
-    pub wanted_keys: Option<PathBuf>,
-    /// Who must have taken keys and CAs up before the next stage is stored.
+    /// File with the requested key numbers.
+    pub desired_keys: Option<PathBuf>,
+    /// The instances that must confirm each rotation stage.
     pub instances: Vec<PlannedInstance>,
-    /// The administrators' kubeconfig, which must have taken CAs up as well.
+    /// The admin kubeconfig, which must be updated in each stage of a CA rotation.
     pub kubeconfig: Option<PathBuf>,
 }
 
-/// Why the certificate-authority ends.
+/// The certificate-authority cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// The CA keys cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
-    /// Bundles cannot be published.
+    /// The trust bundles cannot be published.
     #[error(transparent)]
     Publish(#[from] PublishError),
-    /// It has no certificate of its own.
+    /// The serving certificate cannot be issued.
     #[error(transparent)]
-    OwnLeaf(#[from] OwnLeafError),
-    /// Instances cannot be asked for what they have in use.
+    ServingCertificate(#[from] ServingCertificateError),
+    /// The client for polling instances cannot be created.
     #[error(transparent)]
     Health(#[from] HealthClientError),
-    /// The management API can never be reached like this.
+    /// The settings for the management API are invalid.
     #[error(transparent)]
     Management(#[from] ManagementError),
-    /// The address is taken or not ours.
-    #[error("cannot listen on {address}; give a free address of this machine with --listen-address")]
+    /// The address is in use or not local.
+    #[error("cannot listen on {address}; set --listen-address to a free local address")]
     Listen {
         /// The address.
         address: SocketAddr,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
 }
 
-/// Takes the listen address and serves until `stop`. Runs on the calling thread; needs a runtime with time and I/O.
+/// Binds the listen address and serves until `stop` is canceled. Runs on the calling thread.
 pub async fn serve(
     settings: ServerSettings,
-    board: StatusBoard,
+    registry: StatusRegistry,
     stop: CancellationToken,
 ) -> Result<(), ServeError> {
     let address = settings.listen_address;
     let listener =
         TcpListener::bind(address).await.map_err(|source| ServeError::Listen { address, source })?;
-    // Where port 0 was asked for, the real one should be told.
+    // Report the actual port if port 0 was requested.
     let listen_address = listener.local_addr().unwrap_or(address);
-    serve_on(listener, ServerSettings { listen_address, ..settings }, board, stop).await
+    serve_on(listener, ServerSettings { listen_address, ..settings }, registry, stop).await
 }
 
-/// Serves on a listener that is there already.
+/// Like [`serve`], but with an existing listener.
 pub async fn serve_on(
     listener: TcpListener,
     settings: ServerSettings,
-    board: StatusBoard,
+    registry: StatusRegistry,
     stop: CancellationToken,
 ) -> Result<(), ServeError> {
-    match settings.place.clone() {
-        Place::Directories(directories) => {
-            serve_directories(listener, settings, directories, board, stop).await
+    match settings.environment.clone() {
+        Environment::Directories(directories) => {
+            serve_directories(listener, settings, directories, registry, stop).await
         }
-        // A large future, kept off the stacks of those that only need the other.
-        Place::Release(release) => Box::pin(serve_release(listener, settings, *release, board, stop)).await,
+        // Boxed, because this future is large.
+        Environment::Release(release) => {
+            Box::pin(serve_release(listener, settings, *release, registry, stop)).await
+        }
     }
 }
 
@@ -134,72 +135,73 @@ async fn serve_directories(
     listener: TcpListener,
     settings: ServerSettings,
     directories: Directories,
-    board: StatusBoard,
+    registry: StatusRegistry,
     stop: CancellationToken,
 ) -> Result<(), ServeError> {
-    let Directories { state, callers, publish, wanted_keys, instances, kubeconfig } = &directories;
-    let (keys, origin) = AuthorityKeys::open_or_found(state, OffsetDateTime::now_utc())?;
+    let Directories { state, callers, publish, desired_keys, instances, kubeconfig } = &directories;
+    let (keys, origin) = AuthorityKeys::open_or_create(state, OffsetDateTime::now_utc())?;
     keys.check_published(state, publish)?;
-    if origin == Origin::Founded {
-        tracing::info!(directory = %state.display(), "CA keys and shared keys made; back this directory up");
+    if origin == Origin::Created {
+        tracing::info!(directory = %state.display(), "created the CA keys and shared keys; back up this directory");
     }
     let keys = Rc::new(keys);
     publish_bundles(&keys, publish)?;
-    let issuing = Rc::new(Issuing::new(Rc::clone(&keys), settings.naming, settings.lifetimes));
+    let ca = Rc::new(Signer::new(Rc::clone(&keys), settings.naming, settings.lifetimes));
     let own_names = own_names(settings.listen_address);
     let (instance, now) = (&settings.instance, OffsetDateTime::now_utc());
-    let leaf = ServingLeaf::new(Rc::clone(&issuing), instance, own_names, board.clone(), now)?;
+    let cert = ServingCertificate::new(Rc::clone(&ca), instance, own_names, registry.clone(), now)?;
     let callers = EmbeddedCallers::new(callers);
-    let place = OnOneMachine::new(
+    let backend = LocalBackend::new(
         state.clone(),
         publish.clone(),
-        wanted_keys.clone(),
+        desired_keys.clone(),
         instances.clone(),
         kubeconfig.clone(),
     )?;
-    let at_rest = serves(settings.listen_address);
-    let rotations = Rotations::new(Rc::clone(&keys), place, settings.rotation, board.clone(), at_rest);
-    let serving = sign(listener, callers, issuing, leaf, settings.listen_address, board.clone(), stop);
-    let looking_after = async {
+    let idle_reason = serving_reason(settings.listen_address);
+    let rotations =
+        Rotations::new(Rc::clone(&keys), backend, settings.rotation, registry.clone(), idle_reason);
+    let serving = sign(listener, callers, ca, cert, settings.listen_address, registry.clone(), stop);
+    let publishing = async {
         loop {
             let published = publish_bundles(&keys, publish);
             if let Ok(true) = published {
-                tracing::warn!(directory = %publish.display(), "trust bundles were changed and are put back");
+                tracing::warn!(directory = %publish.display(), "restored modified trust bundles");
             }
-            board.readiness(published.map(drop).map_err(|error| base_telemetry::error_chain(&error)));
-            tokio::time::sleep(LOOK_EVERY).await;
+            registry.readiness(published.map(drop).map_err(|error| base_telemetry::error_chain(&error)));
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     };
     tokio::select! {
         () = serving => Ok(()),
-        never = looking_after => never,
-        never = rotations.carry_out() => match never {},
+        never = publishing => never,
+        never = rotations.run() => match never {},
     }
 }
 
-/// What the board says while all is as it should be.
-pub(crate) fn serves(address: SocketAddr) -> String {
-    format!("serves https://{address}")
+/// The status reason of a healthy replica.
+pub(crate) fn serving_reason(address: SocketAddr) -> String {
+    format!("serving on https://{address}")
 }
 
-/// Answers requests of `callers` until `stop`, and keeps its own leaf fresh.
-pub(crate) async fn sign<I: IdentifyCaller + 'static>(
+/// Serves the API until `stop` is canceled, and renews the serving certificate.
+pub(crate) async fn sign<I: Authenticator + 'static>(
     listener: TcpListener,
     callers: I,
-    issuing: Rc<Issuing>,
-    mut leaf: ServingLeaf,
-    told_address: SocketAddr,
-    board: StatusBoard,
+    ca: Rc<Signer>,
+    mut cert: ServingCertificate,
+    address: SocketAddr,
+    registry: StatusRegistry,
     stop: CancellationToken,
 ) {
-    let service = SigningService::new(callers, issuing, OffsetDateTime::now_utc);
+    let service = SigningService::new(callers, ca, OffsetDateTime::now_utc);
     let handler = move |request| service.clone().handle(request);
-    let serving = net_http::serve(listener, Some(leaf.source()), Limits::default(), handler, stop);
-    board.enter(State::Running, &serves(told_address));
+    let serving = net_http::serve(listener, Some(cert.source()), Limits::default(), handler, stop);
+    registry.enter(State::Running, &serving_reason(address));
     let renewing = async {
         loop {
-            leaf.renew_if_due(OffsetDateTime::now_utc());
-            tokio::time::sleep(LOOK_EVERY).await;
+            cert.renew_if_due(OffsetDateTime::now_utc());
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -208,7 +210,7 @@ pub(crate) async fn sign<I: IdentifyCaller + 'static>(
     }
 }
 
-fn own_names(address: SocketAddr) -> Vec<LeafName> {
-    // An unspecified address is no name; loopback and the instance's name are always in the leaf.
-    if address.ip().is_unspecified() { Vec::new() } else { vec![LeafName::Ip(address.ip())] }
+fn own_names(address: SocketAddr) -> Vec<SubjectAltName> {
+    // Skip an unspecified address. The certificate always has loopback and the instance name.
+    if address.ip().is_unspecified() { Vec::new() } else { vec![SubjectAltName::Ip(address.ip())] }
 }

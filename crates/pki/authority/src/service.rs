@@ -1,21 +1,25 @@
-//! The API: proves the caller, checks what it may have, signs or hands out, logs one line for each.
-//! Refuses to log tokens, keys or CSRs.
+//! The HTTP API: authenticates and authorizes the caller, then signs a certificate or returns
+//! shared keys.
+//!
+//! Responses are JSON, and errors include a remedy. Tokens, keys and CSRs are never logged.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use http::{Method, StatusCode, header};
-use net_http::{Request, Response};
-use pki_authn::{Caller, IdentifyCaller, RateLimit, Unidentified};
-use pki_certificates::{KNOWN_GENERATION, Profile, SharedKeySet, may_have, may_have_keys};
+use http::{HeaderValue, Method, StatusCode, header};
+use net_http::{Request, Response, respond};
+use pki_authn::{Authenticator, AuthnError, Caller, RateLimit};
+use pki_certificates::{
+    ErrorResponse, KNOWN_GENERATION, Profile, SharedKeySet, may_request_certificate, may_request_keys,
+};
+use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use crate::answer::{answer, nothing_new, refuse};
 use crate::csr::{CsrError, public_key};
-use crate::issuing::{IssueError, Issuing};
+use crate::signer::{IssueError, Signer};
 
-/// Answers requests to the certificate-authority. Cheap to clone.
+/// The request handler of the certificate-authority. Cheap to clone.
 #[derive(Debug)]
 pub struct SigningService<I> {
     inner: Rc<Inner<I>>,
@@ -23,26 +27,26 @@ pub struct SigningService<I> {
 
 #[derive(Debug)]
 struct Inner<I> {
-    identify: I,
-    issuing: Rc<Issuing>,
+    authenticator: I,
+    ca: Rc<Signer>,
     clock: fn() -> OffsetDateTime,
-    /// By instance, for callers of every kind: what signing costs. A Pod was counted once before, by its UID, for what proving it
-    /// costs the management cluster.
+    /// Limits signing work per instance. Authentication of Pods has a separate limit per Pod UID,
+    /// which protects the management API.
     rate: RefCell<RateLimit>,
-    /// Of lines in the log about callers who prove nothing: anybody can send any number of requests.
-    strangers_logged: RefCell<RateLimit>,
-    /// How many of them had none since the last line.
-    strangers_unlogged: Cell<u64>,
-    began: Instant,
+    /// Limits log lines about unauthenticated requests, which any client can send.
+    log_limit: RefCell<RateLimit>,
+    /// The number of such requests that were not logged since the last line.
+    suppressed_logs: Cell<u64>,
+    started: Instant,
 }
 
-/// A refusal on its way out: what the caller is told, and what the log is told besides.
-struct Refused {
+/// A rejected request.
+struct Rejection {
     status: StatusCode,
     error: String,
     remedy: &'static str,
-    /// For the log alone.
-    logged: String,
+    /// Details for the log that the caller must not see.
+    details: String,
 }
 
 impl<I> Clone for SigningService<I> {
@@ -51,228 +55,266 @@ impl<I> Clone for SigningService<I> {
     }
 }
 
-impl<I: IdentifyCaller> SigningService<I> {
-    /// A service that proves callers by `identify` and reads the time from `clock`.
-    pub fn new(identify: I, issuing: Rc<Issuing>, clock: fn() -> OffsetDateTime) -> Self {
+impl<I: Authenticator> SigningService<I> {
+    /// Creates a service that authenticates with `authenticator` and reads the time from `clock`.
+    pub fn new(authenticator: I, ca: Rc<Signer>, clock: fn() -> OffsetDateTime) -> Self {
         Self {
             inner: Rc::new(Inner {
-                identify,
-                issuing,
+                authenticator,
+                ca,
                 clock,
                 rate: RefCell::default(),
-                strangers_logged: RefCell::default(),
-                strangers_unlogged: Cell::new(0),
-                began: Instant::now(),
+                log_limit: RefCell::default(),
+                suppressed_logs: Cell::new(0),
+                started: Instant::now(),
             }),
         }
     }
 
-    /// Answers one request.
+    /// Handles one request.
     pub async fn handle(self, request: Request) -> Response {
         let caller = match self.caller(&request).await {
             Ok(caller) => caller,
-            Err(refused) => {
-                self.log_stranger(&refused, &request);
-                return refused.response();
+            Err(rejection) => {
+                self.log_unauthenticated(&rejection, &request);
+                return rejection.response();
             }
         };
-        self.serve(&request, &caller).unwrap_or_else(|refused| {
-            refused.log(&request, &caller.instance, 0);
-            refused.response()
+        self.serve(&request, &caller).unwrap_or_else(|rejection| {
+            rejection.log(&request, &caller.instance, 0);
+            rejection.response()
         })
     }
 
-    fn log_stranger(&self, refused: &Refused, request: &Request) {
-        let Inner { strangers_logged, strangers_unlogged, began, .. } = &*self.inner;
-        if strangers_logged.borrow_mut().allows("", began.elapsed()) {
-            refused.log(request, "unknown", strangers_unlogged.take());
+    fn log_unauthenticated(&self, rejection: &Rejection, request: &Request) {
+        let Inner { log_limit, suppressed_logs, started, .. } = &*self.inner;
+        if log_limit.borrow_mut().allows("", started.elapsed()) {
+            rejection.log(request, "unknown", suppressed_logs.take());
         } else {
-            strangers_unlogged.set(strangers_unlogged.get() + 1);
+            suppressed_logs.set(suppressed_logs.get() + 1);
         }
     }
 
-    async fn caller(&self, request: &Request) -> Result<Caller, Refused> {
+    async fn caller(&self, request: &Request) -> Result<Caller, Rejection> {
         let bearer = request.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         let Some(bearer) = bearer.and_then(|value| value.strip_prefix("Bearer ")) else {
-            return Err(refused(
+            return Err(reject(
                 StatusCode::UNAUTHORIZED,
-                "there is no bearer token",
-                "send one as Authorization: Bearer",
+                "the request has no bearer token",
+                "set the header Authorization: Bearer TOKEN",
             ));
         };
         let now = (self.inner.clock)();
-        let caller = self.inner.identify.identify(bearer, now).await.map_err(not_identified)?;
-        if self.inner.rate.borrow_mut().allows(&caller.instance, self.inner.began.elapsed()) {
+        let caller = self.inner.authenticator.authenticate(bearer, now).await.map_err(authn_rejection)?;
+        if self.inner.rate.borrow_mut().allows(&caller.instance, self.inner.started.elapsed()) {
             Ok(caller)
         } else {
-            Err(not_identified(Unidentified::TooOften { instance: caller.instance }))
+            Err(authn_rejection(AuthnError::RateLimited { instance: caller.instance }))
         }
     }
 
-    fn serve(&self, request: &Request, caller: &Caller) -> Result<Response, Refused> {
+    fn serve(&self, request: &Request, caller: &Caller) -> Result<Response, Rejection> {
         let segments: Vec<&str> = request.path.trim_start_matches('/').split('/').collect();
         match (segments.as_slice(), &request.method) {
             (["v1", "certificates", name], &Method::POST) => self.issue(name, request, caller),
             (["v1", "certificates", name], &Method::GET) => self.preview(name, caller),
-            (["v1", "shared-keys", name], &Method::GET) => self.hand_out(name, request, caller),
-            (["v1", "certificates" | "shared-keys", _], _) => Err(refused(
+            (["v1", "shared-keys", name], &Method::GET) => self.shared_keys(name, request, caller),
+            (["v1", "certificates" | "shared-keys", _], _) => Err(reject(
                 StatusCode::METHOD_NOT_ALLOWED,
-                format!("{} is not possible here", request.method),
-                "GET it; POST a CSR",
+                format!("method {} is not allowed", request.method),
+                "use GET, or POST with a CSR",
             )),
-            _ => Err(refused(
+            _ => Err(reject(
                 StatusCode::NOT_FOUND,
-                "there is nothing here",
-                "ask for /v1/certificates/… or /v1/shared-keys/…",
+                "unknown path",
+                "use /v1/certificates/PROFILE or /v1/shared-keys/SET",
             )),
         }
     }
 
-    /// What was read long ago may be a CA that is replaced by now, or a key that nobody knows any more.
-    fn refuse_stale(&self) -> Result<(), Refused> {
-        if !self.inner.issuing.keys().are_stale() {
+    /// Rejects the request if the keys are stale, because they may have been rotated in the
+    /// meantime.
+    fn ensure_fresh(&self) -> Result<(), Rejection> {
+        if !self.inner.ca.keys().are_stale() {
             return Ok(());
         }
-        Err(refused(
+        Err(reject(
             StatusCode::SERVICE_UNAVAILABLE,
-            "this replica cannot tell whether its keys are those that are stored",
-            "ask again later; the certificate-authority's log and /statusz say what is missing",
+            "this replica cannot confirm that its keys are current",
+            RETRY_REMEDY,
         ))
     }
 
-    fn issue(&self, name: &str, request: &Request, caller: &Caller) -> Result<Response, Refused> {
-        let profile = entitled_profile(name, caller)?;
+    fn issue(&self, name: &str, request: &Request, caller: &Caller) -> Result<Response, Rejection> {
+        let profile = authorized_profile(name, caller)?;
         let preview =
-            self.inner.issuing.preview(profile, caller.requester()).map_err(|error| not_issued(&error))?;
+            self.inner.ca.preview(profile, caller.requester()).map_err(|error| issue_rejection(&error))?;
         let key = public_key(&request.body, &preview.contents).map_err(|error| match error {
-            CsrError::AsksForMore(_) => refused(
+            CsrError::NotAllowed(_) => reject(
                 StatusCode::FORBIDDEN,
                 error.to_string(),
                 "send a CSR with an empty subject and no extensions",
             ),
-            CsrError::Malformed(_) | CsrError::Key => refused(
+            CsrError::Malformed(_) | CsrError::Key => reject(
                 StatusCode::BAD_REQUEST,
                 error.to_string(),
                 "send one PEM block CERTIFICATE REQUEST for a P-256 key",
             ),
         })?;
-        self.refuse_stale()?;
+        self.ensure_fresh()?;
         let now = (self.inner.clock)();
         let issued = self
             .inner
-            .issuing
+            .ca
             .issue(profile, &preview.contents, &key, now)
-            .map_err(|error| not_issued(&error))?;
+            .map_err(|error| issue_rejection(&error))?;
         tracing::info!(
             %profile, instance = caller.instance, component = %caller.component, not_after = %issued.not_after,
             "certificate issued"
         );
-        Ok(answer(&issued))
+        Ok(json_response(&issued))
     }
 
-    fn preview(&self, name: &str, caller: &Caller) -> Result<Response, Refused> {
-        let profile = entitled_profile(name, caller)?;
+    fn preview(&self, name: &str, caller: &Caller) -> Result<Response, Rejection> {
+        let profile = authorized_profile(name, caller)?;
         let preview =
-            self.inner.issuing.preview(profile, caller.requester()).map_err(|error| not_issued(&error))?;
-        Ok(answer(&preview))
+            self.inner.ca.preview(profile, caller.requester()).map_err(|error| issue_rejection(&error))?;
+        Ok(json_response(&preview))
     }
 
-    fn hand_out(&self, name: &str, request: &Request, caller: &Caller) -> Result<Response, Refused> {
-        let set: SharedKeySet = name.parse().map_err(|error| refused_text(StatusCode::NOT_FOUND, &error))?;
-        if !may_have_keys(caller.component, set) {
-            return Err(refused(
+    fn shared_keys(&self, name: &str, request: &Request, caller: &Caller) -> Result<Response, Rejection> {
+        let set: SharedKeySet = name.parse().map_err(|error| reject_name(StatusCode::NOT_FOUND, &error))?;
+        if !may_request_keys(caller.component, set) {
+            return Err(reject(
                 StatusCode::FORBIDDEN,
-                format!("{} may not have the {set} keys", caller.component),
-                NOT_ENTITLED_REMEDY,
+                format!("{} may not request the {set} keys", caller.component),
+                FORBIDDEN_REMEDY,
             ));
         }
-        self.refuse_stale()?;
-        let Some(keys) = self.inner.issuing.keys().shared(set) else {
-            return Err(refused(StatusCode::NOT_FOUND, format!("there are no {set} keys"), "report this"));
+        self.ensure_fresh()?;
+        let Some(keys) = self.inner.ca.keys().shared(set) else {
+            return Err(reject(
+                StatusCode::NOT_FOUND,
+                format!("the {set} keys are missing"),
+                "report this as a bug",
+            ));
         };
         let known = request
             .query
             .as_deref()
             .and_then(|query| query.strip_prefix(KNOWN_GENERATION)?.strip_prefix('='));
         if known == Some(keys.generation.to_string().as_str()) {
-            return Ok(nothing_new());
+            return Ok(not_modified());
         }
-        tracing::info!(%set, generation = keys.generation, instance = caller.instance, component = %caller.component, "shared keys handed out");
-        Ok(answer(&keys))
+        tracing::info!(%set, generation = keys.generation, instance = caller.instance, component = %caller.component, "shared keys served");
+        Ok(json_response(&keys))
     }
 }
 
-/// Characters of what a caller chose himself. No path of ours is longer.
-const LONGEST_LOGGED: usize = 100;
-const UNKNOWN_REMEDY: &str =
-    "the token must be of a caller of this control plane; is --caller-token-file right?";
-const POD_REMEDY: &str =
-    "show the token that kubelet mounts into a Pod of this release, as it is in the file now";
+/// Maximum logged length of a client-supplied method or path. No valid path is longer.
+const MAX_LOGGED_LENGTH: usize = 100;
+const UNKNOWN_REMEDY: &str = "check that --caller-token-file holds a token of this control plane";
+const POD_REMEDY: &str = "send the current token that kubelet mounts into a Pod of this release";
 const EXPIRED_REMEDY: &str =
-    "the token must be renewed by whoever made it; is it still running, and are the clocks right?";
-const NOT_ENTITLED_REMEDY: &str = "ask with the identity of the component that needs it";
+    "check that `pilothouse up`, which renews tokens, is running and that the clock is correct";
+const FORBIDDEN_REMEDY: &str = "use the token of the component that needs it";
+const RETRY_REMEDY: &str = "retry later; see the certificate-authority's log and /statusz for the cause";
 
-fn entitled_profile(name: &str, caller: &Caller) -> Result<Profile, Refused> {
-    let profile: Profile = name.parse().map_err(|error| refused_text(StatusCode::NOT_FOUND, &error))?;
-    if may_have(caller.component, profile) {
+fn authorized_profile(name: &str, caller: &Caller) -> Result<Profile, Rejection> {
+    let profile: Profile = name.parse().map_err(|error| reject_name(StatusCode::NOT_FOUND, &error))?;
+    if may_request_certificate(caller.component, profile) {
         Ok(profile)
     } else {
-        Err(refused(
+        Err(reject(
             StatusCode::FORBIDDEN,
-            format!("{} may not have a {profile} certificate", caller.component),
-            NOT_ENTITLED_REMEDY,
+            format!("{} may not request a {profile} certificate", caller.component),
+            FORBIDDEN_REMEDY,
         ))
     }
 }
 
-fn not_identified(error: Unidentified) -> Refused {
+fn authn_rejection(error: AuthnError) -> Rejection {
     match error {
-        Unidentified::Unavailable(cause) => Refused {
-            logged: base_telemetry::error_chain(cause.as_ref()),
-            ..refused(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "callers cannot be looked up now",
-                "ask again later; the certificate-authority's log and /statusz say what is missing",
+        AuthnError::Unavailable(cause) => Rejection {
+            details: base_telemetry::error_chain(cause.as_ref()),
+            ..reject(StatusCode::SERVICE_UNAVAILABLE, "authentication is unavailable", RETRY_REMEDY)
+        },
+        AuthnError::Unknown { unusable } => Rejection {
+            details: unusable.join("; "),
+            ..reject(
+                StatusCode::UNAUTHORIZED,
+                "the token is not known to this certificate-authority",
+                UNKNOWN_REMEDY,
             )
         },
-        Unidentified::Unknown { unusable } => Refused {
-            logged: unusable.join("; "),
-            ..refused(StatusCode::UNAUTHORIZED, "the token is not known here", UNKNOWN_REMEDY)
-        },
-        expired @ Unidentified::Expired { .. } => {
-            refused(StatusCode::UNAUTHORIZED, expired.to_string(), EXPIRED_REMEDY)
+        expired @ AuthnError::Expired { .. } => {
+            reject(StatusCode::UNAUTHORIZED, expired.to_string(), EXPIRED_REMEDY)
         }
-        Unidentified::Refused(why) => refused(StatusCode::UNAUTHORIZED, why.to_string(), POD_REMEDY),
-        often @ Unidentified::TooOften { .. } => {
-            refused(StatusCode::TOO_MANY_REQUESTS, often.to_string(), "ask again later")
+        AuthnError::Rejected(reason) => reject(StatusCode::UNAUTHORIZED, reason.to_string(), POD_REMEDY),
+        error @ AuthnError::RateLimited { .. } => {
+            reject(StatusCode::TOO_MANY_REQUESTS, error.to_string(), "retry later")
         }
     }
 }
 
-fn not_issued(error: &IssueError) -> Refused {
-    refused(StatusCode::SERVICE_UNAVAILABLE, error.to_string(), "see the certificate-authority's log")
+fn issue_rejection(error: &IssueError) -> Rejection {
+    reject(StatusCode::SERVICE_UNAVAILABLE, error.to_string(), "see the certificate-authority's log")
 }
 
-fn refused(status: StatusCode, error: impl Into<String>, remedy: &'static str) -> Refused {
-    Refused { status, error: error.into(), remedy, logged: String::new() }
+fn reject(status: StatusCode, error: impl Into<String>, remedy: &'static str) -> Rejection {
+    Rejection { status, error: error.into(), remedy, details: String::new() }
 }
 
-fn refused_text(status: StatusCode, error: &dyn std::error::Error) -> Refused {
-    refused(status, error.to_string(), "are supervisor and certificate-authority of the same version?")
+fn reject_name(status: StatusCode, error: &dyn std::error::Error) -> Rejection {
+    reject(
+        status,
+        error.to_string(),
+        "check that the supervisor and the certificate-authority have the same version",
+    )
 }
 
-impl Refused {
-    /// `unlogged`: how many before it had no line.
-    fn log(&self, request: &Request, instance: &str, unlogged: u64) {
-        let short = |text: &str| text.chars().take(LONGEST_LOGGED).collect::<String>();
-        let because = (!self.logged.is_empty()).then_some(&self.logged);
+impl Rejection {
+    /// Logs the rejection. `suppressed` is the number of earlier rejections that were not logged.
+    fn log(&self, request: &Request, instance: &str, suppressed: u64) {
+        let short = |text: &str| text.chars().take(MAX_LOGGED_LENGTH).collect::<String>();
+        let cause = (!self.details.is_empty()).then_some(&self.details);
         tracing::warn!(
             status = self.status.as_u16(), method = short(request.method.as_str()), path = short(&request.path), instance,
-            peer = %request.peer, error = self.error, because, unlogged = (unlogged > 0).then_some(unlogged), "refused"
+            peer = %request.peer, error = self.error, cause, suppressed = (suppressed > 0).then_some(suppressed), "request rejected"
         );
     }
 
     fn response(self) -> Response {
-        refuse(self.status, self.error, self.remedy)
+        error_response(self.status, self.error, self.remedy)
     }
+}
+
+const JSON: &str = "application/json";
+
+pub(crate) fn json_response(value: &impl Serialize) -> Response {
+    match serde_json::to_vec(value) {
+        Ok(body) => respond(StatusCode::OK, JSON, body),
+        Err(_impossible) => error_response(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "cannot serialize the response",
+            "report this as a bug",
+        ),
+    }
+}
+
+pub(crate) fn not_modified() -> Response {
+    respond(StatusCode::NOT_MODIFIED, JSON, "")
+}
+
+pub(crate) fn error_response(
+    status: StatusCode,
+    error: impl Into<String>,
+    remedy: impl Into<String>,
+) -> Response {
+    let body = ErrorResponse { error: error.into(), remedy: remedy.into() };
+    let mut response = respond(status, JSON, serde_json::to_vec(&body).unwrap_or_default());
+    if status == StatusCode::UNAUTHORIZED {
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
+    response
 }

@@ -1,22 +1,21 @@
-//! The separate CAs: their names, their bundles, and who trusts them. Pure.
-//! Refuses their keys.
+//! The four CAs of a control plane: their names, trust bundles and consumers. No I/O.
 
 use std::fmt;
 
 use base_names::files;
 use serde::{Deserialize, Serialize};
 
-/// One of the separate CAs.
+/// A certificate authority (CA) of the control plane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Authority {
-    /// API servers, their clients, and our own services.
+    /// Signs for API servers, their clients and the Pilothouse services.
     Cluster,
-    /// etcd's servers and clients.
+    /// Signs for etcd servers and clients.
     Etcd,
-    /// etcd's peers alone: an API server's etcd certificate must not speak raft.
+    /// Signs for etcd peers only, so that an API server's etcd certificate cannot be used for Raft.
     EtcdPeer,
-    /// The API server's identity towards aggregated API servers.
+    /// Signs the certificate that API servers present to aggregated API servers.
     FrontProxy,
 }
 
@@ -24,7 +23,7 @@ impl Authority {
     /// All CAs.
     pub const ALL: [Self; 4] = [Self::Cluster, Self::Etcd, Self::EtcdPeer, Self::FrontProxy];
 
-    /// Its name in paths and subjects.
+    /// The CA's name in paths and certificate subjects.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -35,13 +34,14 @@ impl Authority {
         }
     }
 
-    /// The CN of its certificate with this number, from 1.
+    /// The CN of the CA certificate with this number. Numbers start at 1 and rise with each
+    /// rotation.
     #[must_use]
     pub fn common_name(self, number: u64) -> String {
         if number == 1 { format!("pilothouse {self} CA") } else { format!("pilothouse {self} CA {number}") }
     }
 
-    /// Whose certificate with which number has this CN.
+    /// Parses a CN created by [`Self::common_name`] into the CA and its number.
     #[must_use]
     pub fn by_common_name(common_name: &str) -> Option<(Self, u64)> {
         Self::ALL.into_iter().find_map(|authority| {
@@ -51,12 +51,12 @@ impl Authority {
         })
     }
 
-    /// Who trusts it by which setting, and how a new bundle is taken up, for people.
+    /// Describes which flags read the CA's trust bundle, and how a changed bundle is loaded.
     #[must_use]
     pub const fn read_by(self) -> &'static str {
         match self {
             Self::Cluster => {
-                "kube-apiserver --client-ca-file reloads it; --kubelet-certificate-authority, kube-controller-manager --root-ca-file and controllers' kubeconfigs need a restart"
+                "kube-apiserver --client-ca-file reloads it; --kubelet-certificate-authority, kube-controller-manager --root-ca-file and controller kubeconfigs need a restart"
             }
             Self::Etcd => "etcd --trusted-ca-file and kube-apiserver --etcd-cafile need a restart",
             Self::EtcdPeer => "etcd --peer-trusted-ca-file needs a restart",
@@ -64,7 +64,7 @@ impl Authority {
         }
     }
 
-    /// The file name of its trust bundle.
+    /// The file name of the CA's trust bundle.
     #[must_use]
     pub const fn bundle(self) -> &'static str {
         match self {
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_known_by_its_common_name() {
+    fn common_names_round_trip() {
         for authority in Authority::ALL {
             for number in [1, 2, 10] {
                 assert_eq!(
@@ -98,8 +98,8 @@ mod tests {
         }
         assert_eq!(Authority::Cluster.common_name(1), "pilothouse cluster CA");
         assert_eq!(Authority::Cluster.common_name(2), "pilothouse cluster CA 2");
-        for stranger in ["pilothouse cluster CA2", "pilothouse cluster CA x", "etcd-0"] {
-            assert_eq!(Authority::by_common_name(stranger), None);
+        for foreign in ["pilothouse cluster CA2", "pilothouse cluster CA x", "etcd-0"] {
+            assert_eq!(Authority::by_common_name(foreign), None);
         }
     }
 }

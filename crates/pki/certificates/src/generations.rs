@@ -1,6 +1,6 @@
-//! What is published about shared keys and CAs beside the trust bundles: numbers by which a holder knows that there is
-//! news, and who signs. Pure.
-//! Refuses everything secret: whoever reads a bundle may read it.
+//! The generation numbers of shared keys and CAs, published next to the trust bundles. No I/O.
+//!
+//! The document is as public as the bundles, so it must not contain secrets.
 
 use std::collections::BTreeMap;
 
@@ -8,74 +8,82 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Authority, SharedKeySet};
 
-/// The numbers that are published. Whoever sees a higher one than he has asks the certificate-authority.
+/// The published generations. An instance that sees a higher generation than its own fetches the
+/// new keys from the certificate-authority.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PublishedGenerations {
-    /// What is handed out of each set, and of each CA ([`Self::of_authority`]).
+    /// The current generation of each key set and of each CA (see [`Self::of_authority`]).
     pub key_sets: BTreeMap<String, u64>,
-    /// Fingerprint of the certificate with which each CA signs: a leaf of another is due. Changes with a number alone.
+    /// Fingerprint of the signing certificate of each CA. Certificates from another signer are due
+    /// for renewal. Changes only together with a generation.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub signers: BTreeMap<String, String>,
-    /// The generation of the encryption keys with which every stored object must be written anew, while that is so.
+    /// While re-encryption is requested: the generation of the encryption keys with which all
+    /// stored objects must be rewritten.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rewrite_stored: Option<u64>,
 }
 
 impl PublishedGenerations {
-    /// The generation under which cluster-bootstrap tells that it has written every stored object anew.
+    /// The name under which cluster-bootstrap reports the generation that it has re-encrypted to.
     pub const REWRITTEN: &str = "stored-secrets";
 
-    /// The name of a CA's generation among those of the sets.
+    /// The key of a CA in [`Self::key_sets`].
     #[must_use]
     pub fn of_authority(authority: Authority) -> String {
         format!("ca-{authority}")
     }
 
-    /// Reads what was published; what is none says nothing.
+    /// Parses the published document. Malformed content counts as empty.
     #[must_use]
-    pub fn read(content: &[u8]) -> Self {
+    pub fn parse(content: &[u8]) -> Self {
         serde_json::from_slice(content).unwrap_or_default()
     }
 
-    /// As it is published.
+    /// Serializes the document for publishing.
     #[must_use]
-    pub fn rendered(&self) -> String {
+    pub fn to_json(&self) -> String {
         // Numbers and names cannot fail to serialize.
         serde_json::to_string(self).unwrap_or_default() + "\n"
     }
 
-    /// Whether this says more than what was published: a higher number, or the same and another wish. A wish for what is handed
-    /// out stands: who published it has waited longer, and when it is fulfilled the number rises.
+    /// Whether this document should replace `published`: it has a higher generation, or the same
+    /// generations and a different re-encryption request.
+    ///
+    /// A published request for the current generation is never withdrawn. The replica that made it
+    /// has waited longer, and the generation rises once re-encryption is complete.
     #[must_use]
     pub fn is_ahead_of(&self, published: &[u8]) -> bool {
-        let published = Self::read(published);
+        let published = Self::parse(published);
         let known = |set: &String| published.key_sets.get(set).copied().unwrap_or_default();
         let ahead = self.key_sets.iter().any(|(set, number)| *number > known(set));
         let behind = self.key_sets.iter().any(|(set, number)| *number < known(set));
-        let stands = published.rewrite_stored.is_some()
+        let is_requested = published.rewrite_stored.is_some()
             && published.rewrite_stored.as_ref() == self.key_sets.get(SharedKeySet::Encryption.name());
-        !behind && (ahead || self.rewrite_stored != published.rewrite_stored && !stands)
+        !behind && (ahead || self.rewrite_stored != published.rewrite_stored && !is_requested)
     }
 
-    /// Whether what was published says more than this.
+    /// Whether `published` has a higher generation than this document.
     #[must_use]
     pub fn is_behind(&self, published: &[u8]) -> bool {
-        let published = Self::read(published);
+        let published = Self::parse(published);
         published.key_sets.iter().any(|(set, number)| self.key_sets.get(set).is_some_and(|own| own < number))
     }
 
-    /// Whether there is news of `set` for who has generation `known`.
+    /// Whether a generation of `set` higher than `known` is published.
     #[must_use]
-    pub fn has_news(&self, set: SharedKeySet, known: Option<u64>) -> bool {
+    pub fn has_newer(&self, set: SharedKeySet, known: Option<u64>) -> bool {
         self.key_sets.get(set.name()).is_some_and(|published| known.is_none_or(|known| known < *published))
     }
 
-    /// Whether who has generation `known` of `set` would only go back by what he is `offered`, since whoever offers it has not heard
-    /// of the present one. Where a lower one is published as well, it is meant.
+    /// Whether `offered` comes from a stale replica and would downgrade an instance that has
+    /// `known`.
+    ///
+    /// If the lower generation is also the published generation, the downgrade is intended.
     #[must_use]
     pub fn is_outdated(&self, set: SharedKeySet, offered: u64, known: Option<u64>) -> bool {
-        known.is_some_and(|known| offered < known) && self.has_news(set, Some(offered))
+        known.is_some_and(|known| offered < known) && self.has_newer(set, Some(offered))
     }
 }
 
@@ -84,23 +92,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_higher_number_is_news() {
+    fn only_a_higher_generation_counts_as_newer() {
         let key_sets = BTreeMap::from([(SharedKeySet::ServiceAccount.name().to_owned(), 3)]);
         let published = PublishedGenerations { key_sets, ..PublishedGenerations::default() };
-        let read = PublishedGenerations::read(published.rendered().as_bytes());
+        let read = PublishedGenerations::parse(published.to_json().as_bytes());
         assert_eq!(read, published);
-        let news = |known| read.has_news(SharedKeySet::ServiceAccount, known);
-        assert_eq!([None, Some(2), Some(3), Some(4)].map(news), [true, true, false, false]);
-        assert!(!read.has_news(SharedKeySet::Encryption, None));
+        let newer = |known| read.has_newer(SharedKeySet::ServiceAccount, known);
+        assert_eq!([None, Some(2), Some(3), Some(4)].map(newer), [true, true, false, false]);
+        assert!(!read.has_newer(SharedKeySet::Encryption, None));
         let outdated = |offered, known| read.is_outdated(SharedKeySet::ServiceAccount, offered, known);
         assert!(outdated(2, Some(3)) && outdated(2, Some(4)));
         assert!(!outdated(2, None) && !outdated(2, Some(1)) && !outdated(3, Some(4)));
-        assert_eq!(PublishedGenerations::read(b"{"), PublishedGenerations::default());
+        assert_eq!(PublishedGenerations::parse(b"{"), PublishedGenerations::default());
 
         let later = |number, rewrite_stored| {
             let key_sets = BTreeMap::from([(SharedKeySet::ServiceAccount.name().to_owned(), number)]);
             let later = PublishedGenerations { key_sets, rewrite_stored, ..PublishedGenerations::default() };
-            later.is_ahead_of(published.rendered().as_bytes())
+            later.is_ahead_of(published.to_json().as_bytes())
         };
         assert!(later(4, None) && later(3, Some(3)));
         assert!(!later(3, None) && !later(2, Some(2)));
@@ -109,8 +117,8 @@ mod tests {
             rewrite_stored,
             ..PublishedGenerations::default()
         };
-        let takes_back = |wish| encryption(None).is_ahead_of(encryption(wish).rendered().as_bytes());
-        assert!(!takes_back(Some(3)) && takes_back(Some(2)) && !takes_back(None));
+        let withdraws = |request| encryption(None).is_ahead_of(encryption(request).to_json().as_bytes());
+        assert!(!withdraws(Some(3)) && withdraws(Some(2)) && !withdraws(None));
         let behind = |content: &str| published.is_behind(content.as_bytes());
         assert!(behind("{\"keySets\":{\"service-account\":4}}"));
         assert!(!behind("{\"keySets\":{\"service-account\":3,\"unknown\":9}}") && !behind("{}"));

@@ -1,42 +1,47 @@
-//! Leaf certificates and shared keys as their users see them: what there is, who may have it, when it is due, how it
-//! is asked for, stored and kept fresh. Refuses CA keys: those live in certificate-signing alone.
+//! The client side of the control plane's PKI, and the definitions that it shares with the
+//! certificate-authority.
+//!
+//! [`Profile`] defines each kind of certificate, and [`may_request_certificate`] says which
+//! component may request it. [`CertificateRenewer`] obtains certificates, trust bundles and shared
+//! keys, and keeps them current. CA keys are handled in `pki-authority`.
 
+mod api;
 mod authority;
-mod coordination;
-mod due;
-mod entitlement;
-mod facts;
-mod fingerprint;
+mod authorization;
+mod client;
 mod generations;
 pub mod identities;
-mod keeper;
 pub mod kubeconfig;
 mod names;
-mod names_of_pods;
+mod pod_names;
 mod profiles;
-mod request;
-mod rotated;
+mod renewal;
+mod renewer;
+mod restart_lock;
+mod rotation;
 mod shared_keys;
 mod store;
-mod wanted_keys;
-mod wire;
+mod x509;
 
+pub use api::{
+    CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION, SharedKeys, certificate_path,
+    shared_keys_path,
+};
 pub use authority::Authority;
-pub use coordination::{FileTurns, Turns, turn_to_restart};
-pub use due::{BACKDATED, Expected, Observed, Reason, Verdict, renew_at, verdict};
-pub use entitlement::{may_have, may_have_keys};
-pub use facts::{LeafFacts, ParseError, bundle_certificates, bundle_fingerprints, pem_blocks};
-pub use fingerprint::sha256_hex;
+pub use authorization::{may_request_certificate, may_request_keys};
+pub use client::{AuthorityClient, NewCertificate, RequestError};
 pub use generations::PublishedGenerations;
-pub use keeper::{CertificateKeeper, Change, Changed, KeeperConfiguration, KeeperError};
-pub use names::{ContentsError, LeafContents, LeafName, NamingSettings, Requester, leaf_contents};
-pub use names_of_pods::pod_names;
+pub use names::{
+    CertificateContents, InvalidName, NamingSettings, Requester, SubjectAltName, certificate_contents,
+};
+pub use pod_names::pod_names;
 pub use profiles::{CommonName, NameRule, Profile, ProfileRow, UnknownName, Usage};
-pub use request::{AuthorityClient, FreshLeaf, RequestError};
-pub use rotated::Rotated;
-pub use shared_keys::{KeysNeeded, SharedKeySet};
-pub use store::{LeafFiles, RuntimeDirectory};
-pub use wanted_keys::WantedKeys;
-pub use wire::{
-    IssuedCertificate, KNOWN_GENERATION, LeafPreview, Refusal, SharedKeys, certificate_path, shared_keys_path,
+pub use renewal::{BACKDATED, Expected, Observed, RenewalDecision, RenewalReason, evaluate, renew_at};
+pub use renewer::{CertificateRenewer, Change, Changed, RenewerConfig, RenewerError};
+pub use restart_lock::{FileRestartLock, RestartLock, acquire_restart_lock};
+pub use rotation::{DesiredKeys, RotationTarget};
+pub use shared_keys::{RequiredKeys, SharedKeySet};
+pub use store::{CertificateFiles, RuntimeDirectory};
+pub use x509::{
+    CertificateInfo, ParseError, bundle_certificates, bundle_fingerprints, pem_blocks, sha256_hex,
 };

@@ -1,5 +1,6 @@
-//! What a leaf holds, derived from its profile and the proven identity of whoever asks. Pure.
-//! Refuses anything that a requester says about itself in a CSR.
+//! Derives the contents of a certificate from its profile and the authenticated caller. No I/O.
+//!
+//! Nothing is taken from the CSR.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -14,66 +15,67 @@ use crate::{CommonName, NameRule, Profile, Usage, identities};
 /// A subject alternative name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum LeafName {
+pub enum SubjectAltName {
     /// An IP address.
     Ip(IpAddr),
-    /// A DNS name in lower case.
+    /// A lowercase DNS name.
     Dns(String),
 }
 
-/// Who asks, as proven.
+/// The authenticated caller that requests a certificate.
 #[derive(Debug, Clone, Copy)]
 pub struct Requester<'a> {
-    /// The name of the instance.
+    /// The instance name.
     pub instance: &'a str,
-    /// Further names of its own: addresses, DNS names of its Pod.
-    pub names: &'a [LeafName],
+    /// Additional names of the instance: its addresses and the DNS names of its Pod.
+    pub names: &'a [SubjectAltName],
 }
 
-/// What an installation calls its API servers.
+/// Settings that determine the names in API server certificates.
 #[derive(Debug, Clone, Default)]
 pub struct NamingSettings {
-    /// The Service subnets; the `kubernetes` Service has the first address of the first one, API servers get them all.
+    /// The Service subnets. API server certificates include the first address of each subnet. The
+    /// `kubernetes` Service uses that of the first subnet.
     pub service_subnets: Vec<IpNet>,
     /// The DNS domain inside the hosted cluster, usually `cluster.local`.
     pub cluster_domain: String,
-    /// Names by which clients outside reach the API servers.
-    pub extra_names: Vec<LeafName>,
+    /// Names by which external clients reach the API servers.
+    pub extra_names: Vec<SubjectAltName>,
 }
 
-/// What the authority will put into a leaf.
+/// The contents that the certificate-authority puts into a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct LeafContents {
+pub struct CertificateContents {
     /// The subject's CN.
     pub common_name: String,
     /// The subject's O.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub organisation: Option<String>,
+    pub organization: Option<String>,
     /// Extended key usages.
     pub usages: Vec<Usage>,
-    /// Subject alternative names, in order, each once.
-    pub names: Vec<LeafName>,
+    /// Subject alternative names, in order and without duplicates.
+    pub names: Vec<SubjectAltName>,
 }
 
-/// Not a name that a certificate may carry.
+/// A string is not a valid subject alternative name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{name:?} is neither an IP address nor a DNS name (letters, digits, - and ., at most 253 characters)"
 )]
-pub struct ContentsError {
-    /// What was given.
+pub struct InvalidName {
+    /// The invalid name.
     pub name: String,
 }
 
-/// What a leaf of `profile` holds when `requester` asks.
-pub fn leaf_contents(
+/// Returns the contents of a certificate of `profile` for `requester`.
+pub fn certificate_contents(
     profile: Profile,
     requester: Requester<'_>,
     settings: &NamingSettings,
-) -> Result<LeafContents, ContentsError> {
+) -> Result<CertificateContents, InvalidName> {
     let row = profile.row();
-    let instance = || LeafName::dns(requester.instance);
+    let instance = || SubjectAltName::dns(requester.instance);
     let common_name = match row.common_name {
         CommonName::Fixed(name) => name.to_owned(),
         CommonName::Instance => instance()?.to_string(),
@@ -89,27 +91,27 @@ pub fn leaf_contents(
         names.extend(loopback());
         names.extend(requester.names.iter().cloned());
     }
-    Ok(LeafContents {
+    Ok(CertificateContents {
         common_name,
-        organisation: row.organisation.map(str::to_owned),
+        organization: row.organization.map(str::to_owned),
         usages: row.usages.to_vec(),
-        names: each_once(names),
+        names: deduplicate(names),
     })
 }
 
-/// How Pods of the hosted cluster call its API servers.
-fn cluster_names(settings: &NamingSettings) -> Result<Vec<LeafName>, ContentsError> {
-    let mut names: Vec<LeafName> = ["kubernetes", "kubernetes.default", "kubernetes.default.svc"]
+/// The names by which Pods in the hosted cluster reach the API servers.
+fn cluster_names(settings: &NamingSettings) -> Result<Vec<SubjectAltName>, InvalidName> {
+    let mut names: Vec<SubjectAltName> = ["kubernetes", "kubernetes.default", "kubernetes.default.svc"]
         .into_iter()
-        .map(|name| LeafName::Dns(name.to_owned()))
+        .map(|name| SubjectAltName::Dns(name.to_owned()))
         .collect();
-    names.push(LeafName::dns(&format!("kubernetes.default.svc.{}", settings.cluster_domain))?);
-    names.extend(settings.service_subnets.iter().filter_map(first_address).map(LeafName::Ip));
+    names.push(SubjectAltName::dns(&format!("kubernetes.default.svc.{}", settings.cluster_domain))?);
+    names.extend(settings.service_subnets.iter().filter_map(first_address).map(SubjectAltName::Ip));
     Ok(names)
 }
 
 fn first_address(subnet: &IpNet) -> Option<IpAddr> {
-    // Kubernetes' rule, also for /31 and /32: network address plus one, inside the subnet.
+    // Same rule as Kubernetes, also for /31 and /32: network address plus one, if in the subnet.
     let first = match subnet.network() {
         IpAddr::V4(address) => IpAddr::V4(Ipv4Addr::from_bits(address.to_bits().checked_add(1)?)),
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits().checked_add(1)?)),
@@ -117,39 +119,39 @@ fn first_address(subnet: &IpNet) -> Option<IpAddr> {
     subnet.contains(&first).then_some(first)
 }
 
-fn loopback() -> [LeafName; 3] {
+fn loopback() -> [SubjectAltName; 3] {
     [
-        LeafName::Dns("localhost".to_owned()),
-        LeafName::Ip(Ipv4Addr::LOCALHOST.into()),
-        LeafName::Ip(Ipv6Addr::LOCALHOST.into()),
+        SubjectAltName::Dns("localhost".to_owned()),
+        SubjectAltName::Ip(Ipv4Addr::LOCALHOST.into()),
+        SubjectAltName::Ip(Ipv6Addr::LOCALHOST.into()),
     ]
 }
 
-fn each_once(names: Vec<LeafName>) -> Vec<LeafName> {
+fn deduplicate(names: Vec<SubjectAltName>) -> Vec<SubjectAltName> {
     let mut seen = std::collections::HashSet::new();
     names.into_iter().filter(|name| seen.insert(name.clone())).collect()
 }
 
-impl LeafName {
-    pub(crate) fn dns(name: &str) -> Result<Self, ContentsError> {
+impl SubjectAltName {
+    pub(crate) fn dns(name: &str) -> Result<Self, InvalidName> {
         let lower = name.to_ascii_lowercase();
         if lower.len() <= 253 && lower.split('.').all(is_dns_label) {
             Ok(Self::Dns(lower))
         } else {
-            Err(ContentsError { name: name.to_owned() })
+            Err(InvalidName { name: name.to_owned() })
         }
     }
 }
 
-impl FromStr for LeafName {
-    type Err = ContentsError;
+impl FromStr for SubjectAltName {
+    type Err = InvalidName;
 
-    fn from_str(name: &str) -> Result<Self, ContentsError> {
+    fn from_str(name: &str) -> Result<Self, InvalidName> {
         name.parse().map(Self::Ip).or_else(|_| Self::dns(name))
     }
 }
 
-impl fmt::Display for LeafName {
+impl fmt::Display for SubjectAltName {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Dns(name) => formatter.write_str(name),
@@ -173,12 +175,12 @@ mod tests {
     fn names(profile: Profile) -> Vec<String> {
         let own = ["10.1.2.3".parse().unwrap(), "localhost".parse().unwrap()];
         let requester = Requester { instance: "one-0", names: &own };
-        let contents = leaf_contents(profile, requester, &settings()).unwrap();
+        let contents = certificate_contents(profile, requester, &settings()).unwrap();
         contents.names.iter().map(ToString::to_string).collect()
     }
 
     #[test]
-    fn api_servers_carry_every_name_by_which_they_are_called() {
+    fn api_server_certificates_have_all_names() {
         assert_eq!(
             names(Profile::ApiserverServing),
             [
@@ -200,34 +202,34 @@ mod tests {
     }
 
     #[test]
-    fn other_servers_carry_their_own_names_and_clients_none() {
+    fn other_servers_get_only_their_own_names_and_clients_get_none() {
         assert_eq!(names(Profile::EtcdServer), ["one-0", "localhost", "127.0.0.1", "::1", "10.1.2.3"]);
         assert!(names(Profile::Administrator).is_empty());
     }
 
     #[test]
-    fn a_node_is_known_by_its_own_name_and_kube_proxies_by_one() {
+    fn nodes_have_individual_users_and_kube_proxies_share_a_user() {
         let own = ["10.1.2.3".parse().unwrap()];
         let requester = Requester { instance: "Node-1", names: &own };
-        let contents = |profile| leaf_contents(profile, requester, &settings()).unwrap();
+        let contents = |profile| certificate_contents(profile, requester, &settings()).unwrap();
         let client = contents(Profile::NodeClient);
         assert_eq!(client.common_name, "system:node:node-1");
-        assert_eq!(client.organisation.as_deref(), Some("system:nodes"));
+        assert_eq!(client.organization.as_deref(), Some("system:nodes"));
         assert!(client.names.is_empty());
         let serving = contents(Profile::NodeServing);
-        assert_eq!((serving.common_name.as_str(), serving.organisation), ("node-1", None));
+        assert_eq!((serving.common_name.as_str(), serving.organization), ("node-1", None));
         assert!(serving.names.contains(&own[0]));
         assert_eq!(contents(Profile::KubeProxyClient).common_name, "system:kube-proxy");
         let wrong = Requester { instance: "node-1,system:masters", names: &[] };
-        assert!(leaf_contents(Profile::NodeClient, wrong, &settings()).is_err());
+        assert!(certificate_contents(Profile::NodeClient, wrong, &settings()).is_err());
     }
 
     #[test]
-    fn names_that_are_none_are_refused() {
+    fn invalid_names_are_rejected() {
         for wrong in ["", "a b", "-a", "a..b", "*.example.com", "système", &"a".repeat(64)] {
-            assert!(wrong.parse::<LeafName>().is_err(), "{wrong:?}");
+            assert!(wrong.parse::<SubjectAltName>().is_err(), "{wrong:?}");
         }
         let requester = Requester { instance: "not a host name", names: &[] };
-        assert!(leaf_contents(Profile::EtcdPeer, requester, &settings()).is_err());
+        assert!(certificate_contents(Profile::EtcdPeer, requester, &settings()).is_err());
     }
 }

@@ -1,5 +1,4 @@
-//! The table of certificate profiles: one row says all that is fixed about a leaf. Pure.
-//! Refuses anything that depends on who asks: names are in `names`, rights in `entitlement`.
+//! Certificate profiles. A profile holds the properties that do not depend on the caller. No I/O.
 
 mod table;
 
@@ -7,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use net_health::ReloadBehaviour;
+use net_health::ReloadBehavior;
 use serde::{Deserialize, Serialize};
 
 use self::table::TABLE;
@@ -17,13 +16,13 @@ use crate::Authority;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Profile {
-    /// etcd towards its clients.
+    /// etcd's serving certificate for clients.
     EtcdServer,
-    /// etcd towards its peers, in both directions.
+    /// etcd's certificate for incoming and outgoing peer connections.
     EtcdPeer,
-    /// etcd-supervisor's own client of etcd.
+    /// etcd-supervisor as a client of etcd.
     EtcdMemberClient,
-    /// kube-apiserver towards everybody.
+    /// kube-apiserver's serving certificate.
     ApiserverServing,
     /// kube-apiserver, and its supervisor, as a client of etcd.
     ApiserverEtcdClient,
@@ -33,31 +32,31 @@ pub enum Profile {
     ApiserverFrontProxyClient,
     /// kube-controller-manager, and its supervisor, as a client of the API server.
     ControllerManagerClient,
-    /// kube-controller-manager's own port.
+    /// kube-controller-manager's serving certificate.
     ControllerManagerServing,
     /// kube-scheduler, and its supervisor, as a client of the API server.
     SchedulerClient,
-    /// kube-scheduler's own port.
+    /// kube-scheduler's serving certificate.
     SchedulerServing,
     /// The cloud controller manager, and its supervisor, as a client of the API server.
     CloudControllerManagerClient,
-    /// The cloud controller manager's own port.
+    /// The cloud controller manager's serving certificate.
     CloudControllerManagerServing,
     /// cluster-bootstrap as a client of the API server.
     ClusterBootstrapClient,
-    /// People, in the admin kubeconfig.
+    /// The client certificate in the admin kubeconfig.
     Administrator,
-    /// The certificate-authority's own port.
+    /// The certificate-authority's serving certificate.
     CertificateAuthorityServing,
     /// A node's kubelet as a client of the API server.
     NodeClient,
-    /// A node's kubelet towards API servers.
+    /// A kubelet's serving certificate.
     NodeServing,
     /// A node's kube-proxy as a client of the API server.
     KubeProxyClient,
 }
 
-/// What a key may be used for.
+/// An extended key usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Usage {
@@ -67,52 +66,52 @@ pub enum Usage {
     Client,
 }
 
-/// Where a leaf's common name comes from.
+/// The source of a certificate's common name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CommonName {
-    /// The same for every instance: Kubernetes knows it as a user.
+    /// A Kubernetes user name that all instances share.
     Fixed(&'static str),
-    /// The name of the instance that asks.
+    /// The name of the requesting instance.
     Instance,
-    /// The name of the node that asks, as the Node authorizer knows it.
+    /// The name of the requesting node, in the form that the Node authorizer expects.
     Node,
 }
 
-/// Which names a leaf carries.
+/// Which subject alternative names a certificate has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameRule {
-    /// None: clients are known by their subject, and a name would only let them serve.
+    /// No names. Clients are identified by their subject, and names would only allow them to serve.
     None,
-    /// The instance, loopback and the names of the caller's identity.
+    /// The instance name, loopback and the caller's own names.
     Instance,
-    /// The same and all by which a hosted cluster calls its API servers.
+    /// The `Instance` names, plus all names by which clients reach the API servers.
     ApiServer,
 }
 
-/// All that is fixed about the leaves of one profile.
+/// The fixed properties of a profile.
 #[derive(Debug, Clone, Copy)]
 pub struct ProfileRow {
-    /// Which profile.
+    /// The profile that this row describes.
     pub profile: Profile,
-    /// Its name in URLs, paths and flags.
+    /// The name in URLs, paths and flags.
     pub name: &'static str,
-    /// Which CA signs it.
+    /// The signing CA.
     pub authority: Authority,
-    /// Its subject's CN.
+    /// The subject's CN.
     pub common_name: CommonName,
-    /// Its subject's O: a Kubernetes group.
-    pub organisation: Option<&'static str>,
-    /// Its extended key usages.
+    /// The subject's O, which Kubernetes treats as a group.
+    pub organization: Option<&'static str>,
+    /// Extended key usages.
     pub usages: &'static [Usage],
-    /// Its subject alternative names.
+    /// Subject alternative names.
     pub names: NameRule,
-    /// How long it lives unless configured.
+    /// The lifetime, unless `--lifetime` overrides it.
     pub default_lifetime: Duration,
-    /// The least that may be configured.
+    /// The shortest lifetime that can be configured.
     pub minimum_lifetime: Duration,
-    /// How whoever holds it takes up a renewed one.
-    pub reload: ReloadBehaviour,
-    /// Who that is and by which setting, for people.
+    /// How the consumer loads a renewed certificate.
+    pub reload: ReloadBehavior,
+    /// Describes which program and flag read the certificate, and when.
     pub used_by: &'static str,
 }
 
@@ -128,34 +127,35 @@ impl Profile {
         all
     };
 
-    /// The profile's row of the table.
+    /// The fixed properties of the profile.
     #[must_use]
     pub const fn row(self) -> &'static ProfileRow {
         &TABLE[self as usize]
     }
 
-    /// Its name in URLs, paths and flags.
+    /// The name in URLs, paths and flags.
     #[must_use]
     pub const fn name(self) -> &'static str {
         self.row().name
     }
 
-    /// Which CA signs it.
+    /// The signing CA.
     #[must_use]
     pub const fn authority(self) -> Authority {
         self.row().authority
     }
 
-    /// Whether API servers know its holder by it, and would refuse it as soon as they trust its CA no more.
+    /// Whether a child uses the certificate to authenticate to API servers, which reject it as soon
+    /// as its CA is no longer trusted.
     #[must_use]
-    pub const fn is_of_an_api_servers_client(self) -> bool {
+    pub const fn is_apiserver_client(self) -> bool {
         matches!(
             self,
             Self::ControllerManagerClient | Self::SchedulerClient | Self::CloudControllerManagerClient
         )
     }
 
-    /// The profile whose subject a certificate has; serving profiles are known by their directory instead.
+    /// Finds a client profile by its CN. Serving profiles cannot be identified by their subject.
     #[must_use]
     pub fn by_client_common_name(common_name: &str) -> Option<Self> {
         TABLE
@@ -165,15 +165,15 @@ impl Profile {
     }
 }
 
-/// No such profile or key set.
+/// An unknown profile or key set name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("there is no {kind} {name:?}; there are: {known}")]
+#[error("unknown {kind} {name:?}; valid names: {known}")]
 pub struct UnknownName {
     /// "certificate profile" or "shared key set".
     pub kind: &'static str,
-    /// What was given.
+    /// The unknown name.
     pub name: String,
-    /// What there is.
+    /// The valid names, separated by commas.
     pub known: String,
 }
 
@@ -201,7 +201,7 @@ mod tests {
     use crate::identities;
 
     #[test]
-    fn every_profile_finds_its_own_row() {
+    fn the_table_is_in_enum_order_and_names_round_trip() {
         for profile in Profile::ALL {
             assert_eq!(profile.row().profile, profile);
             assert_eq!(profile.name().parse::<Profile>(), Ok(profile));
@@ -211,10 +211,10 @@ mod tests {
     }
 
     #[test]
-    fn clients_carry_no_names_and_servers_no_groups() {
+    fn clients_have_no_names_and_servers_have_no_groups() {
         for row in Profile::ALL.map(Profile::row) {
             if row.usages.contains(&Usage::Server) {
-                assert!(row.organisation.is_none() && row.names != NameRule::None, "{}", row.name);
+                assert!(row.organization.is_none() && row.names != NameRule::None, "{}", row.name);
             } else {
                 assert_eq!(row.names, NameRule::None, "{}", row.name);
             }
@@ -222,20 +222,20 @@ mod tests {
     }
 
     #[test]
-    fn what_is_reloaded_late_lives_longer_than_two_polls_of_client_go() {
+    fn late_reloading_certificates_outlive_two_client_go_polls() {
         for row in Profile::ALL.map(Profile::row) {
             assert!(row.minimum_lifetime <= row.default_lifetime);
-            if row.reload == ReloadBehaviour::ReloadsLate {
+            if row.reload == ReloadBehavior::ReloadsLate {
                 assert!(row.minimum_lifetime > 2 * Duration::from_secs(5 * 60), "{}", row.name);
             }
         }
     }
 
     #[test]
-    fn only_cluster_bootstrap_is_a_master() {
+    fn only_cluster_bootstrap_is_in_system_masters() {
         let masters: Vec<_> = Profile::ALL
             .into_iter()
-            .filter(|profile| profile.row().organisation == Some(identities::MASTERS_GROUP))
+            .filter(|profile| profile.row().organization == Some(identities::MASTERS_GROUP))
             .collect();
         assert_eq!(masters, [Profile::ClusterBootstrapClient]);
     }

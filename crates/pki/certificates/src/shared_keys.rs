@@ -1,15 +1,14 @@
-//! Keys that several processes must share, and the names of their files. Pure.
-//! Refuses their contents: those are made by certificate-signing and only carried here.
+//! The key sets that several processes share, and their file names. No I/O.
 
 use std::fmt;
 use std::str::FromStr;
 
-use net_health::ReloadBehaviour;
+use net_health::ReloadBehavior;
 use serde::{Deserialize, Serialize};
 
 use crate::UnknownName;
 
-/// A set of keys that several processes share, as a numbered generation.
+/// A set of keys that several processes share. Each version of a set has a generation number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SharedKeySet {
@@ -17,26 +16,26 @@ pub enum SharedKeySet {
     ServiceAccount,
     /// Encrypts Secrets at rest in etcd.
     Encryption,
-    /// The cluster CA's pair, with which the controller-manager signs `CertificateSigningRequest`s. Whoever steals it
-    /// can make himself any client of the hosted cluster.
+    /// The certificate and key of the cluster CA, with which kube-controller-manager signs
+    /// `CertificateSigningRequest`s. This key can impersonate any client of the hosted cluster.
     ClusterSigning,
 }
 
-/// A shared key set as a component needs it.
+/// A shared key set that a component requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct KeysNeeded {
-    /// Which.
+pub struct RequiredKeys {
+    /// The key set.
     pub set: SharedKeySet,
-    /// How a new generation is taken up.
-    pub reload: ReloadBehaviour,
-    /// The files that the child reads: only when one of them is another does a new generation change anything for it.
+    /// How the child loads a new generation.
+    pub reload: ReloadBehavior,
+    /// The files that the child reads. A new generation affects the child only if these change.
     pub files: &'static [&'static str],
 }
 
-impl KeysNeeded {
-    /// All files of `set`.
+impl RequiredKeys {
+    /// Requires all files of `set`.
     #[must_use]
-    pub const fn all_of(set: SharedKeySet, reload: ReloadBehaviour) -> Self {
+    pub const fn all_of(set: SharedKeySet, reload: ReloadBehavior) -> Self {
         Self { set, reload, files: set.files() }
     }
 }
@@ -50,14 +49,15 @@ impl SharedKeySet {
     pub const VERIFY: &str = "verify.pub";
     /// File of the service-account set: the private key in use, PEM.
     pub const SIGNING: &str = "signing.key";
-    /// File of the encryption set: a list of {name, secret}; the first writes, all read.
+    /// File of the encryption set: a list of `{name, secret}`. The first key encrypts, and all keys
+    /// decrypt.
     pub const ENCRYPTION: &str = "keys.json";
     /// File of the cluster-signing set: exactly one certificate, PEM.
     pub const CERTIFICATE: &str = "tls.crt";
     /// File of the cluster-signing set: its private key, PEM.
     pub const CERTIFICATE_KEY: &str = "tls.key";
 
-    /// Its name in URLs and paths.
+    /// The name in URLs and paths.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -67,7 +67,7 @@ impl SharedKeySet {
         }
     }
 
-    /// The files of the set, besides the generation.
+    /// The files of the set, excluding the generation file.
     #[must_use]
     pub const fn files(self) -> &'static [&'static str] {
         match self {

@@ -1,18 +1,19 @@
-//! Whom a token with a right signature proves: from its claims, from what the cluster says about Pod and
-//! ServiceAccount, and from the time. Pure. Refuses at the first condition that does not hold: issuer, audience, times, Pod.
+//! The policy for a token with a valid signature: checks its claims, then the Pod and
+//! `ServiceAccount` that it is bound to. No I/O.
 
 use base_names::{Component, ReleaseObjects};
+use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use time::OffsetDateTime;
 
-use super::TokenRefusal;
-use super::claims::{Claims, ObjectReference};
+use super::TokenError;
 use super::issuers::Issuers;
-use super::observed::{ObservedPod, ObservedServiceAccount};
+use super::jwt::{Claims, ObjectReference};
 
-/// How far clocks may differ, in seconds; Kubernetes' own (go-jose `DefaultLeeway`, `pkg/serviceaccount/claims.go`).
+/// Allowed clock skew in seconds. Same as in Kubernetes (go-jose `DefaultLeeway`, used by
+/// `pkg/serviceaccount/claims.go`).
 pub(super) const LEEWAY: i64 = 60;
 
-/// What a token of this release must say.
+/// The claims that a token of this release must have.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Expected<'a> {
     pub(super) issuers: &'a Issuers,
@@ -21,7 +22,7 @@ pub(super) struct Expected<'a> {
     pub(super) objects: &'a ReleaseObjects,
 }
 
-/// Whom the token would prove if the cluster agrees.
+/// The identity that a token claims, before it is checked against the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Claimed<'a> {
     pub(super) component: Component,
@@ -29,70 +30,106 @@ pub(super) struct Claimed<'a> {
     pub(super) service_account: &'a ObjectReference,
 }
 
-/// Judges what the token alone says.
-pub(super) fn judge_claims<'a>(
+/// Checks the token's claims.
+pub(super) fn check_claims<'a>(
     claims: &'a Claims,
     expected: &Expected<'_>,
     now: OffsetDateTime,
-) -> Result<Claimed<'a>, TokenRefusal> {
+) -> Result<Claimed<'a>, TokenError> {
     let now = now.unix_timestamp();
     let account = &claims.kubernetes.service_account;
     let namespace = &claims.kubernetes.namespace;
-    if !expected.issuers.made(claims) {
-        let (found, expected) = (claims.issuer.clone(), expected.issuers.present().to_owned());
-        return Err(TokenRefusal::Issuer { found, expected });
+    if !expected.issuers.accepts(claims) {
+        let (found, expected) = (claims.issuer.clone(), expected.issuers.current().to_owned());
+        return Err(TokenError::Issuer { found, expected });
     }
     if !claims.audience.is_exactly(expected.audience) {
-        return Err(TokenRefusal::Audience { expected: expected.audience.to_owned() });
+        return Err(TokenError::Audience { expected: expected.audience.to_owned() });
     }
     if now >= claims.expires.saturating_add(LEEWAY) {
-        return Err(TokenRefusal::Expired);
+        return Err(TokenError::Expired);
     }
     if now < claims.not_before.saturating_sub(LEEWAY) {
-        return Err(TokenRefusal::NotYetValid);
+        return Err(TokenError::NotYetValid);
     }
     if namespace != expected.namespace {
-        return Err(TokenRefusal::Namespace { found: namespace.clone() });
+        return Err(TokenError::Namespace { found: namespace.clone() });
     }
     if claims.subject != format!("system:serviceaccount:{namespace}:{}", account.name) {
-        return Err(TokenRefusal::Malformed("its subject is not its ServiceAccount"));
+        return Err(TokenError::Malformed("the subject does not match the ServiceAccount"));
     }
     let Some(component) = expected.objects.component_of_service_account(&account.name) else {
         let (found, release) = (account.name.clone(), expected.objects.release().to_owned());
-        return Err(TokenRefusal::ServiceAccount { found, release });
+        return Err(TokenError::ServiceAccount { found, release });
     };
-    let pod = claims.kubernetes.pod.as_ref().ok_or(TokenRefusal::NotOfPod)?;
+    let pod = claims.kubernetes.pod.as_ref().ok_or(TokenError::NotBoundToPod)?;
     Ok(Claimed { component, pod, service_account: account })
 }
 
-/// Judges what the cluster says about whoever the token claims to be.
-pub(super) fn judge_observed(
+/// Checks the claimed identity against the live Pod and `ServiceAccount`.
+pub(super) fn check_objects(
     claimed: Claimed<'_>,
     pod: Option<&ObservedPod>,
     service_account: Option<&ObservedServiceAccount>,
     now: OffsetDateTime,
-) -> Result<(), TokenRefusal> {
+) -> Result<(), TokenError> {
     let name = || claimed.pod.name.clone();
-    let Some(pod) = pod else { return Err(TokenRefusal::PodGone { pod: name() }) };
+    let Some(pod) = pod else { return Err(TokenError::PodNotFound { pod: name() }) };
     if pod.uid != claimed.pod.uid {
-        return Err(TokenRefusal::PodReplaced { pod: name() });
+        return Err(TokenError::PodReplaced { pod: name() });
     }
     if pod.service_account != claimed.service_account.name {
-        return Err(TokenRefusal::PodOfAnother { pod: name() });
+        return Err(TokenError::PodAccountMismatch { pod: name() });
     }
-    if pod.ended {
-        return Err(TokenRefusal::PodEnded { pod: name() });
+    if pod.terminated {
+        return Err(TokenError::PodTerminated { pod: name() });
     }
-    // A deletion's time is when the grace period ends: a draining Pod may still renew.
+    // The deletion timestamp is the end of the grace period, so a terminating Pod can still renew.
     if pod.deleted_at.is_some_and(|at| now.unix_timestamp() > at.saturating_add(LEEWAY)) {
-        return Err(TokenRefusal::PodDeleted { pod: name() });
+        return Err(TokenError::PodDeleted { pod: name() });
     }
     let name = || claimed.service_account.name.clone();
     let Some(account) = service_account else {
-        return Err(TokenRefusal::ServiceAccountGone { name: name() });
+        return Err(TokenError::ServiceAccountNotFound { name: name() });
     };
     if account.uid != claimed.service_account.uid {
-        return Err(TokenRefusal::ServiceAccountReplaced { name: name() });
+        return Err(TokenError::ServiceAccountReplaced { name: name() });
     }
     Ok(())
+}
+
+/// The fields of a Pod that matter for authentication.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ObservedPod {
+    pub(super) uid: String,
+    pub(super) service_account: String,
+    /// Whether the phase is Succeeded or Failed.
+    pub(super) terminated: bool,
+    /// The end of the grace period in Unix seconds, if the Pod has been deleted.
+    pub(super) deleted_at: Option<i64>,
+}
+
+/// The fields of a `ServiceAccount` that matter for authentication.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ObservedServiceAccount {
+    pub(super) uid: String,
+}
+
+impl From<&Pod> for ObservedPod {
+    fn from(pod: &Pod) -> Self {
+        let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+        let service_account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
+        Self {
+            uid: pod.metadata.uid.clone().unwrap_or_default(),
+            service_account: service_account.unwrap_or_default(),
+            terminated: matches!(phase, Some("Succeeded" | "Failed")),
+            deleted_at: pod.metadata.deletion_timestamp.as_ref().map(|at| at.0.as_second()),
+        }
+    }
+}
+
+impl From<&ServiceAccount> for ObservedServiceAccount {
+    fn from(account: &ServiceAccount) -> Self {
+        Self { uid: account.metadata.uid.clone().unwrap_or_default() }
+    }
 }

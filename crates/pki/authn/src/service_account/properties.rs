@@ -1,4 +1,5 @@
-//! A token proves its Pod if and only if every condition holds; a signature counts only under the key's own method.
+//! Property tests: a token authenticates its Pod if and only if every condition holds, and a
+//! signature is accepted only with the algorithm of its key.
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeySize;
@@ -12,18 +13,16 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
-use super::TokenRefusal;
-use super::claims::{Claims, UnverifiedToken};
-use super::decision::{Expected, judge_claims, judge_observed};
+use super::TokenError;
+use super::decision::{Expected, ObservedPod, ObservedServiceAccount, check_claims, check_objects};
 use super::issuers::Issuers;
-use super::observed::{ObservedPod, ObservedServiceAccount};
-use super::signature::KeySet;
+use super::jwt::{Claims, UnverifiedToken, find_key};
 
 const NOW: i64 = 1_795_000_000;
 const ISSUER: &str = "https://kubernetes.default.svc";
 const AUDIENCE: &str = "pilothouse.tenants.demo";
 
-/// Every way in which a caller can be wrong, alone.
+/// The independent ways in which a caller can be invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     Issuer,
@@ -40,7 +39,7 @@ enum Fault {
     PodGone,
     PodUid,
     PodAccount,
-    PodEnded,
+    PodTerminated,
     PodDeleted,
     AccountGone,
     AccountUid,
@@ -61,13 +60,13 @@ const FAULTS: [Fault; 18] = [
     Fault::PodGone,
     Fault::PodUid,
     Fault::PodAccount,
-    Fault::PodEnded,
+    Fault::PodTerminated,
     Fault::PodDeleted,
     Fault::AccountGone,
     Fault::AccountUid,
 ];
 
-/// Everything that is looked at.
+/// All inputs of the policy.
 #[derive(Debug, Clone)]
 struct World {
     claims: Value,
@@ -75,8 +74,8 @@ struct World {
     account: Option<ObservedServiceAccount>,
 }
 
-/// A caller of `component` with nothing wrong, whose token and deletion are as old as leeway allows.
-fn right(component: Component, expires: i64, not_before: i64, deleted_at: Option<i64>) -> World {
+/// A valid caller of `component` with the given token validity and Pod deletion time.
+fn valid(component: Component, expires: i64, not_before: i64, deleted_at: Option<i64>) -> World {
     let account = ReleaseObjects::of("demo").component(component);
     World {
         claims: json!({
@@ -95,13 +94,18 @@ fn right(component: Component, expires: i64, not_before: i64, deleted_at: Option
                 "warnafter": expires
             }
         }),
-        pod: Some(ObservedPod { uid: "pod-uid".into(), service_account: account, ended: false, deleted_at }),
+        pod: Some(ObservedPod {
+            uid: "pod-uid".into(),
+            service_account: account,
+            terminated: false,
+            deleted_at,
+        }),
         account: Some(ObservedServiceAccount { uid: "account-uid".into() }),
     }
 }
 
 impl World {
-    fn spoil(&mut self, fault: Fault) {
+    fn inject(&mut self, fault: Fault) {
         let claims = &mut self.claims;
         let pod = |change: fn(&mut ObservedPod), pod: &mut Option<ObservedPod>| {
             if let Some(pod) = pod {
@@ -127,27 +131,27 @@ impl World {
             Fault::PodGone => self.pod = None,
             Fault::PodUid => pod(|pod| pod.uid = "another".into(), &mut self.pod),
             Fault::PodAccount => pod(|pod| pod.service_account = "default".into(), &mut self.pod),
-            Fault::PodEnded => pod(|pod| pod.ended = true, &mut self.pod),
+            Fault::PodTerminated => pod(|pod| pod.terminated = true, &mut self.pod),
             Fault::PodDeleted => pod(|pod| pod.deleted_at = Some(NOW - 61), &mut self.pod),
             Fault::AccountGone => self.account = None,
             Fault::AccountUid => self.account = Some(ObservedServiceAccount { uid: "another".into() }),
         }
     }
 
-    fn judge(&self) -> Result<Component, TokenRefusal> {
+    fn check(&self) -> Result<Component, TokenError> {
         let claims: Claims = serde_json::from_value(self.claims.clone()).unwrap();
         let objects = ReleaseObjects::of("demo");
         let issuers = Issuers::of(ISSUER.to_owned());
         let expected =
             Expected { issuers: &issuers, audience: AUDIENCE, namespace: "tenants", objects: &objects };
         let now = OffsetDateTime::from_unix_timestamp(NOW).unwrap();
-        let claimed = judge_claims(&claims, &expected, now)?;
-        judge_observed(claimed, self.pod.as_ref(), self.account.as_ref(), now)?;
+        let claimed = check_claims(&claims, &expected, now)?;
+        check_objects(claimed, self.pod.as_ref(), self.account.as_ref(), now)?;
         Ok(claimed.component)
     }
 }
 
-/// Another `ServiceAccount`, with everything else in accordance.
+/// Switches to another `ServiceAccount` and keeps the subject consistent.
 fn rename(claims: &mut Value, name: &str) {
     claims["kubernetes.io"]["serviceaccount"]["name"] = json!(name);
     claims["sub"] = json!(format!("system:serviceaccount:tenants:{name}"));
@@ -159,38 +163,38 @@ fn component() -> impl Strategy<Value = Component> {
 
 proptest! {
     #[test]
-    fn whoever_has_no_fault_is_believed_and_nobody_else(
+    fn a_caller_is_accepted_if_and_only_if_it_has_no_fault(
         component in component(),
         expires in NOW - 59..NOW + 100_000,
         not_before in NOW - 100_000..=NOW + 60,
         deleted_at in prop::option::of(NOW - 60..NOW + 1000),
         faults in prop::sample::subsequence(FAULTS.to_vec(), 0..=3),
     ) {
-        let mut world = right(component, expires, not_before, deleted_at);
-        prop_assert_eq!(world.judge(), Ok(component));
+        let mut world = valid(component, expires, not_before, deleted_at);
+        prop_assert_eq!(world.check(), Ok(component));
         for fault in &faults {
-            world.spoil(*fault);
+            world.inject(*fault);
         }
-        prop_assert_eq!(world.judge().is_ok(), faults.is_empty(), "{:?}", faults);
+        prop_assert_eq!(world.check().is_ok(), faults.is_empty(), "{:?}", faults);
     }
 
     #[test]
-    fn rubbish_is_refused_without_harm(token in ".{0,200}", parts in prop::collection::vec("[A-Za-z0-9_=-]{0,80}", 0..5)) {
+    fn garbage_is_rejected(token in ".{0,200}", parts in prop::collection::vec("[A-Za-z0-9_=-]{0,80}", 0..5)) {
         prop_assert!(UnverifiedToken::parse(&token).is_err());
         prop_assert!(UnverifiedToken::parse(&parts.join(".")).is_err());
     }
 }
 
 #[test]
-fn each_fault_alone_is_refused_with_its_own_words() {
-    let mut words = std::collections::BTreeSet::new();
+fn each_fault_has_a_distinct_message() {
+    let mut messages = std::collections::BTreeSet::new();
     for fault in FAULTS {
-        let mut world = right(Component::Etcd, NOW + 10, NOW - 10, None);
-        world.spoil(fault);
-        words.insert(world.judge().unwrap_err().to_string());
+        let mut world = valid(Component::Etcd, NOW + 10, NOW - 10, None);
+        world.inject(fault);
+        messages.insert(world.check().unwrap_err().to_string());
     }
-    // Three faults are about the audience and look the same; the other two accounts differ by name.
-    assert_eq!(words.len(), FAULTS.len() - 2, "{words:#?}");
+    // The three audience faults share a message. The two wrong accounts differ by name.
+    assert_eq!(messages.len(), FAULTS.len() - 2, "{messages:#?}");
 }
 
 fn encode(value: &Value) -> String {
@@ -200,7 +204,7 @@ fn encode(value: &Value) -> String {
 fn unsigned(algorithm: &str, header: &Value) -> String {
     let mut whole = json!({ "alg": algorithm, "kid": "one" });
     whole.as_object_mut().unwrap().extend(header.as_object().unwrap().clone());
-    let world = right(Component::Etcd, NOW + 10, NOW - 10, None);
+    let world = valid(Component::Etcd, NOW + 10, NOW - 10, None);
     format!("{}.{}", encode(&whole), encode(&world.claims))
 }
 
@@ -208,14 +212,14 @@ fn finished(signed: &str, signature: &[u8]) -> String {
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
-fn verify(keys: &Value, token: &str) -> Result<(), TokenRefusal> {
-    let keys: KeySet = serde_json::from_value(keys.clone()).unwrap();
+fn verify(keys: &Value, token: &str) -> Result<(), TokenError> {
+    let keys = serde_json::from_value(keys.clone()).unwrap();
     let token = UnverifiedToken::parse(token)?;
-    keys.find(&token.key_id).ok_or(TokenRefusal::KeyUnknown)?.verify(&token)
+    token.verify(&find_key(&keys, &token.key_id).ok_or(TokenError::KeyUnknown)?)
 }
 
 #[test]
-fn both_methods_of_kubernetes_count_under_their_own_key_only() {
+fn rs256_and_es256_are_accepted_only_with_a_matching_key() {
     let random = SystemRandom::new();
     let rsa = RsaKeyPair::generate(KeySize::Rsa2048).unwrap();
     let modulus = URL_SAFE_NO_PAD.encode(rsa.public_key().modulus().big_endian_without_leading_zero());
@@ -224,6 +228,8 @@ fn both_methods_of_kubernetes_count_under_their_own_key_only() {
     let point = curve.public_key().as_ref();
     let rsa_keys = json!({ "keys": [
         { "kty": "oct", "kid": "zero", "k": "AAAA" },
+        { "kty": "unknown", "kid": "future" },
+        { "kty": "EC", "kid": "koblitz", "alg": "ES256K", "crv": "secp256k1", "x": "AAAA", "y": "AAAA" },
         { "use": "sig", "kty": "RSA", "kid": "one", "alg": "RS256", "n": modulus, "e": exponent }
     ] });
     let curve_keys = json!({ "keys": [{
@@ -247,28 +253,39 @@ fn both_methods_of_kubernetes_count_under_their_own_key_only() {
         (&curve_keys, by_rsa(&unsigned("ES256", &plain))),
         (&rsa_keys, finished(&unsigned("RS256", &plain), b"")),
     ] {
-        assert_eq!(verify(keys, &token), Err(TokenRefusal::Signature));
+        assert_eq!(verify(keys, &token), Err(TokenError::Signature));
     }
     let token = by_rsa(&unsigned("RS256", &plain));
-    let other = right(Component::KubeApiserver, NOW + 10, NOW - 10, None);
+    let other = valid(Component::KubeApiserver, NOW + 10, NOW - 10, None);
     let mut parts: Vec<&str> = token.split('.').collect();
     let claims = encode(&other.claims);
     parts[1] = &claims;
-    assert_eq!(verify(&rsa_keys, &parts.join(".")), Err(TokenRefusal::Signature), "claims of another");
+    assert_eq!(verify(&rsa_keys, &parts.join(".")), Err(TokenError::Signature), "tampered claims");
     for algorithm in ["none", "HS256", "RS512", "PS256", "EdDSA", "rs256", ""] {
-        let refused = verify(&rsa_keys, &by_rsa(&unsigned(algorithm, &plain)));
-        assert_eq!(refused, Err(TokenRefusal::Algorithm), "{algorithm}");
+        let error = verify(&rsa_keys, &by_rsa(&unsigned(algorithm, &plain)));
+        assert_eq!(error, Err(TokenError::Algorithm), "{algorithm}");
     }
     for header in [json!({ "kid": null }), json!({ "kid": "" })] {
-        assert_eq!(verify(&rsa_keys, &by_rsa(&unsigned("RS256", &header))), Err(TokenRefusal::Algorithm));
+        assert_eq!(verify(&rsa_keys, &by_rsa(&unsigned("RS256", &header))), Err(TokenError::Algorithm));
     }
-    for kid in ["two", "zero"] {
+    for kid in ["two", "zero", "future", "koblitz"] {
         let token = by_rsa(&unsigned("RS256", &json!({ "kid": kid })));
-        assert_eq!(verify(&rsa_keys, &token), Err(TokenRefusal::KeyUnknown), "{kid}");
+        assert_eq!(verify(&rsa_keys, &token), Err(TokenError::KeyUnknown), "{kid}");
     }
     let critical = by_rsa(&unsigned("RS256", &json!({ "crit": ["exp"] })));
-    assert!(matches!(verify(&rsa_keys, &critical), Err(TokenRefusal::Malformed(_))));
+    assert!(matches!(verify(&rsa_keys, &critical), Err(TokenError::Malformed(_))));
     let encryption =
         json!({ "keys": [{ "use": "enc", "kty": "RSA", "kid": "one", "n": modulus, "e": exponent }] });
-    assert_eq!(verify(&encryption, &token), Err(TokenRefusal::KeyUnknown));
+    assert_eq!(verify(&encryption, &token), Err(TokenError::KeyUnknown));
+    let token = by_curve(&unsigned("ES256", &plain));
+    let mut other_curve = curve_keys.clone();
+    other_curve["keys"][0]["crv"] = json!("P-384");
+    assert_eq!(verify(&other_curve, &token), Err(TokenError::KeyUnknown));
+    let mut uneven = curve_keys.clone();
+    uneven["keys"][0]["x"] = json!(URL_SAFE_NO_PAD.encode(&point[1..32]));
+    uneven["keys"][0]["y"] = json!(URL_SAFE_NO_PAD.encode(&point[32..]));
+    assert_eq!(verify(&uneven, &token), Err(TokenError::KeyUnknown));
+    for suffix in ["=", ".", ".AAAA"] {
+        assert!(verify(&curve_keys, &format!("{token}{suffix}")).is_err(), "{suffix}");
+    }
 }

@@ -1,8 +1,11 @@
-//! The management cluster's issuer and its public keys, read from its API and kept for a short while.
-//! Refuses to be made to ask often: neither unknown key ids and issuers nor an API that is away cause more than a few questions.
+//! Fetches and caches the management cluster's token issuer and signing keys.
+//!
+//! Fetches are rate limited, so that neither forged tokens nor an outage put load on the API.
 
 use std::time::Duration;
 
+use jsonwebtoken::DecodingKey;
+use jsonwebtoken::jwk::JwkSet;
 use net_management_api::ManagementApi;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -10,35 +13,34 @@ use time::OffsetDateTime;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::ANSWER_LIMIT;
-use super::claims::UnverifiedToken;
+use super::AUTHN_TIMEOUT;
 use super::issuers::Issuers;
-use super::signature::{KeySet, VerifyingKey};
+use super::jwt::{UnverifiedToken, find_key};
 
-/// Which issuer signs.
+/// Path of the OIDC discovery document, which names the issuer.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
-/// Its keys.
+/// Path of the issuer's public keys.
 const KEYS: &str = "/openid/v1/jwks";
-/// An unknown key id or issuer causes a question at most so often: whoever sends made-up tokens must not make us load the API.
-const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
-/// A key that was withdrawn is forgotten after this.
-const KEPT_FOR: Duration = Duration::from_secs(5 * 60);
-/// An API that did not answer is not asked again before this.
-const FAILURE_KEPT_FOR: Duration = Duration::from_secs(1);
-/// Both questions together; the API server answers from memory. Shorter than anybody waits for us: whoever is dropped while he asks
-/// would leave no failure behind, and the next one would ask again.
-const ASK_LIMIT: Duration = ANSWER_LIMIT.saturating_sub(Duration::from_millis(500));
+/// An unknown key ID or issuer triggers a fetch at most this often.
+const UNKNOWN_KEY_TTL: Duration = Duration::from_secs(10);
+/// Maximum age of the cache, and therefore how long a withdrawn key stays accepted.
+const CACHE_TTL: Duration = Duration::from_secs(5 * 60);
+/// Minimum delay between a failed fetch and the next fetch.
+const FAILURE_TTL: Duration = Duration::from_secs(1);
+/// Timeout for both requests together. It is shorter than the authentication timeout, because a
+/// canceled fetch would not record its failure and the next caller would fetch again.
+const FETCH_TIMEOUT: Duration = AUTHN_TIMEOUT.saturating_sub(Duration::from_millis(500));
 
-/// What the management cluster publishes about its tokens.
+/// A cache of the management cluster's issuer and signing keys.
 #[derive(Debug)]
 pub(super) struct PublishedKeys {
     api: ManagementApi,
-    /// Held while asking: whoever comes meanwhile waits for the same answer.
-    known: Mutex<Known>,
+    /// Locked during a fetch, so that concurrent callers share the result.
+    known: Mutex<Cache>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct Cache {
     published: Option<Published>,
     failure: Option<(Instant, String)>,
 }
@@ -46,35 +48,35 @@ struct Known {
 #[derive(Debug)]
 struct Published {
     issuers: Issuers,
-    keys: KeySet,
+    keys: JwkSet,
     read_at: Instant,
 }
 
-/// The issuers, and the key that was looked for, if it is published.
+/// The known issuers, and the requested key if it is published.
 #[derive(Debug)]
 pub(super) struct FoundKey {
     pub(super) issuers: Issuers,
-    pub(super) key: Option<VerifyingKey>,
+    pub(super) key: Option<DecodingKey>,
 }
 
-/// Why the keys cannot be read.
+/// The signing keys cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum PublishedKeysError {
-    /// The API does not answer, or refuses.
+    /// The request failed or was rejected.
     #[error(
-        "cannot read {path} of the management API at {server}: {why} (every ServiceAccount may read it by ClusterRole system:service-account-issuer-discovery; the API publishes it only if its --service-account-issuer is a https URL)"
+        "cannot read {path} from the management API at {server}: {cause} (ServiceAccounts need the ClusterRole system:service-account-issuer-discovery, and the API server's --service-account-issuer must be an HTTPS URL)"
     )]
     Unreadable {
-        /// What was asked for.
+        /// The request path.
         path: &'static str,
-        /// Whom.
+        /// The API's URL.
         server: String,
-        /// What came instead.
-        why: String,
+        /// The cause.
+        cause: String,
     },
-    /// It did not a moment ago.
+    /// A fetch failed a moment ago with this message, and was not repeated.
     #[error("{0}")]
-    JustNow(String),
+    RecentFailure(String),
 }
 
 #[derive(Deserialize)]
@@ -87,33 +89,33 @@ impl PublishedKeys {
         Self { api, known: Mutex::default() }
     }
 
-    /// The issuers and the key by which a token claims to be signed; asks the API if what is known is too old for the question.
+    /// Returns the issuers and the key that `token` names. Refreshes the cache if needed.
     pub(super) async fn find(
         &self,
         token: Option<&UnverifiedToken<'_>>,
         now: OffsetDateTime,
     ) -> Result<FoundKey, PublishedKeysError> {
-        let key = |published: &Published| published.keys.find(&token?.key_id);
+        let key = |published: &Published| find_key(&published.keys, &token?.key_id);
         let mut known = self.known.lock().await;
-        let explains = |published: &Published| {
-            token.is_none_or(|token| key(published).is_some() && published.issuers.made(&token.claims))
+        let covers = |published: &Published| {
+            token.is_none_or(|token| key(published).is_some() && published.issuers.accepts(&token.claims))
         };
-        let age_and_explains =
-            known.published.as_ref().map(|published| (published.read_at.elapsed(), explains(published)));
-        if must_ask(age_and_explains) {
-            if let Some((at, why)) = &known.failure
-                && at.elapsed() < FAILURE_KEPT_FOR
+        let age_and_coverage =
+            known.published.as_ref().map(|published| (published.read_at.elapsed(), covers(published)));
+        if must_refresh(age_and_coverage) {
+            if let Some((at, cause)) = &known.failure
+                && at.elapsed() < FAILURE_TTL
             {
-                return Err(PublishedKeysError::JustNow(why.clone()));
+                return Err(PublishedKeysError::RecentFailure(cause.clone()));
             }
-            match self.ask().await {
+            match self.fetch().await {
                 Ok((issuer, keys)) => {
                     let issuers = match known.published.take() {
-                        Some(before) => before.issuers.then(issuer, now),
+                        Some(before) => before.issuers.observe(issuer, now),
                         None => Issuers::of(issuer),
                     };
                     let published = Some(Published { issuers, keys, read_at: Instant::now() });
-                    *known = Known { published, failure: None };
+                    *known = Cache { published, failure: None };
                 }
                 Err(error) => {
                     known.failure = Some((Instant::now(), error.to_string()));
@@ -128,8 +130,8 @@ impl PublishedKeys {
         })
     }
 
-    async fn ask(&self) -> Result<(String, KeySet), PublishedKeysError> {
-        let until = Instant::now() + ASK_LIMIT;
+    async fn fetch(&self) -> Result<(String, JwkSet), PublishedKeysError> {
+        let until = Instant::now() + FETCH_TIMEOUT;
         let Discovery { issuer } = self.read(DISCOVERY, until).await?;
         Ok((issuer, self.read(KEYS, until).await?))
     }
@@ -139,21 +141,24 @@ impl PublishedKeys {
         path: &'static str,
         until: Instant,
     ) -> Result<T, PublishedKeysError> {
-        let failed =
-            |why: String| PublishedKeysError::Unreadable { path, server: self.api.server().to_owned(), why };
+        let failed = |cause: String| PublishedKeysError::Unreadable {
+            path,
+            server: self.api.server().to_owned(),
+            cause,
+        };
         let request = http::Request::get(path).body(Vec::new()).map_err(|error| failed(error.to_string()))?;
         let answer = tokio::time::timeout_at(until, self.api.client().request_text(request))
             .await
-            .map_err(|_late| failed(format!("no answer within {ASK_LIMIT:?}")))?
+            .map_err(|_elapsed| failed(format!("no response within {FETCH_TIMEOUT:?}")))?
             .map_err(|error| failed(base_telemetry::error_chain(&error)))?;
         serde_json::from_str(&answer).map_err(|error| failed(error.to_string()))
     }
 }
 
-/// Whether the API must be asked before a question about a token can be answered: `known` is how old what is known is, and
-/// whether the token's key and issuer are among it.
-fn must_ask(known: Option<(Duration, bool)>) -> bool {
-    known.is_none_or(|(age, explains)| age >= if explains { KEPT_FOR } else { UNKNOWN_AFTER })
+/// Whether the cache must be refreshed. `known` holds the cache's age, and whether the cache has
+/// the token's key and issuer.
+fn must_refresh(known: Option<(Duration, bool)>) -> bool {
+    known.is_none_or(|(age, covers)| age >= if covers { CACHE_TTL } else { UNKNOWN_KEY_TTL })
 }
 
 #[cfg(test)]
@@ -162,6 +167,7 @@ mod tests {
     use std::path::Path;
     use std::rc::Rc;
 
+    use jsonwebtoken::Algorithm;
     use net_http::{Limits, Request, respond, serve};
     use net_management_api::ManagementArguments;
     use serde_json::json;
@@ -169,17 +175,16 @@ mod tests {
     use tokio::task::LocalSet;
     use tokio_util::sync::CancellationToken;
 
-    use super::super::claims::Algorithm;
     use super::*;
 
     #[test]
-    fn what_is_unknown_causes_a_question_at_most_every_ten_seconds() {
+    fn an_unknown_key_triggers_a_fetch_at_most_every_ten_seconds() {
         let seconds = Duration::from_secs;
-        assert!(must_ask(None));
-        assert!(!must_ask(Some((seconds(9), false))));
-        assert!(must_ask(Some((seconds(10), false))));
-        assert!(!must_ask(Some((seconds(299), true))));
-        assert!(must_ask(Some((seconds(300), true))));
+        assert!(must_refresh(None));
+        assert!(!must_refresh(Some((seconds(9), false))));
+        assert!(must_refresh(Some((seconds(10), false))));
+        assert!(!must_refresh(Some((seconds(299), true))));
+        assert!(must_refresh(Some((seconds(300), true))));
     }
 
     fn token(issuer: &str, not_before: i64) -> UnverifiedToken<'static> {
@@ -189,11 +194,10 @@ mod tests {
             "kubernetes.io": { "namespace": "n", "serviceaccount": account },
         });
         UnverifiedToken {
-            algorithm: Algorithm::Rs256,
+            algorithm: Algorithm::RS256,
             key_id: "one".to_owned(),
             claims: serde_json::from_value(claims).unwrap(),
-            signed: "",
-            signature: Vec::new(),
+            encoded: "",
         }
     }
 
@@ -210,27 +214,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn of_an_api_that_is_silent_everybody_hears_before_he_is_dropped() {
-        // Connections are taken by the kernel, and nobody reads them.
+    async fn an_unresponsive_api_is_reported_before_callers_time_out() {
+        // The kernel accepts connections, but nothing reads from them.
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let credentials = tempfile::tempdir().unwrap();
         let keys = keys_at(&listener, credentials.path());
-        let caller = || tokio::time::timeout(ANSWER_LIMIT, keys.find(None, OffsetDateTime::now_utc()));
+        let caller = || tokio::time::timeout(AUTHN_TIMEOUT, keys.find(None, OffsetDateTime::now_utc()));
         let (first, second) = tokio::join!(caller(), caller());
-        let why = first.expect("told in time").unwrap_err();
-        assert!(matches!(why, PublishedKeysError::Unreadable { path: DISCOVERY, .. }), "{why}");
-        let why = second.expect("told in time").unwrap_err();
-        assert!(matches!(why, PublishedKeysError::JustNow(_)), "{why}");
-        let began = Instant::now();
-        let why = caller().await.expect("told at once").unwrap_err();
-        assert!(matches!(why, PublishedKeysError::JustNow(_)), "{why}");
-        assert!(began.elapsed() < FAILURE_KEPT_FOR, "nobody was asked");
+        let cause = first.expect("fails before the timeout").unwrap_err();
+        assert!(matches!(cause, PublishedKeysError::Unreadable { path: DISCOVERY, .. }), "{cause}");
+        let cause = second.expect("fails before the timeout").unwrap_err();
+        assert!(matches!(cause, PublishedKeysError::RecentFailure(_)), "{cause}");
+        let started = Instant::now();
+        let cause = caller().await.expect("fails immediately").unwrap_err();
+        assert!(matches!(cause, PublishedKeysError::RecentFailure(_)), "{cause}");
+        assert!(started.elapsed() < FAILURE_TTL, "the failure is cached");
     }
 
-    /// A fake API that publishes one key and what is in `issuer`, and counts how often it is asked for that.
-    async fn against(
+    /// Runs `test` against a fake API that publishes one key and `issuer`, and counts discovery
+    /// requests.
+    async fn with_fake_api(
         issuer: Rc<RefCell<&'static str>>,
-        asked: Rc<Cell<usize>>,
+        requested: Rc<Cell<usize>>,
         test: impl AsyncFnOnce(PublishedKeys),
     ) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -238,7 +243,7 @@ mod tests {
         let keys = keys_at(&listener, credentials.path());
         let handler = move |request: Request| {
             let body = if request.path == DISCOVERY {
-                asked.set(asked.get() + 1);
+                requested.set(requested.get() + 1);
                 json!({ "issuer": *issuer.borrow() })
             } else {
                 json!({ "keys": [{ "use": "sig", "kty": "RSA", "kid": "one", "n": "AQAB", "e": "AQAB" }] })
@@ -255,24 +260,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_issuer_is_noticed_by_its_first_token_and_the_earlier_one_stays_good_for_what_it_made() {
-        let (issuer, asked) = (Rc::new(RefCell::new("old")), Rc::new(Cell::new(0)));
-        against(Rc::clone(&issuer), Rc::clone(&asked), async |keys| {
+    async fn a_new_issuer_is_discovered_and_earlier_tokens_stay_valid() {
+        let (issuer, requested) = (Rc::new(RefCell::new("old")), Rc::new(Cell::new(0)));
+        with_fake_api(Rc::clone(&issuer), Rc::clone(&requested), async |keys| {
             let now = OffsetDateTime::now_utc();
             let (before, after) = (now.unix_timestamp(), now.unix_timestamp() + 100);
-            let believed = async |token: UnverifiedToken<'static>| {
+            let accepted = async |token: UnverifiedToken<'static>| {
                 let found = keys.find(Some(&token), now).await.unwrap();
-                found.key.is_some() && found.issuers.made(&token.claims)
+                found.key.is_some() && found.issuers.accepts(&token.claims)
             };
-            assert!(believed(token("old", before)).await && asked.get() == 1);
+            assert!(accepted(token("old", before)).await && requested.get() == 1);
             *issuer.borrow_mut() = "new";
-            assert!(!believed(token("new", after)).await && asked.get() == 1);
+            assert!(!accepted(token("new", after)).await && requested.get() == 1);
             tokio::time::pause();
-            tokio::time::advance(UNKNOWN_AFTER).await;
+            tokio::time::advance(UNKNOWN_KEY_TTL).await;
             tokio::time::resume();
-            assert!(believed(token("new", after)).await && asked.get() == 2);
-            assert!(believed(token("old", before)).await && !believed(token("old", after)).await);
-            assert_eq!(asked.get(), 2, "nobody makes us ask more often");
+            assert!(accepted(token("new", after)).await && requested.get() == 2);
+            assert!(accepted(token("old", before)).await && !accepted(token("old", after)).await);
+            assert_eq!(requested.get(), 2, "fetches are rate limited");
         })
         .await;
     }

@@ -1,5 +1,4 @@
-//! By which address clients outside reach the API servers. Pure, but for remembering what the Service says.
-//! Refuses addresses that no certificate can carry.
+//! Selects the address by which external clients reach the API servers.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -9,43 +8,43 @@ use std::str::FromStr;
 use base_names::{Component, ReleaseObjects, ports};
 use k8s_openapi::api::core::v1::Service;
 use net_management_api::load_balancer;
-use pki_certificates::LeafName;
+use pki_certificates::SubjectAltName;
 use tokio::time::Instant;
 
-/// `HOST[:PORT]`; an IPv6 address with a port is written `[…]:PORT`.
+/// An address in the form `HOST[:PORT]`. An IPv6 address with a port is written `[ADDRESS]:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExternalAddress {
-    /// A name or an address.
-    pub host: LeafName,
-    /// 6443 unless given.
+    /// A DNS name or IP address.
+    pub host: SubjectAltName,
+    /// The port, 6443 by default.
     pub port: u16,
 }
 
-/// Not an address.
+/// A string is not a valid [`ExternalAddress`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{given:?} is not HOST or HOST:PORT, such as api.example.com, 203.0.113.9:443 or [2001:db8::9]:443")]
 pub struct AddressError {
-    /// What was given.
+    /// The invalid input.
     pub given: String,
 }
 
-/// What is known about the API servers' addresses.
+/// The known addresses of the API servers.
 #[derive(Debug)]
 pub(super) struct Addresses {
     external: Option<(ExternalAddress, Instant)>,
     service: ExternalAddress,
-    balancer_names: RefCell<Vec<LeafName>>,
+    balancer_names: RefCell<Vec<SubjectAltName>>,
     load_balancer: RefCell<Option<(ExternalAddress, Instant)>>,
 }
 
-/// The address for the administrators' kubeconfig.
+/// The address for the admin kubeconfig.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Server {
-    /// In the API servers' certificates from the beginning.
+    /// The Service name, which every API server certificate has.
     Known(ExternalAddress),
-    /// The load balancer's, or one that an operator set, learnt at that time: certificates that were issued before do not
-    /// carry it.
-    Learnt(ExternalAddress, Instant),
+    /// A load balancer or configured address, and when it was discovered. Certificates issued
+    /// before that time do not include it.
+    Discovered(ExternalAddress, Instant),
 }
 
 impl Addresses {
@@ -53,14 +52,14 @@ impl Addresses {
         let name = format!("{}.{namespace}.svc", objects.component(Component::KubeApiserver));
         Self {
             external: external.into_iter().next().map(|address| (address, Instant::now())),
-            service: ExternalAddress { host: LeafName::Dns(name), port: ports::KUBE_APISERVER },
+            service: ExternalAddress { host: SubjectAltName::Dns(name), port: ports::KUBE_APISERVER },
             balancer_names: RefCell::default(),
             load_balancer: RefCell::default(),
         }
     }
 
-    /// Remembers what the Service says now; says whether it is something else than before.
-    pub(super) fn set_load_balancer(&self, names: Vec<LeafName>) -> bool {
+    /// Records the load balancer's names. Returns whether they changed.
+    pub(super) fn set_load_balancer(&self, names: Vec<SubjectAltName>) -> bool {
         if *self.balancer_names.borrow() == names {
             return false;
         }
@@ -71,22 +70,23 @@ impl Addresses {
         true
     }
 
-    /// The best address there is now.
+    /// The preferred address: the configured address, else the load balancer, else the Service
+    /// name.
     pub(super) fn server(&self) -> Server {
         match self.external.as_ref().or(self.load_balancer.borrow().as_ref()) {
-            Some((address, since)) => Server::Learnt(address.clone(), *since),
+            Some((address, since)) => Server::Discovered(address.clone(), *since),
             None => Server::Known(self.service.clone()),
         }
     }
 
-    /// The address that is in every certificate from the beginning.
+    /// The Service address, which every API server certificate has.
     pub(super) fn service(&self) -> &ExternalAddress {
         &self.service
     }
 }
 
-/// What a Service's status says about its load balancer, addresses first.
-pub(super) fn load_balancer_names(service: &Service) -> Vec<LeafName> {
+/// The load balancer's IP addresses and host names from a Service's status, in that order.
+pub(super) fn load_balancer_names(service: &Service) -> Vec<SubjectAltName> {
     let ingress = load_balancer(service);
     let addresses = ingress.iter().filter_map(|ingress| ingress.ip.as_deref());
     let names = ingress.iter().filter_map(|ingress| ingress.hostname.as_deref());
@@ -107,10 +107,10 @@ impl FromStr for ExternalAddress {
                 None if rest.is_empty() => ports::KUBE_APISERVER,
                 None => return Err(wrong()),
             };
-            return Ok(Self { host: LeafName::Ip(address), port });
+            return Ok(Self { host: SubjectAltName::Ip(address), port });
         }
         let (host, port) = match given.split_once(':') {
-            // More than one colon: an IPv6 address.
+            // With more than one colon, the input is an IPv6 address without a port.
             Some((host, rest)) if !rest.contains(':') => (host, port(rest)?),
             _ => (given, ports::KUBE_APISERVER),
         };
@@ -121,7 +121,7 @@ impl FromStr for ExternalAddress {
 impl fmt::Display for ExternalAddress {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.host {
-            LeafName::Ip(IpAddr::V6(address)) => write!(formatter, "[{address}]:{}", self.port),
+            SubjectAltName::Ip(IpAddr::V6(address)) => write!(formatter, "[{address}]:{}", self.port),
             host => write!(formatter, "{host}:{}", self.port),
         }
     }
@@ -132,8 +132,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_read_as_people_write_them() {
-        for (given, told) in [
+    fn addresses_are_parsed_and_formatted() {
+        for (given, formatted) in [
             ("api.example.com", "api.example.com:6443"),
             ("api.example.com:443", "api.example.com:443"),
             ("203.0.113.9:443", "203.0.113.9:443"),
@@ -141,7 +141,7 @@ mod tests {
             ("[2001:db8::9]", "[2001:db8::9]:6443"),
             ("[2001:db8::9]:443", "[2001:db8::9]:443"),
         ] {
-            assert_eq!(given.parse::<ExternalAddress>().unwrap().to_string(), told);
+            assert_eq!(given.parse::<ExternalAddress>().unwrap().to_string(), formatted);
         }
         for wrong in
             ["", ":443", "a b", "host:0", "host:many", "[::1", "[::1]443", "[host]:443", "https://host"]
@@ -151,26 +151,26 @@ mod tests {
     }
 
     #[test]
-    fn the_operators_address_comes_first_and_the_services_name_last() {
+    fn the_configured_address_is_preferred_and_the_service_name_is_the_fallback() {
         let objects = ReleaseObjects::of("demo");
         let addresses = Addresses::new(Vec::new(), &objects, "tenants");
-        let told = |addresses: &Addresses| match addresses.server() {
-            Server::Known(address) | Server::Learnt(address, _) => address.to_string(),
+        let formatted = |addresses: &Addresses| match addresses.server() {
+            Server::Known(address) | Server::Discovered(address, _) => address.to_string(),
         };
-        assert_eq!(told(&addresses), "demo-kube-apiserver.tenants.svc:6443");
+        assert_eq!(formatted(&addresses), "demo-kube-apiserver.tenants.svc:6443");
         addresses.set_load_balancer(vec!["203.0.113.9".parse().unwrap()]);
-        assert_eq!(told(&addresses), "203.0.113.9:6443");
+        assert_eq!(formatted(&addresses), "203.0.113.9:6443");
         addresses.set_load_balancer(Vec::new());
         assert!(matches!(addresses.server(), Server::Known(_)));
         let given = Addresses::new(vec!["api.example.com:443".parse().unwrap()], &objects, "tenants");
         given.set_load_balancer(vec!["203.0.113.9".parse().unwrap()]);
-        assert_eq!(told(&given), "api.example.com:443");
-        // API servers that run may have certificates of before it was set.
-        assert!(matches!(given.server(), Server::Learnt(..)));
+        assert_eq!(formatted(&given), "api.example.com:443");
+        // Running API servers may have certificates from before the address was configured.
+        assert!(matches!(given.server(), Server::Discovered(..)));
     }
 
     #[test]
-    fn a_load_balancer_is_read_from_the_services_status() {
+    fn the_load_balancer_is_read_from_the_service_status() {
         let names = |type_: &str| -> Vec<String> {
             let service = serde_json::json!({
                 "spec": { "type": type_ },
@@ -182,7 +182,7 @@ mod tests {
             load_balancer_names(&service).iter().map(ToString::to_string).collect()
         };
         assert_eq!(names("LoadBalancer"), ["203.0.113.9", "lb.example.com"]);
-        assert!(names("ClusterIP").is_empty(), "another type now, with a status of before");
+        assert!(names("ClusterIP").is_empty(), "a stale status is ignored after the type changed");
         assert!(load_balancer_names(&Service::default()).is_empty());
     }
 }

@@ -1,6 +1,9 @@
-//! The administrators' kubeconfig as Cluster API expects it: Secret `<cluster>-kubeconfig`, key `value`, valid for a
-//! year, written anew at half of it, and when the address, the CA or somebody's edit makes it wrong.
-//! Refuses an address that the API servers' certificates do not carry yet.
+//! Reconciles the admin kubeconfig in the Cluster API format: Secret `<cluster>-kubeconfig`, key
+//! `value`.
+//!
+//! The kubeconfig is valid for a year. It is rewritten at half of its lifetime, after an edit, and
+//! when the address or the CA changes. A new address is used once the API server certificates
+//! include it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,123 +16,129 @@ use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::ObjectMeta;
-use net_health::{AuthorityInUse, StatusBoard};
+use net_health::{AuthorityInUse, StatusRegistry};
 use net_management_api::{create_only, find, pods, replace};
 use pki_certificates::identities::{ADMINISTRATOR_USER, ADMINISTRATORS_GROUP};
-use pki_certificates::{Authority, Expected, LeafFacts, Observed, Profile, Requester, Verdict, verdict};
+use pki_certificates::{
+    Authority, CertificateInfo, Expected, Observed, Profile, RenewalDecision, Requester, evaluate,
+};
 use rcgen::KeyPair;
 use time::OffsetDateTime;
 
 use super::Release;
 use super::addresses::Server;
-use super::carried::{Carried, carried, serving};
-use super::tend::{TendError, Tended};
-use crate::{AuthorityKeys, Issuing};
+use super::name_probe::{NameCheck, check_name, serving};
+use super::reconcile::{ReconcileError, Reconciled};
+use crate::{AuthorityKeys, Signer};
 
-/// The type of Cluster API's Secrets (`ClusterSecretType` of its API).
+/// The Secret type that Cluster API uses (`ClusterSecretType`).
 const TYPE: &str = "cluster.x-k8s.io/secret";
 /// The label by which Cluster API finds a cluster's Secrets.
 const CLUSTER_LABEL: &str = "cluster.x-k8s.io/cluster-name";
-/// Supervisors ask every minute which names their leaves should carry; one that has not asked for so long is no reason
-/// to withhold the address from people.
-const NAMES_TAKEN_UP_WITHIN: Duration = Duration::from_secs(5 * 60);
-/// As which its CA and its signer are told.
-const ON_BOARD: &str = "cluster/kubeconfig";
-/// The line that a comparison leaves out: the key is compared with its certificate instead.
+/// Longest wait for the API server certificates to include a new address. Supervisors poll for
+/// names every minute, so an API server that takes longer should not hold back the kubeconfig.
+const NEW_ADDRESS_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+/// The name under which `/statusz` reports the kubeconfig's CA and signer.
+const STATUS_NAME: &str = "cluster/kubeconfig";
+/// The line that is excluded from text comparison. The key is checked against the certificate
+/// instead.
 const KEY_LINE: &str = "client-key-data:";
 
 impl Release {
-    /// One look at the Secret.
+    /// Reconciles the kubeconfig Secret once.
     pub(super) async fn write_kubeconfig(
         &self,
         keys: &AuthorityKeys,
-        issuing: &Issuing,
+        ca: &Signer,
         instance: &str,
-        board: &StatusBoard,
-    ) -> Result<Tended, TendError> {
+        registry: &StatusRegistry,
+    ) -> Result<Reconciled, ReconcileError> {
         let name = self.objects.kubeconfig();
         let anchor = self.owner.reference().await?;
         let present = find::<Secret>(&self.api, &name).await?;
-        let Some(authority) = keys.authority(Authority::Cluster) else { return Ok(Tended::LookAgain) };
+        let Some(authority) = keys.authority(Authority::Cluster) else { return Ok(Reconciled::Requeue) };
         let (bundle, signer) = (authority.bundle_pem.as_str(), authority.fingerprint.as_str());
         let now = OffsetDateTime::now_utc();
-        let Some(server) = self.server(present.as_ref(), bundle).await? else { return Ok(Tended::LookAgain) };
+        let Some(server) = self.server(present.as_ref(), bundle).await? else {
+            return Ok(Reconciled::Requeue);
+        };
         let Some(mut secret) = present else {
             let metadata = ObjectMeta { name: Some(name), ..ObjectMeta::default() };
             let mut secret = Secret { metadata, type_: Some(TYPE.to_owned()), ..Secret::default() };
             self.complete(&mut secret.metadata, anchor.as_ref());
-            secret.data = Some(self.fresh("there is none yet", &server, bundle, issuing, instance, now)?);
+            secret.data =
+                Some(self.fresh("the Secret does not exist", &server, bundle, ca, instance, now)?);
             return written(create_only(&self.api, &self.creator, &secret).await.map(drop));
         };
         if secret.type_.as_deref() != Some(TYPE) {
             let namespace = self.api.namespace();
-            return Err(TendError::InTheWay(format!(
-                "Secret {namespace}/{name} is not of type {TYPE}, which cannot be changed; delete it"
+            return Err(ReconcileError::Blocked(format!(
+                "Secret {namespace}/{name} must have type {TYPE}, and the type is immutable; delete the Secret"
             )));
         }
         let incomplete = self.complete(&mut secret.metadata, anchor.as_ref());
-        let reason = judge(&secret, self.objects.release(), &server, bundle, signer, now);
+        let reason = rewrite_reason(&secret, self.objects.release(), &server, bundle, signer, now);
         if let Some(reason) = &reason {
-            if !self.is_in_step().await? {
-                return Ok(Tended::LookAgain);
+            if !self.is_in_sync().await? {
+                return Ok(Reconciled::Requeue);
             }
-            secret.data = Some(self.fresh(reason, &server, bundle, issuing, instance, now)?);
+            secret.data = Some(self.fresh(reason, &server, bundle, ca, instance, now)?);
         } else {
             let in_use =
                 AuthorityInUse { trusted: authority.trusted.clone(), signed_by: vec![signer.to_owned()] };
-            board.authority(ON_BOARD, in_use);
+            registry.authority(STATUS_NAME, in_use);
             if !incomplete {
-                return Ok(Tended::Right);
+                return Ok(Reconciled::UpToDate);
             }
         }
         written(replace(&self.api, &secret).await.map(drop))
     }
 
-    /// A kubeconfig with a new key.
+    /// Renders a kubeconfig with a new key and certificate.
     fn fresh(
         &self,
         reason: &str,
         server: &str,
         bundle: &str,
-        issuing: &Issuing,
+        ca: &Signer,
         instance: &str,
         now: OffsetDateTime,
-    ) -> Result<BTreeMap<String, ByteString>, TendError> {
-        let preview = issuing.preview(Profile::Administrator, Requester { instance, names: &[] })?;
-        let key = KeyPair::generate().map_err(TendError::Key)?;
-        let issued = issuing.issue(Profile::Administrator, &preview.contents, &key, now)?;
+    ) -> Result<BTreeMap<String, ByteString>, ReconcileError> {
+        let preview = ca.preview(Profile::Administrator, Requester { instance, names: &[] })?;
+        let key = KeyPair::generate().map_err(ReconcileError::Key)?;
+        let issued = ca.issue(Profile::Administrator, &preview.contents, &key, now)?;
         let certificate = issued.certificate.as_bytes();
         let key = key.serialize_pem();
         let rendered = render(self.objects.release(), server, bundle.as_bytes(), certificate, key.as_bytes());
         let secret = self.objects.kubeconfig();
-        tracing::info!(secret, reason, server, not_after = %issued.not_after, "administrators' kubeconfig");
+        tracing::info!(secret, reason, server, not_after = %issued.not_after, "issued admin kubeconfig");
         Ok(BTreeMap::from([(KUBECONFIG_KEY.to_owned(), ByteString(rendered.into_bytes()))]))
     }
 
-    /// The URL to write now; none while an address was learnt that certificates do not carry yet and what is there is
-    /// good enough until then.
-    async fn server(&self, present: Option<&Secret>, bundle: &str) -> Result<Option<String>, TendError> {
+    /// Returns the server URL to write. `None` means that the existing kubeconfig should stay until
+    /// the API server certificates include a new address.
+    async fn server(&self, present: Option<&Secret>, bundle: &str) -> Result<Option<String>, ReconcileError> {
         let (address, since) = match self.addresses.server() {
             Server::Known(address) => return Ok(Some(format!("https://{address}"))),
-            Server::Learnt(address, since) => (address, since),
+            Server::Discovered(address, since) => (address, since),
         };
-        let learnt = format!("https://{address}");
-        let is_there = present.is_some_and(|secret| text(secret).contains(&learnt));
-        if is_there || since.elapsed() > NAMES_TAKEN_UP_WITHIN {
-            return Ok(Some(learnt));
+        let discovered = format!("https://{address}");
+        let exists = present.is_some_and(|secret| text(secret).contains(&discovered));
+        if exists || since.elapsed() > NEW_ADDRESS_TIMEOUT {
+            return Ok(Some(discovered));
         }
         let labels = selector(&self.objects, &[Component::KubeApiserver]);
         let replicas = serving(&pods(&self.api, &labels).await?);
-        Ok(match carried(&replicas, &address.host, bundle).await {
-            Carried::ByAll => Some(learnt),
-            Carried::NotBy(replica) => {
-                tracing::debug!(%replica, %address, "the API server's certificate lacks the address");
+        Ok(match check_name(&replicas, &address.host, bundle).await {
+            NameCheck::Valid => Some(discovered),
+            NameCheck::InvalidAt(replica) => {
+                tracing::debug!(%replica, %address, "API server certificate does not include the address yet");
                 present.is_none().then(|| format!("https://{}", self.addresses.service()))
             }
         })
     }
 
-    /// Labels and owner as they should be; says whether they were not.
+    /// Applies the labels and the owner. Returns whether anything changed.
     fn complete(
         &self,
         metadata: &mut ObjectMeta,
@@ -158,8 +167,8 @@ fn render(release: &str, server: &str, bundle: &[u8], certificate: &[u8], key: &
     )
 }
 
-/// Why a new one must be written; none while the present one is good.
-fn judge(
+/// Returns why the kubeconfig must be rewritten, or `None` if it is up to date.
+fn rewrite_reason(
     secret: &Secret,
     release: &str,
     server: &str,
@@ -168,31 +177,31 @@ fn judge(
     now: OffsetDateTime,
 ) -> Option<String> {
     let text = text(secret);
-    let wrong = |why: &str| Some(why.to_owned());
+    let wrong = |reason: &str| Some(reason.to_owned());
     let inside = pki_certificates::kubeconfig::embedded_certificates(&text);
-    let Some(certificate) = inside.clients.first() else { return wrong("it has no client certificate") };
+    let Some(certificate) = inside.clients.first() else { return wrong("the client certificate is missing") };
     let expected_text = render(release, server, bundle.as_bytes(), certificate, b"");
     if without_key(&text) != without_key(&expected_text) {
-        return wrong("its address, its CA or something else in it was right once, but is not now");
+        return wrong("the address, the CA or another field is out of date");
     }
     let key = text.lines().find_map(|line| line.trim().strip_prefix(KEY_LINE));
     let Some(key) = key.and_then(|key| STANDARD.decode(key.trim()).ok()) else {
-        return wrong("it has no key");
+        return wrong("the client key is missing");
     };
-    let facts = match LeafFacts::parse(certificate, Some(&key), Some(bundle.as_bytes())) {
-        Ok(facts) => facts,
+    let info = match CertificateInfo::parse(certificate, Some(&key), Some(bundle.as_bytes())) {
+        Ok(info) => info,
         Err(error) => return wrong(&error.to_string()),
     };
     let expected = Expected {
         common_name: ADMINISTRATOR_USER.to_owned(),
-        organisation: Some(ADMINISTRATORS_GROUP.to_owned()),
+        organization: Some(ADMINISTRATORS_GROUP.to_owned()),
         usages: Profile::Administrator.row().usages.to_vec(),
         names: None,
         signer: Some(signer.to_owned()),
     };
-    match verdict(&Observed::Leaf(facts), &expected, now) {
-        Verdict::Good { .. } => None,
-        Verdict::Due(reason) | Verdict::Unusable(reason) => Some(reason.to_string()),
+    match evaluate(&Observed::Certificate(info), &expected, now) {
+        RenewalDecision::Valid { .. } => None,
+        RenewalDecision::Due(reason) | RenewalDecision::Unusable(reason) => Some(reason.to_string()),
     }
 }
 
@@ -205,10 +214,10 @@ fn without_key(text: &str) -> Vec<&str> {
     text.lines().filter(|line| !line.trim().starts_with(KEY_LINE)).collect()
 }
 
-/// A conflict means that somebody was faster; it is looked at again.
-fn written(outcome: Result<(), net_management_api::ManagementError>) -> Result<Tended, TendError> {
+/// Treats a conflict as a write by another replica, which the next pass verifies.
+fn written(outcome: Result<(), net_management_api::ManagementError>) -> Result<Reconciled, ReconcileError> {
     match outcome {
         Err(error) if !error.is_conflict() => Err(error.into()),
-        _ => Ok(Tended::Written),
+        _ => Ok(Reconciled::Written),
     }
 }

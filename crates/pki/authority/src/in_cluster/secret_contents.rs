@@ -1,5 +1,4 @@
-//! What lies in each Secret of the set, read and checked. Pure.
-//! Refuses what is missing, damaged, mismatched or other than the manifest says, naming the Secret.
+//! Encodes, decodes and verifies the contents of the key Secrets. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -9,46 +8,47 @@ use k8s_openapi::api::core::v1::Secret;
 use pki_certificates::{SharedKeySet, SharedKeys, sha256_hex};
 use time::OffsetDateTime;
 
-use super::secret_set::ORDER;
-use super::secret_store_error::SecretStoreError;
+use super::secret_plan::ORDER;
+use super::secret_store::SecretStoreError;
 use crate::AuthorityKeys;
-use crate::authority_keys::{PairError, SigningAuthority};
-use crate::founding::{FORMAT_VERSION, MANIFEST, Manifest, json};
-use crate::kept::Kept;
+use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json};
+use crate::key_set_id::KeySetId;
+use crate::keys::{PairError, SigningAuthority};
 use crate::rotation::StoredKeys;
 
-/// Where the rotation of the set stands.
+/// The entry with the rotation state.
 const ROTATION: &str = "rotation.json";
-/// Vouches for a set that was rotated.
-const SEAL: &str = "seal";
+/// The entry with the checksum of a rotated key set.
+const CHECKSUM: &str = "checksum";
 
-/// Keys and values of one Secret.
+/// The `data` of a Secret.
 pub(super) type Data = BTreeMap<String, ByteString>;
 
-/// The Secrets of a set, those that are there.
+/// The key Secrets that exist.
 #[derive(Clone, Copy)]
 pub(super) struct Contents<'a> {
-    pub(super) secrets: &'a BTreeMap<Kept, Secret>,
-    /// Namespace and name of each.
-    pub(super) named: &'a dyn Fn(Kept) -> String,
+    pub(super) secrets: &'a BTreeMap<KeySetId, Secret>,
+    /// Returns a Secret's `namespace/name` for error messages.
+    pub(super) named: &'a dyn Fn(KeySetId) -> String,
 }
 
 impl Contents<'_> {
-    /// Whether the set was whole once.
-    pub(super) fn are_sealed(&self) -> bool {
+    /// Whether the manifest exists, which means that all Secrets were created.
+    pub(super) fn has_manifest(&self) -> bool {
         self.secrets.get(&ORDER[0]).is_some_and(|first| data(first).contains_key(MANIFEST))
     }
 
-    /// The first Secret with the manifest of a set that is whole; none when there is no first one.
-    pub(super) fn sealed(&self, now: OffsetDateTime) -> Result<Option<Secret>, SecretStoreError> {
+    /// Verifies the Secrets, and returns the first Secret with the manifest added. `None` if the
+    /// first Secret does not exist.
+    pub(super) fn with_manifest(&self, now: OffsetDateTime) -> Result<Option<Secret>, SecretStoreError> {
         self.assemble()?;
         let manifest = Manifest {
             format_version: FORMAT_VERSION,
-            founded: now,
+            created: now,
             sha256: self
                 .secrets
                 .iter()
-                .map(|(kept, secret)| (kept.name().to_owned(), fingerprint_of(data(secret))))
+                .map(|(id, secret)| (id.name().to_owned(), fingerprint_of(data(secret))))
                 .collect(),
         };
         let mut first = self.secrets.get(&ORDER[0]).cloned();
@@ -58,66 +58,64 @@ impl Contents<'_> {
         Ok(first)
     }
 
-    /// The keys, if all that is there is whole and what the manifest says.
+    /// Verifies the Secrets against the manifest or their own checksums, and returns the keys.
     pub(super) fn assemble(&self) -> Result<AuthorityKeys, SecretStoreError> {
         let manifest = self.manifest()?;
-        let founding = self.founding();
+        let manifest_hash = self.manifest_hash();
         let mut stored = BTreeMap::new();
-        for (kept, secret) in self.secrets {
-            let content = self.stored_keys(*kept, data(secret))?;
-            let sealed = content.is_sealed(*kept, &founding);
-            stored.insert(*kept, content);
-            match sealed {
-                // The manifest knows the founding alone.
+        for (id, secret) in self.secrets {
+            let content = self.stored_keys(*id, data(secret))?;
+            let verified = content.verify_checksum(*id, &manifest_hash);
+            stored.insert(*id, content);
+            match verified {
+                // The manifest covers only the initial keys.
                 Some(true) => continue,
-                Some(false) => return Err(SecretStoreError::Swapped { secret: (self.named)(*kept) }),
+                Some(false) => return Err(SecretStoreError::Swapped { secret: (self.named)(*id) }),
                 None => {}
             }
-            let known = manifest.as_ref().map(|manifest| manifest.sha256.get(kept.name()));
+            let known = manifest.as_ref().map(|manifest| manifest.sha256.get(id.name()));
             if known.is_some_and(|known| known != Some(&fingerprint_of(data(secret)))) {
-                // A pair that is none says more than that it is another.
-                if let (Kept::Authority(_), Err(error)) = (kept, SigningAuthority::of(&stored[kept])) {
-                    return Err(self.no_pair(*kept, error));
+                // An invalid certificate or key is a more specific error than a checksum mismatch.
+                if let (KeySetId::Authority(_), Err(error)) = (id, SigningAuthority::of(&stored[id])) {
+                    return Err(self.invalid_pair(*id, error));
                 }
-                return Err(SecretStoreError::Swapped { secret: (self.named)(*kept) });
+                return Err(SecretStoreError::Swapped { secret: (self.named)(*id) });
             }
         }
-        AuthorityKeys::assemble(stored, founding)
-            .map_err(|(authority, error)| self.no_pair(Kept::Authority(authority), error))
+        AuthorityKeys::assemble(stored, manifest_hash)
+            .map_err(|(authority, error)| self.invalid_pair(KeySetId::Authority(authority), error))
     }
 
-    /// Fingerprint of the manifest; empty as long as there is none.
-    fn founding(&self) -> String {
+    /// SHA-256 of the manifest, or an empty string if there is no manifest yet.
+    fn manifest_hash(&self) -> String {
         let first = self.secrets.get(&ORDER[0]);
         first.and_then(|first| data(first).get(MANIFEST)).map_or_else(String::new, |it| sha256_hex(&it.0))
     }
 
-    /// One shared set or CA as it lies in its Secret; the seal is checked by who knows the founding.
-    pub(super) fn stored_keys(&self, kept: Kept, data: &Data) -> Result<StoredKeys, SecretStoreError> {
+    /// Decodes one Secret. The caller must verify the checksum.
+    pub(super) fn stored_keys(&self, id: KeySetId, data: &Data) -> Result<StoredKeys, SecretStoreError> {
         let rotation = match data.get(ROTATION) {
             Some(content) => Some(
                 serde_json::from_slice(&content.0)
-                    .map_err(|error| self.damaged(kept, format!("{ROTATION}: {error}")))?,
+                    .map_err(|error| self.damaged(id, format!("{ROTATION}: {error}")))?,
             ),
             None => None,
         };
-        let seal = data.contains_key(SEAL).then(|| self.text(kept, data, SEAL)).transpose()?;
-        let mut keys = match kept {
-            Kept::Shared(set) => self.shared_keys(kept, set, data)?,
-            // As founded it has a pair and nothing else.
-            Kept::Authority(_) if seal.is_none() => {
-                let (certificate, key) = (
-                    self.text(kept, data, files::LEAF_CERTIFICATE)?,
-                    self.text(kept, data, files::LEAF_KEY)?,
-                );
-                return Ok(StoredKeys { rotation, ..StoredKeys::founded_authority(certificate, key) });
+        let checksum = data.contains_key(CHECKSUM).then(|| self.text(id, data, CHECKSUM)).transpose()?;
+        let mut keys = match id {
+            KeySetId::Shared(set) => self.shared_keys(id, set, data)?,
+            // An initial CA has only a certificate and a key.
+            KeySetId::Authority(_) if checksum.is_none() => {
+                let (certificate, key) =
+                    (self.text(id, data, files::LEAF_CERTIFICATE)?, self.text(id, data, files::LEAF_KEY)?);
+                return Ok(StoredKeys { rotation, ..StoredKeys::initial_authority(certificate, key) });
             }
-            Kept::Authority(_) => self.shared_keys(kept, SharedKeySet::ClusterSigning, data)?,
+            KeySetId::Authority(_) => self.shared_keys(id, SharedKeySet::ClusterSigning, data)?,
         };
-        if let Kept::Authority(_) = kept {
-            keys.files.insert(StoredKeys::BUNDLE.to_owned(), self.text(kept, data, StoredKeys::BUNDLE)?);
+        if let KeySetId::Authority(_) = id {
+            keys.files.insert(StoredKeys::BUNDLE.to_owned(), self.text(id, data, StoredKeys::BUNDLE)?);
         }
-        Ok(StoredKeys { keys, rotation, seal })
+        Ok(StoredKeys { keys, rotation, checksum })
     }
 
     fn manifest(&self) -> Result<Option<Manifest>, SecretStoreError> {
@@ -133,42 +131,42 @@ impl Contents<'_> {
         Err(SecretStoreError::Version { secret, found, known: FORMAT_VERSION })
     }
 
-    fn no_pair(&self, kept: Kept, error: PairError) -> SecretStoreError {
+    fn invalid_pair(&self, id: KeySetId, error: PairError) -> SecretStoreError {
         match error {
-            PairError::Certificate(why) => self.damaged(kept, format!("tls.crt: {why}")),
-            PairError::Key(why) => self.damaged(kept, format!("tls.key: {why}")),
-            PairError::Mismatch => SecretStoreError::Mismatch { secret: (self.named)(kept) },
+            PairError::Certificate(reason) => self.damaged(id, format!("tls.crt: {reason}")),
+            PairError::Key(reason) => self.damaged(id, format!("tls.key: {reason}")),
+            PairError::Mismatch => SecretStoreError::Mismatch { secret: (self.named)(id) },
         }
     }
 
     fn shared_keys(
         &self,
-        kept: Kept,
+        id: KeySetId,
         set: SharedKeySet,
         data: &Data,
     ) -> Result<SharedKeys, SecretStoreError> {
-        let generation = self.text(kept, data, SharedKeySet::GENERATION)?;
+        let generation = self.text(id, data, SharedKeySet::GENERATION)?;
         let generation = generation
             .trim()
             .parse()
-            .map_err(|_| self.damaged(kept, format!("{} is no number", SharedKeySet::GENERATION)))?;
-        let file = |name: &&str| Ok(((*name).to_owned(), self.text(kept, data, name)?));
+            .map_err(|_| self.damaged(id, format!("{} is not a number", SharedKeySet::GENERATION)))?;
+        let file = |name: &&str| Ok(((*name).to_owned(), self.text(id, data, name)?));
         let files = set.files().iter().map(file).collect::<Result<_, SecretStoreError>>()?;
         Ok(SharedKeys { generation, files })
     }
 
-    fn text(&self, kept: Kept, data: &Data, key: &str) -> Result<String, SecretStoreError> {
+    fn text(&self, id: KeySetId, data: &Data, key: &str) -> Result<String, SecretStoreError> {
         let content = data.get(key).filter(|content| !content.0.is_empty());
-        let content = content.ok_or_else(|| self.damaged(kept, format!("it has no {key}")))?;
-        String::from_utf8(content.0.clone()).map_err(|_| self.damaged(kept, format!("{key} is no text")))
+        let content = content.ok_or_else(|| self.damaged(id, format!("{key} is missing")))?;
+        String::from_utf8(content.0.clone()).map_err(|_| self.damaged(id, format!("{key} is not UTF-8")))
     }
 
-    fn damaged(&self, kept: Kept, why: String) -> SecretStoreError {
-        SecretStoreError::Damaged { secret: (self.named)(kept), why }
+    fn damaged(&self, id: KeySetId, reason: String) -> SecretStoreError {
+        SecretStoreError::Damaged { secret: (self.named)(id), reason }
     }
 }
 
-/// What is in a Secret but for the manifest.
+/// A Secret's data without the manifest.
 pub(super) fn without_manifest(secret: &Secret) -> Option<Data> {
     let mut data = secret.data.clone()?;
     data.remove(MANIFEST);
@@ -180,7 +178,7 @@ fn data(secret: &Secret) -> &Data {
     secret.data.as_ref().unwrap_or(&NONE)
 }
 
-/// What a CA's Secret holds.
+/// Encodes an initial CA.
 pub(super) fn pair_data(certificate: String, key: String) -> Data {
     BTreeMap::from([
         (files::LEAF_CERTIFICATE.to_owned(), ByteString(certificate.into_bytes())),
@@ -188,22 +186,22 @@ pub(super) fn pair_data(certificate: String, key: String) -> Data {
     ])
 }
 
-/// What the Secret of a CA or set holds, but for the manifest.
-pub(super) fn stored_data(kept: Kept, stored: &StoredKeys) -> Data {
+/// Encodes a CA or shared key set, without the manifest.
+pub(super) fn stored_data(id: KeySetId, stored: &StoredKeys) -> Data {
     let mut data = shared_data(stored.keys.clone());
-    if matches!(kept, Kept::Authority(_)) && stored.seal.is_none() {
+    if matches!(id, KeySetId::Authority(_)) && stored.checksum.is_none() {
         data.remove(SharedKeySet::GENERATION);
     }
     if let Some(rotation) = &stored.rotation {
         data.insert(ROTATION.to_owned(), ByteString(json(rotation)));
     }
-    if let Some(seal) = &stored.seal {
-        data.insert(SEAL.to_owned(), ByteString(seal.clone().into_bytes()));
+    if let Some(checksum) = &stored.checksum {
+        data.insert(CHECKSUM.to_owned(), ByteString(checksum.clone().into_bytes()));
     }
     data
 }
 
-/// What a shared key set's Secret holds as it is founded.
+/// Encodes an initial shared key set.
 pub(super) fn shared_data(keys: SharedKeys) -> Data {
     let generation =
         (SharedKeySet::GENERATION.to_owned(), ByteString(keys.generation.to_string().into_bytes()));
@@ -211,7 +209,7 @@ pub(super) fn shared_data(keys: SharedKeys) -> Data {
     files.chain([generation]).collect()
 }
 
-/// Of all keys and values but the manifest.
+/// The SHA-256 of all entries except the manifest.
 fn fingerprint_of(data: &Data) -> String {
     let entries = data.iter().filter(|(key, _)| *key != MANIFEST);
     let mut whole = Vec::new();
@@ -227,49 +225,50 @@ mod tests {
     use time::macros::datetime;
 
     use super::*;
-    use crate::founding::{found_authority, found_shared_keys};
-    use crate::rotation::{Stage, changed};
+    use crate::generate::{generate_authority, generate_shared_keys};
+    use crate::rotation::{Stage, next_stage};
 
     const NOW: OffsetDateTime = datetime!(2026-11-22 12:00 UTC);
 
-    type Secrets = BTreeMap<Kept, Secret>;
+    type Secrets = BTreeMap<KeySetId, Secret>;
 
-    fn founded() -> Secrets {
+    fn initial() -> Secrets {
         let mut secrets: Secrets = ORDER
             .into_iter()
-            .map(|kept| {
-                let data = match kept {
-                    Kept::Authority(authority) => {
-                        let (certificate, key) = found_authority(authority, NOW).unwrap();
+            .map(|id| {
+                let data = match id {
+                    KeySetId::Authority(authority) => {
+                        let (certificate, key) = generate_authority(authority, NOW).unwrap();
                         pair_data(certificate, key)
                     }
-                    Kept::Shared(set) => shared_data(found_shared_keys(set).unwrap()),
+                    KeySetId::Shared(set) => shared_data(generate_shared_keys(set).unwrap()),
                 };
-                (kept, Secret { data: Some(data), ..Secret::default() })
+                (id, Secret { data: Some(data), ..Secret::default() })
             })
             .collect();
-        let first = with(&secrets, |contents| contents.sealed(NOW).unwrap().unwrap());
+        let first = with(&secrets, |contents| contents.with_manifest(NOW).unwrap().unwrap());
         secrets.insert(ORDER[0], first);
         secrets
     }
 
-    fn with<T>(secrets: &Secrets, look: impl FnOnce(Contents<'_>) -> T) -> T {
-        look(Contents { secrets, named: &|kept| format!("tenants/demo-{}", kept.name()) })
+    fn with<T>(secrets: &Secrets, inspect: impl FnOnce(Contents<'_>) -> T) -> T {
+        inspect(Contents { secrets, named: &|id| format!("tenants/demo-{}", id.name()) })
     }
 
-    fn refusal(secrets: &Secrets) -> String {
+    fn error_message(secrets: &Secrets) -> String {
         with(secrets, |contents| contents.assemble().unwrap_err()).to_string()
     }
 
-    fn values(secrets: &mut Secrets, kept: Kept) -> &mut Data {
-        secrets.get_mut(&kept).unwrap().data.get_or_insert_default()
+    fn values(secrets: &mut Secrets, id: KeySetId) -> &mut Data {
+        secrets.get_mut(&id).unwrap().data.get_or_insert_default()
     }
 
     #[test]
-    fn a_set_that_was_made_is_read_again() {
-        let secrets = founded();
-        let (sealed, keys) = with(&secrets, |contents| (contents.are_sealed(), contents.assemble().unwrap()));
-        assert!(sealed);
+    fn new_secrets_can_be_read_back() {
+        let secrets = initial();
+        let (has_manifest, keys) =
+            with(&secrets, |contents| (contents.has_manifest(), contents.assemble().unwrap()));
+        assert!(has_manifest);
         assert!(pki_certificates::Authority::ALL.iter().all(|it| keys.bundle(*it).contains("CERTIFICATE")));
         assert!(
             SharedKeySet::ALL.iter().all(|set| keys.shared(*set).is_some_and(|keys| keys.generation == 1))
@@ -277,98 +276,98 @@ mod tests {
     }
 
     #[test]
-    fn every_value_that_is_missing_cut_or_changed_is_found_and_its_secret_named() {
-        let whole = founded();
-        for kept in ORDER {
+    fn any_missing_truncated_or_modified_value_is_reported_with_its_secret() {
+        let whole = initial();
+        for id in ORDER {
             let keys: Vec<String> =
-                data(&whole[&kept]).keys().filter(|key| *key != MANIFEST).cloned().collect();
+                data(&whole[&id]).keys().filter(|key| *key != MANIFEST).cloned().collect();
             for key in keys {
-                let spoilt = |spoil: fn(&mut Vec<u8>)| {
+                let corrupted = |corrupt: fn(&mut Vec<u8>)| {
                     let mut secrets = whole.clone();
-                    spoil(&mut values(&mut secrets, kept).get_mut(&key).unwrap().0);
-                    refusal(&secrets)
+                    corrupt(&mut values(&mut secrets, id).get_mut(&key).unwrap().0);
+                    error_message(&secrets)
                 };
                 let mut without = whole.clone();
-                values(&mut without, kept).remove(&key);
-                for told in [
-                    refusal(&without),
-                    spoilt(Vec::clear),
-                    spoilt(|value| value.truncate(value.len() / 2)),
-                    spoilt(|value| value.push(b'9')),
+                values(&mut without, id).remove(&key);
+                for message in [
+                    error_message(&without),
+                    corrupted(Vec::clear),
+                    corrupted(|value| value.truncate(value.len() / 2)),
+                    corrupted(|value| value.push(b'9')),
                 ] {
-                    assert!(told.contains(&format!("tenants/demo-{}", kept.name())), "{key}: {told}");
-                    assert!(told.contains("backup"), "{key}: {told}");
+                    assert!(message.contains(&format!("tenants/demo-{}", id.name())), "{key}: {message}");
+                    assert!(message.contains("backup"), "{key}: {message}");
                 }
             }
         }
     }
 
     #[test]
-    fn pairs_of_others_are_refused_even_when_they_are_whole() {
-        let (ours, theirs) = (founded(), founded());
-        for kept in ORDER {
-            let mut secrets = ours.clone();
-            let manifest = data(&ours[&kept]).get(MANIFEST).cloned();
-            *values(&mut secrets, kept) = data(&theirs[&kept]).clone();
+    fn valid_keys_of_another_control_plane_are_rejected() {
+        let (own, foreign) = (initial(), initial());
+        for id in ORDER {
+            let mut secrets = own.clone();
+            let manifest = data(&own[&id]).get(MANIFEST).cloned();
+            *values(&mut secrets, id) = data(&foreign[&id]).clone();
             if let Some(manifest) = manifest {
-                values(&mut secrets, kept).insert(MANIFEST.to_owned(), manifest);
+                values(&mut secrets, id).insert(MANIFEST.to_owned(), manifest);
             }
-            let told = refusal(&secrets);
-            assert!(told.contains("other keys than those"), "{told}");
+            let message = error_message(&secrets);
+            assert!(message.contains("does not hold the keys"), "{message}");
         }
-        let mut secrets = ours;
-        let key = data(&theirs[&ORDER[1]])[files::LEAF_KEY].clone();
+        let mut secrets = own;
+        let key = data(&foreign[&ORDER[1]])[files::LEAF_KEY].clone();
         values(&mut secrets, ORDER[1]).insert(files::LEAF_KEY.to_owned(), key);
-        assert!(refusal(&secrets).contains("tls.key is not the key of tls.crt"));
+        assert!(error_message(&secrets).contains("tls.key is not the key of tls.crt"));
     }
 
     #[test]
-    fn a_rotated_set_is_vouched_for_by_its_seal() {
-        let kept = Kept::Shared(SharedKeySet::ServiceAccount);
-        let mut secrets = founded();
+    fn a_rotated_set_is_verified_by_its_checksum() {
+        let id = KeySetId::Shared(SharedKeySet::ServiceAccount);
+        let mut secrets = initial();
         let keys = with(&secrets, |contents| contents.assemble().unwrap());
-        let founded = keys.stored(kept).unwrap();
-        let next = changed(kept, &founded, Stage::Introduced, keys.founding(), NOW);
+        let initial = keys.stored(id).unwrap();
+        let next = next_stage(id, &initial, Stage::Introduced, keys.manifest_hash(), NOW);
         let next = next.unwrap();
-        *values(&mut secrets, kept) = stored_data(kept, &next);
+        *values(&mut secrets, id) = stored_data(id, &next);
         let read = with(&secrets, |contents| contents.assemble().unwrap());
-        assert_eq!(read.stored(kept), Some(next));
+        assert_eq!(read.stored(id), Some(next));
 
-        values(&mut secrets, kept).insert("generation".to_owned(), ByteString(b"3".to_vec()));
-        assert!(refusal(&secrets).contains("demo-service-account"));
-        values(&mut secrets, kept).remove(SEAL);
-        assert!(refusal(&secrets).contains("demo-service-account"));
+        values(&mut secrets, id).insert("generation".to_owned(), ByteString(b"3".to_vec()));
+        assert!(error_message(&secrets).contains("demo-service-account"));
+        values(&mut secrets, id).remove(CHECKSUM);
+        assert!(error_message(&secrets).contains("demo-service-account"));
     }
 
     #[test]
-    fn a_rotated_ca_lies_in_one_secret_beside_the_manifest() {
-        let kept = ORDER[0];
-        let mut secrets = founded();
+    fn a_rotated_ca_shares_its_secret_with_the_manifest() {
+        let id = ORDER[0];
+        let mut secrets = initial();
         let keys = with(&secrets, |contents| contents.assemble().unwrap());
-        let before = keys.stored(kept).unwrap();
-        assert_eq!(Some(&stored_data(kept, &before)), without_manifest(&secrets[&kept]).as_ref());
-        let next = changed(kept, &before, Stage::Introduced, keys.founding(), NOW).unwrap();
-        let manifest = data(&secrets[&kept])[MANIFEST].clone();
-        *values(&mut secrets, kept) = stored_data(kept, &next);
-        values(&mut secrets, kept).insert(MANIFEST.to_owned(), manifest);
+        let before = keys.stored(id).unwrap();
+        assert_eq!(Some(&stored_data(id, &before)), without_manifest(&secrets[&id]).as_ref());
+        let next = next_stage(id, &before, Stage::Introduced, keys.manifest_hash(), NOW).unwrap();
+        let manifest = data(&secrets[&id])[MANIFEST].clone();
+        *values(&mut secrets, id) = stored_data(id, &next);
+        values(&mut secrets, id).insert(MANIFEST.to_owned(), manifest);
         let read = with(&secrets, |contents| contents.assemble().unwrap());
-        assert_eq!(read.stored(kept), Some(next));
-        assert_eq!(read.founding(), keys.founding());
+        assert_eq!(read.stored(id), Some(next));
+        assert_eq!(read.manifest_hash(), keys.manifest_hash());
 
         let mut edited = secrets.clone();
-        let bundle = data(&secrets[&kept])[files::LEAF_CERTIFICATE].clone();
-        values(&mut edited, kept).insert(StoredKeys::BUNDLE.to_owned(), bundle);
-        assert!(refusal(&edited).contains("demo-cluster"));
-        values(&mut secrets, kept).remove(SEAL);
-        assert!(refusal(&secrets).contains("demo-cluster"));
+        let bundle = data(&secrets[&id])[files::LEAF_CERTIFICATE].clone();
+        values(&mut edited, id).insert(StoredKeys::BUNDLE.to_owned(), bundle);
+        assert!(error_message(&edited).contains("demo-cluster"));
+        values(&mut secrets, id).remove(CHECKSUM);
+        assert!(error_message(&secrets).contains("demo-cluster"));
     }
 
     #[test]
-    fn a_set_of_a_later_version_is_left_alone() {
-        let mut secrets = founded();
+    fn a_newer_format_version_is_rejected() {
+        let mut secrets = initial();
         let manifest = &mut values(&mut secrets, ORDER[0]).get_mut(MANIFEST).unwrap().0;
         let text = String::from_utf8(manifest.clone()).unwrap();
         *manifest = text.replace("\"formatVersion\": 1", "\"formatVersion\": 2").into_bytes();
-        assert!(refusal(&secrets).contains("format version 2"));
+        assert!(error_message(&secrets).contains("format version 2"));
     }
 }

@@ -1,6 +1,8 @@
-//! CA keys and shared keys in Secrets of the management cluster: each made once by whichever replica is first, in one
-//! order for all, then only read and checked against the manifest in the first of them.
-//! Refuses a set of which a part is missing, damaged or another's; it never makes one anew.
+//! Stores CA keys and shared keys in Secrets of the management cluster.
+//!
+//! All replicas create the Secrets in the same order, and the first write of each Secret wins. The
+//! first Secret also holds the manifest. Missing or damaged keys are reported and never
+//! regenerated, because a new CA would lock out the whole cluster.
 
 use std::collections::BTreeMap;
 
@@ -14,80 +16,84 @@ use time::OffsetDateTime;
 use tokio::time::Instant;
 
 use super::secret_contents::{Contents, Data, pair_data, shared_data};
-use super::secret_set::{ORDER, Step, step};
-use super::secret_store_error::SecretStoreError;
-use super::set_back::SetBack;
-use crate::founding::{found_authority, found_shared_keys};
-use crate::kept::Kept;
-use crate::{AuthorityKeys, Origin};
+use super::secret_plan::{ORDER, Step, step};
+use crate::generate::{generate_authority, generate_shared_keys};
+use crate::key_set_id::KeySetId;
+use crate::{AuthorityKeys, GenerateError, Origin};
 
-/// The type of Secrets that hold a certificate and its key.
+/// The type of Secrets that hold a CA.
 const PAIR: &str = "kubernetes.io/tls";
-/// The type of Secrets that hold anything else.
+/// The type of Secrets that hold a shared key set.
 const OPAQUE: &str = "Opaque";
 
-/// The Secrets of one release's keys.
+/// The key Secrets of one release.
 #[derive(Debug, Clone)]
 pub(crate) struct SecretStore {
     pub(crate) api: ManagementApi,
     pub(crate) objects: ReleaseObjects,
-    /// Differs from process to process: the Pod's UID.
+    /// The Pod's UID, which distinguishes this replica's writes from those of other replicas.
     pub(crate) creator: String,
 }
 
-/// The whole set, as it was found or made.
+/// The complete and verified keys.
 pub(crate) struct OpenedSecrets {
     pub(super) keys: AuthorityKeys,
     pub(super) origin: Origin,
-    /// Before anything was read.
+    /// When the read began.
     pub(super) read_from: Instant,
-    /// Byte by byte, to put back what somebody deletes.
-    pub(super) contents: BTreeMap<Kept, Data>,
+    /// The raw contents, for restoring a deleted Secret.
+    pub(super) contents: BTreeMap<KeySetId, Data>,
 }
 
 impl SecretStore {
-    /// Reads the set, making it first if there is none. Replicas that do so at once end with the same.
-    pub(crate) async fn open_or_found(&self, now: OffsetDateTime) -> Result<OpenedSecrets, SecretStoreError> {
-        let mut origin = Origin::Found;
-        let (mut refused_before, mut behind_before) = (false, false);
-        // Make, seal, read; and as much again for what other replicas do meanwhile.
-        for _look in 0..6 {
+    /// Reads the keys, and creates them if none exist. Concurrent replicas end up with the same
+    /// keys.
+    pub(crate) async fn open_or_create(
+        &self,
+        now: OffsetDateTime,
+    ) -> Result<OpenedSecrets, SecretStoreError> {
+        let mut origin = Origin::Existing;
+        let (mut missing_before, mut behind_before) = (false, false);
+        // Three passes (create, write the manifest, read), and three more for concurrent replicas.
+        for _attempt in 0..6 {
             let read_from = Instant::now();
             let secrets = self.read().await?;
             match step(
                 &secrets.keys().copied().collect(),
-                self.contents(&secrets, |contents| contents.are_sealed()),
+                self.contents(&secrets, |contents| contents.has_manifest()),
             ) {
                 Step::Read => {
                     let keys = self.contents(&secrets, |contents| contents.assemble())?;
-                    match self.refuse_set_back(&keys, &self.published().await?) {
-                        // Another replica may have stored and published the next stage since these were read.
+                    match self.reject_rollback(&keys, &self.published().await?) {
+                        // Another replica may have stored and published the next stage since this
+                        // read.
                         Err(_) if !behind_before => {
                             behind_before = true;
                             continue;
                         }
-                        refused => refused?,
+                        error => error?,
                     }
                     let contents = secrets
                         .into_iter()
-                        .map(|(kept, secret)| (kept, secret.data.unwrap_or_default()))
+                        .map(|(id, secret)| (id, secret.data.unwrap_or_default()))
                         .collect();
                     return Ok(OpenedSecrets { keys, origin, read_from, contents });
                 }
-                Step::Seal => self.seal(&secrets, now).await?,
-                Step::Make(missing) => {
-                    self.refuse_lost(&secrets).await?;
-                    for kept in missing {
-                        if self.make(*kept, now).await? == Creation::Created {
-                            origin = Origin::Founded;
+                Step::WriteManifest => self.write_manifest(&secrets, now).await?,
+                Step::Create(missing) => {
+                    self.reject_lost_keys(&secrets).await?;
+                    for id in missing {
+                        if self.create(*id, now).await? == Creation::Created {
+                            origin = Origin::Created;
                         }
                     }
                 }
-                // Secrets are read one after the other while another replica may be making them.
-                Step::Refuse(_) if !refused_before => refused_before = true,
-                Step::Refuse(missing) => {
-                    let left = secrets.keys().map(|kept| kept.secret(&self.objects)).collect();
-                    let missing = missing.iter().map(|kept| self.named(*kept)).collect();
+                // Read again, because another replica may have been creating Secrets during the
+                // read.
+                Step::Fail(_) if !missing_before => missing_before = true,
+                Step::Fail(missing) => {
+                    let left = secrets.keys().map(|id| id.secret(&self.objects)).collect();
+                    let missing = missing.iter().map(|id| self.named(*id)).collect();
                     return Err(SecretStoreError::Missing { missing, left });
                 }
             }
@@ -95,25 +101,26 @@ impl SecretStore {
         Err(SecretStoreError::Busy)
     }
 
-    /// Whether the Secrets, read now, have everything that was published before.
+    /// Reads the Secrets again and checks that they are not older than `published`.
     pub(super) async fn compare(&self, published: &PublishedGenerations) -> Result<(), SecretStoreError> {
         let secrets = self.read().await?;
-        self.refuse_set_back(&self.contents(&secrets, |contents| contents.assemble())?, published)
+        self.reject_rollback(&self.contents(&secrets, |contents| contents.assemble())?, published)
     }
 
-    /// An earlier set beside what the later one has signed and sealed: whoever asks would be given what nobody trusts, and a
-    /// rotation would take whoever has the later one for somebody who has confirmed.
-    fn refuse_set_back(
+    /// Rejects Secrets that were rolled back. Callers would get certificates and keys that are no
+    /// longer trusted, and a rotation would mistake instances with the newer keys for
+    /// confirmations.
+    fn reject_rollback(
         &self,
         keys: &AuthorityKeys,
         published: &PublishedGenerations,
     ) -> Result<(), SecretStoreError> {
-        let Some(SetBack { kept, stored, published }) = SetBack::first(keys, published) else {
+        let Some(Rollback { id, stored, published }) = Rollback::first(keys, published) else {
             return Ok(());
         };
-        Err(SecretStoreError::SetBack {
-            keys: kept.to_string(),
-            secret: self.named(kept),
+        Err(SecretStoreError::Rollback {
+            keys: id.to_string(),
+            secret: self.named(id),
             stored,
             published,
             config_map: self.trust(),
@@ -122,17 +129,18 @@ impl SecretStore {
 
     async fn published(&self) -> Result<PublishedGenerations, SecretStoreError> {
         let generations = self.trust_data().await?.remove(files::GENERATIONS).unwrap_or_default();
-        Ok(PublishedGenerations::read(generations.as_bytes()))
+        Ok(PublishedGenerations::parse(generations.as_bytes()))
     }
 
-    /// Bundles and generations as they are published; empty where nothing is.
+    /// The data of the trust ConfigMap, or an empty map if it does not exist.
     async fn trust_data(&self) -> Result<BTreeMap<String, String>, SecretStoreError> {
         let found = find::<ConfigMap>(&self.api, &self.objects.trust()).await?;
         Ok(found.and_then(|found| found.data).unwrap_or_default())
     }
 
-    /// Bundles outlive the Secrets only when these were deleted: uninstalling takes the bundles and leaves the Secrets.
-    async fn refuse_lost(&self, secrets: &BTreeMap<Kept, Secret>) -> Result<(), SecretStoreError> {
+    /// Fails if trust bundles exist without any Secret. That means the Secrets were deleted, since
+    /// an uninstall removes the bundles and keeps the Secrets.
+    async fn reject_lost_keys(&self, secrets: &BTreeMap<KeySetId, Secret>) -> Result<(), SecretStoreError> {
         if !secrets.is_empty() {
             return Ok(());
         }
@@ -143,41 +151,42 @@ impl SecretStore {
         Ok(())
     }
 
-    /// Reads what there is, the last first: what is made later is never seen without what was made before.
-    async fn read(&self) -> Result<BTreeMap<Kept, Secret>, SecretStoreError> {
+    /// Reads the Secrets in reverse creation order, so that a concurrent bootstrap never shows a
+    /// gap.
+    async fn read(&self) -> Result<BTreeMap<KeySetId, Secret>, SecretStoreError> {
         let mut secrets = BTreeMap::new();
-        for kept in ORDER.into_iter().rev() {
-            if let Some(secret) = find::<Secret>(&self.api, &kept.secret(&self.objects)).await? {
-                secrets.insert(kept, secret);
+        for id in ORDER.into_iter().rev() {
+            if let Some(secret) = find::<Secret>(&self.api, &id.secret(&self.objects)).await? {
+                secrets.insert(id, secret);
             }
         }
         Ok(secrets)
     }
 
-    async fn make(&self, kept: Kept, now: OffsetDateTime) -> Result<Creation, SecretStoreError> {
-        let data = match kept {
-            Kept::Authority(authority) => {
-                let (certificate, key) = found_authority(authority, now)?;
+    async fn create(&self, id: KeySetId, now: OffsetDateTime) -> Result<Creation, SecretStoreError> {
+        let data = match id {
+            KeySetId::Authority(authority) => {
+                let (certificate, key) = generate_authority(authority, now)?;
                 pair_data(certificate, key)
             }
-            Kept::Shared(set) => shared_data(found_shared_keys(set)?),
+            KeySetId::Shared(set) => shared_data(generate_shared_keys(set)?),
         };
-        let creation = self.write(kept, data).await?;
+        let creation = self.write(id, data).await?;
         if creation == Creation::Created {
-            tracing::debug!(secret = self.named(kept), "made");
+            tracing::debug!(secret = self.named(id), "created key Secret");
         }
         Ok(creation)
     }
 
-    /// Makes one Secret with these contents, unless there is one.
-    pub(super) async fn write(&self, kept: Kept, data: Data) -> Result<Creation, ManagementError> {
+    /// Creates a Secret unless it exists.
+    pub(super) async fn write(&self, id: KeySetId, data: Data) -> Result<Creation, ManagementError> {
         let secret = Secret {
             metadata: ObjectMeta {
-                name: Some(kept.secret(&self.objects)),
+                name: Some(id.secret(&self.objects)),
                 labels: Some(recommended(Some(&self.objects), Component::CertificateAuthority)),
                 ..ObjectMeta::default()
             },
-            type_: Some(if matches!(kept, Kept::Authority(_)) { PAIR } else { OPAQUE }.to_owned()),
+            type_: Some(if matches!(id, KeySetId::Authority(_)) { PAIR } else { OPAQUE }.to_owned()),
             data: Some(data),
             ..Secret::default()
         };
@@ -185,31 +194,122 @@ impl SecretStore {
     }
 
     /// Writes the manifest into the first Secret.
-    async fn seal(
+    async fn write_manifest(
         &self,
-        secrets: &BTreeMap<Kept, Secret>,
+        secrets: &BTreeMap<KeySetId, Secret>,
         now: OffsetDateTime,
     ) -> Result<(), SecretStoreError> {
-        let first = self.contents(secrets, |contents| contents.sealed(now))?;
+        let first = self.contents(secrets, |contents| contents.with_manifest(now))?;
         let Some(first) = first else { return Ok(()) };
         match replace(&self.api, &first).await {
-            // Somebody was faster; the next look shows what he did.
+            // Another replica wrote first. The next pass reads its manifest.
             Err(error) if error.is_conflict() => Ok(()),
             other => other.map(drop).map_err(Into::into),
         }
     }
 
-    fn contents<T>(&self, secrets: &BTreeMap<Kept, Secret>, look: impl FnOnce(Contents<'_>) -> T) -> T {
-        look(Contents { secrets, named: &|kept| self.named(kept) })
+    fn contents<T>(
+        &self,
+        secrets: &BTreeMap<KeySetId, Secret>,
+        inspect: impl FnOnce(Contents<'_>) -> T,
+    ) -> T {
+        inspect(Contents { secrets, named: &|id| self.named(id) })
     }
 
-    /// Namespace and name of what is published.
+    /// The `namespace/name` of the trust ConfigMap.
     fn trust(&self) -> String {
         format!("{}/{}", self.api.namespace(), self.objects.trust())
     }
 
-    /// Namespace and name.
-    pub(super) fn named(&self, kept: Kept) -> String {
-        format!("{}/{}", self.api.namespace(), kept.secret(&self.objects))
+    /// The `namespace/name` of a key Secret.
+    pub(super) fn named(&self, id: KeySetId) -> String {
+        format!("{}/{}", self.api.namespace(), id.secret(&self.objects))
+    }
+}
+
+/// A key set that is older than its published generation, for example after a restore from a
+/// backup. Only an operator can decide which generation is intended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Rollback {
+    pub(super) id: KeySetId,
+    pub(super) stored: u64,
+    pub(super) published: u64,
+}
+
+impl Rollback {
+    /// Finds the first such key set. Generations are stored before they are published, so keys that
+    /// were read after `published` can only be older because of a rollback.
+    pub(super) fn first(keys: &AuthorityKeys, published: &PublishedGenerations) -> Option<Self> {
+        KeySetId::ALL.iter().find_map(|id| {
+            let stored = keys.stored(*id)?.position().generation;
+            let published = *published.key_sets.get(&id.published_name())?;
+            (stored < published).then_some(Self { id: *id, stored, published })
+        })
+    }
+}
+
+/// The keys in the Secrets cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SecretStoreError {
+    #[error(transparent)]
+    Api(#[from] ManagementError),
+    #[error(
+        "missing Secrets: {}; restore them from a backup (to create a new control plane instead, also delete {})",
+        missing.join(", "), left.join(", ")
+    )]
+    Missing { missing: Vec<String>, left: Vec<String> },
+    #[error("Secret {secret} is damaged: {reason}; restore it from a backup")]
+    Damaged { secret: String, reason: String },
+    #[error("in Secret {secret}, tls.key is not the key of tls.crt; restore both from a backup")]
+    Mismatch { secret: String },
+    #[error("Secret {secret} does not hold the keys of this control plane; restore it from a backup")]
+    Swapped { secret: String },
+    #[error(
+        "Secret {secret} has format version {found}, but this release supports version {known}; use the release that wrote it"
+    )]
+    Version { secret: String, found: u32, known: u32 },
+    #[error(transparent)]
+    Make(#[from] GenerateError),
+    #[error(
+        "all key Secrets are missing, but ConfigMap {config_map} shows that this control plane has run before; restore the Secrets from a backup (to create a new control plane instead, also delete the ConfigMap)"
+    )]
+    Lost { config_map: String },
+    #[error(
+        "the {keys} in Secret {secret} have generation {stored}, but generation {published} is published in ConfigMap {config_map}; restore the newer Secret (if the rollback is intended, stop all certificate-authority replicas, delete the ConfigMap and restart all components)"
+    )]
+    Rollback { keys: String, secret: String, stored: u64, published: u64, config_map: String },
+    #[error("another replica is creating the keys")]
+    Busy,
+}
+
+impl SecretStoreError {
+    /// Whether an operator must intervene.
+    pub(super) fn needs_operator(&self) -> bool {
+        !matches!(self, Self::Api(_) | Self::Busy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pki_certificates::SharedKeySet;
+
+    use super::*;
+    use crate::rotation::StoredKeys;
+
+    #[test]
+    fn a_rollback_is_reported_with_both_generations() {
+        let id = KeySetId::Shared(SharedKeySet::Encryption);
+        let mut found = generate_shared_keys(SharedKeySet::Encryption).unwrap();
+        found.generation = 2;
+        let stored = BTreeMap::from([(id, StoredKeys::initial(found))]);
+        let keys = AuthorityKeys::assemble(stored, String::new()).unwrap();
+        let first = |published: &[(&str, u64)]| {
+            let key_sets = published.iter().map(|(set, number)| ((*set).to_owned(), *number)).collect();
+            Rollback::first(&keys, &PublishedGenerations { key_sets, ..PublishedGenerations::default() })
+        };
+        assert_eq!(first(&[("encryption", 3)]), Some(Rollback { id, stored: 2, published: 3 }));
+        assert_eq!(first(&[("encryption", 2)]), None);
+        assert_eq!(first(&[("encryption", 1), ("service-account", 9), ("unknown", 9)]), None);
+        assert_eq!(first(&[]), None);
     }
 }

@@ -1,5 +1,5 @@
-//! Carries a rotation out: looks who is there and what each has in use, stores the next set, publishes its number, tells
-//! where it stands and for whom it waits. Refuses decisions: those are the planner's.
+//! Runs rotations: polls the instances, applies the planner's decision, stores and publishes the
+//! next stage, and reports progress.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -7,327 +7,369 @@ use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_fs::FileError;
 use base_names::timings::REQUEST_TIMEOUT;
 use base_telemetry::error_chain;
-use net_health::{CertificateStatus, ReloadBehaviour, RotationStatus, State, StatusBoard};
-use pki_certificates::{Authority, PublishedGenerations, Rotated, SharedKeySet, WantedKeys};
+use net_health::{CertificateStatus, ReloadBehavior, RotationStatus, State, StatusRegistry};
+use net_management_api::ManagementError;
+use pki_certificates::{Authority, DesiredKeys, PublishedGenerations, RotationTarget, SharedKeySet};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use super::change::changed;
-use super::planner::{Holder, Patience, Position, Stage, Step, is_hidden, step};
-use super::sighted::Sighted;
-use super::standing::{Moment, Standings, ToldClock, is_news};
+use super::instance_status::InstanceStatus;
+use super::planner::{Confirmation, Position, Stage, Step, WaitTimes, is_hidden, step};
+use super::stage_timer::{DisplayClock, Moment, StageTimers, is_checkpoint_due};
 use super::stored::StoredKeys;
+use super::transition::next_stage;
 use crate::AuthorityKeys;
-use crate::kept::Kept;
+use crate::key_set_id::KeySetId;
 
-/// How often is looked, at others only while a rotation is under way.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// From when a CA is due until its end: a person must ask for the next one, and clients outside are given weeks to take it up.
-const DUE_BEFORE_ITS_END: Duration = Duration::from_secs(90 * 24 * 3600);
-/// Why a CA that is due is not replaced.
-const NOBODY_ASKED: &str = "CAs are replaced on request: raise certificateAuthority.rotation.certificateAuthorities, or `pilothouse rotate certificate-authorities`";
+/// How often rotations are checked. Instances are polled only while a rotation is in progress.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long before its expiry a CA is reported as due. An operator must start the rotation, and
+/// external clients need weeks to trust the new CA.
+const DUE_BEFORE_EXPIRY: Duration = Duration::from_secs(90 * 24 * 3600);
+/// The status message for a CA that is due.
+const ROTATION_NEEDED: &str = "CAs are not rotated automatically: increase certificateAuthority.rotation.certificateAuthorities, or run `pilothouse rotate certificate-authorities`";
 
-/// How shared keys and CAs are rotated.
+/// Settings for the rotation of shared keys and CAs.
 #[derive(Debug, Clone)]
 pub struct RotationSettings {
-    /// What the command line asks for.
-    pub wanted: WantedKeys,
-    /// How long a new service-account key is known before anybody signs with it: for those outside who check tokens by a copy
-    /// of the public keys.
+    /// The key numbers from the command line.
+    pub desired: DesiredKeys,
+    /// How long a new service account key is published before it signs. This gives external
+    /// verifiers time to refresh their copy of the public keys.
     pub token_notice: Duration,
-    /// How long an old service-account key is trusted after nobody signs with it any more: as long as a token may live.
+    /// How long an old service account key stays trusted after it stops signing. Must cover the
+    /// longest token lifetime.
     pub token_overlap: Duration,
-    /// How long a new CA is trusted before it signs, and an old one after nobody of ours shows its leaves any more: for
-    /// clients outside.
+    /// How long a new CA is trusted before it signs, and how long an old CA stays trusted after the
+    /// control plane stops using its certificates. This gives external clients time to update.
     pub authority_overlap: Duration,
 }
 
-/// Where a rotation takes place.
-pub(crate) trait RotationPlace {
-    /// From a set that is stored until the next one may be.
+/// A rotation stage cannot be stored.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StoreError {
+    #[error("another replica updated the Secret first")]
+    Conflict,
+    #[error("Secret {0} does not exist")]
+    SecretMissing(String),
+    #[error("{}", .0.summary())]
+    Api(#[from] ManagementError),
+    #[error(transparent)]
+    File(#[from] FileError),
+}
+
+/// Storage and instance discovery for rotations. A `String` error is a status line: it completes
+/// the phrase "waiting for" on `/statusz`.
+pub(crate) trait RotationBackend {
+    /// Minimum time between two stored stages, so that all replicas can read the first.
     const SETTLE: Duration;
 
-    /// What is asked for beside the command line.
-    fn wanted(&self) -> Result<WantedKeys, String>;
+    /// The key numbers that are requested in addition to those on the command line.
+    fn desired(&self) -> Result<DesiredKeys, String>;
 
-    /// Every instance that exists and is concerned; who is not, too, if that is simpler.
-    async fn instances(&self, what: Rotated) -> Result<Vec<Sighted>, String>;
+    /// Polls all instances that the rotation affects. The result may include other instances.
+    async fn instances(&self, target: RotationTarget) -> Result<Vec<InstanceStatus>, String>;
 
-    /// Puts `after` in the place of `before`, at once; an error leaves either.
-    async fn store(&self, kept: Kept, before: &StoredKeys, after: &StoredKeys) -> Result<(), String>;
+    /// Atomically replaces `before` with `after`. After an error, either version may be stored.
+    async fn store(&self, id: KeySetId, before: &StoredKeys, after: &StoredKeys) -> Result<(), StoreError>;
 
-    /// Tells everybody numbers and bundles; called again and again with the same.
+    /// Publishes the generations and trust bundles. Called repeatedly, so it must be idempotent.
     fn publish(&self, keys: &AuthorityKeys, generations: &PublishedGenerations);
 }
 
-/// All rotations of one control plane.
+/// Runs all rotations of one control plane.
 pub(crate) struct Rotations<P> {
     keys: Rc<AuthorityKeys>,
-    place: P,
+    backend: P,
     settings: RotationSettings,
-    board: StatusBoard,
-    /// What the board says while nothing is under way.
-    at_rest: String,
-    told: RefCell<BTreeMap<Rotated, String>>,
-    began: Instant,
-    standings: RefCell<Standings>,
-    clock: RefCell<ToldClock>,
+    registry: StatusRegistry,
+    /// The status reason while no rotation is in progress.
+    idle_reason: String,
+    last_logged: RefCell<BTreeMap<RotationTarget, String>>,
+    started: Instant,
+    timers: RefCell<StageTimers>,
+    clock: RefCell<DisplayClock>,
 }
 
-impl<P: RotationPlace> Rotations<P> {
+impl<P: RotationBackend> Rotations<P> {
     pub(crate) fn new(
         keys: Rc<AuthorityKeys>,
-        place: P,
+        backend: P,
         settings: RotationSettings,
-        board: StatusBoard,
-        at_rest: String,
+        registry: StatusRegistry,
+        idle_reason: String,
     ) -> Self {
         Self {
             keys,
-            place,
+            backend,
             settings,
-            board,
-            at_rest,
-            told: RefCell::default(),
-            began: Instant::now(),
-            standings: RefCell::default(),
+            registry,
+            idle_reason,
+            last_logged: RefCell::default(),
+            started: Instant::now(),
+            timers: RefCell::default(),
             clock: RefCell::default(),
         }
     }
 
-    /// Rotates whatever is to be rotated, for ever. Dropping it is safe at any time: what is stored says how to go on.
-    pub(crate) async fn carry_out(&self) -> Infallible {
+    /// Runs rotations forever. Safe to drop at any time, because all progress is stored.
+    pub(crate) async fn run(&self) -> Infallible {
         loop {
-            let wanted = self.place.wanted().map(|wanted| wanted.or(self.settings.wanted));
-            for what in Rotated::ALL {
+            let desired = self.backend.desired().map(|desired| desired.or(self.settings.desired));
+            for target in RotationTarget::ALL {
                 let now = self.moment();
-                let Some(position) = self.position(what, now) else { continue };
-                let (number, waits_for) = match &wanted {
-                    Ok(wanted) => {
-                        let number = wanted.of(what);
-                        (number, self.advance(what, &position, number, now).await)
+                let Some(position) = self.position(target, now) else { continue };
+                let (number, waiting_for) = match &desired {
+                    Ok(desired) => {
+                        let number = desired.of(target);
+                        (number, self.advance(target, &position, number, now).await)
                     }
-                    Err(why) => (0, Some(why.clone())),
+                    Err(reason) => (0, Some(reason.clone())),
                 };
-                self.tell(what, number, waits_for);
+                self.report(target, number, waiting_for);
             }
-            self.tell_ends(OffsetDateTime::now_utc());
-            self.place.publish(&self.keys, &self.published());
-            tokio::time::sleep(LOOK_EVERY).await;
+            self.report_expiry(OffsetDateTime::now_utc());
+            self.backend.publish(&self.keys, &self.published());
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
     fn moment(&self) -> Moment {
-        Moment { steady: self.began.elapsed(), wall: OffsetDateTime::now_utc() }
+        Moment { monotonic: self.started.elapsed(), wall: OffsetDateTime::now_utc() }
     }
 
-    /// Where the least advanced of those that are replaced together stands.
-    fn position(&self, what: Rotated, now: Moment) -> Option<Position> {
-        let patience = self.patience(what);
-        let mut standings = self.standings.borrow_mut();
+    /// The position of the least advanced key set of a target.
+    fn position(&self, target: RotationTarget, now: Moment) -> Option<Position> {
+        let wait_times = self.wait_times(target);
+        let mut timers = self.timers.borrow_mut();
         let mut positions: Vec<Position> = Vec::new();
-        for kept in Kept::of(what) {
-            let Some(stored) = self.keys.stored(*kept).map(|stored| stored.standing()) else { continue };
-            let stood = standings.look(*kept, &stored, patience.at(stored.position.stage), now);
-            positions.push(Position { stood, ..stored.position });
+        for id in KeySetId::of(target) {
+            let Some(stored) = self.keys.stored(*id).map(|stored| stored.stored_position()) else { continue };
+            let elapsed = timers.elapsed(*id, &stored, wait_times.at(stored.position.stage), now);
+            positions.push(Position { elapsed, ..stored.position });
         }
         positions.sort_by_key(|position| (position.key, position.stage));
         let first = *positions.first()?;
-        // Those that stand there came one after the other; one that is ahead came later still, and is not waited for.
+        // Key sets enter a stage one after another, so use the shortest elapsed time. Key sets that
+        // are already in a later stage are ignored.
         let there = positions.iter().filter(|it| (it.key, it.stage) == (first.key, first.stage));
-        Some(Position { stood: there.filter_map(|position| position.stood).min(), ..first })
+        Some(Position { elapsed: there.filter_map(|position| position.elapsed).min(), ..first })
     }
 
-    /// One step of one rotation, which stood there `now`; gives what it waits for.
-    async fn advance(&self, what: Rotated, position: &Position, wanted: u64, now: Moment) -> Option<String> {
-        // Nobody is asked for nothing.
-        if position.rests(wanted) {
+    /// Takes one step of a rotation. Returns what the rotation is waiting for.
+    async fn advance(
+        &self,
+        target: RotationTarget,
+        position: &Position,
+        desired: u64,
+        now: Moment,
+    ) -> Option<String> {
+        // Do not poll instances unless a rotation is in progress.
+        if position.is_idle(desired) {
             return None;
         }
-        let sighted = match self.place.instances(what).await {
-            Ok(sighted) => sighted,
-            Err(why) => return Some(format!("the list of instances: {why}")),
+        let statuses = match self.backend.instances(target).await {
+            Ok(statuses) => statuses,
+            Err(reason) => return Some(format!("the list of instances: {reason}")),
         };
-        let holders: Vec<Holder> = sighted
+        let confirmations: Vec<Confirmation> = statuses
             .iter()
-            .map(|sighted| Holder {
-                name: sighted.name.clone(),
-                component: sighted.component,
-                confirmed: match what {
-                    Rotated::ServiceAccount => {
-                        sighted.has_keys(SharedKeySet::ServiceAccount, position.generation)
+            .map(|statuses| Confirmation {
+                name: statuses.name.clone(),
+                component: statuses.component,
+                confirmed: match target {
+                    RotationTarget::ServiceAccount => {
+                        statuses.has_keys(SharedKeySet::ServiceAccount, position.generation)
                     }
-                    Rotated::Encryption => sighted.has_keys(SharedKeySet::Encryption, position.generation),
-                    Rotated::CertificateAuthorities => sighted.has_authorities(&self.keys),
+                    RotationTarget::Encryption => {
+                        statuses.has_keys(SharedKeySet::Encryption, position.generation)
+                    }
+                    RotationTarget::CertificateAuthorities => statuses.has_authorities(&self.keys),
                 },
             })
             .collect();
-        let rewritten = sighted.iter().filter_map(Sighted::rewritten).max();
-        let patience = self.patience(what);
-        let hidden = is_hidden(what, position, &holders, patience);
-        for kept in Kept::of(what) {
-            self.standings.borrow_mut().stands_still(*kept, hidden, self.moment());
+        let rewritten = statuses.iter().filter_map(InstanceStatus::rewritten).max();
+        let wait_times = self.wait_times(target);
+        let hidden = is_hidden(target, position, &confirmations, wait_times);
+        for id in KeySetId::of(target) {
+            self.timers.borrow_mut().set_paused(*id, hidden, self.moment());
         }
-        let stage = match step(what, position, wanted, &holders, rewritten, self.as_told(now), patience) {
-            Step::Rest => return None,
-            Step::Wait(whom) => {
-                self.store_count(what, position).await;
-                return Some(whom);
+        let stage = match step(
+            target,
+            position,
+            desired,
+            &confirmations,
+            rewritten,
+            self.display_time(now),
+            wait_times,
+        ) {
+            Step::Idle => return None,
+            Step::Wait(awaited) => {
+                self.store_checkpoint(target, position).await;
+                return Some(awaited);
             }
             Step::Enter(stage) => stage,
         };
         let now = OffsetDateTime::now_utc();
-        for kept in Kept::of(what) {
-            if let Err(why) = self.enter(*kept, position, stage, now).await {
-                return Some(why);
+        for id in KeySetId::of(target) {
+            if let Err(reason) = self.enter(*id, position, stage, now).await {
+                return Some(reason);
             }
         }
         None
     }
 
-    /// A moment as it is told to people.
-    fn as_told(&self, moment: Moment) -> OffsetDateTime {
+    /// Converts a moment to the wall-clock time for status messages.
+    fn display_time(&self, moment: Moment) -> OffsetDateTime {
         let (now, jump) = self.clock.borrow_mut().now(moment);
         if let Some(by) = jump {
-            tracing::warn!(%by, "this machine's clock was set, or it slept: a rotation counts the time that was seen to pass");
+            tracing::warn!(%by, "the system clock jumped or the machine was suspended; rotations count only observed time");
         }
         now
     }
 
-    /// Stores now and then how long a stage has stood, for whoever goes on after this process.
-    async fn store_count(&self, what: Rotated, position: &Position) {
-        let Some(stood) = position.stood else { return };
-        let wait = self.patience(what).at(position.stage);
-        for kept in Kept::of(what) {
-            let Some(before) = self.keys.stored(*kept) else { continue };
+    /// Periodically stores the time elapsed in a stage, so that a restart does not reset the wait.
+    async fn store_checkpoint(&self, target: RotationTarget, position: &Position) {
+        let Some(elapsed) = position.elapsed else { return };
+        let wait = self.wait_times(target).at(position.stage);
+        for id in KeySetId::of(target) {
+            let Some(before) = self.keys.stored(*id) else { continue };
             let stored = before.position();
-            let counted = stored.stood.unwrap_or_default();
-            if (stored.key, stored.stage) != (position.key, position.stage) || !is_news(stood, counted, wait)
+            let checkpoint = stored.elapsed.unwrap_or_default();
+            if (stored.key, stored.stage) != (position.key, position.stage)
+                || !is_checkpoint_due(elapsed, checkpoint, wait)
             {
                 continue;
             }
             let now = OffsetDateTime::now_utc();
-            let Some(after) = before.counted(*kept, self.keys.founding(), stood, now) else { continue };
-            let stored = match self.place.store(*kept, &before, &after).await {
-                Ok(()) => self.keys.adopt(*kept, after).map_err(|error| format!("{error:?}")),
-                // What another replica has counted is read like its stages.
-                Err(why) => Err(why),
+            let Some(after) = before.with_checkpoint(*id, self.keys.manifest_hash(), elapsed, now) else {
+                continue;
             };
-            if let Err(why) = stored {
-                tracing::debug!(%kept, why, "how long its rotation has waited is not stored; tried again");
+            let stored = match self.backend.store(*id, &before, &after).await {
+                Ok(()) => self.keys.adopt(*id, after).map_err(|error| error.to_string()),
+                // After a conflict, the next refresh reads the other replica's elapsed time.
+                Err(error) => Err(error.to_string()),
+            };
+            if let Err(reason) = stored {
+                tracing::debug!(%id, error = reason, "cannot store the elapsed time of the rotation; retrying");
             }
         }
     }
 
-    /// Stores one of those that are replaced together, unless it is ahead: an earlier try, or another replica, ended there.
+    /// Stores the next stage of one key set, unless an earlier attempt or another replica already
+    /// did.
     async fn enter(
         &self,
-        kept: Kept,
+        id: KeySetId,
         position: &Position,
         stage: Stage,
         now: OffsetDateTime,
     ) -> Result<(), String> {
-        let Some(before) = self.keys.stored(kept) else { return Ok(()) };
+        let Some(before) = self.keys.stored(id) else { return Ok(()) };
         if (before.position().key, before.position().stage) != (position.key, position.stage) {
             return Ok(());
         }
-        let after =
-            changed(kept, &before, stage, self.keys.founding(), now).map_err(|error| error_chain(&error))?;
-        let stored = self.place.store(kept, &before, &after).await;
-        stored.map_err(|why| format!("the {kept} to be stored: {why}"))?;
-        self.keys.adopt(kept, after).map_err(|error| format!("the {kept} to be usable: {error:?}"))?;
-        // At once: whoever looks after what is published would take it for somebody's edit.
-        self.place.publish(&self.keys, &self.published());
+        let after = next_stage(id, &before, stage, self.keys.manifest_hash(), now)
+            .map_err(|error| error_chain(&error))?;
+        let stored = self.backend.store(id, &before, &after).await;
+        stored.map_err(|reason| format!("the {id} to be stored: {reason}"))?;
+        self.keys.adopt(id, after).map_err(|error| format!("the {id} to be usable: {error}"))?;
+        // Publish immediately. Otherwise the reconciler would log the difference as a manual edit.
+        self.backend.publish(&self.keys, &self.published());
         Ok(())
     }
 
-    fn patience(&self, what: Rotated) -> Patience {
-        let (known, overlap) = match what {
-            Rotated::ServiceAccount => (self.settings.token_notice, self.settings.token_overlap),
-            // A request may seal an object with the key that was the first of the list when it began.
-            Rotated::Encryption => (Duration::ZERO, REQUEST_TIMEOUT),
-            Rotated::CertificateAuthorities => {
+    fn wait_times(&self, target: RotationTarget) -> WaitTimes {
+        let (notice, overlap) = match target {
+            RotationTarget::ServiceAccount => (self.settings.token_notice, self.settings.token_overlap),
+            // A request may encrypt with the key that was first in the list when the request began.
+            RotationTarget::Encryption => (Duration::ZERO, REQUEST_TIMEOUT),
+            RotationTarget::CertificateAuthorities => {
                 (self.settings.authority_overlap, self.settings.authority_overlap)
             }
         };
-        Patience { settle: P::SETTLE, known, overlap }
+        WaitTimes { settle: P::SETTLE, notice, overlap }
     }
 
-    /// What everybody is told.
+    /// The generations and signers to publish.
     pub(crate) fn published(&self) -> PublishedGenerations {
-        let generation = |kept| self.keys.stored(kept).map(|stored| stored.position().generation);
-        let kept = Kept::ALL.iter().map(|kept| (kept.published_name(), *kept));
+        let generation = |id| self.keys.stored(id).map(|stored| stored.position().generation);
+        let id = KeySetId::ALL.iter().map(|id| (id.published_name(), *id));
         let cluster_signing = SharedKeySet::ClusterSigning.name().to_owned();
-        let cluster_signing = std::iter::once((cluster_signing, Kept::Authority(Authority::Cluster)));
-        let patience = self.patience(Rotated::Encryption);
+        let cluster_signing = std::iter::once((cluster_signing, KeySetId::Authority(Authority::Cluster)));
+        let wait_times = self.wait_times(RotationTarget::Encryption);
         PublishedGenerations {
-            key_sets: kept
+            key_sets: id
                 .chain(cluster_signing)
-                .filter_map(|(name, kept)| Some((name, generation(kept)?)))
+                .filter_map(|(name, id)| Some((name, generation(id)?)))
                 .collect(),
             signers: Authority::ALL
                 .into_iter()
                 .filter_map(|it| Some((it.name().to_owned(), self.keys.authority(it)?.fingerprint.clone())))
                 .collect(),
             rewrite_stored: self
-                .position(Rotated::Encryption, self.moment())
-                .and_then(|position| position.asks_to_rewrite(patience)),
+                .position(RotationTarget::Encryption, self.moment())
+                .and_then(|position| position.rewrite_generation(wait_times)),
         }
     }
 
-    /// Each CA that signs, beside the leaves: nothing replaces one unasked.
-    fn tell_ends(&self, now: OffsetDateTime) {
+    /// Reports the expiry of each signing CA on `/statusz`, because CAs are not rotated
+    /// automatically.
+    fn report_expiry(&self, now: OffsetDateTime) {
         for authority in Authority::ALL {
             let Some(signing) = self.keys.authority(authority) else { continue };
-            let renew_at = signing.not_after - DUE_BEFORE_ITS_END;
-            self.board.certificate(CertificateStatus {
+            let renew_at = signing.not_after - DUE_BEFORE_EXPIRY;
+            self.registry.certificate(CertificateStatus {
                 profile: PublishedGenerations::of_authority(authority),
                 not_before: signing.not_before,
                 not_after: signing.not_after,
                 renew_at,
-                reload: ReloadBehaviour::NeedsRestart,
-                last_failure: (now >= renew_at).then(|| NOBODY_ASKED.to_owned()),
+                reload: ReloadBehavior::NeedsRestart,
+                last_failure: (now >= renew_at).then(|| ROTATION_NEEDED.to_owned()),
             });
         }
     }
 
-    /// On the board always, in the log when it is news.
-    fn tell(&self, what: Rotated, wanted: u64, waits_for: Option<String>) {
-        let Some(position) = self.position(what, self.moment()) else { return };
-        let under_way = waits_for.is_some() || !position.rests(wanted);
-        let stage = position.told(what);
-        let line = match &waits_for {
-            Some(whom) => format!("{}: {stage}; waits for {whom}", what.all_of_them()),
-            None => format!("{}: {stage}", what.all_of_them()),
+    /// Reports a rotation's progress on `/statusz`, and logs it when it changes.
+    fn report(&self, target: RotationTarget, desired: u64, waiting_for: Option<String>) {
+        let Some(position) = self.position(target, self.moment()) else { return };
+        let in_progress = waiting_for.is_some() || !position.is_idle(desired);
+        let stage = position.describe(target);
+        let line = match &waiting_for {
+            Some(awaited) => format!("{}: {stage}; waiting for {awaited}", target.plural()),
+            None => format!("{}: {stage}", target.plural()),
         };
-        self.board.rotation(RotationStatus {
-            key_set: what.name().to_owned(),
+        self.registry.rotation(RotationStatus {
+            key_set: target.name().to_owned(),
             key: position.in_use(),
             generation: position.generation,
-            under_way,
+            in_progress,
             stage,
-            waits_for,
+            waiting_for,
         });
-        let mut told = self.told.borrow_mut();
-        if told.get(&what) == Some(&line) {
+        let mut last_logged = self.last_logged.borrow_mut();
+        if last_logged.get(&target) == Some(&line) {
             return;
         }
-        let first = told.insert(what, line.clone()).is_none();
-        if !first || under_way {
+        let first = last_logged.insert(target, line.clone()).is_none();
+        if !first || in_progress {
             tracing::info!(generation = position.generation, "{line}");
         }
-        let under_way: Vec<String> = (self.board.document().rotations.into_iter())
-            .filter(|rotation| rotation.under_way)
+        let in_progress: Vec<String> = (self.registry.document().rotations.into_iter())
+            .filter(|rotation| rotation.in_progress)
             .map(|rotation| rotation.key_set)
             .collect();
-        let rotations = told.iter().filter(|(what, _)| under_way.iter().any(|name| name == what.name()));
+        let rotations =
+            last_logged.iter().filter(|(target, _)| in_progress.iter().any(|name| name == target.name()));
         let rotations = rotations.map(|(_, line)| line.as_str());
-        let reason = std::iter::once(self.at_rest.as_str()).chain(rotations).collect::<Vec<_>>().join("; ");
-        // A replica that ends says so, and nothing else.
-        if self.board.document().state == State::Running {
-            self.board.reason(&reason);
+        let reason =
+            std::iter::once(self.idle_reason.as_str()).chain(rotations).collect::<Vec<_>>().join("; ");
+        // Do not overwrite the reason of a replica that is shutting down.
+        if self.registry.document().state == State::Running {
+            self.registry.reason(&reason);
         }
     }
 }

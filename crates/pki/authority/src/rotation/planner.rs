@@ -1,82 +1,84 @@
-//! What a rotation of shared keys or CAs does next: from where it stands, who is there and what each has in use. Pure.
-//! Refuses to go on while anybody who could still use or meet the older key has not confirmed the present set.
+//! Decides the next step of a rotation from its stage and from what each instance uses. No I/O.
+//!
+//! A rotation advances only after every affected instance has confirmed the current generation.
 
 use std::time::Duration;
 
 use base_names::Component;
-use pki_certificates::{Rotated, SharedKeySet, may_have_keys};
+use pki_certificates::{RotationTarget, SharedKeySet, may_request_keys};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
-/// Names that a sentence lists before it only counts.
-const NAMED: usize = 3;
+/// How many instances a status message names before it only counts the rest.
+const MAX_NAMED: usize = 3;
 
-/// Where a rotation stands. "Key" is also a CA, whose rotation alone ends with [`Stage::Dropped`].
+/// The stage of a rotation. "Key" also means a CA here. Only CAs have [`Stage::Dropped`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Stage {
-    /// One key, and nothing under way.
+    /// There is one key, and no rotation is in progress.
     Settled,
-    /// The next key is trusted; the present one is in use.
+    /// The new key is trusted, and the old key is in use.
     Introduced,
-    /// The next key is in use; the old one is still trusted.
+    /// The new key is in use, and the old key is still trusted.
     Used,
-    /// Nobody uses the old key any more; what was made with it runs out, or is written anew.
+    /// No instance uses the old key. Its tokens and certificates expire, or its data is
+    /// re-encrypted.
     Retiring,
-    /// The old CA is in no bundle any more; who trusts it still has not read the present one yet.
+    /// The old CA is removed from the bundle, but some instances may not have reloaded it yet.
     Dropped,
 }
 
-/// Where the rotation of a set stands, and for how long. A founding has no beginning.
+/// The progress of a key set's rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position {
-    /// The number of the key that was in use when the rotation began, from 1.
+    /// The number of the key that was in use when the rotation began, starting at 1.
     pub(crate) key: u64,
     pub(crate) stage: Stage,
-    /// Time that was seen to pass, whatever the machine's clock says of it.
-    pub(crate) stood: Option<Duration>,
-    /// What is handed out.
+    /// Observed time in this stage, independent of the wall clock. `None` for the initial keys.
+    pub(crate) elapsed: Option<Duration>,
+    /// The generation that is served.
     pub(crate) generation: u64,
 }
 
-/// An instance that exists, and whether it has in use what is handed out.
+/// An instance, and whether it uses the current generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Holder {
+pub(crate) struct Confirmation {
     pub(crate) name: String,
     pub(crate) component: Component,
-    /// If not: what it has in use instead, for people.
+    /// The error describes what the instance uses instead, for the status message.
     pub(crate) confirmed: Result<(), String>,
 }
 
-/// How long a rotation rests at least.
+/// The minimum waits of a rotation.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Patience {
-    /// From a set that is stored until the next: longer than another replica may hand out what it read before.
+pub(crate) struct WaitTimes {
+    /// Time between two stages. Longer than another replica may serve the previous stage.
     pub(crate) settle: Duration,
-    /// From a key that is made known until it is used: for those outside who must know it and are not asked.
-    pub(crate) known: Duration,
-    /// Longest life of what was made with the old key: of a token; of a request that seals an object.
+    /// Time between publishing a key and using it, for external clients that cannot confirm it.
+    pub(crate) notice: Duration,
+    /// Time until the old key is unused: the longest lifetime of a token or of a write request.
     pub(crate) overlap: Duration,
 }
 
-/// What to do about a set.
+/// The planner's decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// The wanted key is in use alone.
-    Rest,
-    /// Somebody or something is waited for.
+    /// The desired key is the only key in use.
+    Idle,
+    /// Wait. The text completes the phrase "waiting for".
     Wait(String),
-    /// Store the set of that stage.
+    /// Store the keys of this stage.
     Enter(Stage),
 }
 
 impl Position {
-    /// Whether nothing is to be done, without a look at anybody.
-    pub(crate) fn rests(&self, wanted: u64) -> bool {
-        self.stage == Stage::Settled && wanted <= self.key
+    /// Whether no rotation is in progress or requested.
+    pub(crate) fn is_idle(&self, desired: u64) -> bool {
+        self.stage == Stage::Settled && desired <= self.key
     }
 
-    /// The number of the key that signs or writes.
+    /// The number of the key that signs or encrypts.
     pub(crate) fn in_use(&self) -> u64 {
         match self.stage {
             Stage::Settled | Stage::Introduced => self.key,
@@ -84,152 +86,159 @@ impl Position {
         }
     }
 
-    /// The generation with which every stored object must be written before the old key goes; none while that is not so.
-    pub(crate) fn asks_to_rewrite(&self, patience: Patience) -> Option<u64> {
-        let due = self.stage == Stage::Retiring && self.left(patience.overlap).is_none();
+    /// The generation with which all stored objects must be re-encrypted, once that is due.
+    pub(crate) fn rewrite_generation(&self, wait_times: WaitTimes) -> Option<u64> {
+        let due = self.stage == Stage::Retiring && self.remaining(wait_times.overlap).is_none();
         due.then_some(self.generation)
     }
 
-    /// What is left of a wait at this stage; none when it is over.
-    fn left(&self, wait: Duration) -> Option<Duration> {
-        wait.checked_sub(self.stood?).filter(|left| !left.is_zero())
+    /// The remainder of a wait in this stage, or `None` if the wait is over.
+    fn remaining(&self, wait: Duration) -> Option<Duration> {
+        wait.checked_sub(self.elapsed?).filter(|left| !left.is_zero())
     }
 }
 
-impl Patience {
-    /// How long a stage lasts at least, however fast everybody confirms.
+impl WaitTimes {
+    /// The minimum duration of a stage, even if all instances confirm immediately.
     pub(crate) fn at(&self, stage: Stage) -> Duration {
         match stage {
-            Stage::Introduced => self.known,
+            Stage::Introduced => self.notice,
             Stage::Retiring => self.overlap,
             Stage::Settled | Stage::Used | Stage::Dropped => Duration::ZERO,
         }
     }
 }
 
-/// What to do next. `rewritten` is the highest generation with which all stored objects are said to be written; `now` is told to
-/// people and decides nothing.
+/// Decides the next step.
+///
+/// `rewritten` is the highest generation with which all stored objects have been re-encrypted.
+/// `now` appears in status messages and does not affect the decision.
 pub(crate) fn step(
-    what: Rotated,
+    target: RotationTarget,
     position: &Position,
-    wanted: u64,
-    holders: &[Holder],
+    desired: u64,
+    confirmations: &[Confirmation],
     rewritten: Option<u64>,
     now: OffsetDateTime,
-    patience: Patience,
+    wait_times: WaitTimes,
 ) -> Step {
-    if position.rests(wanted) {
-        return Step::Rest;
+    if position.is_idle(desired) {
+        return Step::Idle;
     }
-    if let Some(left) = position.left(patience.settle) {
-        return Step::Wait(format!("other replicas to read what was stored, {}", until(now + left)));
+    if let Some(left) = position.remaining(wait_times.settle) {
+        return Step::Wait(format!("other replicas to read the new stage, {}", until(now + left)));
     }
     match position.stage {
         Stage::Settled => Step::Enter(Stage::Introduced),
-        Stage::Introduced => confirmed(what, position, holders).unwrap_or_else(|| {
-            // Those of ours first: whom an operator must look after he should hear of at once.
-            match position.left(patience.known) {
-                Some(left) => Step::Wait(format!("{}, {}", outsiders(what), until(now + left))),
+        Stage::Introduced => confirmed(target, position, confirmations).unwrap_or_else(|| {
+            // Check instances before the timer, so that an operator learns of a stuck instance at
+            // once.
+            match position.remaining(wait_times.notice) {
+                Some(left) => Step::Wait(format!("{}, {}", notice_reason(target), until(now + left))),
                 None => Step::Enter(Stage::Used),
             }
         }),
-        Stage::Used => confirmed(what, position, holders).unwrap_or(Step::Enter(Stage::Retiring)),
-        Stage::Retiring => retire(what, position, holders, rewritten, now, patience),
-        Stage::Dropped => confirmed(what, position, holders).unwrap_or(Step::Enter(Stage::Settled)),
+        Stage::Used => confirmed(target, position, confirmations).unwrap_or(Step::Enter(Stage::Retiring)),
+        Stage::Retiring => retire(target, position, confirmations, rewritten, now, wait_times),
+        Stage::Dropped => confirmed(target, position, confirmations).unwrap_or(Step::Enter(Stage::Settled)),
     }
 }
 
-/// Whether those outside have no way yet to know what is made known: API servers show the next key only once they have taken it up.
-/// Bundles with the next CA are there at once.
-pub(crate) fn is_hidden(what: Rotated, position: &Position, holders: &[Holder], patience: Patience) -> bool {
-    what == Rotated::ServiceAccount
+/// Whether external clients cannot see the new key yet. API servers serve a new service account key
+/// only after loading it, while a new CA appears in the bundles immediately.
+pub(crate) fn is_hidden(
+    target: RotationTarget,
+    position: &Position,
+    confirmations: &[Confirmation],
+    wait_times: WaitTimes,
+) -> bool {
+    target == RotationTarget::ServiceAccount
         && position.stage == Stage::Introduced
-        && position.left(patience.settle).is_none()
-        && confirmed(what, position, holders).is_some()
+        && position.remaining(wait_times.settle).is_none()
+        && confirmed(target, position, confirmations).is_some()
 }
 
-/// Who must know what is made known, and is not asked.
-fn outsiders(what: Rotated) -> &'static str {
-    match what {
-        Rotated::ServiceAccount => "copies of /openid/v1/jwks outside to hold the next key",
-        Rotated::Encryption => "everybody to know the next key",
-        Rotated::CertificateAuthorities => "clients outside to trust the next CA",
+/// What external clients need the notice period for.
+fn notice_reason(target: RotationTarget) -> &'static str {
+    match target {
+        RotationTarget::ServiceAccount => "external verifiers to fetch the new key from /openid/v1/jwks",
+        RotationTarget::Encryption => "all instances to load the new key",
+        RotationTarget::CertificateAuthorities => "external clients to trust the new CA",
     }
 }
 
 fn retire(
-    what: Rotated,
+    target: RotationTarget,
     position: &Position,
-    holders: &[Holder],
+    confirmations: &[Confirmation],
     rewritten: Option<u64>,
     now: OffsetDateTime,
-    patience: Patience,
+    wait_times: WaitTimes,
 ) -> Step {
-    if let Some(left) = position.left(patience.overlap) {
-        let whom = match what {
-            Rotated::ServiceAccount => "tokens of the old key to run out",
-            Rotated::Encryption => "requests that may still write with the old key",
-            Rotated::CertificateAuthorities => "certificates of the old CA outside to be replaced",
+    if let Some(left) = position.remaining(wait_times.overlap) {
+        let awaited = match target {
+            RotationTarget::ServiceAccount => "tokens signed with the old key to expire",
+            RotationTarget::Encryption => "requests that may still write with the old key",
+            RotationTarget::CertificateAuthorities => "external certificates from the old CA to be replaced",
         };
-        return Step::Wait(format!("{whom}, {}", until(now + left)));
+        return Step::Wait(format!("{awaited}, {}", until(now + left)));
     }
-    if what == Rotated::Encryption && rewritten.is_none_or(|written| written < position.generation) {
-        return Step::Wait("cluster-bootstrap to write every Secret anew".to_owned());
+    if target == RotationTarget::Encryption && rewritten.is_none_or(|written| written < position.generation) {
+        return Step::Wait("cluster-bootstrap to re-encrypt all Secrets".to_owned());
     }
-    let next = match what {
-        Rotated::CertificateAuthorities => Stage::Dropped,
-        Rotated::ServiceAccount | Rotated::Encryption => Stage::Settled,
+    let next = match target {
+        RotationTarget::CertificateAuthorities => Stage::Dropped,
+        RotationTarget::ServiceAccount | RotationTarget::Encryption => Stage::Settled,
     };
-    // Who came meanwhile with what an earlier life left would be met by a set that no longer has his key.
-    confirmed(what, position, holders).unwrap_or(Step::Enter(next))
+    // Confirm again: an instance may have restarted with old keys from its previous run.
+    confirmed(target, position, confirmations).unwrap_or(Step::Enter(next))
 }
 
-/// Whole seconds: nothing else is worth a line in the log.
+/// Formats a deadline in whole seconds, so that the message is stable and logged only once.
 fn until(end: OffsetDateTime) -> String {
     format!("until {}", end.replace_nanosecond(0).unwrap_or(end))
 }
 
-/// The wait for who has not confirmed what is handed out; none when everybody has.
-fn confirmed(what: Rotated, position: &Position, holders: &[Holder]) -> Option<Step> {
-    let concerned = || holders.iter().filter(|holder| concerns(what, holder.component));
-    // An empty list is more likely a mistake in looking than a control plane without API servers.
-    if !concerned().any(|holder| holder.component == Component::KubeApiserver) {
-        return Some(Step::Wait("an API server to be there".to_owned()));
+/// Returns a wait for the instances that have not confirmed the current generation, if any.
+fn confirmed(target: RotationTarget, position: &Position, confirmations: &[Confirmation]) -> Option<Step> {
+    let affected = || confirmations.iter().filter(|instance| affects(target, instance.component));
+    // An empty list is more likely a discovery problem than a control plane without API servers.
+    if !affected().any(|instance| instance.component == Component::KubeApiserver) {
+        return Some(Step::Wait("an API server to exist".to_owned()));
     }
-    let late: Vec<String> = concerned()
-        .filter_map(|holder| Some(format!("{} ({})", holder.name, holder.confirmed.as_ref().err()?)))
+    let late: Vec<String> = affected()
+        .filter_map(|instance| Some(format!("{} ({})", instance.name, instance.confirmed.as_ref().err()?)))
         .collect();
     let awaited = match late.len() {
         0 => return None,
-        count if count <= NAMED => late.join(", "),
-        count => format!("{} and {} more", late[..NAMED].join(", "), count - NAMED),
+        count if count <= MAX_NAMED => late.join(", "),
+        count => format!("{} and {} more", late[..MAX_NAMED].join(", "), count - MAX_NAMED),
     };
-    Some(Step::Wait(format!("{awaited} to take up generation {}", position.generation)))
+    Some(Step::Wait(format!("{awaited} to load generation {}", position.generation)))
 }
 
-/// CAs concern everybody.
-fn concerns(what: Rotated, component: Component) -> bool {
-    match what {
-        Rotated::ServiceAccount => may_have_keys(component, SharedKeySet::ServiceAccount),
-        Rotated::Encryption => may_have_keys(component, SharedKeySet::Encryption),
-        Rotated::CertificateAuthorities => true,
+/// Whether a rotation affects a component. CA rotations affect all components.
+fn affects(target: RotationTarget, component: Component) -> bool {
+    match target {
+        RotationTarget::ServiceAccount => may_request_keys(component, SharedKeySet::ServiceAccount),
+        RotationTarget::Encryption => may_request_keys(component, SharedKeySet::Encryption),
+        RotationTarget::CertificateAuthorities => true,
     }
 }
 
 impl Position {
-    /// Where it stands, for people.
-    pub(crate) fn told(&self, what: Rotated) -> String {
-        let (old, new, one) = (self.key, self.key + 1, what.one());
+    /// Describes the stage for `/statusz`.
+    pub(crate) fn describe(&self, target: RotationTarget) -> String {
+        let (old, new, noun) = (self.key, self.key + 1, target.singular());
         match self.stage {
-            Stage::Settled => format!("{one} {old} is in use"),
-            Stage::Introduced => format!("{one} {new} is made known, {one} {old} is in use"),
-            Stage::Used => format!("{one} {new} is taken into use, {one} {old} is still trusted"),
-            Stage::Retiring => format!("{one} {new} is in use, {one} {old} is about to go"),
-            Stage::Dropped => format!("{one} {new} is in use, {one} {old} is dropped"),
+            Stage::Settled => format!("{noun} {old} is in use"),
+            Stage::Introduced => format!("{noun} {new} is published, {noun} {old} is in use"),
+            Stage::Used => format!("switching to {noun} {new}, {noun} {old} is still trusted"),
+            Stage::Retiring => format!("{noun} {new} is in use, {noun} {old} is being retired"),
+            Stage::Dropped => format!("{noun} {new} is in use, {noun} {old} is dropped"),
         }
     }
 }
 
 #[cfg(test)]
-#[path = "planner_properties.rs"]
 mod properties;

@@ -1,5 +1,4 @@
-//! A shared key set or CA as it is stored: what is handed out, where its rotation stands, and what belongs to nobody yet.
-//! Refuses one that was changed by hand, or that is another control plane's.
+//! The storage format of a CA or shared key set: its keys, rotation state and checksum.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,119 +8,129 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
 use super::planner::{Position, Stage};
-use super::standing::Stored;
-use crate::founding::json;
-use crate::kept::Kept;
+use super::stage_timer::StoredPosition;
+use crate::generate::json;
+use crate::key_set_id::KeySetId;
 
-/// A shared key set, or a CA (pair and bundle), as it is stored. As founded it has neither rotation nor seal: the manifest vouches for it.
+/// A stored CA or shared key set. The initial keys have neither rotation state nor a checksum,
+/// because the manifest covers them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredKeys {
-    /// What is handed out.
+    /// The keys that are served.
     #[serde(flatten)]
     pub(crate) keys: SharedKeys,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rotation: Option<Rotation>,
-    /// Vouches for the rest, in place of the manifest.
+    /// Covers the other fields once the manifest no longer applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) seal: Option<String>,
+    pub(crate) checksum: Option<String>,
 }
 
-/// Where the rotation of a set stands.
+/// The stored state of a rotation.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Rotation {
     pub(crate) key: u64,
     pub(crate) stage: Stage,
-    /// When the stage was entered, by the clock of whoever stored it.
+    /// When the stage was entered, by the writer's clock.
     #[serde(with = "time::serde::rfc3339")]
     pub(crate) since: OffsetDateTime,
-    /// What was seen to pass since; none was stored yet of a stage that is young.
+    /// The last checkpoint of the observed time in this stage, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) counted: Option<Counted>,
-    /// The private key that will sign, PEM; a CA's certificate for it is the last of the bundle. With nobody else before it does.
+    pub(crate) checkpoint: Option<Checkpoint>,
+    /// The next private key as PEM, which is not served until it signs. For a CA, its certificate
+    /// is the last in the bundle.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) next_signing_key: Option<String>,
 }
 
-/// How much of a wait was seen to pass.
+/// A checkpoint of the observed time in a stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Counted {
+pub(crate) struct Checkpoint {
     pub(crate) seconds: u64,
-    /// When that was stored, by the clock of whoever did it.
+    /// When the checkpoint was stored, by the writer's clock.
     #[serde(with = "time::serde::rfc3339")]
     pub(crate) at: OffsetDateTime,
 }
 
 impl StoredKeys {
-    /// File of a CA's bundle, once it was rotated.
+    /// The file with the trust bundle of a rotated CA.
     pub(crate) const BUNDLE: &str = "bundle.crt";
 
-    /// As it was founded.
-    pub(crate) fn founded(keys: SharedKeys) -> Self {
-        Self { keys, rotation: None, seal: None }
+    /// An initial key set.
+    pub(crate) fn initial(keys: SharedKeys) -> Self {
+        Self { keys, rotation: None, checksum: None }
     }
 
-    /// A CA as it was founded.
-    pub(crate) fn founded_authority(certificate: String, key: String) -> Self {
+    /// An initial CA.
+    pub(crate) fn initial_authority(certificate: String, key: String) -> Self {
         let files = [(SharedKeySet::CERTIFICATE, certificate), (SharedKeySet::CERTIFICATE_KEY, key)];
         let files = files.map(|(name, content)| (name.to_owned(), content)).into();
-        Self::founded(SharedKeys { generation: 1, files })
+        Self::initial(SharedKeys { generation: 1, files })
     }
 
-    /// The bundle of a CA; as founded it trusts what signs.
+    /// The trust bundle of a CA. For an initial CA, this is its own certificate.
     pub(crate) fn bundle(&self) -> String {
         let files = &self.keys.files;
         files.get(Self::BUNDLE).or_else(|| files.get(SharedKeySet::CERTIFICATE)).cloned().unwrap_or_default()
     }
 
-    /// The set of a later stage, sealed for the control plane whose manifest has that fingerprint.
-    pub(crate) fn sealed(kept: Kept, keys: SharedKeys, rotation: Rotation, founding: &str) -> Self {
-        let mut stored = Self { keys, rotation: Some(rotation), seal: None };
-        stored.seal = Some(stored.seal_for(kept, founding));
+    /// A rotated key set, with a checksum for the control plane that has this manifest hash.
+    pub(crate) fn with_checksum(
+        id: KeySetId,
+        keys: SharedKeys,
+        rotation: Rotation,
+        manifest_hash: &str,
+    ) -> Self {
+        let mut stored = Self { keys, rotation: Some(rotation), checksum: None };
+        stored.checksum = Some(stored.compute_checksum(id, manifest_hash));
         stored
     }
 
-    /// Whether the seal is ours; none when there is no seal.
-    pub(crate) fn is_sealed(&self, kept: Kept, founding: &str) -> Option<bool> {
-        self.seal.as_ref().map(|seal| self.rotation.is_some() && *seal == self.seal_for(kept, founding))
+    /// Whether the checksum is valid, or `None` if there is no checksum.
+    pub(crate) fn verify_checksum(&self, id: KeySetId, manifest_hash: &str) -> Option<bool> {
+        self.checksum
+            .as_ref()
+            .map(|checksum| self.rotation.is_some() && *checksum == self.compute_checksum(id, manifest_hash))
     }
 
-    /// Where it stands, and for how long as far as that is stored.
+    /// The position, with the elapsed time of the last checkpoint.
     pub(crate) fn position(&self) -> Position {
         let generation = self.keys.generation;
         match &self.rotation {
             Some(rotation) => {
-                let stood = Duration::from_secs(rotation.counted.map_or(0, |counted| counted.seconds));
-                Position { key: rotation.key, stage: rotation.stage, stood: Some(stood), generation }
+                let elapsed =
+                    Duration::from_secs(rotation.checkpoint.map_or(0, |checkpoint| checkpoint.seconds));
+                Position { key: rotation.key, stage: rotation.stage, elapsed: Some(elapsed), generation }
             }
-            None => Position { key: 1, stage: Stage::Settled, stood: None, generation },
+            None => Position { key: 1, stage: Stage::Settled, elapsed: None, generation },
         }
     }
 
-    /// The same, and when that was stored.
-    pub(crate) fn standing(&self) -> Stored {
-        let at = |rotation: &Rotation| rotation.counted.map_or(rotation.since, |counted| counted.at);
-        Stored { position: self.position(), at: self.rotation.as_ref().map(at) }
+    /// The position and when it was stored.
+    pub(crate) fn stored_position(&self) -> StoredPosition {
+        let at = |rotation: &Rotation| rotation.checkpoint.map_or(rotation.since, |checkpoint| checkpoint.at);
+        StoredPosition { position: self.position(), at: self.rotation.as_ref().map(at) }
     }
 
-    /// At the same stage, for so long; none as founded.
-    pub(crate) fn counted(
+    /// Returns a copy with a new checkpoint, or `None` for the initial keys.
+    pub(crate) fn with_checkpoint(
         &self,
-        kept: Kept,
-        founding: &str,
-        stood: Duration,
+        id: KeySetId,
+        manifest_hash: &str,
+        elapsed: Duration,
         now: OffsetDateTime,
     ) -> Option<Self> {
         let mut rotation = self.rotation.clone()?;
-        rotation.counted = Some(Counted { seconds: stood.as_secs(), at: now });
-        Some(Self::sealed(kept, self.keys.clone(), rotation, founding))
+        rotation.checkpoint = Some(Checkpoint { seconds: elapsed.as_secs(), at: now });
+        Some(Self::with_checksum(id, self.keys.clone(), rotation, manifest_hash))
     }
 
-    /// Binds the content to the set and to the control plane. It keeps mistakes out, not whoever may write here: he
-    /// could write a manifest as well.
-    fn seal_for(&self, kept: Kept, founding: &str) -> String {
-        let content = json(&Self { seal: None, ..self.clone() });
-        sha256_hex(format!("{founding}\n{}\n{}", kept.name(), sha256_hex(&content)).as_bytes())
+    /// Binds the content to its key set and control plane. This detects mistakes. It does not stop
+    /// an attacker with write access, who could also replace the manifest.
+    fn compute_checksum(&self, id: KeySetId, manifest_hash: &str) -> String {
+        let content = json(&Self { checksum: None, ..self.clone() });
+        sha256_hex(format!("{manifest_hash}\n{}\n{}", id.name(), sha256_hex(&content)).as_bytes())
     }
 }
 

@@ -1,25 +1,25 @@
-//! One row a profile: the whole of what is fixed about leaves. Pure.
-//! Refuses logic: constants and shorthands only.
+//! The table of certificate profiles. No I/O.
 
 use std::time::Duration;
 
-use net_health::ReloadBehaviour::{OwnClient, Reloads, ReloadsLate};
+use net_health::ReloadBehavior::{OwnClient, Reloads, ReloadsLate};
 
 use super::{CommonName, NameRule, Profile, ProfileRow, Usage};
 use crate::{Authority, identities};
 
-const SECOND: u64 = 1;
-const HOUR: u64 = 3600 * SECOND;
-/// Three days: long enough to be away for a weekend's hour, short enough that a stolen leaf is soon worthless.
+const HOUR: u64 = 3600;
+/// Three days: long enough to outlast an outage on a weekend, and short enough that a stolen
+/// certificate soon expires.
 const COMPONENT_LIFETIME: Duration = Duration::from_secs(72 * HOUR);
-/// One year: people copy kubeconfigs.
-const PEOPLE_LIFETIME: Duration = Duration::from_secs(365 * 24 * HOUR);
-/// One year, as kubeadm gives: nobody renews these but whoever asks for them again.
-const NODE_LIFETIME: Duration = PEOPLE_LIFETIME;
-/// What reloads within seconds, or is ours, needs no more than a few renewals' time.
-const SHORTEST: Duration = Duration::from_secs(10);
-/// client-go re-reads client certificates every 5 minutes (`transport/cert_rotation.go`): half the life must be longer.
-const SHORTEST_CLIENT_GO: Duration = Duration::from_secs(12 * 60);
+/// One year, because users copy kubeconfigs.
+const ADMIN_LIFETIME: Duration = Duration::from_secs(365 * 24 * HOUR);
+/// One year, as with kubeadm. Node certificates are not renewed automatically.
+const NODE_LIFETIME: Duration = ADMIN_LIFETIME;
+/// Certificates that are reloaded within seconds only need time for a few renewal attempts.
+const MIN_LIFETIME: Duration = Duration::from_secs(10);
+/// client-go reloads client certificates every 5 minutes (`transport/cert_rotation.go`). Half of
+/// the lifetime must be longer than that.
+const MIN_CLIENT_GO_LIFETIME: Duration = Duration::from_secs(12 * 60);
 
 const SERVER: &[Usage] = &[Usage::Server];
 const CLIENT: &[Usage] = &[Usage::Client];
@@ -36,11 +36,11 @@ const fn serving(
         name,
         authority,
         common_name: CommonName::Instance,
-        organisation: None,
+        organization: None,
         usages: SERVER,
         names: NameRule::Instance,
         default_lifetime: COMPONENT_LIFETIME,
-        minimum_lifetime: SHORTEST,
+        minimum_lifetime: MIN_LIFETIME,
         reload: Reloads,
         used_by,
     }
@@ -68,13 +68,13 @@ const fn client_go(
     used_by: &'static str,
 ) -> ProfileRow {
     ProfileRow {
-        minimum_lifetime: SHORTEST_CLIENT_GO,
+        minimum_lifetime: MIN_CLIENT_GO_LIFETIME,
         reload: ReloadsLate,
         ..client(profile, name, Authority::Cluster, user, used_by)
     }
 }
 
-/// In the order of [`Profile`]; a test checks that.
+/// Rows are in the order of [`Profile`], which a test checks.
 pub(super) const TABLE: [ProfileRow; 19] = [
     serving(Profile::EtcdServer, "etcd-server", Authority::Etcd, "etcd --cert-file, at every handshake"),
     ProfileRow {
@@ -93,7 +93,7 @@ pub(super) const TABLE: [ProfileRow; 19] = [
             "etcd-member-client",
             Authority::Etcd,
             identities::ETCD_MEMBER_USER,
-            "etcd-supervisor's own client",
+            "etcd-supervisor",
         )
     },
     ProfileRow {
@@ -113,7 +113,7 @@ pub(super) const TABLE: [ProfileRow; 19] = [
         "kube-apiserver --etcd-certfile, at every handshake",
     ),
     ProfileRow {
-        organisation: Some(identities::KUBELET_CLIENTS_GROUP),
+        organization: Some(identities::KUBELET_CLIENTS_GROUP),
         ..client_go(
             Profile::ApiserverKubeletClient,
             "apiserver-kubelet-client",
@@ -165,26 +165,26 @@ pub(super) const TABLE: [ProfileRow; 19] = [
         "cloud-controller-manager --tls-cert-file, by watching the file",
     ),
     ProfileRow {
-        organisation: Some(identities::MASTERS_GROUP),
+        organization: Some(identities::MASTERS_GROUP),
         reload: OwnClient,
         ..client(
             Profile::ClusterBootstrapClient,
             "cluster-bootstrap-client",
             Authority::Cluster,
             identities::CLUSTER_BOOTSTRAP_USER,
-            "cluster-bootstrap's own client",
+            "cluster-bootstrap",
         )
     },
     ProfileRow {
-        organisation: Some(identities::ADMINISTRATORS_GROUP),
+        organization: Some(identities::ADMINISTRATORS_GROUP),
         reload: OwnClient,
-        default_lifetime: PEOPLE_LIFETIME,
+        default_lifetime: ADMIN_LIFETIME,
         ..client(
             Profile::Administrator,
             "administrator",
             Authority::Cluster,
             identities::ADMINISTRATOR_USER,
-            "people, through the admin kubeconfig",
+            "administrators, through the admin kubeconfig",
         )
     },
     ProfileRow {
@@ -193,12 +193,12 @@ pub(super) const TABLE: [ProfileRow; 19] = [
             Profile::CertificateAuthorityServing,
             "certificate-authority-serving",
             Authority::Cluster,
-            "certificate-authority's own server, at every handshake",
+            "certificate-authority, at every handshake",
         )
     },
     ProfileRow {
         common_name: CommonName::Node,
-        organisation: Some(identities::NODES_GROUP),
+        organization: Some(identities::NODES_GROUP),
         default_lifetime: NODE_LIFETIME,
         ..client_go(
             Profile::NodeClient,

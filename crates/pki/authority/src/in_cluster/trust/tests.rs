@@ -1,5 +1,4 @@
-//! Secrets of an earlier generation than what was published, as after somebody put back a backup. The API is a fake: it keeps what
-//! it is given.
+//! Tests the handling of rolled-back Secrets, against a fake API that stores objects in memory.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -8,7 +7,7 @@ use std::time::Duration;
 use base_names::ReleaseObjects;
 use http::{Method, StatusCode};
 use k8s_openapi::api::core::v1::Secret;
-use net_health::{HealthClient, StatusBoard};
+use net_health::{HealthClient, StatusRegistry};
 use net_http::{Limits, Request, Response, respond, serve};
 use net_management_api::ManagementArguments;
 use serde_json::{Value, json};
@@ -19,40 +18,40 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::in_cluster::addresses::Addresses;
-use crate::in_cluster::anchor::Owner;
-use crate::in_cluster::reports::Reports;
-use crate::in_cluster::rotating::InRelease;
+use crate::in_cluster::ownership::Owner;
+use crate::in_cluster::readiness::Reports;
+use crate::in_cluster::rotation_backend::ClusterBackend;
 use crate::in_cluster::secret_contents::stored_data;
-use crate::kept::Kept;
-use crate::rotation::{RotationPlace as _, Stage, changed};
+use crate::key_set_id::KeySetId;
+use crate::rotation::{RotationBackend as _, Stage, next_stage};
 
-const KEPT: Kept = Kept::Shared(pki_certificates::SharedKeySet::ServiceAccount);
+const KEY_SET: KeySetId = KeySetId::Shared(pki_certificates::SharedKeySet::ServiceAccount);
 const TRUST: &str = "/api/v1/namespaces/tenants/configmaps/demo-trust";
 const KEYS: &str = "/api/v1/namespaces/tenants/secrets/demo-keys-service-account";
 
 type Stored = Rc<RefCell<BTreeMap<String, Value>>>;
 
 fn answer(stored: &Stored, request: &Request) -> Response {
-    let told = |code: StatusCode, body: &Value| respond(code, "application/json", body.to_string());
-    let refused = |code: StatusCode, reason: &str| {
+    let outcome = |code: StatusCode, body: &Value| respond(code, "application/json", body.to_string());
+    let error = |code: StatusCode, reason: &str| {
         let status =
             json!({ "kind": "Status", "status": "Failure", "reason": reason, "code": code.as_u16() });
-        told(code, &status)
+        outcome(code, &status)
     };
     let present = stored.borrow().get(&request.path).cloned();
     match (&request.method, present) {
-        (&Method::GET, Some(object)) => told(StatusCode::OK, &object),
+        (&Method::GET, Some(object)) => outcome(StatusCode::OK, &object),
         (&Method::PATCH, None) | (&Method::PUT, Some(_)) => {
             let object: Value = serde_json::from_slice(&request.body).unwrap();
             stored.borrow_mut().insert(request.path.clone(), object.clone());
-            told(StatusCode::OK, &object)
+            outcome(StatusCode::OK, &object)
         }
-        (_, None) => refused(StatusCode::NOT_FOUND, "NotFound"),
-        (_, Some(_)) => refused(StatusCode::CONFLICT, "Conflict"),
+        (_, None) => error(StatusCode::NOT_FOUND, "NotFound"),
+        (_, Some(_)) => error(StatusCode::CONFLICT, "Conflict"),
     }
 }
 
-async fn against_a_fake(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
+async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
     net_tls::install_provider();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let credentials = tempfile::tempdir().unwrap();
@@ -64,14 +63,14 @@ async fn against_a_fake(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
         management_credentials: credentials.path().to_owned(),
     };
     let (api, objects) = (arguments.connect().unwrap(), ReleaseObjects::of("demo"));
-    let generations = Kept::ALL.iter().map(|kept| (kept.published_name(), 1)).collect();
+    let generations = KeySetId::ALL.iter().map(|id| (id.published_name(), 1)).collect();
     let release = Release {
         creator: "uid".to_owned(),
         owner: Owner::new(api.clone(), &objects, true),
         addresses: Addresses::new(Vec::new(), &objects, "tenants"),
-        reports: Reports::new(StatusBoard::new("demo-0", Component::CertificateAuthority, "0")),
+        reports: Reports::new(StatusRegistry::new("demo-0", Component::CertificateAuthority, "0")),
         published: RefCell::new(PublishedGenerations { key_sets: generations, ..Default::default() }),
-        set_back: Cell::default(),
+        rolled_back: Cell::default(),
         kubeconfig_due: Notify::new(),
         api,
         objects,
@@ -89,62 +88,63 @@ async fn against_a_fake(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
 }
 
 #[tokio::test]
-async fn keys_of_an_earlier_generation_than_the_published_one_are_told_and_neither_used_nor_rotated() {
-    against_a_fake(async |release, stored| {
+async fn rolled_back_keys_are_reported_and_neither_used_nor_rotated() {
+    with_fake_api(async |release, stored| {
         let store = release.store();
-        let opened = async || store.open_or_found(OffsetDateTime::now_utc()).await;
+        let opened = async || store.open_or_create(OffsetDateTime::now_utc()).await;
         let keys = opened().await.unwrap().keys;
-        let place = InRelease {
+        let backend = ClusterBackend {
             release: Rc::clone(&release),
             contents: Rc::default(),
             health: HealthClient::new(Duration::from_secs(1)).unwrap(),
             published: Rc::default(),
         };
-        assert_eq!(release.publish(&keys).await.unwrap(), Tended::Written);
-        assert_eq!(release.publish(&keys).await.unwrap(), Tended::Right);
+        assert_eq!(release.publish(&keys).await.unwrap(), Reconciled::Written);
+        assert_eq!(release.publish(&keys).await.unwrap(), Reconciled::UpToDate);
 
-        // As when key 2 was taken into use, and then the first Secret put back.
-        let founded = stored.borrow()[KEYS].clone();
+        // Simulate a rotation to key 2, followed by a restore of the initial Secret.
+        let initial = stored.borrow()[KEYS].clone();
         let publish_three = || {
             let three = json!("{\"keySets\":{\"service-account\":3}}");
             stored.borrow_mut().get_mut(TRUST).unwrap()["data"][files::GENERATIONS] = three;
         };
         publish_three();
-        let why = release.publish(&keys).await.unwrap_err().told();
+        let reason = release.publish(&keys).await.unwrap_err().summary();
         for part in
             ["tenants/demo-keys-service-account", "generation 1,", "generation 3 ", "tenants/demo-trust"]
         {
-            assert!(why.contains(part), "{part}: {why}");
+            assert!(reason.contains(part), "{part}: {reason}");
         }
-        assert!(place.wanted().unwrap_err().contains("demo-trust"));
-        let refused = opened().await.map(|_| ()).unwrap_err();
-        assert!(refused.needs_a_person(), "{refused}");
-        assert_eq!(refused.to_string(), why);
+        assert!(backend.desired().unwrap_err().contains("demo-trust"));
+        let error = opened().await.map(|_| ()).unwrap_err();
+        assert!(error.needs_operator(), "{error}");
+        assert_eq!(error.to_string(), reason);
         for unreadable in [json!({ "metadata": { "name": "demo-keys-service-account" } }), Value::Null] {
             stored.borrow_mut().insert(KEYS.to_owned(), unreadable);
-            assert_ne!(release.publish(&keys).await.unwrap_err().told(), why);
-            assert!(place.wanted().is_err(), "what was set back still is");
+            assert_ne!(release.publish(&keys).await.unwrap_err().summary(), reason);
+            assert!(backend.desired().is_err(), "the rollback is still in effect");
         }
 
-        // Another replica stored it, and this one has yet to read it.
-        let mut later = keys.stored(KEPT).unwrap();
+        // Another replica stored the stage, and this replica has not read it yet.
+        let mut later = keys.stored(KEY_SET).unwrap();
         for stage in [Stage::Introduced, Stage::Used] {
-            later = changed(KEPT, &later, stage, keys.founding(), OffsetDateTime::now_utc()).unwrap();
+            later =
+                next_stage(KEY_SET, &later, stage, keys.manifest_hash(), OffsetDateTime::now_utc()).unwrap();
         }
-        let mut secret: Secret = serde_json::from_value(founded.clone()).unwrap();
-        secret.data = Some(stored_data(KEPT, &later));
+        let mut secret: Secret = serde_json::from_value(initial.clone()).unwrap();
+        secret.data = Some(stored_data(KEY_SET, &later));
         stored.borrow_mut().insert(KEYS.to_owned(), serde_json::to_value(&secret).unwrap());
-        assert_eq!(release.publish(&keys).await.unwrap(), Tended::LookAgain);
-        assert!(place.wanted().is_ok());
-        assert_eq!(opened().await.unwrap().keys.stored(KEPT), Some(later));
+        assert_eq!(release.publish(&keys).await.unwrap(), Reconciled::Requeue);
+        assert!(backend.desired().is_ok());
+        assert_eq!(opened().await.unwrap().keys.stored(KEY_SET), Some(later));
 
-        // The earlier one is meant.
-        stored.borrow_mut().insert(KEYS.to_owned(), founded);
+        // The rollback is intended.
+        stored.borrow_mut().insert(KEYS.to_owned(), initial);
         release.publish(&keys).await.unwrap_err();
-        assert!(place.wanted().is_err());
+        assert!(backend.desired().is_err());
         stored.borrow_mut().remove(TRUST);
-        assert_eq!(release.publish(&keys).await.unwrap(), Tended::Written);
-        assert!(place.wanted().is_ok());
+        assert_eq!(release.publish(&keys).await.unwrap(), Reconciled::Written);
+        assert!(backend.desired().is_ok());
         opened().await.unwrap();
     })
     .await;

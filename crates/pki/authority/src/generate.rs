@@ -1,0 +1,198 @@
+//! Generates CAs and shared keys, and the manifest that lists the keys of a new control plane.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use pki_certificates::{Authority, SharedKeySet, SharedKeys, sha256_hex};
+use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyPair, KeyUsagePurpose};
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+use time::macros::datetime;
+
+use crate::StateError;
+use crate::key_set_id::KeySetId;
+use crate::rotation::encryption_name;
+
+/// Ten years of 365 days.
+const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+/// How far a CA's validity is backdated. A machine may boot with its clock a time zone ahead, and
+/// be corrected just after the CA is created. A clock that is behind by up to a day still issues
+/// certificates that are valid for two of their three days. With a longer period, the CA could sign
+/// certificates that correct clocks consider expired.
+const AUTHORITY_BACKDATED: Duration = Duration::from_secs(24 * 3600);
+/// A date before this code was written. An earlier clock is certainly wrong, for example on a
+/// machine that boots in 1970. Advance it with releases. The build time would make builds
+/// irreproducible.
+const EARLIEST_PLAUSIBLE_TIME: OffsetDateTime = datetime!(2026-11-22 0:00 UTC);
+/// The version of the storage format.
+pub(crate) const FORMAT_VERSION: u32 = 1;
+/// The file name of the [`Manifest`].
+pub(crate) const MANIFEST: &str = "manifest.json";
+/// The key length of secretbox in bytes.
+const ENCRYPTION_KEY_LENGTH: usize = 32;
+
+/// A key or certificate cannot be generated.
+#[derive(Debug, thiserror::Error)]
+pub enum GenerateError {
+    /// Generating a key pair or signing failed.
+    #[error("cannot generate {target}")]
+    Key {
+        /// The key or CA.
+        target: String,
+        /// The cause.
+        #[source]
+        source: rcgen::Error,
+    },
+    /// The clock is certainly wrong. The message has only dates, so that it stays the same across
+    /// retries and is logged once.
+    #[error(
+        "cannot create a CA: this machine's clock says {}, but this release was built after {}; correct the clock",
+        now.date(), at_least.date()
+    )]
+    Clock {
+        /// The local time.
+        now: OffsetDateTime,
+        /// The earliest plausible time.
+        at_least: OffsetDateTime,
+    },
+    /// The system's random number generator failed.
+    #[error("cannot generate an encryption key: the random number generator failed")]
+    Randomness,
+}
+
+/// Checksums of the initial keys. Used to detect missing, damaged or swapped keys.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Manifest {
+    pub(crate) format_version: u32,
+    #[serde(with = "time::serde::rfc3339")]
+    pub(crate) created: OffsetDateTime,
+    /// SHA-256 of each file.
+    pub(crate) sha256: BTreeMap<String, String>,
+}
+
+/// An entry in the `keys.json` of the encryption set.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct EncryptionKey {
+    pub(crate) name: String,
+    pub(crate) secret: String,
+}
+
+pub(crate) fn certificate_file(authority: Authority) -> String {
+    format!("{authority}.crt")
+}
+
+pub(crate) fn key_file(authority: Authority) -> String {
+    format!("{authority}.key")
+}
+
+/// The file of a shared key set or a rotated CA. It holds keys, bundle and stage together, so that
+/// one write replaces them atomically.
+pub(crate) fn stored_file(id: KeySetId) -> String {
+    format!("{}.json", id.name())
+}
+
+/// The sets that are stored. The cluster-signing set is derived from the cluster CA.
+pub(crate) const STORED_SETS: [SharedKeySet; 2] = [SharedKeySet::ServiceAccount, SharedKeySet::Encryption];
+
+/// Generates all files of a new control plane, with the manifest last.
+pub(crate) fn generate_files(now: OffsetDateTime) -> Result<Vec<(String, Vec<u8>)>, StateError> {
+    let mut files = Vec::new();
+    for authority in Authority::ALL {
+        let (certificate, key) = generate_authority(authority, now)?;
+        files.push((certificate_file(authority), certificate.into_bytes()));
+        files.push((key_file(authority), key.into_bytes()));
+    }
+    for set in STORED_SETS {
+        files.push((stored_file(KeySetId::Shared(set)), json(&generate_shared_keys(set)?)));
+    }
+    let manifest = Manifest {
+        format_version: FORMAT_VERSION,
+        created: now,
+        sha256: files.iter().map(|(name, content)| (name.clone(), sha256_hex(content))).collect(),
+    };
+    files.push((MANIFEST.to_owned(), json(&manifest)));
+    Ok(files)
+}
+
+/// Generates the initial CA. Returns its certificate and key as PEM.
+pub(crate) fn generate_authority(
+    authority: Authority,
+    now: OffsetDateTime,
+) -> Result<(String, String), GenerateError> {
+    next_authority(authority, 1, now, now)
+}
+
+/// Generates the CA with the given number. Fails if the clock is certainly wrong.
+///
+/// `before` is the start of the previous CA's validity. The new CA starts no later. Otherwise, a CA
+/// created while the clock was ahead could not sign after the clock is corrected.
+pub(crate) fn next_authority(
+    authority: Authority,
+    number: u64,
+    before: OffsetDateTime,
+    now: OffsetDateTime,
+) -> Result<(String, String), GenerateError> {
+    if now < EARLIEST_PLAUSIBLE_TIME {
+        return Err(GenerateError::Clock { now, at_least: EARLIEST_PLAUSIBLE_TIME });
+    }
+    let valid = before.min(now - AUTHORITY_BACKDATED)..now + AUTHORITY_LIFETIME;
+    new_authority(authority, number, &valid)
+        .map_err(|source| GenerateError::Key { target: format!("the {authority} CA"), source })
+}
+
+/// Generates the first generation of a stored key set.
+pub(crate) fn generate_shared_keys(set: SharedKeySet) -> Result<SharedKeys, GenerateError> {
+    match set {
+        SharedKeySet::Encryption => new_encryption_keys(),
+        _ => new_service_account_keys()
+            .map_err(|source| GenerateError::Key { target: format!("the {set} keys"), source }),
+    }
+}
+
+fn new_authority(
+    authority: Authority,
+    number: u64,
+    valid: &Range<OffsetDateTime>,
+) -> Result<(String, String), rcgen::Error> {
+    let key = KeyPair::generate()?;
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name = DistinguishedName::new();
+    parameters.distinguished_name.push(DnType::CommonName, authority.common_name(number));
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    parameters.key_usages =
+        vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
+    (parameters.not_before, parameters.not_after) = (valid.start, valid.end);
+    let certificate = parameters.self_signed(&key)?;
+    Ok((certificate.pem(), key.serialize_pem()))
+}
+
+fn new_service_account_keys() -> Result<SharedKeys, rcgen::Error> {
+    let key = KeyPair::generate()?;
+    let files = BTreeMap::from([
+        (SharedKeySet::VERIFY.to_owned(), key.public_key_pem()),
+        (SharedKeySet::SIGNING.to_owned(), key.serialize_pem()),
+    ]);
+    Ok(SharedKeys { generation: 1, files })
+}
+
+/// Generates an encryption key in base64, as `keys.json` stores it.
+pub(crate) fn new_encryption_secret() -> Result<String, GenerateError> {
+    let mut secret = [0_u8; ENCRYPTION_KEY_LENGTH];
+    aws_lc_rs::rand::fill(&mut secret).map_err(|_| GenerateError::Randomness)?;
+    Ok(STANDARD.encode(secret))
+}
+
+fn new_encryption_keys() -> Result<SharedKeys, GenerateError> {
+    let keys = [EncryptionKey { name: encryption_name(1), secret: new_encryption_secret()? }];
+    let content = String::from_utf8_lossy(&json(&keys)).into_owned();
+    Ok(SharedKeys { generation: 1, files: BTreeMap::from([(SharedKeySet::ENCRYPTION.to_owned(), content)]) })
+}
+
+pub(crate) fn json(value: &impl Serialize) -> Vec<u8> {
+    // Serializing strings, numbers and maps cannot fail.
+    serde_json::to_vec_pretty(value).unwrap_or_default()
+}

@@ -1,0 +1,121 @@
+//! Sets owner references on the objects that are created at run time.
+//!
+//! The owner is the anchor, an otherwise unused ConfigMap of the chart. Uninstalling the release
+//! deletes the anchor, and garbage collection deletes the owned objects. The Deployment is not the
+//! owner, because an operator may delete it just to stop the Pods.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use base_names::ReleaseObjects;
+use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use net_management_api::{ManagementApi, find};
+use tokio::time::Instant;
+
+use super::reconcile::ReconcileError;
+
+const KIND: &str = "ConfigMap";
+/// How long objects are not recreated after the anchor is deleted. This is longer than the Pods
+/// survive an uninstall. If the anchor was deleted by mistake, the objects come back afterwards.
+const UNINSTALL_GRACE_PERIOD: Duration = Duration::from_secs(60);
+
+/// Reads the anchor and applies owner references to it.
+#[derive(Debug)]
+pub(super) struct Owner {
+    api: ManagementApi,
+    name: String,
+    presence: Presence,
+    pub(super) keep_state: bool,
+}
+
+/// Whether the anchor has ever existed, and when it disappeared.
+#[derive(Debug, Default)]
+struct Presence {
+    existed: Cell<bool>,
+    gone_since: Cell<Option<Instant>>,
+}
+
+impl Presence {
+    /// Whether the anchor was deleted recently, which suggests that an uninstall is in progress.
+    fn was_just_deleted(&self, exists: bool, now: Instant) -> bool {
+        if exists {
+            self.existed.set(true);
+            self.gone_since.set(None);
+            return false;
+        }
+        if !self.existed.get() {
+            return false;
+        }
+        let since = self.gone_since.get().unwrap_or(now);
+        self.gone_since.set(Some(since));
+        now.duration_since(since) < UNINSTALL_GRACE_PERIOD
+    }
+}
+
+impl Owner {
+    pub(super) fn new(api: ManagementApi, objects: &ReleaseObjects, keep_state: bool) -> Self {
+        Self { api, name: objects.anchor(), presence: Presence::default(), keep_state }
+    }
+
+    /// Returns an owner reference to the anchor, or `None` if the chart has no anchor.
+    ///
+    /// Fails during an uninstall, so that the caller does not recreate deleted objects.
+    pub(super) async fn reference(&self) -> Result<Option<OwnerReference>, ReconcileError> {
+        let anchor = find::<ConfigMap>(&self.api, &self.name).await?;
+        if self.presence.was_just_deleted(anchor.is_some(), Instant::now()) {
+            return Err(ReconcileError::Blocked(format!(
+                "ConfigMap {} was deleted, which usually means an uninstall; if not, the objects that it owned are recreated in a minute",
+                self.name
+            )));
+        }
+        Ok(anchor.and_then(|anchor| {
+            Some(OwnerReference {
+                api_version: "v1".to_owned(),
+                kind: KIND.to_owned(),
+                name: self.name.clone(),
+                uid: anchor.metadata.uid?,
+                // Blocking needs a permission on finalizers that the built-in admin role lacks
+                // (OwnerReferencesPermissionEnforcement), so namespace admins could not install.
+                block_owner_deletion: Some(false),
+                controller: None,
+            })
+        }))
+    }
+
+    /// Replaces any reference to an anchor, including that of an earlier installation, with
+    /// `anchor`. Other owner references are kept. Returns whether anything changed.
+    pub(super) fn apply(&self, metadata: &mut ObjectMeta, anchor: Option<&OwnerReference>) -> bool {
+        let before = metadata.owner_references.clone().unwrap_or_default();
+        let own = |reference: &OwnerReference| reference.kind == KIND && reference.name == self.name;
+        let others = before.iter().filter(|reference| !own(reference)).cloned();
+        let after: Vec<OwnerReference> = others.chain(anchor.cloned()).collect();
+        let same = |one: &OwnerReference, other: &OwnerReference| {
+            one.uid == other.uid && one.kind == other.kind && one.name == other.name
+        };
+        let unchanged = before.len() == after.len()
+            && after.iter().all(|reference| before.iter().any(|known| same(known, reference)));
+        if !unchanged {
+            metadata.owner_references = Some(after);
+        }
+        !unchanged
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn objects_are_not_recreated_right_after_the_anchor_is_deleted() {
+        let (presence, started) = (Presence::default(), Instant::now());
+        let after = |seconds| started + Duration::from_secs(seconds);
+        assert!(!presence.was_just_deleted(false, started), "a chart without an anchor");
+        assert!(!presence.was_just_deleted(true, after(1)));
+        assert!(presence.was_just_deleted(false, after(100)));
+        assert!(presence.was_just_deleted(false, after(159)));
+        assert!(!presence.was_just_deleted(false, after(160)), "only the anchor was deleted");
+        assert!(!presence.was_just_deleted(true, after(161)));
+        assert!(presence.was_just_deleted(false, after(162)), "deleted a second time");
+    }
+}

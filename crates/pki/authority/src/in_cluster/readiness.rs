@@ -1,0 +1,66 @@
+//! Collects the results of a replica's tasks into its readiness and its `/statusz` details.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use net_health::StatusRegistry;
+
+/// The latest result of each task.
+#[derive(Debug)]
+pub(super) struct Reports {
+    registry: StatusRegistry,
+    last: RefCell<BTreeMap<&'static str, Report>>,
+}
+
+#[derive(Debug)]
+struct Report {
+    required: bool,
+    error: Option<String>,
+}
+
+impl Reports {
+    pub(super) fn new(registry: StatusRegistry) -> Self {
+        Self { registry, last: RefCell::default() }
+    }
+
+    /// Records the result of a task that readiness depends on.
+    pub(super) fn required(&self, task: &'static str, outcome: Result<(), String>) {
+        self.record(task, true, outcome);
+        // Update immediately, because a starting control plane waits for readiness.
+        self.registry.readiness(self.readiness());
+    }
+
+    /// Records the result of a task that does not affect readiness.
+    pub(super) fn optional(&self, task: &'static str, outcome: Result<(), String>) {
+        self.record(task, false, outcome);
+    }
+
+    fn record(&self, task: &'static str, required: bool, outcome: Result<(), String>) {
+        let error = outcome.err();
+        let before = self.last.borrow_mut().insert(task, Report { required, error: error.clone() });
+        let before = before.and_then(|report| report.error);
+        if before == error {
+            return;
+        }
+        if let Some(reason) = &error {
+            tracing::warn!(task = task, error = reason, "task failed; retrying");
+        } else {
+            tracing::info!(task = task, "task recovered");
+        }
+        self.registry.detail(task, error.as_deref().unwrap_or_default());
+    }
+
+    /// Whether the replica is ready. The error is the reason shown on `/readyz`.
+    pub(super) fn readiness(&self) -> Result<(), String> {
+        let last = self.last.borrow();
+        let errors: Vec<String> = last
+            .iter()
+            .filter(|(_, report)| report.required)
+            .filter_map(|(task, report)| Some(format!("{task}: {}", report.error.as_ref()?)))
+            .collect();
+        if !errors.is_empty() {
+            return Err(errors.join("; "));
+        }
+        if last.contains_key("trust") { Ok(()) } else { Err("trust: not checked yet".to_owned()) }
+    }
+}

@@ -1,0 +1,110 @@
+//! A reconcile loop for one object. It runs when the object changes, when woken, and every minute.
+//!
+//! Repeated writes back off, so that the loop does not fight another controller at full speed.
+
+use std::time::Duration;
+
+use base_wait::Backoff;
+use net_management_api::{Followed, ManagementApi, ManagementError, Object, follow};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+/// The resync interval. It catches missed events and certificates that become due.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// Delay before the next pass after [`Reconciled::Requeue`].
+const REQUEUE_DELAY: Duration = Duration::from_secs(3);
+/// Initial delay between consecutive writes.
+const INITIAL_WRITE_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_WRITE_BACKOFF: Duration = Duration::from_secs(60);
+/// The write backoff is reset after this long without a write.
+const BACKOFF_RESET: Duration = Duration::from_secs(5 * 60);
+
+/// The result of one reconcile pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reconciled {
+    /// The object is up to date.
+    UpToDate,
+    /// The object cannot be updated yet.
+    Requeue,
+    /// This or another replica wrote the object. The next pass verifies it.
+    Written,
+}
+
+/// A reconcile pass failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReconcileError {
+    /// A request to the management API failed.
+    #[error(transparent)]
+    Api(#[from] ManagementError),
+    /// A certificate cannot be issued.
+    #[error(transparent)]
+    Issue(#[from] crate::IssueError),
+    /// A key cannot be generated.
+    #[error("cannot generate a key")]
+    Key(#[source] rcgen::Error),
+    /// The state of the cluster prevents the update. Holds the explanation for `/statusz`.
+    #[error("{0}")]
+    Blocked(String),
+}
+
+/// Reconciles the object `name` of kind `K` forever, and reports the result of each pass.
+pub(super) async fn reconcile_forever<K: Object>(
+    api: &ManagementApi,
+    name: &str,
+    wake: &Notify,
+    report: impl Fn(Result<(), String>),
+    reconcile: impl AsyncFn() -> Result<Reconciled, ReconcileError>,
+) -> std::convert::Infallible {
+    let changed = Notify::new();
+    let following = follow::<K>(api, name, |seen| {
+        if !matches!(seen, Followed::Unavailable(_)) {
+            changed.notify_one();
+        }
+    });
+    let reconciling = async {
+        let mut writes = Backoff::new(INITIAL_WRITE_BACKOFF, MAX_WRITE_BACKOFF);
+        let mut failures = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
+        let mut last_write = Instant::now();
+        loop {
+            let outcome = reconcile().await;
+            report(outcome.as_ref().map(drop).map_err(ReconcileError::summary));
+            let delay = match outcome {
+                Ok(Reconciled::Written) => {
+                    last_write = Instant::now();
+                    tokio::time::sleep(writes.next_delay()).await;
+                    continue;
+                }
+                Ok(Reconciled::UpToDate) => RESYNC_INTERVAL,
+                Ok(Reconciled::Requeue) => REQUEUE_DELAY,
+                Err(_reported) => {
+                    tokio::time::sleep(failures.next_delay()).await;
+                    continue;
+                }
+            };
+            failures.reset();
+            if last_write.elapsed() > BACKOFF_RESET {
+                writes.reset();
+            }
+            tokio::select! {
+                () = changed.notified() => {}
+                () = wake.notified() => {}
+                () = tokio::time::sleep(delay) => {}
+            }
+        }
+    };
+    tokio::select! {
+        never = following => match never {},
+        never = reconciling => never,
+    }
+}
+
+impl ReconcileError {
+    pub(super) fn summary(&self) -> String {
+        match self {
+            // After a timeout there is no API message to append.
+            Self::Api(error @ ManagementError::Timeout { .. }) => error.to_string(),
+            Self::Api(error) => format!("{error}: {}", error.summary()),
+            other => base_telemetry::error_chain(other),
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! The rotation backend for a management cluster.
+//!
+//! The first replica to update a Secret advances the rotation. All replicas reread the Secrets
+//! periodically, and stop serving keys that they have not been able to confirm recently.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base_names::{Component, labels, ports};
+use futures_util::future::try_join_all;
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use net_health::HealthClient;
+use net_management_api::{find, pods, replace};
+use pki_certificates::{DesiredKeys, PublishedGenerations, RotationTarget};
+use time::OffsetDateTime;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::secret_contents::{Contents, Data, stored_data, without_manifest};
+use super::{ReconcileError, Release};
+use crate::AuthorityKeys;
+use crate::generate::{MANIFEST, STORED_SETS};
+use crate::key_set_id::KeySetId;
+use crate::rotation::{InstanceStatus, Position, RotationBackend, Stage, StoreError, StoredKeys};
+
+/// How often the key Secrets are reread.
+pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+/// How long keys are served after a read. Must be less than the backend's `SETTLE`. Both use
+/// monotonic clocks: this period starts before the first Secret is read, and `SETTLE` when a stage
+/// is observed.
+pub(super) const FRESH_FOR: Duration = Duration::from_secs(25);
+/// An unresponsive Pod is ignored this long after its deletion time. Its node is dead, and its
+/// token is no longer accepted.
+const DEAD_POD_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Stores rotation stages in Secrets, and finds instances by listing the release's Pods.
+pub(super) struct ClusterBackend {
+    pub(super) release: Rc<Release>,
+    pub(super) contents: Rc<RefCell<BTreeMap<KeySetId, Data>>>,
+    pub(super) health: HealthClient,
+    /// Wakes the reconciler of the trust ConfigMap.
+    pub(super) published: Rc<Notify>,
+}
+
+impl RotationBackend for ClusterBackend {
+    const SETTLE: Duration = Duration::from_secs(30);
+
+    fn desired(&self) -> Result<DesiredKeys, String> {
+        if self.release.rolled_back.get() {
+            return Err(format!("ConfigMap {} and the Secrets to agree", self.release.objects.trust()));
+        }
+        Ok(DesiredKeys::default())
+    }
+
+    async fn instances(&self, target: RotationTarget) -> Result<Vec<InstanceStatus>, String> {
+        let concerned: &[Component] = match target {
+            RotationTarget::CertificateAuthorities => &Component::ALL,
+            RotationTarget::ServiceAccount | RotationTarget::Encryption => {
+                &[Component::KubeApiserver, Component::KubeControllerManager, Component::ClusterBootstrap]
+            }
+        };
+        let labels = labels::selector(&self.release.objects, concerned);
+        let now = OffsetDateTime::now_utc().unix_timestamp();
+        let mut statuses = Vec::new();
+        for pod in pods(&self.release.api, &labels).await.map_err(|error| error.summary())? {
+            let Some(component) = component_of(&pod) else { continue };
+            if !may_hold_keys(&pod) {
+                continue;
+            }
+            let document = match address_of(&pod) {
+                Some(endpoint) => self.health.status(&endpoint).await.ok(),
+                None => None,
+            };
+            let name = pod.metadata.name.clone().unwrap_or_default();
+            let seen = InstanceStatus::new(name, component, document);
+            if !is_gone(&pod, &seen, now) {
+                statuses.push(seen);
+            }
+        }
+        Ok(statuses)
+    }
+
+    async fn store(&self, id: KeySetId, before: &StoredKeys, after: &StoredKeys) -> Result<(), StoreError> {
+        let name = id.secret(&self.release.objects);
+        let read = find::<Secret>(&self.release.api, &name).await?;
+        let mut secret = read.ok_or(StoreError::SecretMissing(name))?;
+        if without_manifest(&secret).as_ref() != Some(&stored_data(id, before)) {
+            return Err(StoreError::Conflict);
+        }
+        let mut data = stored_data(id, after);
+        // The first Secret also holds the manifest, which must be preserved.
+        let manifest = secret.data.as_mut().and_then(|data| data.remove_entry(MANIFEST));
+        data.extend(manifest);
+        secret.data = Some(data.clone());
+        match replace(&self.release.api, &secret).await {
+            Ok(_) => {
+                self.contents.borrow_mut().insert(id, data);
+                Ok(())
+            }
+            Err(error) if error.is_conflict() => Err(StoreError::Conflict),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn publish(&self, _keys: &AuthorityKeys, generations: &PublishedGenerations) {
+        if *self.release.published.borrow() != *generations {
+            generations.clone_into(&mut self.release.published.borrow_mut());
+            self.published.notify_one();
+            self.release.kubeconfig_due.notify_one();
+        }
+    }
+}
+
+impl Release {
+    /// Rereads the key Secrets periodically, and adopts stages that another replica has stored.
+    pub(super) async fn refresh_keys<T>(
+        &self,
+        keys: &AuthorityKeys,
+        contents: &RefCell<BTreeMap<KeySetId, Data>>,
+    ) -> T {
+        loop {
+            let next = Instant::now() + REFRESH_INTERVAL;
+            let refreshed = mark_fresh_after(keys, self.refresh_once(keys, contents)).await;
+            // Failures affect readiness only once the keys are stale.
+            let outcome = if keys.are_stale() { refreshed.map_err(|error| error.summary()) } else { Ok(()) };
+            self.reports.required("keys", outcome);
+            tokio::time::sleep_until(next).await;
+        }
+    }
+
+    /// Reads the Secrets concurrently. Sequential reads could take longer than the keys stay fresh.
+    async fn refresh_once(
+        &self,
+        keys: &AuthorityKeys,
+        contents: &RefCell<BTreeMap<KeySetId, Data>>,
+    ) -> Result<(), ReconcileError> {
+        let read = async |id: KeySetId| {
+            let found = find::<Secret>(&self.api, &id.secret(&self.objects)).await?;
+            Ok::<_, ReconcileError>((id, found))
+        };
+        for (id, found) in try_join_all(to_refresh(keys).into_iter().map(read)).await? {
+            if let Some(secret) = found {
+                self.adopt(keys, contents, id, &secret);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adopts a newer version of a key set if its checksum is valid. Manual edits are ignored.
+    pub(super) fn adopt(
+        &self,
+        keys: &AuthorityKeys,
+        contents: &RefCell<BTreeMap<KeySetId, Data>>,
+        id: KeySetId,
+        secret: &Secret,
+    ) {
+        let Some(data) = secret.data.as_ref() else { return };
+        if contents.borrow().get(&id) == Some(data) {
+            return;
+        }
+        let nothing = BTreeMap::new();
+        let reading = Contents { secrets: &nothing, named: &|id| id.secret(&self.objects) };
+        let Ok(stored) = reading.stored_keys(id, data) else { return };
+        let known = keys.stored(id).map(|known| known.position());
+        let position = stored.position();
+        let stored_position = |at: &Position| (at.key, at.stage, at.generation, at.elapsed);
+        let later = known.is_none_or(|known| stored_position(&position) > stored_position(&known));
+        if later && stored.verify_checksum(id, keys.manifest_hash()) == Some(true) {
+            let (generation, stage) = (position.generation, position.stage);
+            // Do not log updates of the elapsed time.
+            if known.is_none_or(|known| (known.generation, known.stage) != (generation, stage)) {
+                tracing::info!(%id, generation, ?stage, "another replica advanced the rotation");
+            }
+            match keys.adopt(id, stored) {
+                Ok(()) => drop(contents.borrow_mut().insert(id, data.clone())),
+                Err(error) => tracing::error!(%id, %error, "another replica stored unusable keys"),
+            }
+        }
+    }
+}
+
+/// Runs `reading`, and on success marks the keys as fresh from the time that it began.
+async fn mark_fresh_after<E>(
+    keys: &AuthorityKeys,
+    reading: impl Future<Output = Result<(), E>>,
+) -> Result<(), E> {
+    let begun = Instant::now();
+    reading.await?;
+    keys.mark_fresh(begun, FRESH_FOR);
+    Ok(())
+}
+
+/// The key sets to reread. The CAs are always stored in the same order, so the first CA changes
+/// first. If it is settled and no other CA is behind it, the other CAs need not be read.
+fn to_refresh(keys: &AuthorityKeys) -> Vec<KeySetId> {
+    let position = |id: &KeySetId| keys.stored(*id).map(|stored| stored.position());
+    let stage_of = |id: &KeySetId| position(id).map(|position| (position.key, position.stage));
+    let authorities = KeySetId::of(RotationTarget::CertificateAuthorities);
+    let first = stage_of(&authorities[0]);
+    let rest = first.is_some_and(|(_, stage)| stage == Stage::Settled)
+        && authorities.iter().all(|id| stage_of(id) == first);
+    let authorities = if rest { &authorities[..1] } else { authorities };
+    STORED_SETS.map(KeySetId::Shared).into_iter().chain(authorities.iter().copied()).collect()
+}
+
+fn component_of(pod: &Pod) -> Option<Component> {
+    let name = pod.metadata.labels.as_ref()?.get(labels::COMPONENT)?;
+    Component::from_name(name)
+}
+
+/// Whether a Pod may be using older keys. A Pod that has never run fetches current keys at startup.
+fn may_hold_keys(pod: &Pod) -> bool {
+    let status = pod.status.as_ref();
+    let ended = status
+        .and_then(|status| status.phase.as_deref())
+        .is_some_and(|phase| ["Succeeded", "Failed"].contains(&phase));
+    let containers = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
+    let ran = containers.iter().any(|container| {
+        let state = container.state.as_ref();
+        container.restart_count > 0
+            || state.is_some_and(|state| state.running.is_some() || state.terminated.is_some())
+    });
+    !ended && ran
+}
+
+/// Whether only the Pod's API object remains. The local clock may be ahead of the deletion
+/// timestamp, so a Pod that still responds counts as running.
+fn is_gone(pod: &Pod, seen: &InstanceStatus, now: i64) -> bool {
+    let deleted = pod.metadata.deletion_timestamp.as_ref().map(|time| time.0.as_second());
+    let overdue =
+        deleted.is_some_and(|deleted| now > deleted.saturating_add(DEAD_POD_TIMEOUT.as_secs().cast_signed()));
+    overdue && !seen.responds()
+}
+
+fn address_of(pod: &Pod) -> Option<String> {
+    let address: std::net::IpAddr = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
+    Some(format!("http://{}", std::net::SocketAddr::new(address, ports::HEALTH)))
+}
+
+#[cfg(test)]
+mod tests {
+    use net_health::StatusRegistry;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn pod(deletion: Option<&str>, phase: &str, containers: &Value) -> Pod {
+        let labels = json!({ "app.kubernetes.io/component": "kube-apiserver" });
+        serde_json::from_value(json!({
+            "metadata": { "name": "a", "labels": labels, "deletionTimestamp": deletion },
+            "status": { "phase": phase, "podIP": "fd00::7", "containerStatuses": containers },
+        }))
+        .unwrap()
+    }
+
+    fn container(state: &Value, restarts: u32) -> Value {
+        json!([{ "name": "c", "image": "i", "imageID": "i", "ready": false, "restartCount": restarts, "state": state }])
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn freshness_counts_from_the_start_of_a_slow_read() {
+        let keys = AuthorityKeys::assemble(BTreeMap::new(), String::new()).unwrap();
+        let slow = async {
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            Ok::<_, ()>(())
+        };
+        mark_fresh_after(&keys, slow).await.unwrap();
+        tokio::time::advance(Duration::from_secs(4)).await;
+        assert!(!keys.are_stale());
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert!(keys.are_stale());
+        mark_fresh_after(&keys, std::future::ready(Err(()))).await.unwrap_err();
+        assert!(keys.are_stale());
+    }
+
+    #[test]
+    fn only_pods_that_have_run_and_are_not_gone_must_confirm() {
+        // 2026-11-22 12:00 UTC.
+        let now = 1_795_348_800;
+        let running = container(&json!({ "running": {} }), 0);
+        let waiting = |restarts| container(&json!({ "waiting": { "reason": "CrashLoopBackOff" } }), restarts);
+        let counts = |phase, containers: &Value| may_hold_keys(&pod(None, phase, containers));
+        assert!(counts("Running", &running) && counts("Running", &waiting(1)));
+        assert!(!counts("Pending", &waiting(0)) && !counts("Failed", &running));
+        let gone = |deletion, responds: Option<&str>| {
+            let document =
+                responds.map(|name| StatusRegistry::new(name, Component::KubeApiserver, "0").document());
+            let seen = InstanceStatus::new("a".to_owned(), Component::KubeApiserver, document);
+            is_gone(&pod(deletion, "Running", &running), &seen, now)
+        };
+        let overdue = Some("2026-11-22T11:58:30Z");
+        assert!(gone(overdue, None) && gone(overdue, Some("b")) && !gone(overdue, Some("a")));
+        assert!(!gone(Some("2026-11-22T11:59:30Z"), None) && !gone(None, None));
+        let seen = pod(None, "Running", &running);
+        assert_eq!(component_of(&seen), Some(Component::KubeApiserver));
+        assert_eq!(address_of(&seen).as_deref(), Some("http://[fd00::7]:8686"));
+    }
+}

@@ -1,0 +1,127 @@
+//! Reconciles the key Secrets: restores deleted Secrets, reports modified Secrets and sets their
+//! owner.
+//!
+//! By default the Secrets have no owner, so they survive an uninstall. With `--keep-state=false`,
+//! the anchor owns them. The same applies to the etcd cluster record and the version record.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::Resource;
+use net_management_api::{Object, find, replace};
+use tokio::sync::Notify;
+
+use super::Release;
+use super::reconcile::{ReconcileError, Reconciled, reconcile_forever};
+use super::secret_contents::Data;
+use super::secret_plan::ORDER;
+use super::secret_store::SecretStore;
+use crate::AuthorityKeys;
+use crate::generate::MANIFEST;
+use crate::key_set_id::KeySetId;
+
+impl Release {
+    /// Reconciles the Secrets forever. Only the first Secret is watched, and the others are polled.
+    pub(super) async fn reconcile_secrets_forever(
+        &self,
+        store: &SecretStore,
+        keys: &AuthorityKeys,
+        contents: &RefCell<BTreeMap<KeySetId, Data>>,
+    ) -> std::convert::Infallible {
+        let (first, never) = (ORDER[0].secret(&self.objects), Notify::new());
+        reconcile_forever::<Secret>(
+            &self.api,
+            &first,
+            &never,
+            |outcome| self.reports.optional("secrets", outcome),
+            async || self.reconcile_secrets(store, keys, contents).await,
+        )
+        .await
+    }
+
+    async fn reconcile_secrets(
+        &self,
+        store: &SecretStore,
+        keys: &AuthorityKeys,
+        contents: &RefCell<BTreeMap<KeySetId, Data>>,
+    ) -> Result<Reconciled, ReconcileError> {
+        let anchor = if self.owner.keep_state { None } else { self.owner.reference().await? };
+        let mut outcome = Reconciled::UpToDate;
+        let mut changed = Vec::new();
+        for id in ORDER {
+            let name = id.secret(&self.objects);
+            let known_before = contents.borrow().get(&id).cloned();
+            let found = find::<Secret>(&self.api, &name).await?;
+            if let Some(secret) = &found {
+                self.adopt(keys, contents, id, secret);
+            }
+            // Read after the Secret, to include what a concurrent rotation task has stored.
+            let Some(known) = contents.borrow().get(&id).cloned() else { continue };
+            let Some(mut secret) = found else {
+                store.write(id, known).await?;
+                tracing::warn!(secret = name, "restored a deleted key Secret");
+                outcome = Reconciled::Written;
+                continue;
+            };
+            // The rotation task may have stored a newer version after the Secret was read.
+            let is_known = [Some(&known), known_before.as_ref()]
+                .into_iter()
+                .flatten()
+                .any(|known| same_keys(secret.data.as_ref(), known));
+            if !is_known {
+                changed.push(store.named(id));
+            }
+            self.own(&mut secret, anchor.as_ref(), &mut outcome).await?;
+        }
+        // The etcd and API server supervisors create these records after the keys exist.
+        for name in [self.objects.cluster_record(), self.objects.version_record()] {
+            match find::<ConfigMap>(&self.api, &name).await? {
+                Some(mut record) => self.own(&mut record, anchor.as_ref(), &mut outcome).await?,
+                // Check again soon, so that the record gets its owner before a possible uninstall.
+                None if anchor.is_some() && outcome == Reconciled::UpToDate => outcome = Reconciled::Requeue,
+                None => {}
+            }
+        }
+        if changed.is_empty() {
+            return Ok(outcome);
+        }
+        Err(ReconcileError::Blocked(format!(
+            "Secret {} was modified, and this replica still uses the keys that it read earlier; restore the Secret (if the change is intended, stop all replicas, delete ConfigMap {} and restart all components)",
+            changed.join(", "),
+            self.objects.trust()
+        )))
+    }
+
+    /// Sets or removes the anchor as the owner of `object`.
+    async fn own<K: Object + Resource<DynamicType = ()>>(
+        &self,
+        object: &mut K,
+        anchor: Option<&OwnerReference>,
+        outcome: &mut Reconciled,
+    ) -> Result<(), ReconcileError> {
+        if !self.owner.apply(object.meta_mut(), anchor) {
+            return Ok(());
+        }
+        *outcome = Reconciled::Written;
+        match replace(&self.api, object).await {
+            Err(error) if !error.is_conflict() => Err(error.into()),
+            _ => {
+                let (kind, name) = (K::kind(&()), object.meta().name.clone());
+                tracing::info!(%kind, name, keep_state = self.owner.keep_state, "updated owner references");
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Whether a Secret holds the known keys, ignoring the manifest.
+fn same_keys(found: Option<&Data>, known: &Data) -> bool {
+    let keys = |data: &Data| {
+        let mut keys = data.clone();
+        keys.remove(MANIFEST);
+        keys
+    };
+    found.is_some_and(|found| keys(found) == keys(known))
+}

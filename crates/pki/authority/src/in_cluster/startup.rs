@@ -1,0 +1,122 @@
+//! The conditions that a replica waits for at startup: keys, authentication and API server
+//! addresses.
+
+use base_wait::{CheckResult, Condition, Progress};
+use k8s_openapi::api::core::v1::Service;
+use net_health::{State, StatusRegistry};
+use net_management_api::{ManagementApi, find};
+use pki_authn::ServiceAccountCallers;
+use pki_certificates::SubjectAltName;
+use time::OffsetDateTime;
+
+use super::addresses::load_balancer_names;
+use super::secret_store::SecretStoreError;
+use super::secret_store::{OpenedSecrets, SecretStore};
+use crate::Origin;
+
+/// The key Secrets exist and are valid.
+pub(super) struct KeysOpened {
+    pub(super) store: SecretStore,
+    /// The last logged error that needs an operator.
+    pub(super) last_error: Option<String>,
+}
+
+impl Condition for KeysOpened {
+    type Output = OpenedSecrets;
+
+    fn awaits(&self) -> String {
+        format!(
+            "the CA keys and shared keys in Secrets of namespace {} at {}",
+            self.store.api.namespace(),
+            self.store.api.server()
+        )
+    }
+
+    async fn check(&mut self) -> CheckResult<OpenedSecrets> {
+        match self.store.open_or_create(OffsetDateTime::now_utc()).await {
+            Ok(opened) => {
+                if opened.origin == Origin::Created {
+                    tracing::info!(
+                        release = self.store.objects.release(),
+                        "created the CA keys and shared keys; back up their Secrets"
+                    );
+                }
+                CheckResult::Met(opened)
+            }
+            Err(error) => {
+                let reason = match &error {
+                    SecretStoreError::Api(error) => error.summary(),
+                    other => base_telemetry::error_chain(other),
+                };
+                // Log an error that needs an operator only once, and keep waiting.
+                if error.needs_operator() && self.last_error.as_ref() != Some(&reason) {
+                    tracing::error!(error = reason, "cannot use the keys of this control plane");
+                    self.last_error = Some(reason.clone());
+                }
+                CheckResult::NotYet(reason)
+            }
+        }
+    }
+}
+
+/// All API requests that authentication needs succeed.
+pub(super) struct AuthenticationWorks<'a> {
+    pub(super) callers: &'a ServiceAccountCallers,
+    pub(super) own_pod: &'a str,
+}
+
+impl Condition for AuthenticationWorks<'_> {
+    type Output = ();
+
+    fn awaits(&self) -> String {
+        "access to the management API for authenticating callers".to_owned()
+    }
+
+    async fn check(&mut self) -> CheckResult<()> {
+        match self.callers.self_check(self.own_pod).await {
+            Ok(()) => CheckResult::Met(()),
+            Err(error) => CheckResult::NotYet(error.summary()),
+        }
+    }
+}
+
+/// The API server Service has been read, or does not exist. Without its load balancer addresses, a
+/// new replica would cause certificates that already have them to be reissued without them.
+pub(super) struct ServiceRead<'a> {
+    pub(super) api: &'a ManagementApi,
+    pub(super) service: String,
+}
+
+impl Condition for ServiceRead<'_> {
+    type Output = Vec<SubjectAltName>;
+
+    fn awaits(&self) -> String {
+        format!("Service {}/{} at {}", self.api.namespace(), self.service, self.api.server())
+    }
+
+    async fn check(&mut self) -> CheckResult<Vec<SubjectAltName>> {
+        match find::<Service>(self.api, &self.service).await {
+            Ok(service) => CheckResult::Met(service.as_ref().map(load_balancer_names).unwrap_or_default()),
+            Err(error) => CheckResult::NotYet(error.summary()),
+        }
+    }
+}
+
+/// Reports a wait on `/statusz`. The reason includes the last error, since it often needs an
+/// operator.
+pub(super) struct StatusProgress<'a> {
+    pub(super) registry: &'a StatusRegistry,
+}
+
+impl Progress for StatusProgress<'_> {
+    fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
+        let reason = match last_seen {
+            Some(seen) => format!("{awaits}: {seen}"),
+            None => awaits.to_owned(),
+        };
+        self.registry.enter(State::Waiting, &reason);
+        if let Some(seen) = last_seen {
+            self.registry.observed(seen);
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! The CA keys and shared keys of a control plane in memory, independent of where they are stored.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use pki_certificates::{
+    Authority, CertificateInfo, SharedKeySet, SharedKeys, bundle_certificates, bundle_fingerprints,
+};
+use rcgen::{Issuer, KeyPair};
+use time::OffsetDateTime;
+use tokio::time::Instant;
+
+use crate::key_set_id::KeySetId;
+use crate::rotation::StoredKeys;
+
+/// Whether opening the keys created them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// This call created the keys.
+    Created,
+    /// The keys already existed.
+    Existing,
+}
+
+/// All CA keys and shared keys of a control plane. Rotations update them in place.
+pub struct AuthorityKeys {
+    stored: RefCell<BTreeMap<KeySetId, StoredKeys>>,
+    /// The stored CAs, parsed for signing.
+    authorities: RefCell<BTreeMap<Authority, Rc<SigningAuthority>>>,
+    /// SHA-256 of the manifest, which identifies the control plane.
+    manifest_hash: String,
+    /// When the keys become stale unless they are read again. `None` if there is no other writer.
+    fresh_until: Cell<Option<Instant>>,
+}
+
+/// A CA's signing key and trust bundle.
+pub(crate) struct SigningAuthority {
+    pub(crate) bundle_pem: String,
+    /// Fingerprint of the signing certificate.
+    pub(crate) fingerprint: String,
+    /// Fingerprints of the certificates in the bundle.
+    pub(crate) trusted: Vec<String>,
+    pub(crate) not_before: OffsetDateTime,
+    pub(crate) not_after: OffsetDateTime,
+    pub(crate) issuer: Issuer<'static, KeyPair>,
+}
+
+/// A certificate and key do not form a usable CA.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PairError {
+    #[error("invalid CA certificate: {0}")]
+    Certificate(String),
+    #[error("invalid CA key: {0}")]
+    Key(String),
+    #[error("the CA key does not match the certificate")]
+    Mismatch,
+}
+
+impl AuthorityKeys {
+    /// Builds the keys from what a store has read. The error names the invalid CA.
+    pub(crate) fn assemble(
+        stored: BTreeMap<KeySetId, StoredKeys>,
+        manifest_hash: String,
+    ) -> Result<Self, (Authority, PairError)> {
+        let mut authorities = BTreeMap::new();
+        for (id, keys) in &stored {
+            if let KeySetId::Authority(authority) = id {
+                let signing = SigningAuthority::of(keys).map_err(|error| (*authority, error))?;
+                authorities.insert(*authority, Rc::new(signing));
+            }
+        }
+        Ok(Self {
+            stored: RefCell::new(stored),
+            authorities: RefCell::new(authorities),
+            manifest_hash,
+            fresh_until: Cell::new(None),
+        })
+    }
+
+    pub(crate) fn authority(&self, authority: Authority) -> Option<Rc<SigningAuthority>> {
+        self.authorities.borrow().get(&authority).map(Rc::clone)
+    }
+
+    /// The keys that are served for `set`. The cluster-signing set is the cluster CA itself.
+    pub(crate) fn shared(&self, set: SharedKeySet) -> Option<SharedKeys> {
+        if set != SharedKeySet::ClusterSigning {
+            return self.stored.borrow().get(&KeySetId::Shared(set)).map(|stored| stored.keys.clone());
+        }
+        let mut keys = self.stored.borrow().get(&KeySetId::Authority(Authority::Cluster))?.keys.clone();
+        keys.files.retain(|name, _| set.files().contains(&name.as_str()));
+        Some(keys)
+    }
+
+    /// The stored form of a key set, including its rotation state.
+    pub(crate) fn stored(&self, id: KeySetId) -> Option<StoredKeys> {
+        self.stored.borrow().get(&id).cloned()
+    }
+
+    /// Replaces a key set with a newer stored version. An invalid CA leaves the keys unchanged.
+    pub(crate) fn adopt(&self, id: KeySetId, stored: StoredKeys) -> Result<(), PairError> {
+        if let KeySetId::Authority(authority) = id {
+            let signing = SigningAuthority::of(&stored)?;
+            self.authorities.borrow_mut().insert(authority, Rc::new(signing));
+        }
+        self.stored.borrow_mut().insert(id, stored);
+        Ok(())
+    }
+
+    pub(crate) fn manifest_hash(&self) -> &str {
+        &self.manifest_hash
+    }
+
+    /// Records that the keys were current at `read_from`, when the read began. They stay fresh for
+    /// `good_for`.
+    pub(crate) fn mark_fresh(&self, read_from: Instant, fresh_for: Duration) {
+        self.fresh_until.set(Some(read_from + fresh_for));
+    }
+
+    /// Whether another replica may have stored newer keys. Stale keys are neither served nor used.
+    pub(crate) fn are_stale(&self) -> bool {
+        self.fresh_until.get().is_some_and(|until| Instant::now() >= until)
+    }
+
+    /// The PEM trust bundle of a CA. During a rotation it holds the old and the new certificate.
+    #[must_use]
+    pub fn bundle(&self, authority: Authority) -> String {
+        self.authority(authority).map(|known| known.bundle_pem.clone()).unwrap_or_default()
+    }
+}
+
+impl SigningAuthority {
+    /// Parses and validates the signing certificate, its key and the bundle.
+    pub(crate) fn of(stored: &StoredKeys) -> Result<Self, PairError> {
+        let file = |name| stored.keys.files.get(name).map_or("", String::as_str);
+        let (certificate_pem, key_pem) =
+            (file(SharedKeySet::CERTIFICATE), file(SharedKeySet::CERTIFICATE_KEY));
+        let key = KeyPair::from_pem(key_pem).map_err(|_| PairError::Key("not a private key".to_owned()))?;
+        let certificate = |reason: &dyn fmt::Display| PairError::Certificate(reason.to_string());
+        let info = CertificateInfo::parse(certificate_pem.as_bytes(), Some(key_pem.as_bytes()), None)
+            .map_err(|error| certificate(&error))?;
+        if !info.key_matches {
+            return Err(PairError::Mismatch);
+        }
+        let bundle_pem = stored.bundle();
+        let own = bundle_certificates(certificate_pem.as_bytes()).map_err(|error| certificate(&error))?;
+        let bundle = bundle_certificates(bundle_pem.as_bytes()).map_err(|error| certificate(&error))?;
+        if !own.iter().all(|own| bundle.contains(own)) {
+            return Err(certificate(&"the certificate is missing from its trust bundle"));
+        }
+        let fingerprints =
+            |pem: &str| bundle_fingerprints(pem.as_bytes()).map_err(|error| certificate(&error));
+        let issuer = Issuer::from_ca_cert_pem(certificate_pem, key).map_err(|error| certificate(&error))?;
+        Ok(Self {
+            fingerprint: fingerprints(certificate_pem)?.concat(),
+            trusted: fingerprints(&bundle_pem)?,
+            bundle_pem,
+            not_before: info.not_before,
+            not_after: info.not_after,
+            issuer,
+        })
+    }
+}
+
+impl fmt::Debug for AuthorityKeys {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("AuthorityKeys").field("stored", &self.stored).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,183 @@
+//! Compares the keys and CAs that an instance reports on `/statusz` with the current keys. No I/O.
+
+use std::collections::BTreeSet;
+
+use base_names::Component;
+use net_health::{AuthorityInUse, StatusDocument};
+use pki_certificates::{Authority, PublishedGenerations, SharedKeySet};
+
+use crate::AuthorityKeys;
+use crate::keys::SigningAuthority;
+
+/// An instance and its reported status.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct InstanceStatus {
+    pub(crate) name: String,
+    pub(crate) component: Component,
+    /// The instance's status document, or why it is unavailable.
+    answer: Result<StatusDocument, String>,
+}
+
+/// Maximum length of a foreign name in a status message. Instance names are never longer.
+const MAX_NAME_LENGTH: usize = 63;
+
+impl InstanceStatus {
+    /// Records the response from the address of instance `name`. A document with another name is
+    /// ignored, because a different Pod or process may have taken over the address.
+    pub(crate) fn new(name: String, component: Component, document: Option<StatusDocument>) -> Self {
+        let answer = match document {
+            Some(document) if document.name == name => Ok(document),
+            Some(document) => {
+                let other: String = document.name.chars().take(MAX_NAME_LENGTH).collect();
+                Err(format!("{other:?} responds at its address"))
+            }
+            None => Err("no response".to_owned()),
+        };
+        Self { name, component, answer }
+    }
+
+    /// Whether the instance responded.
+    pub(crate) fn responds(&self) -> bool {
+        self.answer.is_ok()
+    }
+
+    /// The generation with which all stored objects are re-encrypted. Only cluster-bootstrap
+    /// reports it.
+    pub(crate) fn rewritten(&self) -> Option<u64> {
+        if self.component != Component::ClusterBootstrap {
+            return None;
+        }
+        self.answer.as_ref().ok()?.key_generations.get(PublishedGenerations::REWRITTEN).copied()
+    }
+
+    /// Checks that the instance uses at least this generation. The error says what it uses instead.
+    pub(crate) fn has_keys(&self, set: SharedKeySet, generation: u64) -> Result<(), String> {
+        let document = self.answer.as_ref().map_err(Clone::clone)?;
+        match document.key_generations.get(set.name()) {
+            Some(known) if *known >= generation => Ok(()),
+            Some(known) => Err(format!("generation {known}")),
+            None => Err("no generation reported".to_owned()),
+        }
+    }
+
+    /// Checks that the instance trusts the published bundles, presents only certificates from the
+    /// signing CAs, and signs with the current CA if it signs at all. The error says what differs.
+    pub(crate) fn has_authorities(&self, keys: &AuthorityKeys) -> Result<(), String> {
+        let document = self.answer.as_ref().map_err(Clone::clone)?;
+        if document.authorities.is_empty() {
+            return Err("no CAs reported".to_owned());
+        }
+        for (name, in_use) in &document.authorities {
+            let owner = name.split_once('/').map_or(name.as_str(), |(owner, _)| owner);
+            let known = Authority::ALL.into_iter().find(|authority| authority.name() == owner);
+            let Some(present) = known.and_then(|known| keys.authority(known)) else { continue };
+            check_in_use(in_use, &present).map_err(|reason| format!("{name}: {reason}"))?;
+        }
+        if self.component == Component::KubeControllerManager {
+            let signing = SharedKeySet::ClusterSigning;
+            let generation = keys.shared(signing).map_or(1, |keys| keys.generation);
+            self.has_keys(signing, generation)
+                .map_err(|_| "still signs certificate requests with the old CA".to_owned())?;
+        }
+        Ok(())
+    }
+}
+
+/// Compares the bundle, ignoring order, and the signers.
+fn check_in_use(in_use: &AuthorityInUse, present: &SigningAuthority) -> Result<(), &'static str> {
+    let trusted: BTreeSet<&String> = in_use.trusted.iter().collect();
+    let published: BTreeSet<&String> = present.trusted.iter().collect();
+    if !in_use.trusted.is_empty() && trusted != published {
+        return Err("an outdated trust bundle is in use");
+    }
+    if in_use.signed_by.iter().any(|signer| *signer != present.fingerprint) {
+        return Err("certificates of another CA are in use");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use net_health::StatusRegistry;
+    use time::macros::datetime;
+
+    use super::*;
+    use crate::generate::generate_authority;
+    use crate::key_set_id::KeySetId;
+    use crate::rotation::{Stage, StoredKeys, next_stage};
+
+    #[test]
+    fn an_instance_confirms_only_with_the_current_bundle_and_signer() {
+        let now = datetime!(2026-11-22 12:00 UTC);
+        let stored = KeySetId::ALL.iter().filter_map(|id| {
+            let KeySetId::Authority(authority) = id else { return None };
+            let (certificate, key) = generate_authority(*authority, now).unwrap();
+            Some((*id, StoredKeys::initial_authority(certificate, key)))
+        });
+        let keys = AuthorityKeys::assemble(stored.collect::<BTreeMap<_, _>>(), String::new()).unwrap();
+        let id = KeySetId::Authority(Authority::Cluster);
+        let enter = |stage| {
+            keys.adopt(id, next_stage(id, &keys.stored(id).unwrap(), stage, "", now).unwrap()).unwrap();
+        };
+        let old = keys.authority(Authority::Cluster).unwrap().fingerprint.clone();
+        enter(Stage::Introduced);
+        let both = keys.authority(Authority::Cluster).unwrap().trusted.clone();
+        let registry = StatusRegistry::new("kcm-0", Component::KubeControllerManager, "1");
+        let message = || {
+            let document = Some(registry.document());
+            let statuses = InstanceStatus::new("kcm-0".into(), Component::KubeControllerManager, document);
+            statuses.has_authorities(&keys).err().unwrap_or_default()
+        };
+        let has = |trusted: &[String], signer: &String| {
+            let in_use = AuthorityInUse { trusted: trusted.to_vec(), signed_by: vec![signer.clone()] };
+            registry.authority("cluster", in_use);
+        };
+        assert_eq!(message(), "no CAs reported");
+        has(std::slice::from_ref(&old), &old);
+        assert_eq!(message(), "cluster: an outdated trust bundle is in use");
+        has(&both, &old);
+        assert_eq!(message(), "still signs certificate requests with the old CA");
+        registry.key_generation("cluster-signing", 2);
+        assert_eq!(message(), "");
+
+        enter(Stage::Used);
+        assert_eq!(message(), "cluster: certificates of another CA are in use");
+        has(&both, &both[1]);
+        assert_eq!(message(), "still signs certificate requests with the old CA");
+        registry.key_generation("cluster-signing", 3);
+        assert_eq!(message(), "");
+        registry
+            .authority("cluster/kubeconfig", AuthorityInUse { trusted: both.clone(), signed_by: vec![old] });
+        assert_eq!(message(), "cluster/kubeconfig: certificates of another CA are in use");
+
+        let unresponsive = InstanceStatus::new("x".into(), Component::Etcd, None);
+        assert_eq!(unresponsive.has_authorities(&keys), Err("no response".to_owned()));
+    }
+
+    #[test]
+    fn an_instance_cannot_confirm_for_another_instance() {
+        let (asked, set) = ("demo-kube-apiserver-7d4-x2k", SharedKeySet::Encryption);
+        let keys = AuthorityKeys::assemble(BTreeMap::new(), String::new()).unwrap();
+        let by = |name: &str, component| {
+            let registry = StatusRegistry::new(name, component, "1");
+            registry.key_generation(set.name(), 2);
+            registry.key_generation("stored-secrets", 2);
+            registry.authority("cluster", AuthorityInUse { trusted: Vec::new(), signed_by: Vec::new() });
+            InstanceStatus::new(asked.to_owned(), component, Some(registry.document()))
+        };
+        let own = by(asked, Component::KubeApiserver);
+        assert_eq!((own.has_keys(set, 2), own.has_authorities(&keys)), (Ok(()), Ok(())));
+        assert_eq!(own.rewritten(), None, "API servers do not report re-encryption");
+        assert_eq!(by(asked, Component::ClusterBootstrap).rewritten(), Some(2));
+        for name in ["demo-kube-apiserver-7d4-9zz", "other-kube-apiserver-7d4-x2k", ""] {
+            let foreign = by(name, Component::ClusterBootstrap);
+            let reason = Err(format!("{name:?} responds at its address"));
+            assert_eq!((foreign.has_keys(set, 2), foreign.has_authorities(&keys)), (reason.clone(), reason));
+            assert_eq!(foreign.rewritten(), None);
+        }
+        let truncated = by(&"x\n".repeat(500), Component::KubeApiserver).has_keys(set, 2).unwrap_err();
+        assert!(truncated.len() < 150 && !truncated.contains('\n'), "{truncated}");
+    }
+}

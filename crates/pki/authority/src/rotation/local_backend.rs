@@ -1,0 +1,249 @@
+//! The rotation backend for a control plane on one machine.
+//!
+//! Keys and requested key numbers are in files, and the instances are listed on the command line.
+//! An unresponsive instance blocks the rotation, because `pilothouse up` will restart it.
+
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::time::Duration;
+
+use base_fs::{read_limited, write_public};
+use base_names::{Component, files};
+use net_health::{AuthorityInUse, HealthClient, HealthClientError, StatusRegistry};
+use pki_certificates::{
+    Authority, CertificateInfo, DesiredKeys, PublishedGenerations, RotationTarget, bundle_fingerprints,
+};
+
+use super::driver::{RotationBackend, StoreError};
+use super::instance_status::InstanceStatus;
+use super::stored::StoredKeys;
+use crate::AuthorityKeys;
+use crate::directory_store::{publish_bundles, write_stored};
+use crate::key_set_id::KeySetId;
+
+/// Maximum size in bytes of the one-line files with key numbers and generations.
+const MAX_FILE_SIZE: u64 = 4 * 1024;
+/// Maximum size of the admin kubeconfig in bytes. It is normally a few KiB.
+const MAX_KUBECONFIG_SIZE: u64 = 256 * 1024;
+/// Timeout for an instance's `/statusz`, which is served from memory.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// An instance and the URL of its health endpoints, such as
+/// `kube-apiserver-0=http://127.0.0.1:8686`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlannedInstance {
+    name: String,
+    component: Component,
+    endpoint: String,
+}
+
+/// A string is not a valid [`PlannedInstance`].
+#[derive(Debug, thiserror::Error)]
+#[error("{0:?} is not NAME=URL, such as kube-apiserver-0=http://127.0.0.1:8686")]
+pub struct InvalidInstance(String);
+
+impl FromStr for PlannedInstance {
+    type Err = InvalidInstance;
+
+    fn from_str(text: &str) -> Result<Self, InvalidInstance> {
+        let wrong = || InvalidInstance(text.to_owned());
+        let (name, endpoint) = text.split_once('=').ok_or_else(wrong)?;
+        let of = |component: &Component| {
+            name.strip_prefix(component.name())
+                .and_then(|rest| rest.strip_prefix('-'))
+                .is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
+        };
+        let component = Component::ALL.into_iter().find(of).ok_or_else(wrong)?;
+        Ok(Self { name: name.to_owned(), component, endpoint: endpoint.to_owned() })
+    }
+}
+
+/// Stores rotation stages in the state directory, and polls a fixed list of instances.
+pub(crate) struct LocalBackend {
+    state: PathBuf,
+    publish: PathBuf,
+    desired: Option<PathBuf>,
+    instances: Vec<PlannedInstance>,
+    kubeconfig: Option<PathBuf>,
+    health: HealthClient,
+}
+
+impl LocalBackend {
+    pub(crate) fn new(
+        state: PathBuf,
+        publish: PathBuf,
+        desired: Option<PathBuf>,
+        instances: Vec<PlannedInstance>,
+        kubeconfig: Option<PathBuf>,
+    ) -> Result<Self, HealthClientError> {
+        Ok(Self {
+            state,
+            publish,
+            desired,
+            instances,
+            kubeconfig,
+            health: HealthClient::new(STATUS_TIMEOUT)?,
+        })
+    }
+}
+
+/// Presents the admin kubeconfig as an instance, because its writer has no health endpoint. An
+/// unreadable kubeconfig blocks a rotation like an unresponsive instance.
+fn kubeconfig_in(path: &Path) -> InstanceStatus {
+    let component = Component::CertificateAuthority;
+    let in_use = || {
+        let content = read_limited(path, MAX_KUBECONFIG_SIZE).ok()?;
+        let inside = pki_certificates::kubeconfig::embedded_certificates(&String::from_utf8_lossy(&content));
+        let (bundle, cert) = (inside.authorities.first()?, inside.clients.first()?);
+        let signer = CertificateInfo::parse(cert, None, Some(bundle)).ok()?.issued_by.unwrap_or_default();
+        Some(AuthorityInUse { trusted: bundle_fingerprints(bundle).ok()?, signed_by: vec![signer] })
+    };
+    let name = path.display().to_string();
+    let document = in_use().map(|in_use| {
+        let registry = StatusRegistry::new(&name, component, base_telemetry::VERSION);
+        registry.authority(Authority::Cluster.name(), in_use);
+        registry.document()
+    });
+    InstanceStatus::new(name, component, document)
+}
+
+impl RotationBackend for LocalBackend {
+    /// There are no other replicas.
+    const SETTLE: Duration = Duration::ZERO;
+
+    fn desired(&self) -> Result<DesiredKeys, String> {
+        let Some(path) = &self.desired else { return Ok(DesiredKeys::default()) };
+        match read_limited(path, MAX_FILE_SIZE) {
+            Ok(content) => serde_json::from_slice(&content)
+                .map_err(|error| format!("{} to be readable: {error}", path.display())),
+            Err(error) if error.is_not_found() => Ok(DesiredKeys::default()),
+            Err(error) => Err(format!("{} to be readable: {error}", path.display())),
+        }
+    }
+
+    /// Polls all instances. The planner ignores those that the rotation does not affect.
+    async fn instances(&self, target: RotationTarget) -> Result<Vec<InstanceStatus>, String> {
+        let mut statuses = Vec::with_capacity(self.instances.len() + 1);
+        if target == RotationTarget::CertificateAuthorities
+            && let Some(path) = &self.kubeconfig
+        {
+            statuses.push(kubeconfig_in(path));
+        }
+        for PlannedInstance { name, component, endpoint } in &self.instances {
+            let document = self.health.status(endpoint).await.ok();
+            statuses.push(InstanceStatus::new(name.clone(), *component, document));
+        }
+        Ok(statuses)
+    }
+
+    async fn store(&self, id: KeySetId, _before: &StoredKeys, after: &StoredKeys) -> Result<(), StoreError> {
+        Ok(write_stored(&self.state, id, after)?)
+    }
+
+    fn publish(&self, keys: &AuthorityKeys, generations: &PublishedGenerations) {
+        // Publish the bundles first, so that a new CA is trusted before its certificates are
+        // requested.
+        let _reported_by_readiness_loop = publish_bundles(keys, &self.publish);
+        let (path, content) = (self.publish.join(files::GENERATIONS), generations.to_json());
+        if read_limited(&path, MAX_FILE_SIZE).is_ok_and(|known| known == content.as_bytes()) {
+            return;
+        }
+        if let Err(error) = write_public(&path, content.as_bytes()) {
+            tracing::warn!(%error, "cannot publish the key generations; retrying");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use net_health::HealthServer;
+    use pki_certificates::SharedKeySet;
+    use time::macros::datetime;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+    use crate::rotation::{Stage, next_stage};
+
+    #[tokio::test]
+    async fn stored_stages_survive_a_restart_and_edits_are_detected() {
+        net_tls::install_provider();
+        let (root, now) = (tempfile::tempdir().unwrap(), datetime!(2026-11-22 12:00 UTC));
+        let state = root.path().join("authority");
+        let backend =
+            LocalBackend::new(state.clone(), root.path().to_owned(), None, Vec::new(), None).unwrap();
+        let open = || AuthorityKeys::open_or_create(&state, now).map(|(keys, _)| keys);
+        for id in *KeySetId::ALL {
+            for stage in [Stage::Introduced, Stage::Used, Stage::Retiring, Stage::Dropped, Stage::Settled] {
+                if stage == Stage::Dropped && matches!(id, KeySetId::Shared(_)) {
+                    continue;
+                }
+                let keys = open().unwrap();
+                let before = keys.stored(id).unwrap();
+                let after = next_stage(id, &before, stage, keys.manifest_hash(), now).unwrap();
+                backend.store(id, &before, &after).await.unwrap();
+                assert_eq!(open().unwrap().stored(id), Some(after));
+            }
+            let path = state.join(format!("{}.json", id.name()));
+            let good = String::from_utf8(read_limited(&path, MAX_FILE_SIZE * 4).unwrap()).unwrap();
+            for corrupted in
+                [good.replace("\"generation\": 4", "\"generation\": 5"), good.replace("checksum", "renamed")]
+            {
+                assert_ne!(corrupted, good);
+                base_fs::write_private(&path, corrupted.as_bytes()).unwrap();
+                let message = open().unwrap_err().to_string();
+                assert!(message.contains("damaged") && message.contains("backup"), "{message}");
+            }
+            base_fs::write_private(&path, good.as_bytes()).unwrap();
+        }
+        open().unwrap();
+    }
+
+    #[tokio::test]
+    async fn another_process_on_the_same_port_cannot_confirm_a_stage() {
+        net_tls::install_provider();
+        let server = HealthServer::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let (endpoint, stop) = (format!("http://{}", server.address()), CancellationToken::new());
+        let registry = StatusRegistry::new("kube-apiserver-1", Component::KubeApiserver, "0");
+        registry.key_generation(SharedKeySet::Encryption.name(), 2);
+        let planned = ["kube-apiserver-0", "kube-apiserver-1"]
+            .map(|name| format!("{name}={endpoint}").parse().unwrap())
+            .to_vec();
+        let backend = LocalBackend::new(PathBuf::new(), PathBuf::new(), None, planned, None).unwrap();
+        let polling = async {
+            let statuses = backend.instances(RotationTarget::Encryption).await.unwrap();
+            let confirmed: Vec<_> =
+                statuses.iter().map(|it| it.has_keys(SharedKeySet::Encryption, 2)).collect();
+            assert_eq!(confirmed, [Err("\"kube-apiserver-1\" responds at its address".to_owned()), Ok(())]);
+            stop.cancel();
+        };
+        tokio::join!(server.serve(registry, stop.clone()), polling);
+    }
+
+    #[test]
+    fn desired_keys_are_read_from_the_file_if_it_exists() {
+        net_tls::install_provider();
+        let root = tempfile::tempdir().unwrap();
+        let file = root.path().join("wanted-keys.json");
+        let backend =
+            |desired| LocalBackend::new(PathBuf::new(), PathBuf::new(), desired, Vec::new(), None).unwrap();
+        assert_eq!(backend(None).desired(), Ok(DesiredKeys::default()));
+        assert_eq!(backend(Some(file.clone())).desired(), Ok(DesiredKeys::default()));
+        base_fs::write_private(&file, br#"{"encryptionKey":2}"#).unwrap();
+        let desired = DesiredKeys { encryption_key: 2, ..DesiredKeys::default() };
+        assert_eq!(backend(Some(file.clone())).desired(), Ok(desired));
+        base_fs::write_private(&file, b"{").unwrap();
+        assert!(backend(Some(file)).desired().unwrap_err().contains("wanted-keys.json"));
+    }
+
+    #[test]
+    fn the_component_is_derived_from_the_instance_name() {
+        let read: PlannedInstance = "kube-apiserver-1=http://127.0.0.1:1".parse().unwrap();
+        assert_eq!(
+            (read.component, read.endpoint.as_str()),
+            (Component::KubeApiserver, "http://127.0.0.1:1")
+        );
+        for wrong in ["kube-apiserver-1", "kube-apiserver=http://x", "unknown-1=http://x"] {
+            assert!(wrong.parse::<PlannedInstance>().is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! Measures how long each key set has been in its rotation stage. No I/O.
+//!
+//! Only time that a process has observed on its monotonic clock counts in full. The wall clock may
+//! jump, so it is trusted for only a small part of a wait.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::time::Duration;
+
+use time::OffsetDateTime;
+
+use super::planner::{Position, Stage};
+use crate::key_set_id::KeySetId;
+
+/// The number of checkpoints per wait. Time before this process started counts for at most one
+/// checkpoint interval. The 25 h token overlap has one interval to spare, because kubelet renews
+/// tokens after 24 h at most.
+const CHECKPOINTS: u32 = 25;
+/// Minimum time between checkpoints, except for the last checkpoint of a wait.
+const MIN_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+/// A larger difference between the wall clock and the monotonic clock counts as a jump.
+const JUMP: time::Duration = time::Duration::minutes(1);
+
+/// A point in time on both clocks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Moment {
+    /// Monotonic time since the process started. It pauses while the machine is suspended.
+    pub(crate) monotonic: Duration,
+    /// Wall-clock time.
+    pub(crate) wall: OffsetDateTime,
+}
+
+/// The stored position of a key set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct StoredPosition {
+    pub(crate) position: Position,
+    /// When the position was stored, by the writer's clock. `None` for the initial keys.
+    pub(crate) at: Option<OffsetDateTime>,
+}
+
+/// A timer for the current stage of each key set.
+#[derive(Debug, Default)]
+pub(crate) struct StageTimers(BTreeMap<KeySetId, Timer>);
+
+#[derive(Debug)]
+struct Timer {
+    key: u64,
+    stage: Stage,
+    /// Monotonic time when the stage was first observed, moved forward by paused time.
+    first: Duration,
+    /// While the timer is paused, the time that had passed since `first`.
+    paused: Option<Duration>,
+    /// Time in this stage before `first`.
+    before: Duration,
+}
+
+impl StageTimers {
+    /// Returns the time that a key set has spent in its stage, which has a minimum duration of
+    /// `wait`. Returns `None` for the initial keys.
+    pub(crate) fn elapsed(
+        &mut self,
+        id: KeySetId,
+        stored: &StoredPosition,
+        wait: Duration,
+        now: Moment,
+    ) -> Option<Duration> {
+        let Position { key, stage, elapsed, .. } = stored.position;
+        let checkpoint = elapsed.unwrap_or_default();
+        let timer = |before| Timer { key, stage, first: now.monotonic, paused: None, before };
+        let timer = match self.0.entry(id) {
+            // This process has just started, so no process has observed the time since the
+            // checkpoint.
+            Entry::Vacant(vacant) => vacant.insert(timer(checkpoint + unobserved(stored.at, wait, now.wall))),
+            Entry::Occupied(occupied) => {
+                let known = occupied.into_mut();
+                if (known.key, known.stage) != (key, stage) {
+                    *known = timer(checkpoint);
+                }
+                known
+            }
+        };
+        let since = now.monotonic.saturating_sub(timer.first);
+        // Another replica may have observed more time.
+        timer.before = timer.before.max(checkpoint.saturating_sub(since));
+        elapsed.map(|_| timer.before + since)
+    }
+
+    /// Pauses or resumes a key set's timer.
+    pub(crate) fn set_paused(&mut self, id: KeySetId, paused: bool, now: Moment) {
+        let Some(timer) = self.0.get_mut(&id) else { return };
+        let since = now.monotonic.saturating_sub(timer.first);
+        timer.paused = paused.then(|| timer.paused.unwrap_or(since));
+        timer.first = now.monotonic.saturating_sub(timer.paused.unwrap_or(since));
+    }
+}
+
+/// Whether enough time has passed since the last checkpoint to store another checkpoint.
+pub(crate) fn is_checkpoint_due(elapsed: Duration, stored: Duration, wait: Duration) -> bool {
+    let over = elapsed >= wait;
+    stored < wait
+        && (over || elapsed.saturating_sub(stored) >= (wait / CHECKPOINTS).max(MIN_CHECKPOINT_INTERVAL))
+}
+
+/// The wall-clock time since the last checkpoint, capped at one checkpoint interval.
+fn unobserved(stored_at: Option<OffsetDateTime>, wait: Duration, wall: OffsetDateTime) -> Duration {
+    let passed = stored_at.and_then(|at| Duration::try_from(wall - at).ok());
+    passed.unwrap_or_default().min(wait / CHECKPOINTS)
+}
+
+/// A wall clock for status messages. It follows the monotonic clock until the system clock jumps,
+/// so that drift does not change a deadline and cause it to be logged again.
+#[derive(Debug, Default)]
+pub(crate) struct DisplayClock(Option<OffsetDateTime>);
+
+impl DisplayClock {
+    /// Returns the time, and the size of a clock jump since the previous call.
+    pub(crate) fn now(&mut self, now: Moment) -> (OffsetDateTime, Option<time::Duration>) {
+        let started = now.wall - now.monotonic;
+        let jump = self.0.map(|known| started - known).filter(|jump| jump.abs() > JUMP);
+        if jump.is_some() {
+            self.0 = None;
+        }
+        (*self.0.get_or_insert(started) + now.monotonic, jump)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pki_certificates::SharedKeySet;
+    use time::macros::datetime;
+
+    use super::*;
+
+    const KEY_SET: KeySetId = KeySetId::Shared(SharedKeySet::ServiceAccount);
+    const NOON: OffsetDateTime = datetime!(2026-11-22 12:00 UTC);
+    const MINUTE: Duration = Duration::from_secs(60);
+    const HOUR: Duration = Duration::from_secs(3600);
+    const WAIT: Duration = Duration::from_secs(25 * 3600);
+
+    fn stored(checkpoint: Duration, at: OffsetDateTime) -> StoredPosition {
+        let position = Position { key: 1, stage: Stage::Retiring, elapsed: Some(checkpoint), generation: 3 };
+        StoredPosition { position, at: Some(at) }
+    }
+
+    fn at(monotonic: Duration, wall: OffsetDateTime) -> Moment {
+        Moment { monotonic, wall }
+    }
+
+    #[test]
+    fn a_clock_jump_does_not_affect_a_running_timer() {
+        let mut timers = StageTimers::default();
+        let begun = stored(Duration::ZERO, NOON);
+        timers.elapsed(KEY_SET, &begun, WAIT, at(Duration::ZERO, NOON));
+        for wall in [NOON + 30 * 24 * HOUR, NOON - 30 * 24 * HOUR] {
+            assert_eq!(timers.elapsed(KEY_SET, &begun, WAIT, at(MINUTE, wall)), Some(MINUTE));
+        }
+    }
+
+    #[test]
+    fn unobserved_time_counts_for_at_most_one_checkpoint_interval() {
+        let seen = |wall| {
+            let first = at(Duration::ZERO, wall);
+            StageTimers::default().elapsed(KEY_SET, &stored(3 * HOUR, NOON), WAIT, first).unwrap()
+        };
+        assert_eq!(seen(NOON + 10 * MINUTE), 3 * HOUR + 10 * MINUTE);
+        assert_eq!(seen(NOON + 30 * 24 * HOUR), 4 * HOUR);
+        assert_eq!(seen(NOON - HOUR), 3 * HOUR);
+    }
+
+    #[test]
+    fn a_stage_from_another_replica_starts_when_it_is_observed() {
+        let mut timers = StageTimers::default();
+        let initial = Position { key: 1, stage: Stage::Settled, elapsed: None, generation: 1 };
+        let initial = StoredPosition { position: initial, at: None };
+        assert_eq!(timers.elapsed(KEY_SET, &initial, Duration::ZERO, at(HOUR, NOON)), None);
+        let elapsed = timers.elapsed(KEY_SET, &stored(Duration::ZERO, NOON - HOUR), WAIT, at(2 * HOUR, NOON));
+        assert_eq!(elapsed, Some(Duration::ZERO));
+        // The time that the other replica has stored is not counted twice.
+        let elapsed = timers.elapsed(KEY_SET, &stored(HOUR, NOON), WAIT, at(179 * MINUTE, NOON));
+        assert_eq!(elapsed, Some(HOUR));
+        let elapsed = timers.elapsed(KEY_SET, &stored(HOUR, NOON), WAIT, at(3 * HOUR, NOON));
+        assert_eq!(elapsed, Some(HOUR + MINUTE));
+    }
+
+    #[test]
+    fn paused_time_does_not_count() {
+        let (mut timers, begun) = (StageTimers::default(), stored(Duration::ZERO, NOON));
+        let mut elapsed = |minutes, paused| {
+            let now = at(minutes * MINUTE, NOON);
+            let elapsed = timers.elapsed(KEY_SET, &begun, WAIT, now).unwrap();
+            timers.set_paused(KEY_SET, paused, now);
+            elapsed
+        };
+        assert_eq!([elapsed(0, false), elapsed(1, true)], [Duration::ZERO, MINUTE]);
+        assert_eq!(
+            [elapsed(30, true), elapsed(31, false)],
+            [30 * MINUTE, 2 * MINUTE],
+            "a pause overcounts by at most one poll"
+        );
+        assert_eq!(elapsed(40, false), 11 * MINUTE);
+    }
+
+    #[test]
+    fn frequent_restarts_do_not_extend_the_wait() {
+        let (mut id, mut wall, mut writes) = (stored(Duration::ZERO, NOON), NOON, 0);
+        let mut elapsed = Duration::ZERO;
+        while elapsed < WAIT {
+            let mut timers = StageTimers::default();
+            for minute in 0..7 {
+                let now = at(minute * MINUTE, wall + minute * MINUTE);
+                elapsed = timers.elapsed(KEY_SET, &id, WAIT, now).unwrap();
+                if is_checkpoint_due(elapsed, id.position.elapsed.unwrap(), WAIT) {
+                    id = stored(elapsed, now.wall);
+                    writes += 1;
+                }
+            }
+            wall += 7 * MINUTE;
+        }
+        assert!(wall - NOON <= WAIT + 7 * MINUTE, "{}", wall - NOON);
+        assert_eq!(writes, 25);
+    }
+
+    #[test]
+    fn checkpoints_are_stored_periodically_and_at_the_end_of_a_wait() {
+        assert!(
+            !is_checkpoint_due(59 * MINUTE, Duration::ZERO, WAIT)
+                && is_checkpoint_due(HOUR, Duration::ZERO, WAIT)
+        );
+        assert!(is_checkpoint_due(WAIT, 24 * HOUR, WAIT) && !is_checkpoint_due(2 * WAIT, WAIT, WAIT));
+        assert!(
+            !is_checkpoint_due(MINUTE / 15, Duration::ZERO, MINUTE)
+                && is_checkpoint_due(MINUTE / 12, Duration::ZERO, MINUTE)
+        );
+        assert!(!is_checkpoint_due(MINUTE, Duration::ZERO, Duration::ZERO));
+    }
+
+    #[test]
+    fn displayed_time_ignores_drift_but_follows_jumps() {
+        let mut clock = DisplayClock::default();
+        assert_eq!(clock.now(at(HOUR, NOON)), (NOON, None));
+        let drifted = NOON + MINUTE + Duration::from_secs(1);
+        assert_eq!(clock.now(at(HOUR + MINUTE, drifted)), (NOON + MINUTE, None));
+        let jumped = NOON + 24 * HOUR;
+        assert_eq!(clock.now(at(HOUR + MINUTE, jumped)).1.map(time::Duration::whole_hours), Some(23));
+        assert_eq!(clock.now(at(HOUR + 2 * MINUTE, jumped + MINUTE)), (jumped + MINUTE, None));
+    }
+}

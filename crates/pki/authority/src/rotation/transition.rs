@@ -1,0 +1,292 @@
+//! Computes the keys of the next rotation stage. The planner decides when to enter that stage.
+
+use std::collections::BTreeMap;
+
+use pki_certificates::{Authority, CertificateInfo, SharedKeySet, SharedKeys, pem_blocks};
+use rcgen::KeyPair;
+use time::OffsetDateTime;
+
+use super::planner::Stage;
+use super::stored::{Rotation, StoredKeys};
+use crate::GenerateError;
+use crate::generate::{EncryptionKey, json, new_encryption_secret, next_authority};
+use crate::key_set_id::KeySetId;
+
+/// The keys of the next stage cannot be computed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TransitionError {
+    #[error(transparent)]
+    Make(#[from] GenerateError),
+    /// The stored keys lack something that their stage requires.
+    #[error("cannot find {target} in the stored {id}; restore them from a backup")]
+    Incomplete { id: KeySetId, target: &'static str },
+}
+
+/// Returns the keys for stage `to`, which must be the stage after that of `before`.
+pub(crate) fn next_stage(
+    id: KeySetId,
+    before: &StoredKeys,
+    to: Stage,
+    manifest_hash: &str,
+    now: OffsetDateTime,
+) -> Result<StoredKeys, TransitionError> {
+    let position = before.position();
+    let next_signing_key = before.rotation.as_ref().and_then(|rotation| rotation.next_signing_key.clone());
+    let mut keys = before.keys.clone();
+    let mut rotation =
+        Rotation { key: position.key, stage: to, since: now, checkpoint: None, next_signing_key };
+    // The served keys do not change when entering Retiring or when leaving Dropped.
+    if to != Stage::Retiring && position.stage != Stage::Dropped {
+        keys.generation += 1;
+    }
+    match id {
+        KeySetId::Authority(of) => authority(&mut keys, &mut rotation, of, to, &before.bundle(), now)?,
+        KeySetId::Shared(SharedKeySet::Encryption) => encryption(&mut keys, to, position.key)?,
+        KeySetId::Shared(_) => service_account(&mut keys, &mut rotation, to)?,
+    }
+    if to == Stage::Settled {
+        rotation.key += 1;
+    }
+    Ok(StoredKeys::with_checksum(id, keys, rotation, manifest_hash))
+}
+
+fn service_account(keys: &mut SharedKeys, rotation: &mut Rotation, to: Stage) -> Result<(), TransitionError> {
+    let missing =
+        |target| TransitionError::Incomplete { id: KeySetId::Shared(SharedKeySet::ServiceAccount), target };
+    let verify = keys.files.get(SharedKeySet::VERIFY).cloned().unwrap_or_default();
+    let public_keys = public_keys(&verify);
+    match to {
+        Stage::Introduced => {
+            let next = KeyPair::generate().map_err(|source| GenerateError::Key {
+                target: "the next service-account key".to_owned(),
+                source,
+            })?;
+            let verify = format!("{}{}", public_keys.concat(), next.public_key_pem());
+            keys.files.insert(SharedKeySet::VERIFY.to_owned(), verify);
+            rotation.next_signing_key = Some(next.serialize_pem());
+        }
+        Stage::Used => {
+            let next = rotation.next_signing_key.take().ok_or_else(|| missing("the next signing key"))?;
+            keys.files.insert(SharedKeySet::SIGNING.to_owned(), next);
+        }
+        Stage::Retiring | Stage::Dropped => {}
+        Stage::Settled => {
+            let newest = public_keys.last().ok_or_else(|| missing("public keys"))?;
+            keys.files.insert(SharedKeySet::VERIFY.to_owned(), newest.clone());
+        }
+    }
+    Ok(())
+}
+
+/// Advances a CA. In a bundle with two certificates, the old certificate comes first.
+fn authority(
+    keys: &mut SharedKeys,
+    rotation: &mut Rotation,
+    authority: Authority,
+    to: Stage,
+    bundle: &str,
+    now: OffsetDateTime,
+) -> Result<(), TransitionError> {
+    let missing = |target| TransitionError::Incomplete { id: KeySetId::Authority(authority), target };
+    let newest = || certificates(bundle).pop().ok_or_else(|| missing("certificates"));
+    match to {
+        Stage::Introduced => {
+            let present = keys.files.get(SharedKeySet::CERTIFICATE).map_or("", String::as_str);
+            let present = CertificateInfo::parse(present.as_bytes(), None, None);
+            let valid_from = present.map_err(|_| missing("the signing certificate"))?.not_before;
+            let (certificate, key) = next_authority(authority, rotation.key + 1, valid_from, now)?;
+            keys.files.insert(StoredKeys::BUNDLE.to_owned(), format!("{bundle}{certificate}"));
+            rotation.next_signing_key = Some(key);
+        }
+        Stage::Used => {
+            let next = rotation.next_signing_key.take().ok_or_else(|| missing("the next CA's key"))?;
+            keys.files.insert(SharedKeySet::CERTIFICATE.to_owned(), newest()?);
+            keys.files.insert(SharedKeySet::CERTIFICATE_KEY.to_owned(), next);
+        }
+        Stage::Dropped => {
+            keys.files.insert(StoredKeys::BUNDLE.to_owned(), newest()?);
+        }
+        Stage::Retiring | Stage::Settled => {}
+    }
+    Ok(())
+}
+
+fn public_keys(verify: &str) -> Vec<String> {
+    pem_blocks(verify, "PUBLIC KEY")
+}
+
+fn certificates(bundle: &str) -> Vec<String> {
+    pem_blocks(bundle, "CERTIFICATE")
+}
+
+fn encryption(keys: &mut SharedKeys, to: Stage, old: u64) -> Result<(), TransitionError> {
+    let missing =
+        |target| TransitionError::Incomplete { id: KeySetId::Shared(SharedKeySet::Encryption), target };
+    let text = keys.files.get(SharedKeySet::ENCRYPTION).map_or("", String::as_str);
+    let mut list: Vec<EncryptionKey> = serde_json::from_str(text).map_err(|_| missing("a list of keys"))?;
+    match to {
+        Stage::Introduced => {
+            list.push(EncryptionKey { name: encryption_name(old + 1), secret: new_encryption_secret()? });
+        }
+        // The first key in the list encrypts.
+        Stage::Used if list.len() == 2 => list.swap(0, 1),
+        Stage::Used => return Err(missing("the next key")),
+        Stage::Retiring | Stage::Dropped => {}
+        Stage::Settled => list.truncate(1),
+    }
+    let content = String::from_utf8_lossy(&json(&list)).into_owned();
+    keys.files = BTreeMap::from([(SharedKeySet::ENCRYPTION.to_owned(), content)]);
+    Ok(())
+}
+
+/// The name of an encryption key. kube-apiserver prefixes every encrypted object with it.
+pub(crate) fn encryption_name(key: u64) -> String {
+    format!("key{key}")
+}
+
+#[cfg(test)]
+mod tests {
+    use time::macros::datetime;
+
+    use super::*;
+    use crate::generate::{generate_authority, generate_shared_keys};
+    use crate::keys::SigningAuthority;
+
+    const NOW: OffsetDateTime = datetime!(2026-11-22 12:00 UTC);
+    const MANIFEST_HASH: &str = "this control plane";
+
+    /// The stored keys at each stage of a complete rotation, starting with the initial keys.
+    fn rotated(set: SharedKeySet) -> Vec<StoredKeys> {
+        let mut history = vec![StoredKeys::initial(generate_shared_keys(set).unwrap())];
+        let set = KeySetId::Shared(set);
+        for to in [Stage::Introduced, Stage::Used, Stage::Retiring, Stage::Settled] {
+            let next = next_stage(set, history.last().unwrap(), to, MANIFEST_HASH, NOW).unwrap();
+            assert_eq!(next.verify_checksum(set, MANIFEST_HASH), Some(true));
+            history.push(next);
+        }
+        history
+    }
+
+    #[test]
+    fn a_service_account_key_is_trusted_before_it_signs() {
+        let history = rotated(SharedKeySet::ServiceAccount);
+        let signer = |stored: &StoredKeys| {
+            KeyPair::from_pem(&stored.keys.files[SharedKeySet::SIGNING]).unwrap().public_key_pem()
+        };
+        let trusted = |stored: &StoredKeys| public_keys(&stored.keys.files[SharedKeySet::VERIFY]);
+        let (old, new) = (signer(&history[0]), signer(&history[4]));
+        assert_ne!(old, new);
+        assert_eq!(
+            history.iter().map(signer).collect::<Vec<_>>(),
+            [&old, &old, &new, &new, &new].map(Clone::clone)
+        );
+        let both = vec![old.clone(), new.clone()];
+        assert_eq!(
+            history.iter().map(trusted).collect::<Vec<_>>(),
+            [vec![old], both.clone(), both.clone(), both, vec![new]]
+        );
+        assert_eq!(history.iter().map(|it| it.keys.generation).collect::<Vec<_>>(), [1, 2, 3, 3, 4]);
+        assert_eq!(history.iter().map(|it| it.position().in_use()).collect::<Vec<_>>(), [1, 1, 2, 2, 2]);
+        let held_back =
+            |it: &StoredKeys| it.rotation.as_ref().is_some_and(|it| it.next_signing_key.is_some());
+        assert_eq!(history.iter().map(held_back).collect::<Vec<_>>(), [false, true, false, false, false]);
+    }
+
+    #[test]
+    fn an_encryption_key_decrypts_before_it_encrypts() {
+        let names = |stored: &StoredKeys| {
+            let list: Vec<EncryptionKey> =
+                serde_json::from_str(&stored.keys.files[SharedKeySet::ENCRYPTION]).unwrap();
+            list.into_iter().map(|key| key.name).collect::<Vec<_>>().join(" ")
+        };
+        let history = rotated(SharedKeySet::Encryption);
+        assert_eq!(
+            history.iter().map(names).collect::<Vec<_>>(),
+            ["key1", "key1 key2", "key2 key1", "key2 key1", "key2"]
+        );
+        let again = next_stage(
+            KeySetId::Shared(SharedKeySet::Encryption),
+            &history[4],
+            Stage::Introduced,
+            MANIFEST_HASH,
+            NOW,
+        )
+        .unwrap();
+        assert_eq!(names(&again), "key2 key3");
+    }
+
+    #[test]
+    fn a_ca_is_trusted_before_it_signs() {
+        let id = KeySetId::Authority(Authority::Etcd);
+        let (certificate, key) = generate_authority(Authority::Etcd, NOW).unwrap();
+        let mut history = vec![StoredKeys::initial_authority(certificate, key)];
+        for to in [Stage::Introduced, Stage::Used, Stage::Retiring, Stage::Dropped, Stage::Settled] {
+            let next = next_stage(id, history.last().unwrap(), to, MANIFEST_HASH, NOW).unwrap();
+            assert_eq!(next.verify_checksum(id, MANIFEST_HASH), Some(true));
+            history.push(next);
+        }
+        let signing: Vec<_> = history.iter().map(|it| SigningAuthority::of(it).unwrap()).collect();
+        let (old, new) = (signing[0].fingerprint.clone(), signing[5].fingerprint.clone());
+        assert_ne!(old, new);
+        let signers: Vec<&String> = signing.iter().map(|it| &it.fingerprint).collect();
+        assert_eq!(signers, [&old, &old, &new, &new, &new, &new]);
+        let trusted: Vec<Vec<String>> = signing.iter().map(|it| it.trusted.clone()).collect();
+        let both = vec![old.clone(), new.clone()];
+        assert_eq!(trusted, [vec![old], both.clone(), both.clone(), both, vec![new.clone()], vec![new]]);
+        assert_eq!(history.iter().map(|it| it.keys.generation).collect::<Vec<_>>(), [1, 2, 3, 3, 4, 4]);
+        assert_eq!(history.iter().map(|it| it.position().in_use()).collect::<Vec<_>>(), [1, 1, 2, 2, 2, 2]);
+        let again = next_stage(id, &history[5], Stage::Introduced, MANIFEST_HASH, NOW).unwrap();
+        let names: Vec<String> = certificates(&again.bundle())
+            .iter()
+            .map(|pem| CertificateInfo::parse(pem.as_bytes(), None, None).unwrap().contents.common_name)
+            .collect();
+        assert_eq!(names, ["pilothouse etcd CA 2", "pilothouse etcd CA 3"]);
+    }
+
+    #[test]
+    fn a_ca_from_a_fast_clock_can_sign_after_the_clock_is_corrected() {
+        let id = KeySetId::Authority(Authority::Etcd);
+        let (certificate, key) = generate_authority(Authority::Etcd, NOW).unwrap();
+        let initial = StoredKeys::initial_authority(certificate, key);
+        let ahead = NOW + time::Duration::days(400);
+        let introduced = next_stage(id, &initial, Stage::Introduced, MANIFEST_HASH, ahead).unwrap();
+        let used = next_stage(id, &introduced, Stage::Used, MANIFEST_HASH, NOW).unwrap();
+        let [old, new] = [initial, used].map(|stored| SigningAuthority::of(&stored).unwrap());
+        assert_ne!(new.fingerprint, old.fingerprint);
+        assert_eq!(new.not_before, old.not_before);
+    }
+
+    #[test]
+    fn the_wrong_clock_message_is_stable_across_retries() {
+        let id = KeySetId::Authority(Authority::Etcd);
+        let (certificate, key) = generate_authority(Authority::Etcd, NOW).unwrap();
+        let initial = StoredKeys::initial_authority(certificate, key);
+        let message =
+            |now| next_stage(id, &initial, Stage::Introduced, MANIFEST_HASH, now).unwrap_err().to_string();
+        let started = OffsetDateTime::UNIX_EPOCH;
+        assert!(message(started).contains("clock says 1970-01-01"));
+        assert_eq!(message(started), message(started + time::Duration::SECOND));
+    }
+
+    #[test]
+    fn a_checksum_covers_the_content_the_key_set_and_the_control_plane() {
+        let stored = rotated(SharedKeySet::ServiceAccount).pop().unwrap();
+        assert_eq!(
+            stored.verify_checksum(KeySetId::Shared(SharedKeySet::Encryption), MANIFEST_HASH),
+            Some(false)
+        );
+        assert_eq!(
+            stored.verify_checksum(KeySetId::Shared(SharedKeySet::ServiceAccount), "another"),
+            Some(false)
+        );
+        let mut edited = stored.clone();
+        edited.keys.generation += 1;
+        assert_eq!(
+            edited.verify_checksum(KeySetId::Shared(SharedKeySet::ServiceAccount), MANIFEST_HASH),
+            Some(false)
+        );
+        let written: StoredKeys = serde_json::from_slice(&json(&stored)).unwrap();
+        assert_eq!(written, stored);
+        assert!(!format!("{stored:?}").contains("PRIVATE"));
+    }
+}

@@ -1,0 +1,187 @@
+//! Signs leaf certificates according to their profile.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use pki_certificates::{
+    Authority, BACKDATED, CertificateContents, CertificatePreview, InvalidName, IssuedCertificate,
+    NamingSettings, Profile, Requester, SubjectAltName, Usage, certificate_contents,
+};
+use rcgen::{
+    CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose, PublicKeyData,
+    SanType, SerialNumber,
+};
+use time::OffsetDateTime;
+
+use crate::keys::AuthorityKeys;
+use crate::lifetimes::Lifetimes;
+
+/// Signs leaf certificates with the control plane's CAs.
+#[derive(Debug, Clone)]
+pub struct Signer {
+    keys: Rc<AuthorityKeys>,
+    naming: RefCell<NamingSettings>,
+    /// The extra API server names from the command line.
+    given_names: Vec<SubjectAltName>,
+    lifetimes: Lifetimes,
+}
+
+/// A certificate cannot be issued.
+#[derive(Debug, thiserror::Error)]
+pub enum IssueError {
+    /// The CA is not valid yet by the local clock.
+    #[error(
+        "this machine's clock says {now}, but the CA is valid from {started}; correct the clock (if it is correct, the CA was created while the clock was ahead: wait until then, or recreate the control plane)"
+    )]
+    ClockIsBehind {
+        /// The local time.
+        now: OffsetDateTime,
+        /// The start of the CA's validity.
+        started: OffsetDateTime,
+    },
+    /// The CA has expired by the local clock.
+    #[error(
+        "the CA expired at {expired} according to this machine's clock ({now}); if the clock is correct, rotate the CAs"
+    )]
+    AuthorityExpired {
+        /// The local time.
+        now: OffsetDateTime,
+        /// The end of the CA's validity.
+        expired: OffsetDateTime,
+    },
+    /// The caller has a name that is not valid in a certificate.
+    #[error("the caller's names are not valid in a certificate: {0}")]
+    Contents(#[from] InvalidName),
+    /// Signing failed.
+    #[error("cannot sign the certificate: {0}")]
+    Sign(#[from] rcgen::Error),
+    /// The profile's CA is missing.
+    #[error("the {0} CA is missing")]
+    NoAuthority(Authority),
+    /// The system's random number generator failed.
+    #[error("cannot generate a serial number: the random number generator failed")]
+    Randomness,
+}
+
+impl Signer {
+    /// Creates an issuer that signs with `keys`.
+    #[must_use]
+    pub fn new(keys: Rc<AuthorityKeys>, naming: NamingSettings, lifetimes: Lifetimes) -> Self {
+        let given_names = naming.extra_names.clone();
+        Self { keys, naming: RefCell::new(naming), given_names, lifetimes }
+    }
+
+    /// Replaces the API server names that were discovered at run time. Supervisors pick them up
+    /// with their next poll.
+    pub fn set_discovered_names(&self, discovered: Vec<SubjectAltName>) {
+        self.naming.borrow_mut().extra_names = self.given_names.iter().cloned().chain(discovered).collect();
+    }
+
+    pub(crate) fn keys(&self) -> &AuthorityKeys {
+        &self.keys
+    }
+
+    /// Returns the contents of a certificate of `profile` for `requester`.
+    pub fn preview(
+        &self,
+        profile: Profile,
+        requester: Requester<'_>,
+    ) -> Result<CertificatePreview, IssueError> {
+        let contents = certificate_contents(profile, requester, &self.naming.borrow())?;
+        Ok(CertificatePreview { contents, lifetime_seconds: self.lifetimes.of(profile).as_secs() })
+    }
+
+    /// Signs a certificate for `public_key`. The certificate never outlives its CA.
+    pub fn issue(
+        &self,
+        profile: Profile,
+        contents: &CertificateContents,
+        public_key: &impl PublicKeyData,
+        now: OffsetDateTime,
+    ) -> Result<IssuedCertificate, IssueError> {
+        // This cannot happen with keys from a store, which rejects incomplete sets.
+        let Some(authority) = self.keys.authority(profile.authority()) else {
+            return Err(IssueError::NoAuthority(profile.authority()));
+        };
+        if now < authority.not_before {
+            return Err(IssueError::ClockIsBehind { now, started: authority.not_before });
+        }
+        if now >= authority.not_after {
+            return Err(IssueError::AuthorityExpired { now, expired: authority.not_after });
+        }
+        let mut parameters = parameters(contents)?;
+        parameters.serial_number = Some(fresh_serial()?);
+        parameters.not_before = whole_second(now - BACKDATED);
+        parameters.not_after = whole_second(now + self.lifetimes.of(profile)).min(authority.not_after);
+        let certificate = parameters.signed_by(public_key, &authority.issuer)?;
+        Ok(IssuedCertificate {
+            certificate: certificate.pem(),
+            not_before: parameters.not_before,
+            not_after: parameters.not_after,
+        })
+    }
+}
+
+fn parameters(contents: &CertificateContents) -> Result<CertificateParams, rcgen::Error> {
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name = DistinguishedName::new();
+    if let Some(organization) = &contents.organization {
+        parameters.distinguished_name.push(DnType::OrganizationName, organization.as_str());
+    }
+    parameters.distinguished_name.push(DnType::CommonName, contents.common_name.as_str());
+    parameters.subject_alt_names = contents.names.iter().map(san_type).collect::<Result<_, _>>()?;
+    parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    parameters.extended_key_usages = contents
+        .usages
+        .iter()
+        .map(|usage| match usage {
+            Usage::Server => ExtendedKeyUsagePurpose::ServerAuth,
+            Usage::Client => ExtendedKeyUsagePurpose::ClientAuth,
+        })
+        .collect();
+    parameters.use_authority_key_identifier_extension = true;
+    Ok(parameters)
+}
+
+fn san_type(name: &SubjectAltName) -> Result<SanType, rcgen::Error> {
+    Ok(match name {
+        SubjectAltName::Dns(name) => SanType::DnsName(name.as_str().try_into()?),
+        SubjectAltName::Ip(address) => SanType::IpAddress(*address),
+    })
+}
+
+/// Certificates have a resolution of one second, and the response must match the certificate.
+fn whole_second(time: OffsetDateTime) -> OffsetDateTime {
+    time.replace_nanosecond(0).unwrap_or(time)
+}
+
+/// Generates a positive 16-byte serial number with 126 random bits.
+fn fresh_serial() -> Result<SerialNumber, IssueError> {
+    let mut bytes = [0_u8; 16];
+    aws_lc_rs::rand::fill(&mut bytes).map_err(|_| IssueError::Randomness)?;
+    bytes[0] = bytes[0] & 0x7f | 0x40;
+    Ok(SerialNumber::from_slice(&bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn a_missing_ca_is_named() {
+        let keys = AuthorityKeys::assemble(BTreeMap::new(), String::new()).unwrap();
+        let naming = NamingSettings {
+            service_subnets: Vec::new(),
+            cluster_domain: "a".into(),
+            extra_names: Vec::new(),
+        };
+        let ca = Signer::new(Rc::new(keys), naming, Lifetimes::default());
+        let requester = Requester { instance: "etcd-0", names: &[] };
+        let contents = ca.preview(Profile::EtcdPeer, requester).unwrap().contents;
+        let key = rcgen::KeyPair::generate().unwrap();
+        let reason = ca.issue(Profile::EtcdPeer, &contents, &key, OffsetDateTime::now_utc()).unwrap_err();
+        assert_eq!(reason.to_string(), "the etcd-peer CA is missing");
+    }
+}

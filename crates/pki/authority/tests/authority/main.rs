@@ -1,0 +1,12 @@
+//! Integration tests of the certificate-authority server.
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::disallowed_methods,
+    reason = "tests may panic and corrupt files"
+)]
+
+mod api;
+mod fixture;
+mod renewer;
+mod state_directory;

@@ -1,0 +1,78 @@
+//! The paths and JSON types of the certificate-authority's HTTPS API. No I/O.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+
+use crate::{CertificateContents, Profile, SharedKeySet};
+
+/// The path of a profile. POST a PEM CSR for an [`IssuedCertificate`], or GET a
+/// [`CertificatePreview`].
+#[must_use]
+pub fn certificate_path(profile: Profile) -> String {
+    format!("/v1/certificates/{profile}")
+}
+
+/// Query parameter with the client's generation. If it is current, the response is 304.
+pub const KNOWN_GENERATION: &str = "known";
+
+/// The path of a key set. GET returns [`SharedKeys`].
+#[must_use]
+pub fn shared_keys_path(set: SharedKeySet) -> String {
+    format!("/v1/shared-keys/{set}")
+}
+
+/// The response to a certificate request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct IssuedCertificate {
+    /// PEM chain, leaf first.
+    pub certificate: String,
+    /// Start of validity, backdated by [`crate::BACKDATED`].
+    #[serde(with = "time::serde::rfc3339")]
+    pub not_before: OffsetDateTime,
+    /// End of validity.
+    #[serde(with = "time::serde::rfc3339")]
+    pub not_after: OffsetDateTime,
+}
+
+/// The contents that a certificate would have if it were issued now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CertificatePreview {
+    /// Subject, usages and names.
+    #[serde(flatten)]
+    pub contents: CertificateContents,
+    /// The lifetime in seconds, excluding backdating.
+    pub lifetime_seconds: u64,
+}
+
+/// One generation of a shared key set. `Debug` prints only the file names.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedKeys {
+    /// The generation, starting at 1.
+    pub generation: u64,
+    /// File contents by file name.
+    pub files: BTreeMap<String, String>,
+}
+
+impl fmt::Debug for SharedKeys {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("SharedKeys")
+            .field("generation", &self.generation)
+            .field("files", &self.files.keys())
+            .finish_non_exhaustive()
+    }
+}
+
+/// The body of an error response.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ErrorResponse {
+    /// The error message.
+    pub error: String,
+    /// A suggested remedy.
+    pub remedy: String,
+}

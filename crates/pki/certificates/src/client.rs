@@ -1,0 +1,238 @@
+//! The HTTP client of the certificate-authority.
+//!
+//! Private keys are generated locally, and only CSRs are sent. The caller handles retries.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use base_fs::{FileError, read_limited, read_mounted_secret};
+use net_tls::TlsError;
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use reqwest::{Method, StatusCode};
+use serde::de::DeserializeOwned;
+use time::OffsetDateTime;
+
+use crate::api::{
+    CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION, SharedKeys, certificate_path,
+    shared_keys_path,
+};
+use crate::store::MAX_FILE_SIZE;
+use crate::{Profile, SharedKeySet};
+
+/// A response normally takes milliseconds. This allows for a two-core machine that is starting a
+/// whole control plane.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+/// Maximum size of a token file in bytes.
+const MAX_TOKEN_SIZE: u64 = 16 * 1024;
+
+/// A client of the certificate-authority. Reads the token and the trust bundle for each request.
+#[derive(Debug)]
+pub struct AuthorityClient {
+    url: String,
+    caller_token_file: PathBuf,
+    cluster_bundle: PathBuf,
+    /// The cached client and the bundle that it trusts. Rebuilt when the bundle changes.
+    client: Mutex<Option<(Vec<u8>, reqwest::Client)>>,
+}
+
+/// A newly issued certificate and its private key.
+pub struct NewCertificate {
+    /// PEM chain.
+    pub certificate_pem: String,
+    /// PEM private key, PKCS#8.
+    pub key_pem: String,
+    /// Start of validity.
+    pub not_before: OffsetDateTime,
+    /// End of validity.
+    pub not_after: OffsetDateTime,
+}
+
+/// A request to the certificate-authority failed.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    /// The caller token or the trust bundle cannot be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The trust bundle cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The key or the CSR could not be generated.
+    #[error("cannot generate a key for {profile}")]
+    Key {
+        /// The requested profile.
+        profile: Profile,
+        /// The cause.
+        #[source]
+        source: rcgen::Error,
+    },
+    /// The certificate-authority did not respond.
+    #[error("no response from the certificate-authority at {url}")]
+    Unreachable {
+        /// The request URL.
+        url: String,
+        /// The cause.
+        #[source]
+        source: reqwest::Error,
+    },
+    /// The certificate-authority rejected the request.
+    #[error("the certificate-authority rejected the request ({status}): {error}; {remedy}")]
+    Rejected {
+        /// HTTP status.
+        status: u16,
+        /// The server's error message.
+        error: String,
+        /// The server's suggested remedy.
+        remedy: String,
+    },
+    /// The response is not in the format of the certificate-authority.
+    #[error(
+        "unexpected response (HTTP {status}) from {url}; check that --authority-url points to the certificate-authority"
+    )]
+    UnexpectedResponse {
+        /// The request URL.
+        url: String,
+        /// HTTP status.
+        status: u16,
+    },
+}
+
+impl AuthorityClient {
+    /// Creates a client for the HTTPS `url`. It authenticates with the token in `caller_token_file`
+    /// (mode 0600) and verifies the server against `cluster_bundle`.
+    #[must_use]
+    pub fn new(url: &str, caller_token_file: impl Into<PathBuf>, cluster_bundle: impl Into<PathBuf>) -> Self {
+        Self {
+            url: url.trim_end_matches('/').to_owned(),
+            caller_token_file: caller_token_file.into(),
+            cluster_bundle: cluster_bundle.into(),
+            client: Mutex::new(None),
+        }
+    }
+
+    /// Generates a key and requests a certificate of `profile` for it.
+    pub async fn issue(&self, profile: Profile) -> Result<NewCertificate, RequestError> {
+        let (key, request) = key_and_request().map_err(|source| RequestError::Key { profile, source })?;
+        let path = certificate_path(profile);
+        let issued: IssuedCertificate = self.send(Method::POST, &path, Some(request)).await?;
+        Ok(NewCertificate {
+            certificate_pem: issued.certificate,
+            key_pem: key.serialize_pem(),
+            not_before: issued.not_before,
+            not_after: issued.not_after,
+        })
+    }
+
+    /// Returns the contents that a certificate of `profile` would have if it were issued now.
+    pub async fn preview(&self, profile: Profile) -> Result<CertificatePreview, RequestError> {
+        self.send(Method::GET, &certificate_path(profile), None).await
+    }
+
+    /// Fetches the current generation of a key set. Returns `None` if that generation is `known`.
+    pub async fn shared_keys(
+        &self,
+        set: SharedKeySet,
+        known: Option<u64>,
+    ) -> Result<Option<SharedKeys>, RequestError> {
+        let path = shared_keys_path(set);
+        let path = known
+            .map_or_else(|| path.clone(), |generation| format!("{path}?{KNOWN_GENERATION}={generation}"));
+        self.send_conditional(Method::GET, &path, None).await
+    }
+
+    async fn send<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<T, RequestError> {
+        let status = StatusCode::NOT_MODIFIED.as_u16();
+        let newer = self.send_conditional(method, path, body).await?;
+        newer.ok_or_else(|| RequestError::UnexpectedResponse { url: format!("{}{path}", self.url), status })
+    }
+
+    /// Sends a request. Returns `None` for 304 Not Modified.
+    async fn send_conditional<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<Option<T>, RequestError> {
+        let url = format!("{}{path}", self.url);
+        let token = read_mounted_secret(&self.caller_token_file, MAX_TOKEN_SIZE)?;
+        let mut request = self
+            .http_client()?
+            .request(method, &url)
+            .bearer_auth(String::from_utf8_lossy(&token).trim())
+            .header("accept", "application/json");
+        if let Some(body) = body {
+            request = request.header("content-type", "application/x-pem-file").body(body);
+        }
+        let unreachable = |source| RequestError::Unreachable { url: url.clone(), source };
+        let response = request.send().await.map_err(unreachable)?;
+        let status = response.status();
+        let body = response.bytes().await.map_err(unreachable)?;
+        let foreign = |_| RequestError::UnexpectedResponse { url: url.clone(), status: status.as_u16() };
+        match status {
+            StatusCode::OK => serde_json::from_slice(&body).map(Some).map_err(foreign),
+            StatusCode::NOT_MODIFIED => Ok(None),
+            _ => {
+                self.reconnect();
+                let ErrorResponse { error, remedy } = serde_json::from_slice(&body).map_err(foreign)?;
+                Err(RequestError::Rejected { status: status.as_u16(), error, remedy })
+            }
+        }
+    }
+
+    /// Drops the connection after an unusable response, so that the retry can reach another replica
+    /// behind the same address.
+    pub(crate) fn reconnect(&self) {
+        *self.client.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    fn http_client(&self) -> Result<reqwest::Client, RequestError> {
+        let bundle = read_limited(&self.cluster_bundle, MAX_FILE_SIZE)?;
+        let mut cached = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((trusted, client)) = cached.as_ref()
+            && *trusted == bundle
+        {
+            return Ok(client.clone());
+        }
+        let client = net_tls::http_client(&self.cluster_bundle, None, REQUEST_TIMEOUT)?;
+        *cached = Some((bundle, client.clone()));
+        Ok(client)
+    }
+}
+
+/// Generates a P-256 key and a CSR with an empty subject. The CA decides the certificate's
+/// contents.
+fn key_and_request() -> Result<(KeyPair, String), rcgen::Error> {
+    let key = KeyPair::generate()?;
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name = DistinguishedName::new();
+    let request = parameters.serialize_request(&key)?.pem()?;
+    Ok((key, request))
+}
+
+impl RequestError {
+    /// Formats the error and its causes on one line, with a hint if the cause may be clock skew.
+    #[must_use]
+    pub fn with_causes(&self) -> String {
+        let mut text = base_telemetry::error_chain(self);
+        if text.contains("NotValidYet") || text.contains("not valid yet") || text.contains("xpired") {
+            text.push_str("; check this machine's clock");
+        }
+        text
+    }
+}
+
+impl fmt::Debug for NewCertificate {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("NewCertificate")
+            .field("not_before", &self.not_before)
+            .field("not_after", &self.not_after)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,442 @@
+//! Obtains the trust bundles, certificates and shared keys of one instance, and keeps them current.
+//!
+//! Changes are sent over a channel. The receiver decides whether to restart the child.
+
+mod conditions;
+mod outbox;
+mod state;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base_fs::FileError;
+use base_wait::{Pace, Progress, wait_for};
+use net_health::{ReloadBehavior, StatusRegistry};
+use time::OffsetDateTime;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use self::conditions::{BundlePublished, CertificateIssued, KeysReceived};
+use self::outbox::Outbox;
+use self::state::CertificateState;
+use crate::store::MAX_FILE_SIZE;
+use crate::{
+    Authority, AuthorityClient, CertificateInfo, NewCertificate, Observed, ParseError, Profile,
+    RenewalDecision, RenewalReason, RequestError, RequiredKeys, RuntimeDirectory, SharedKeySet, evaluate,
+};
+
+/// How often expiry times and the published bundles are checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the certificate-authority is polled for changed names and shared keys.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
+/// Delay before the first poll.
+const FIRST_POLL_DELAY: Duration = Duration::from_secs(2);
+/// Delay before a failed poll is retried.
+const POLL_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Retries start fast, because the whole control plane waits for certificates at startup. They slow
+/// down, because a caller may be enrolled much later.
+const PACE: Pace = Pace { longest: Duration::from_secs(5), ..Pace::EAGER };
+
+/// Settings of a [`CertificateRenewer`].
+#[derive(Debug, Clone)]
+pub struct RenewerConfig {
+    /// The instance name, which is the CN of its serving certificates.
+    pub instance: String,
+    /// HTTPS URL of the certificate-authority.
+    pub authority_url: String,
+    /// File with the bearer token that authenticates the instance.
+    pub caller_token_file: PathBuf,
+    /// Directory in which the certificate-authority publishes trust bundles.
+    pub published_trust: PathBuf,
+    /// Directory in which certificates, keys and bundles are stored.
+    pub runtime_directory: PathBuf,
+    /// The required certificates, and how the child loads each of them after renewal.
+    pub certificates: Vec<(Profile, ReloadBehavior)>,
+    /// The required shared keys.
+    pub shared_keys: Vec<RequiredKeys>,
+    /// The trust bundles that the child reads, and how it reloads them. The bundles of the CAs that
+    /// sign the required certificates are always copied.
+    pub bundles: Vec<(Authority, ReloadBehavior)>,
+}
+
+/// A change to the files in the runtime directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    /// The item that changed.
+    pub what: Changed,
+    /// How the child loads the change.
+    pub reload: ReloadBehavior,
+}
+
+/// An item in the runtime directory that has changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Changed {
+    /// A certificate was replaced.
+    Certificate(Profile),
+    /// A trust bundle was replaced.
+    Bundle(Authority),
+    /// A new generation of a shared key set changed a file that the child reads.
+    Keys(SharedKeySet),
+}
+
+/// A permanent failure of the [`CertificateRenewer`].
+#[derive(Debug, thiserror::Error)]
+pub enum RenewerError {
+    /// The runtime directory cannot be used.
+    #[error(transparent)]
+    Store(#[from] FileError),
+}
+
+/// Why an attempt to get a certificate failed. The attempt is retried.
+#[derive(Debug, thiserror::Error)]
+enum AttemptError {
+    #[error("{}", .0.with_causes())]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error("the certificate-authority returned a malformed certificate: {0}")]
+    Malformed(#[from] ParseError),
+    #[error("the certificate-authority returned an unusable certificate: {0}")]
+    Unusable(RenewalReason),
+    #[error("a certificate-authority replica still signs with the previous CA")]
+    StaleSigner,
+}
+
+/// Obtains and renews the trust bundles, certificates and shared keys of one instance.
+#[derive(Debug)]
+pub struct CertificateRenewer {
+    configuration: RenewerConfig,
+    store: RuntimeDirectory,
+    client: AuthorityClient,
+    status_registry: StatusRegistry,
+    /// The CAs whose bundles are needed by the child, to verify the certificates, or to connect to
+    /// the certificate-authority.
+    bundles: Vec<Authority>,
+}
+
+impl CertificateRenewer {
+    /// Creates a renewer that reports certificate status to the status registry. Performs no I/O.
+    #[must_use]
+    pub fn new(configuration: RenewerConfig, status_registry: StatusRegistry) -> Self {
+        let mut bundles: Vec<Authority> = [Authority::Cluster]
+            .into_iter()
+            .chain(configuration.bundles.iter().map(|(authority, _)| *authority))
+            .chain(configuration.certificates.iter().map(|(profile, _)| profile.authority()))
+            .collect();
+        bundles.sort_unstable();
+        bundles.dedup();
+        let store = RuntimeDirectory::new(&configuration.runtime_directory);
+        let client = AuthorityClient::new(
+            &configuration.authority_url,
+            &configuration.caller_token_file,
+            store.trust(Authority::Cluster),
+        );
+        Self { configuration, store, client, status_registry, bundles }
+    }
+
+    /// The directory that holds the files.
+    #[must_use]
+    pub fn directory(&self) -> &RuntimeDirectory {
+        &self.store
+    }
+
+    /// The CAs whose bundles must be published before [`Self::obtain`] can finish.
+    #[must_use]
+    pub fn bundles(&self) -> &[Authority] {
+        &self.bundles
+    }
+
+    /// Waits until all bundles, certificates and shared keys are on disk and usable.
+    ///
+    /// Files from a previous run are reused, so an instance can restart while the
+    /// certificate-authority is down. Dropping the future cancels the wait.
+    pub async fn obtain(&self, progress: &dyn Progress) -> Result<(), RenewerError> {
+        self.store.create()?;
+        for authority in &self.bundles {
+            let published = &self.configuration.published_trust;
+            let mut condition = BundlePublished { authority: *authority, published, store: &self.store };
+            wait_for(&mut condition, PACE, progress).await;
+        }
+        for (profile, reload) in &self.configuration.certificates {
+            self.obtain_certificate(*profile, *reload, progress).await?;
+        }
+        let mut succeeded = true;
+        for needed in &self.configuration.shared_keys {
+            let set = needed.set;
+            let known = self.store.key_generation(set);
+            if known.is_none() {
+                let keys = wait_for(&mut KeysReceived { set, client: &self.client }, PACE, progress).await;
+                self.store.write_keys(set, &keys)?;
+            } else if succeeded {
+                // Keys from a previous run may predate a rotation. Try only once, because the
+                // certificate-authority may be down.
+                succeeded = self.renew_keys(needed, &mut None).await;
+            }
+            self.report_keys(needed);
+        }
+        Ok(())
+    }
+
+    /// Reports the generation of keys that the child reloads automatically. For other keys, the
+    /// component reports the generation after the child has loaded them.
+    fn report_keys(&self, needed: &RequiredKeys) {
+        if needed.reload == ReloadBehavior::Reloads
+            && let Some(generation) = self.store.key_generation(needed.set)
+        {
+            self.status_registry.key_generation(needed.set.name(), generation);
+        }
+    }
+
+    async fn obtain_certificate(
+        &self,
+        profile: Profile,
+        reload: ReloadBehavior,
+        progress: &dyn Progress,
+    ) -> Result<(), RenewerError> {
+        let mut cert = CertificateState::new(profile, reload, self.store.observe(profile));
+        let expected = state::expected(profile, &self.configuration.instance, None);
+        if let RenewalDecision::Unusable(reason) =
+            evaluate(&cert.observed, &expected, OffsetDateTime::now_utc())
+        {
+            let reason = reason.to_string();
+            let mut condition = CertificateIssued { profile, renewer: self, early: None, reason };
+            let (fresh, info) = wait_for(&mut condition, PACE, progress).await;
+            self.store.write_certificate(profile, &fresh.certificate_pem, &fresh.key_pem)?;
+            cert.replaced(info, &self.configuration.instance, OffsetDateTime::now_utc());
+        }
+        self.report(&cert);
+        Ok(())
+    }
+
+    /// Keeps all files current, and sends each change after it is on disk. Runs until dropped.
+    ///
+    /// A full channel never blocks renewal. Changes that need a restart are queued, and other
+    /// changes are dropped.
+    pub async fn run(&self, changes: mpsc::Sender<Change>) -> std::convert::Infallible {
+        let mut changes = Outbox::new(changes);
+        let mut certificates: Vec<CertificateState> = self
+            .configuration
+            .certificates
+            .iter()
+            .map(|(profile, reload)| CertificateState::new(*profile, *reload, self.store.observe(*profile)))
+            .collect();
+        // Delay the first poll to reduce load while the whole control plane is starting.
+        let mut next_poll = Instant::now() + FIRST_POLL_DELAY;
+        let mut no_keys_before = Instant::now();
+        loop {
+            if self.follow_bundles(&mut changes) {
+                for cert in &mut certificates {
+                    cert.observed = self.store.observe(cert.profile);
+                }
+            }
+            if Instant::now() >= next_poll {
+                let succeeded = self.poll(&mut certificates, &mut changes).await;
+                next_poll = Instant::now() + if succeeded { POLL_INTERVAL } else { POLL_RETRY_DELAY };
+            }
+            if Instant::now() >= no_keys_before && !self.fetch_published_keys(&mut changes).await {
+                no_keys_before = Instant::now() + POLL_RETRY_DELAY;
+            }
+            self.follow_signers(&mut certificates);
+            for cert in &mut certificates {
+                let (instance, now) = (&self.configuration.instance, OffsetDateTime::now_utc());
+                if let Some(reason) = cert.due(instance, now) {
+                    self.renew(cert, &reason, &mut changes).await;
+                } else if cert.recovered(instance, now) {
+                    self.report(cert);
+                }
+            }
+            changes.deliver();
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Copies newly published bundles. Returns whether any bundle changed.
+    fn follow_bundles(&self, changes: &mut Outbox) -> bool {
+        let mut any = false;
+        for authority in &self.bundles {
+            match self.store.copy_bundle(*authority, &self.configuration.published_trust) {
+                Ok(false) => {}
+                // The previous copy stays in use until a valid bundle is published.
+                Err(error) => tracing::debug!(%authority, %error, "cannot copy trust bundle"),
+                Ok(true) => {
+                    any = true;
+                    tracing::info!(%authority, "trust bundle updated");
+                    let read_by_child =
+                        self.configuration.bundles.iter().find(|(known, _)| known == authority);
+                    if let Some((_, reload)) = read_by_child {
+                        changes.put(Changed::Bundle(*authority), *reload);
+                    }
+                }
+            }
+        }
+        any
+    }
+
+    /// Reads the current signer of each CA from the published generations.
+    fn follow_signers(&self, certificates: &mut [CertificateState]) {
+        let published = RuntimeDirectory::published_generations(&self.configuration.published_trust);
+        for cert in certificates {
+            cert.signer = published.signers.get(cert.profile.authority().name()).cloned();
+        }
+    }
+
+    /// Polls for the required names and the current key generations. Returns false if a request
+    /// failed.
+    async fn poll(&self, certificates: &mut [CertificateState], changes: &mut Outbox) -> bool {
+        let mut succeeded = true;
+        for cert in certificates {
+            match self.client.preview(cert.profile).await {
+                Ok(preview) => cert.names = Some(preview.contents.names),
+                Err(error) => {
+                    succeeded = false;
+                    tracing::debug!(profile = %cert.profile, error = error.with_causes(), "cannot check certificate names");
+                }
+            }
+        }
+        for needed in &self.configuration.shared_keys {
+            succeeded &= self.renew_keys(needed, &mut Some(&mut *changes)).await;
+        }
+        succeeded
+    }
+
+    /// Fetches the key sets that have a newer published generation. Returns false if a set is still
+    /// outdated afterwards.
+    async fn fetch_published_keys(&self, changes: &mut Outbox) -> bool {
+        let published = RuntimeDirectory::published_generations(&self.configuration.published_trust);
+        let mut succeeded = true;
+        for needed in &self.configuration.shared_keys {
+            if published.has_newer(needed.set, self.store.key_generation(needed.set)) {
+                succeeded &= self.renew_keys(needed, &mut Some(&mut *changes)).await;
+                // The replica may be stale, or the published generation may not exist.
+                succeeded &= !published.has_newer(needed.set, self.store.key_generation(needed.set));
+            }
+        }
+        succeeded
+    }
+
+    /// Stores the current generation of a key set if it differs from the local generation. Returns
+    /// false on failure.
+    async fn renew_keys(&self, needed: &RequiredKeys, changes: &mut Option<&mut Outbox>) -> bool {
+        let (set, known) = (needed.set, self.store.key_generation(needed.set));
+        let keys = match self.client.shared_keys(set, known).await {
+            Ok(None) => return true,
+            Ok(Some(keys)) => keys,
+            Err(error) => {
+                tracing::debug!(%set, error = error.with_causes(), "cannot check shared keys");
+                return false;
+            }
+        };
+        let published = RuntimeDirectory::published_generations(&self.configuration.published_trust);
+        if published.is_outdated(set, keys.generation, known) {
+            tracing::debug!(%set, offered = keys.generation, "ignoring outdated keys from a stale certificate-authority replica");
+            return false;
+        }
+        let affects_child = self.store.would_change(set, needed.files, &keys);
+        if let Err(error) = self.store.write_keys(set, &keys) {
+            tracing::warn!(%set, %error, "cannot store shared keys; retrying");
+            return false;
+        }
+        tracing::info!(%set, generation = keys.generation, "shared keys updated");
+        self.report_keys(needed);
+        if let Some(changes) = changes.as_mut().filter(|_| affects_child) {
+            changes.put(Changed::Keys(set), needed.reload);
+        }
+        true
+    }
+
+    async fn renew(&self, cert: &mut CertificateState, reason: &RenewalReason, changes: &mut Outbox) {
+        let profile = cert.profile;
+        let replaced = *reason == RenewalReason::AuthorityReplaced;
+        let signer = cert.signer.as_deref().filter(|_| replaced);
+        match self.issue_and_store(profile, signer, &mut cert.early).await {
+            Ok(info) => {
+                tracing::info!(%profile, %reason, not_after = %info.not_after, "certificate renewed");
+                let (instance, now) = (&self.configuration.instance, OffsetDateTime::now_utc());
+                cert.replaced(info, instance, now);
+                self.report(cert);
+                // A certificate from the previous CA blocks the CA rotation while it is in use.
+                let blocks_rotation =
+                    replaced && profile.is_apiserver_client() && cert.reload == ReloadBehavior::ReloadsLate;
+                let reload = if blocks_rotation { ReloadBehavior::NeedsRestart } else { cert.reload };
+                changes.put(Changed::Certificate(profile), reload);
+            }
+            Err(error) => {
+                if cert.failed(error.to_string()) {
+                    tracing::warn!(%profile, %reason, %error, "cannot renew certificate; retrying");
+                }
+                self.report(cert);
+            }
+        }
+    }
+
+    /// Requests and stores a certificate. If `signer` is set, that CA must have signed it.
+    async fn issue_and_store(
+        &self,
+        profile: Profile,
+        signer: Option<&str>,
+        early: &mut Option<NewCertificate>,
+    ) -> Result<CertificateInfo, AttemptError> {
+        let (fresh, info) = self.issue(profile, early).await?;
+        if signer.is_some() && signer != info.issued_by.as_deref() {
+            self.client.reconnect();
+            return Err(AttemptError::StaleSigner);
+        }
+        self.store.write_certificate(profile, &fresh.certificate_pem, &fresh.key_pem)?;
+        Ok(info)
+    }
+
+    /// Returns a certificate that is usable now.
+    ///
+    /// If the local clock is behind, no new certificate is valid yet. `early` then holds the
+    /// certificate that becomes valid first, until it can be used.
+    async fn issue(
+        &self,
+        profile: Profile,
+        early: &mut Option<NewCertificate>,
+    ) -> Result<(NewCertificate, CertificateInfo), AttemptError> {
+        let now = OffsetDateTime::now_utc();
+        let fresh = match early.take_if(|early| early.not_before <= now) {
+            Some(start) => start,
+            None => self.client.issue(profile).await?,
+        };
+        match self.check_usable(profile, &fresh) {
+            Ok(info) => {
+                *early = None;
+                Ok((fresh, info))
+            }
+            Err(message) => {
+                self.client.reconnect();
+                let is_first = early.as_ref().is_none_or(|early| fresh.not_before < early.not_before);
+                if fresh.not_before > now && is_first {
+                    *early = Some(fresh);
+                }
+                Err(message)
+            }
+        }
+    }
+
+    /// Checks that a newly issued certificate is usable now.
+    fn check_usable(
+        &self,
+        profile: Profile,
+        fresh: &NewCertificate,
+    ) -> Result<CertificateInfo, AttemptError> {
+        let bundle = base_fs::read_limited(&self.store.trust(profile.authority()), MAX_FILE_SIZE)?;
+        let info = CertificateInfo::parse(
+            fresh.certificate_pem.as_bytes(),
+            Some(fresh.key_pem.as_bytes()),
+            Some(&bundle),
+        )?;
+        let expected = state::expected(profile, &self.configuration.instance, None);
+        match evaluate(&Observed::Certificate(info.clone()), &expected, OffsetDateTime::now_utc()) {
+            RenewalDecision::Unusable(reason) => Err(AttemptError::Unusable(reason)),
+            RenewalDecision::Valid { .. } | RenewalDecision::Due(_) => Ok(info),
+        }
+    }
+
+    fn report(&self, cert: &CertificateState) {
+        if let Some(status) = cert.status() {
+            self.status_registry.certificate(status);
+        }
+    }
+}

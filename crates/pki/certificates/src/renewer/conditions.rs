@@ -1,0 +1,86 @@
+//! The conditions that startup waits for: trust bundles, certificates and shared keys.
+
+use std::path::Path;
+
+use base_wait::{CheckResult, Condition};
+
+use super::CertificateRenewer;
+use crate::store::BundleError;
+use crate::{
+    Authority, AuthorityClient, CertificateInfo, NewCertificate, Profile, RuntimeDirectory, SharedKeySet,
+    SharedKeys,
+};
+
+/// A CA's trust bundle is published and has been copied.
+pub(super) struct BundlePublished<'a> {
+    pub(super) authority: Authority,
+    pub(super) published: &'a Path,
+    pub(super) store: &'a RuntimeDirectory,
+}
+
+impl Condition for BundlePublished<'_> {
+    type Output = ();
+
+    fn awaits(&self) -> String {
+        format!(
+            "the trust bundle {} from the certificate-authority",
+            self.published.join(self.authority.bundle()).display()
+        )
+    }
+
+    async fn check(&mut self) -> CheckResult<()> {
+        match self.store.copy_bundle(self.authority, self.published) {
+            Ok(_new) => CheckResult::Met(()),
+            // Reuse the copy from a previous run, because the certificate-authority may be down.
+            Err(_) if self.store.has_bundle(self.authority) => CheckResult::Met(()),
+            Err(BundleError::File(error)) if error.is_not_found() => {
+                CheckResult::NotYet("the bundle is not published yet".into())
+            }
+            Err(error) => CheckResult::NotYet(error.to_string()),
+        }
+    }
+}
+
+/// A usable certificate has been issued.
+pub(super) struct CertificateIssued<'a> {
+    pub(super) profile: Profile,
+    pub(super) renewer: &'a CertificateRenewer,
+    /// A certificate from an earlier attempt that is not valid yet by the local clock.
+    pub(super) early: Option<NewCertificate>,
+    pub(super) reason: String,
+}
+
+impl Condition for CertificateIssued<'_> {
+    type Output = (NewCertificate, CertificateInfo);
+
+    fn awaits(&self) -> String {
+        format!("the certificate {} from the certificate-authority ({})", self.profile, self.reason)
+    }
+
+    async fn check(&mut self) -> CheckResult<(NewCertificate, CertificateInfo)> {
+        let issued = self.renewer.issue(self.profile, &mut self.early).await;
+        issued.map_or_else(|error| CheckResult::NotYet(error.to_string()), CheckResult::Met)
+    }
+}
+
+/// A shared key set has been received.
+pub(super) struct KeysReceived<'a> {
+    pub(super) set: SharedKeySet,
+    pub(super) client: &'a AuthorityClient,
+}
+
+impl Condition for KeysReceived<'_> {
+    type Output = SharedKeys;
+
+    fn awaits(&self) -> String {
+        format!("the {} keys from the certificate-authority", self.set)
+    }
+
+    async fn check(&mut self) -> CheckResult<SharedKeys> {
+        match self.client.shared_keys(self.set, None).await {
+            Ok(Some(keys)) => CheckResult::Met(keys),
+            Ok(None) => CheckResult::NotYet("unexpected response 304 Not Modified".to_owned()),
+            Err(error) => CheckResult::NotYet(error.with_causes()),
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Delivers changes without blocking the renewer and without losing a restart.
+
+use net_health::ReloadBehavior;
+use tokio::sync::mpsc;
+
+use super::{Change, Changed};
+
+/// Queues the changes that need a restart while the channel is full.
+pub(super) struct Outbox {
+    changes: mpsc::Sender<Change>,
+    waiting: Vec<Change>,
+}
+
+impl Outbox {
+    pub(super) fn new(changes: mpsc::Sender<Change>) -> Self {
+        Self { changes, waiting: Vec::new() }
+    }
+
+    pub(super) fn put(&mut self, what: Changed, reload: ReloadBehavior) {
+        let mut change = Change { what, reload };
+        if let Some(position) = self.waiting.iter().position(|waiting| waiting.what == what) {
+            // The child still uses the older file, so the earlier restart is still needed.
+            let earlier = self.waiting.remove(position);
+            if earlier.reload == ReloadBehavior::NeedsRestart {
+                change.reload = earlier.reload;
+            }
+        }
+        self.waiting.push(change);
+        self.deliver();
+    }
+
+    pub(super) fn deliver(&mut self) {
+        // A closed channel means that the supervisor is shutting down.
+        self.waiting.retain(|change| {
+            matches!(self.changes.try_send(change.clone()), Err(mpsc::error::TrySendError::Full(_)))
+                && change.reload == ReloadBehavior::NeedsRestart
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Authority, Profile};
+
+    #[test]
+    fn a_full_channel_loses_no_restart() {
+        let (changes, mut receiver) = mpsc::channel(1);
+        let mut outbox = Outbox::new(changes);
+        outbox.put(Changed::Certificate(Profile::EtcdServer), ReloadBehavior::Reloads);
+        outbox.put(Changed::Certificate(Profile::EtcdPeer), ReloadBehavior::Reloads);
+        outbox.put(Changed::Bundle(Authority::Etcd), ReloadBehavior::NeedsRestart);
+        outbox.put(Changed::Bundle(Authority::Etcd), ReloadBehavior::NeedsRestart);
+        assert_eq!(receiver.try_recv().unwrap().what, Changed::Certificate(Profile::EtcdServer));
+        outbox.deliver();
+        assert_eq!(receiver.try_recv().unwrap().what, Changed::Bundle(Authority::Etcd));
+        outbox.deliver();
+        assert!(receiver.try_recv().is_err());
+
+        // Two renewals during a CA rotation. The child still uses the old CA's certificate.
+        let cert = Changed::Certificate(Profile::SchedulerClient);
+        outbox.put(Changed::Certificate(Profile::EtcdServer), ReloadBehavior::Reloads);
+        outbox.put(cert, ReloadBehavior::NeedsRestart);
+        outbox.put(cert, ReloadBehavior::ReloadsLate);
+        assert_eq!(receiver.try_recv().unwrap().what, Changed::Certificate(Profile::EtcdServer));
+        outbox.deliver();
+        let restart = receiver.try_recv().unwrap();
+        assert_eq!((restart.what, restart.reload), (cert, ReloadBehavior::NeedsRestart));
+    }
+}

@@ -1,0 +1,201 @@
+//! The renewal state of one certificate: its files, its expected contents and the retry backoff.
+
+use std::time::Duration;
+
+use base_wait::Backoff;
+use net_health::{CertificateStatus, ReloadBehavior};
+use time::OffsetDateTime;
+use tokio::time::Instant;
+
+use crate::renewal::{BACKDATED, renew_at};
+use crate::{
+    CertificateInfo, CommonName, Expected, NewCertificate, Observed, Profile, RenewalDecision, RenewalReason,
+    SubjectAltName, evaluate, identities,
+};
+
+/// Longest delay between retries of a failed renewal.
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+
+/// The renewal state of one certificate.
+pub(super) struct CertificateState {
+    pub(super) profile: Profile,
+    pub(super) reload: ReloadBehavior,
+    pub(super) observed: Observed,
+    pub(super) names: Option<Vec<SubjectAltName>>,
+    /// Fingerprint of the current signing CA.
+    pub(super) signer: Option<String>,
+    /// An issued certificate that is not valid yet by the local clock. Cleared with `last_failure`.
+    pub(super) early: Option<NewCertificate>,
+    pub(super) last_failure: Option<String>,
+    backoff: Backoff,
+    not_before: Instant,
+}
+
+impl CertificateState {
+    pub(super) fn new(profile: Profile, reload: ReloadBehavior, observed: Observed) -> Self {
+        let backoff = backoff(&observed);
+        Self {
+            profile,
+            reload,
+            observed,
+            names: None,
+            signer: None,
+            early: None,
+            last_failure: None,
+            backoff,
+            not_before: Instant::now(),
+        }
+    }
+
+    /// Returns why the certificate should be renewed now. `None` if it is valid or during backoff.
+    pub(super) fn due(&self, instance: &str, now: OffsetDateTime) -> Option<RenewalReason> {
+        if Instant::now() < self.not_before { None } else { self.fault(instance, now) }
+    }
+
+    fn fault(&self, instance: &str, now: OffsetDateTime) -> Option<RenewalReason> {
+        let expected = expected(self.profile, instance, self.names.clone());
+        match evaluate(&self.observed, &Expected { signer: self.signer.clone(), ..expected }, now) {
+            RenewalDecision::Valid { .. } => None,
+            RenewalDecision::Due(reason) | RenewalDecision::Unusable(reason) => Some(reason),
+        }
+    }
+
+    /// Records a failure. Returns whether it differs from the previous failure.
+    pub(super) fn failed(&mut self, message: String) -> bool {
+        self.not_before = Instant::now() + self.backoff.next_delay();
+        let new = self.last_failure.as_ref() != Some(&message);
+        self.last_failure = Some(message);
+        new
+    }
+
+    /// Clears the failure if renewal is no longer due, for example after the clock was corrected.
+    /// Returns whether a failure was cleared.
+    pub(super) fn recovered(&mut self, instance: &str, now: OffsetDateTime) -> bool {
+        if self.last_failure.is_none() || self.fault(instance, now).is_some() {
+            return false;
+        }
+        (self.last_failure, self.early) = (None, None);
+        self.backoff.reset();
+        true
+    }
+
+    /// Records a newly stored certificate.
+    pub(super) fn replaced(&mut self, info: CertificateInfo, instance: &str, now: OffsetDateTime) {
+        self.observed = Observed::Certificate(info);
+        if let Some(reason) = self.fault(instance, now) {
+            // Back off, because the next certificate would be no better. Either the CA's clock is
+            // far behind the local clock, or its replicas do not agree yet.
+            let clock =
+                if reason == RenewalReason::HalfLifePassed { "; check this machine's clock" } else { "" };
+            self.failed(format!("the new certificate is already due for renewal: {reason}{clock}"));
+        } else {
+            self.last_failure = None;
+            self.backoff = backoff(&self.observed);
+        }
+    }
+
+    /// The entry for `/statusz`, or `None` if there is no certificate.
+    pub(super) fn status(&self) -> Option<CertificateStatus> {
+        let Observed::Certificate(info) = &self.observed else { return None };
+        Some(CertificateStatus {
+            profile: self.profile.name().to_owned(),
+            not_before: info.not_before,
+            not_after: info.not_after,
+            renew_at: renew_at(info),
+            reload: self.reload,
+            last_failure: self.last_failure.clone(),
+        })
+    }
+}
+
+/// The contents that a certificate of `profile` must have for `instance`.
+pub(super) fn expected(profile: Profile, instance: &str, names: Option<Vec<SubjectAltName>>) -> Expected {
+    let row = profile.row();
+    Expected {
+        common_name: match row.common_name {
+            CommonName::Fixed(name) => name.to_owned(),
+            CommonName::Instance => instance.to_ascii_lowercase(),
+            CommonName::Node => format!("{}{}", identities::NODE_USER_PREFIX, instance.to_ascii_lowercase()),
+        },
+        organization: row.organization.map(str::to_owned),
+        usages: row.usages.to_vec(),
+        names,
+        signer: None,
+    }
+}
+
+/// Scales the backoff to the lifetime: a 20 s certificate cannot wait 30 s for a retry.
+fn backoff(observed: &Observed) -> Backoff {
+    let longest = match observed {
+        Observed::Certificate(info) => {
+            let lifetime =
+                Duration::try_from(info.not_after - info.not_before - BACKDATED).unwrap_or_default();
+            (lifetime / 20).clamp(Duration::from_millis(200), MAX_BACKOFF)
+        }
+        Observed::Missing | Observed::Unreadable(_) => MAX_BACKOFF,
+    };
+    Backoff::new(Duration::from_millis(500).min(longest), longest)
+}
+
+#[cfg(test)]
+mod tests {
+    use time::macros::datetime;
+
+    use super::*;
+    use crate::CertificateContents;
+
+    const NOW: OffsetDateTime = datetime!(2026-11-22 12:00 UTC);
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// A 72-hour certificate issued at the given time.
+    fn issued(at: OffsetDateTime) -> CertificateInfo {
+        let Expected { common_name, organization, usages, .. } =
+            expected(Profile::EtcdServer, "etcd-0", None);
+        CertificateInfo {
+            contents: CertificateContents { common_name, organization, usages, names: Vec::new() },
+            issuer: String::new(),
+            not_before: at - BACKDATED,
+            not_after: at + 72 * HOUR,
+            serial: Vec::new(),
+            key_matches: true,
+            issued_by: Some(String::new()),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn renewal_backs_off_when_the_local_clock_is_far_ahead() {
+        let observed = Observed::Certificate(issued(NOW - 40 * HOUR));
+        let mut cert = CertificateState::new(Profile::EtcdServer, ReloadBehavior::Reloads, observed);
+        let mut renewals = 0;
+        for _second in 0..3600 {
+            if cert.due("etcd-0", NOW).is_some() {
+                cert.replaced(issued(NOW - 40 * HOUR), "etcd-0", NOW);
+                renewals += 1;
+            }
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        assert!((60..=130).contains(&renewals), "{renewals}");
+        assert!(cert.status().unwrap().last_failure.unwrap().contains("clock"));
+        // The clock is corrected.
+        tokio::time::advance(2 * MAX_BACKOFF).await;
+        assert!(cert.due("etcd-0", NOW).is_some());
+        cert.replaced(issued(NOW), "etcd-0", NOW);
+        assert_eq!((cert.due("etcd-0", NOW), cert.status().unwrap().last_failure), (None, None));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_is_cleared_when_renewal_is_no_longer_due() {
+        let mut cert = CertificateState::new(
+            Profile::EtcdServer,
+            ReloadBehavior::Reloads,
+            Observed::Certificate(issued(NOW)),
+        );
+        let ahead = NOW + 40 * HOUR;
+        assert_eq!(cert.due("etcd-0", ahead), Some(RenewalReason::HalfLifePassed));
+        cert.failed("no answer".to_owned());
+        assert!(!cert.recovered("etcd-0", ahead), "renewal is still due during backoff");
+        assert!(cert.status().unwrap().last_failure.is_some());
+        assert!(cert.recovered("etcd-0", NOW) && !cert.recovered("etcd-0", NOW));
+        assert_eq!(cert.status().unwrap().last_failure, None);
+    }
+}
