@@ -68,10 +68,10 @@ impl RuntimeDirectory {
     /// they get replaced.
     #[must_use]
     pub fn observe(&self, profile: Profile) -> Observed {
-        let cert = self.certificate(profile);
+        let paths = self.certificate(profile);
         let read = || -> Result<CertificateInfo, Unreadable> {
-            let certificate = read_private(&cert.certificate, MAX_FILE_SIZE)?;
-            let key = read_private(&cert.key, MAX_FILE_SIZE)?;
+            let certificate = read_private(&paths.certificate, MAX_FILE_SIZE)?;
+            let key = read_private(&paths.key, MAX_FILE_SIZE)?;
             let bundle = read_limited(&self.trust(profile.authority()), MAX_FILE_SIZE)?;
             Ok(CertificateInfo::parse(&certificate, Some(&key), Some(&bundle))?)
         };

@@ -43,9 +43,9 @@ impl Reports {
             return;
         }
         if let Some(reason) = &error {
-            tracing::warn!(task = task, error = reason, "task failed; retrying");
+            tracing::warn!(task, error = reason, "task failed; retrying");
         } else {
-            tracing::info!(task = task, "task recovered");
+            tracing::info!(task, "task recovered");
         }
         self.registry.detail(task, error.as_deref().unwrap_or_default());
     }

@@ -171,11 +171,11 @@ impl Release {
             let (generation, stage) = (position.generation, position.stage);
             // Do not log updates of the elapsed time.
             if known.is_none_or(|known| (known.generation, known.stage) != (generation, stage)) {
-                tracing::info!(%id, generation, ?stage, "another replica advanced the rotation");
+                tracing::info!(key_set = %id, generation, ?stage, "another replica advanced the rotation");
             }
             match keys.adopt(id, stored) {
                 Ok(()) => drop(contents.borrow_mut().insert(id, data.clone())),
-                Err(error) => tracing::error!(%id, %error, "another replica stored unusable keys"),
+                Err(error) => tracing::error!(key_set = %id, %error, "another replica stored unusable keys"),
             }
         }
     }

@@ -71,7 +71,7 @@ impl SecretStore {
                             behind_before = true;
                             continue;
                         }
-                        error => error?,
+                        result => result?,
                     }
                     let contents = secrets
                         .into_iter()

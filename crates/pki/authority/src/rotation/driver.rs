@@ -155,8 +155,8 @@ impl<P: RotationBackend> Rotations<P> {
         let first = *positions.first()?;
         // Key sets enter a stage one after another, so use the shortest elapsed time. Key sets that
         // are already in a later stage are ignored.
-        let there = positions.iter().filter(|it| (it.key, it.stage) == (first.key, first.stage));
-        Some(Position { elapsed: there.filter_map(|position| position.elapsed).min(), ..first })
+        let same_stage = positions.iter().filter(|it| (it.key, it.stage) == (first.key, first.stage));
+        Some(Position { elapsed: same_stage.filter_map(|position| position.elapsed).min(), ..first })
     }
 
     /// Takes one step of a rotation. Returns what the rotation is waiting for.
@@ -177,17 +177,17 @@ impl<P: RotationBackend> Rotations<P> {
         };
         let confirmations: Vec<Confirmation> = statuses
             .iter()
-            .map(|statuses| Confirmation {
-                name: statuses.name.clone(),
-                component: statuses.component,
+            .map(|status| Confirmation {
+                name: status.name.clone(),
+                component: status.component,
                 confirmed: match target {
                     RotationTarget::ServiceAccount => {
-                        statuses.has_keys(SharedKeySet::ServiceAccount, position.generation)
+                        status.has_keys(SharedKeySet::ServiceAccount, position.generation)
                     }
                     RotationTarget::Encryption => {
-                        statuses.has_keys(SharedKeySet::Encryption, position.generation)
+                        status.has_keys(SharedKeySet::Encryption, position.generation)
                     }
-                    RotationTarget::CertificateAuthorities => statuses.has_authorities(&self.keys),
+                    RotationTarget::CertificateAuthorities => status.has_authorities(&self.keys),
                 },
             })
             .collect();
@@ -254,7 +254,7 @@ impl<P: RotationBackend> Rotations<P> {
                 Err(error) => Err(error.to_string()),
             };
             if let Err(reason) = stored {
-                tracing::debug!(%id, error = reason, "cannot store the elapsed time of the rotation; retrying");
+                tracing::debug!(key_set = %id, error = reason, "cannot store the elapsed time of the rotation; retrying");
             }
         }
     }
@@ -297,12 +297,12 @@ impl<P: RotationBackend> Rotations<P> {
     /// The generations and signers to publish.
     pub(crate) fn published(&self) -> PublishedGenerations {
         let generation = |id| self.keys.stored(id).map(|stored| stored.position().generation);
-        let id = KeySetId::ALL.iter().map(|id| (id.published_name(), *id));
+        let stored = KeySetId::ALL.iter().map(|id| (id.published_name(), *id));
         let cluster_signing = SharedKeySet::ClusterSigning.name().to_owned();
         let cluster_signing = std::iter::once((cluster_signing, KeySetId::Authority(Authority::Cluster)));
         let wait_times = self.wait_times(RotationTarget::Encryption);
         PublishedGenerations {
-            key_sets: id
+            key_sets: stored
                 .chain(cluster_signing)
                 .filter_map(|(name, id)| Some((name, generation(id)?)))
                 .collect(),

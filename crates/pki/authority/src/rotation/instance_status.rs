@@ -127,8 +127,8 @@ mod tests {
         let registry = StatusRegistry::new("kcm-0", Component::KubeControllerManager, "1");
         let message = || {
             let document = Some(registry.document());
-            let statuses = InstanceStatus::new("kcm-0".into(), Component::KubeControllerManager, document);
-            statuses.has_authorities(&keys).err().unwrap_or_default()
+            let status = InstanceStatus::new("kcm-0".into(), Component::KubeControllerManager, document);
+            status.has_authorities(&keys).err().unwrap_or_default()
         };
         let has = |trusted: &[String], signer: &String| {
             let in_use = AuthorityInUse { trusted: trusted.to_vec(), signed_by: vec![signer.clone()] };

@@ -22,8 +22,8 @@ impl Api {
     async fn new() -> Self {
         let fixture = Fixture::new();
         let running = fixture.run(fixture.settings(&["etcd-server=20s"], &["api.example.com"])).await;
-        running.published(&fixture).await;
-        let http = running.http(&fixture);
+        fixture.published().await;
+        let http = fixture.http();
         Self { fixture, running, http }
     }
 

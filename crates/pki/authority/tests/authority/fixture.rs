@@ -81,13 +81,27 @@ impl Fixture {
         }
     }
 
+    /// Waits until the trust bundles are published, which means that the keys exist.
+    pub(crate) async fn published(&self) {
+        within(Duration::from_secs(10), async {
+            while !self.trust().join("front-proxy.crt").exists() {
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
+    }
+
+    pub(crate) fn http(&self) -> reqwest::Client {
+        net_tls::http_client(&self.trust().join("cluster.crt"), None, Duration::from_secs(5)).unwrap()
+    }
+
     /// Starts the server on the current `LocalSet`. Clients can connect as soon as this returns.
     pub(crate) async fn run(&self, settings: ServerSettings) -> Running {
         let listener = TcpListener::bind(settings.listen_address).await.unwrap();
-        self.run_on(listener, settings)
+        Self::run_on(listener, settings)
     }
 
-    pub(crate) fn run_on(&self, listener: TcpListener, settings: ServerSettings) -> Running {
+    pub(crate) fn run_on(listener: TcpListener, settings: ServerSettings) -> Running {
         let address = listener.local_addr().unwrap();
         let settings = ServerSettings { listen_address: address, ..settings };
         let stop = CancellationToken::new();
@@ -112,22 +126,8 @@ impl Running {
         self.served.await.unwrap().unwrap();
     }
 
-    /// Waits until the trust bundles are published, which means that the keys exist.
-    pub(crate) async fn published(&self, fixture: &Fixture) {
-        within(Duration::from_secs(10), async {
-            while !fixture.trust().join("front-proxy.crt").exists() {
-                tokio::task::yield_now().await;
-            }
-        })
-        .await;
-    }
-
     pub(crate) fn client(&self, fixture: &Fixture, instance: &str) -> AuthorityClient {
         AuthorityClient::new(&self.url, fixture.token_file(instance), fixture.trust().join("cluster.crt"))
-    }
-
-    pub(crate) fn http(&self, fixture: &Fixture) -> reqwest::Client {
-        net_tls::http_client(&fixture.trust().join("cluster.crt"), None, Duration::from_secs(5)).unwrap()
     }
 }
 

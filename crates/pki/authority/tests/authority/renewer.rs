@@ -118,7 +118,7 @@ fn startup_obtains_everything_and_a_restart_works_without_the_authority() {
                 while !recorder.message(&["cluster.crt", "not published yet"]) {
                     tokio::task::yield_now().await;
                 }
-                running = Some(fixture.run_on(listener, fixture.settings(&[], &[])));
+                running = Some(Fixture::run_on(listener, fixture.settings(&[], &[])));
                 std::future::pending::<()>().await;
             };
             tokio::select! {
@@ -246,7 +246,7 @@ fn unusable_certificates_are_replaced() {
         fs::remove_dir_all(fixture.authority()).unwrap();
         fs::remove_dir_all(fixture.trust()).unwrap();
         let running = fixture.run(fixture.settings(&[], &[])).await;
-        running.published(&fixture).await;
+        fixture.published().await;
         let renewer =
             CertificateRenewer::new(configuration(&fixture, &running.url, "kube-apiserver-0"), registry());
         within(TIMEOUT, renewer.obtain(&Silent)).await.unwrap();
@@ -268,7 +268,7 @@ fn a_new_name_reaches_a_running_api_server() {
         let address = running.url.trim_start_matches("https://").to_owned();
         running.stop().await;
         let listener = TcpListener::bind(&address).await.unwrap();
-        let _running = fixture.run_on(listener, fixture.settings(&[], &["new.example.com"]));
+        let _running = Fixture::run_on(listener, fixture.settings(&[], &["new.example.com"]));
         replaced(&renewer, Profile::ApiserverServing).await;
         let Observed::Certificate(info) = renewer.directory().observe(Profile::ApiserverServing) else {
             panic!()
@@ -282,7 +282,7 @@ fn a_wait_reports_its_target_and_the_error() {
     on_one_thread(async {
         let fixture = Fixture::new();
         let running = fixture.run(fixture.settings(&[], &[])).await;
-        running.published(&fixture).await;
+        fixture.published().await;
         let (renewer, _) = renewer(&fixture, &running.url);
         let token = fixture.token_file("kube-apiserver-0");
         waits_with(&renewer, &["apiserver-serving", &token.display().to_string()]).await;
