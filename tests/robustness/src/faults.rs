@@ -108,7 +108,7 @@ pub(crate) async fn apply(
             }
         }
         Event::CutOff { member, lasts } => {
-            faults.add(NetworkFault::lossy(&[peer_ports[member]], 100), *lasts)
+            faults.add(NetworkFault::lossy(&[peer_ports[member]], 100), *lasts);
         }
         Event::Isolate { member, lasts } => {
             let running = instances(plane).await;

@@ -37,11 +37,11 @@ fn flags(instances: &[Instance], flag: &str) -> BTreeMap<String, String> {
 /// often.
 pub(crate) fn credentials(state: &Path, member: &str) -> TlsFiles {
     let runtime = state.join("instances").join(member).join("runtime");
-    let leaf = runtime.join("certificates/etcd-member-client");
+    let certificate_dir = runtime.join("certificates/etcd-member-client");
     TlsFiles {
         authority: runtime.join("trust/etcd.crt"),
-        certificate: leaf.join("tls.crt"),
-        key: leaf.join("tls.key"),
+        certificate: certificate_dir.join("tls.crt"),
+        key: certificate_dir.join("tls.key"),
     }
 }
 

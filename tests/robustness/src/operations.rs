@@ -101,8 +101,8 @@ impl Operations {
     /// Waits for all actions and returns the invariant violations that they found.
     pub(crate) async fn finish(&mut self) -> Vec<String> {
         let mut violations = Vec::new();
-        while let Some(ended) = self.tasks.join_next().await {
-            violations.extend(ended.expect("the action finishes"));
+        while let Some(finished) = self.tasks.join_next().await {
+            violations.extend(finished.expect("the action finishes"));
         }
         violations
     }
@@ -173,9 +173,9 @@ async fn snapshot(state: PathBuf, member: String, url: String) -> Vec<String> {
 /// Runs a command. The error has its exit status and the last line of its stderr.
 async fn run_command(spawn: Spawn, timeout: Duration) -> Result<(), String> {
     let result = capture(&spawn, timeout).await.map_err(|error| error.to_string())?;
-    if result.ending == ChildExit::Exited(0) {
+    if result.exit == ChildExit::Exited(0) {
         return Ok(());
     }
     let text = String::from_utf8_lossy(&result.stderr);
-    Err(format!("{:?}: {}", result.ending, text.lines().last().unwrap_or_default()))
+    Err(format!("{:?}: {}", result.exit, text.lines().last().unwrap_or_default()))
 }

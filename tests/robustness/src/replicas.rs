@@ -69,7 +69,7 @@ async fn hashes(state: &Path, endpoints: &[String], revision: Option<i64>) -> Re
     }
     let captured = capture(&spawn, TIMEOUT).await.map_err(|error| error.to_string())?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    if captured.ending != ChildExit::Exited(0) {
+    if captured.exit != ChildExit::Exited(0) {
         return Err(text(&captured.stderr));
     }
     serde_json::from_slice(&captured.stdout).map_err(|error| format!("{error}: {}", text(&captured.stdout)))

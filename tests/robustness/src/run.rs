@@ -165,11 +165,15 @@ async fn started(plan: &Plan) -> (ControlPlane, Option<Clock>) {
 async fn rotated(plane: &ControlPlane, requested: &BTreeSet<RotationTarget>) -> u64 {
     let reported = eventually("all rotations finish", ROTATION_TIMEOUT, async || {
         let reported = plane.rotations().await;
-        let ended = |what: RotationTarget| {
-            let ended = |it: &Rotation| !it.in_progress && (it.key > 1 || !requested.contains(&what));
-            reported.get(what.name()).is_some_and(ended)
+        let finished = |what: RotationTarget| {
+            let finished = |it: &Rotation| !it.in_progress && (it.key > 1 || !requested.contains(&what));
+            reported.get(what.name()).is_some_and(finished)
         };
-        if RotationTarget::ALL.into_iter().all(ended) { Ok(reported) } else { Err(format!("{reported:#?}")) }
+        if RotationTarget::ALL.into_iter().all(finished) {
+            Ok(reported)
+        } else {
+            Err(format!("{reported:#?}"))
+        }
     })
     .await;
     reported.values().map(|rotation| rotation.key - 1).sum()

@@ -103,10 +103,10 @@ async fn the_kubeconfig_follows_the_load_balancer(tenancy: &Tenancy, authority: 
     let certificate = data(&user.client_certificate_data);
     let key = text.lines().find_map(|line| line.trim().strip_prefix("client-key-data: ")).unwrap();
     let key = tenancy::decode(key);
-    let facts = CertificateInfo::parse(&certificate, Some(&key), Some(&bundle)).unwrap();
-    assert!(facts.key_matches && facts.issued_by.is_some());
-    assert_eq!(facts.contents.organization.as_deref(), Some("pilothouse:cluster-admins"));
-    let days = (facts.not_after - OffsetDateTime::now_utc()).whole_days();
+    let info = CertificateInfo::parse(&certificate, Some(&key), Some(&bundle)).unwrap();
+    assert!(info.key_matches && info.issued_by.is_some());
+    assert_eq!(info.contents.organization.as_deref(), Some("pilothouse:cluster-admins"));
+    let days = (info.not_after - OffsetDateTime::now_utc()).whole_days();
     assert!((363..=365).contains(&days), "{days}");
 
     let pod = tenancy.pod("demo-kube-apiserver-0", "demo-kube-apiserver").await;
@@ -132,11 +132,11 @@ async fn the_kubeconfig_follows_the_load_balancer(tenancy: &Tenancy, authority: 
     })
     .await;
     println!("the address is in the kubeconfig: {:?}", began.elapsed());
-    let leaf = authority.issue(Profile::ApiserverServing, &token).await.unwrap();
-    let facts = CertificateInfo::parse(leaf.as_bytes(), None, None).unwrap();
-    let carries = |name: &str| facts.contents.names.iter().any(|known| known.to_string() == name);
+    let pem = authority.issue(Profile::ApiserverServing, &token).await.unwrap();
+    let info = CertificateInfo::parse(pem.as_bytes(), None, None).unwrap();
+    let carries = |name: &str| info.contents.names.iter().any(|known| known.to_string() == name);
     for name in ["203.0.113.9", "10.128.0.1", "kubernetes.default.svc.example.internal", "127.0.0.1"] {
-        assert!(carries(name), "{name}: {:?}", facts.contents.names);
+        assert!(carries(name), "{name}: {:?}", info.contents.names);
     }
 
     let settled = secrets.get("demo-kubeconfig").await.unwrap();
@@ -171,7 +171,7 @@ async fn nothing_is_issued_during_an_api_outage(
     let document = authority.until("the authority is not ready", |document| !document.ready).await;
     println!("during the API outage: {}", document.not_ready_reason);
     kill(frozen, Signal::SIGCONT).unwrap();
-    assert!(why.contains("503") && why.contains("ask again"), "{why}");
+    assert!(why.contains("503") && why.contains("retry later"), "{why}");
     authority.until("the API is back", |document| document.ready).await;
     authority.issue_by(&client, Profile::EtcdPeer, &token).await.unwrap();
 }

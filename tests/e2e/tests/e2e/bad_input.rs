@@ -1,4 +1,5 @@
 //! Mistakes on the command line produce an error with a remedy, and never destroy data.
+#![expect(clippy::disallowed_methods, reason = "these tests damage files with plain writes")]
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -14,9 +15,9 @@ use test_harness::{
 
 /// Asserts that `pilothouse ARGUMENTS` exits with `code` and an error that contains all of `parts`.
 async fn assert_fails(arguments: &[&str], state: &Path, code: i32, parts: &[&str]) {
-    let (ended, output, error) = pilothouse(arguments, state).await;
+    let (exit_code, output, error) = pilothouse(arguments, state).await;
     println!("{arguments:?}: {error}");
-    assert_eq!(ended, code, "{arguments:?}: {output}{error}");
+    assert_eq!(exit_code, code, "{arguments:?}: {output}{error}");
     for part in parts {
         assert!(error.contains(part), "{arguments:?}: no {part:?} in {error:?}");
     }
@@ -98,7 +99,7 @@ async fn missing_outdated_or_invalid_binaries_are_named() {
         &up,
         &state,
         1,
-        &[server.to_str().unwrap(), "1.29.0", "supported are 1.35, 1.36 and 1.37", "xtask components"],
+        &[server.to_str().unwrap(), "1.29.0", "use 1.35, 1.36 or 1.37", "xtask components"],
     )
     .await;
     real("kube-apiserver");
@@ -255,7 +256,7 @@ async fn assert_other_name(arguments: &[&str], state: &Path) {
         .allow_any_thread();
     let captured = base_process::capture(&spawn, Duration::from_secs(60)).await.unwrap();
     let error = String::from_utf8_lossy(&captured.stderr).into_owned();
-    assert_eq!(captured.ending, ChildExit::Exited(1), "{error}");
+    assert_eq!(captured.exit, ChildExit::Exited(1), "{error}");
     for part in [state.to_str().unwrap(), "belongs to the control plane test", "--name test"] {
         assert!(error.contains(part), "no {part:?} in {error:?}");
     }

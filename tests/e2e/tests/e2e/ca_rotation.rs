@@ -31,7 +31,7 @@ async fn rotating_all_cas_locks_out_no_client() {
     let admin = client(&plane.kubeconfig()).await;
     create_namespace(&admin, NAMESPACE).await;
     let token = token(&admin).await;
-    let kept = OldCertificates::of(&plane).await;
+    let saved = OldCertificates::of(&plane).await;
     assert_eq!(
         issuers(&plane).await,
         ["etcd CA", "etcd-peer CA", "cluster CA", "front-proxy CA"].map(named).into()
@@ -63,9 +63,9 @@ async fn rotating_all_cas_locks_out_no_client() {
         let stage = reported.stage.clone();
         if stages.last() != Some(&stage) {
             println!("{:?}: {stage}", begun.elapsed());
-            if stage.contains("made known") {
+            if stage.contains("is published") {
                 let (code, _, error) = plane.command(&["rotate", "certificate-authorities"]).await;
-                assert!(code == 1 && error.contains("a rotation is under way: CA 2"), "{error}");
+                assert!(code == 1 && error.contains("a rotation is already in progress: CA 2"), "{error}");
             }
             stages.push(stage);
             kill_the_authority().await;
@@ -85,7 +85,7 @@ async fn rotating_all_cas_locks_out_no_client() {
     }
     assert_eq!(
         stages.iter().map(|stage| stage.split_once(", ").map_or("", |(_, rest)| rest)).collect::<Vec<_>>(),
-        ["", "CA 1 is in use", "CA 1 is still trusted", "CA 1 is about to go", "CA 1 is dropped", ""]
+        ["", "CA 1 is in use", "CA 1 is still trusted", "CA 1 is being retired", "CA 1 is dropped", ""]
     );
 
     let report = writer.stop_and_check().await;
@@ -112,12 +112,12 @@ async fn rotating_all_cas_locks_out_no_client() {
     );
     // A newly started API server denies all requests until it has loaded the RBAC rules.
     plane.until_ready(Duration::from_secs(60)).await;
-    kept.assert_rejected(&plane).await;
+    saved.assert_rejected(&plane).await;
     assert_only_the_new_ca_is_used(&plane).await;
     // Service account tokens do not depend on the CAs.
     let bundle = plane.state_directory().join("trust/cluster.crt");
     let http = net_tls::http_client(&bundle, None, Duration::from_secs(5)).unwrap();
-    let url = format!("{}/api", kept.server);
+    let url = format!("{}/api", saved.server);
     let answer = http.get(url).bearer_auth(token).send().await.unwrap().status();
     assert!(answer == 200 || answer == 403, "a token from before the rotation: {answer}");
 }
@@ -172,7 +172,7 @@ fn named(authority: &str) -> String {
 /// The issuers of all certificates in the state directory, including CAs and kubeconfigs.
 async fn issuers(plane: &ControlPlane) -> std::collections::BTreeSet<String> {
     let spawn = Spawn::new(binary("certificate-authority"))
-        .arguments([Path::new("inspect"), Path::new("-o"), Path::new("json"), Path::new("--state-directory")])
+        .arguments([Path::new("inspect"), Path::new("-o"), Path::new("json"), Path::new("--state-dir")])
         .arguments([plane.state_directory()])
         .allow_any_thread();
     let captured = capture(&spawn, Duration::from_secs(20)).await.expect("inspect runs");
@@ -228,9 +228,12 @@ impl OldCertificates {
     async fn assert_rejected(&self, plane: &ControlPlane) {
         for (profile, instance, bundle) in CERTIFICATES {
             let authority = plane.state_directory().join("trust").join(bundle);
-            let kept = |file: &str| self.directory.path().join(format!("{profile}-{file}"));
-            let old =
-                TlsFiles { authority: authority.clone(), certificate: kept("tls.crt"), key: kept("tls.key") };
+            let saved = |file: &str| self.directory.path().join(format!("{profile}-{file}"));
+            let old = TlsFiles {
+                authority: authority.clone(),
+                certificate: saved("tls.crt"),
+                key: saved("tls.key"),
+            };
             let present = certificate_directory(plane, profile, instance);
             let new =
                 TlsFiles { authority, certificate: present.join("tls.crt"), key: present.join("tls.key") };
@@ -266,7 +269,7 @@ impl OldCertificates {
             .allow_any_thread();
         let captured = capture(&spawn, Duration::from_secs(20)).await.expect("etcdctl runs");
         let text = String::from_utf8_lossy(&captured.stderr).into_owned();
-        if captured.ending == base_process::ChildExit::Exited(0) { Ok(text) } else { Err(text) }
+        if captured.exit == base_process::ChildExit::Exited(0) { Ok(text) } else { Err(text) }
     }
 }
 
@@ -310,10 +313,10 @@ async fn signed_request(client: &Client) -> String {
     let requests: Api<CertificateSigningRequest> = Api::all(client.clone());
     let key = rcgen::KeyPair::generate().unwrap();
     let mut parameters = rcgen::CertificateParams::default();
-    parameters.distinguished_name.push(rcgen::DnType::CommonName, "somebody");
+    parameters.distinguished_name.push(rcgen::DnType::CommonName, "test-client");
     let pem = parameters.serialize_request(&key).unwrap().pem().unwrap();
     let request = CertificateSigningRequest {
-        metadata: ObjectMeta { name: Some("somebody".to_owned()), ..ObjectMeta::default() },
+        metadata: ObjectMeta { name: Some("test-client".to_owned()), ..ObjectMeta::default() },
         spec: CertificateSigningRequestSpec {
             request: ByteString(pem.into_bytes()),
             signer_name: "kubernetes.io/kube-apiserver-client".to_owned(),
@@ -326,9 +329,9 @@ async fn signed_request(client: &Client) -> String {
     let approved =
         json!({ "status": { "conditions": [{ "type": "Approved", "status": "True", "reason": "Test" }] } });
     let (approving, approved) = (PatchParams::default(), Patch::Merge(approved));
-    requests.patch_approval("somebody", &approving, &approved).await.expect("it is approved");
+    requests.patch_approval("test-client", &approving, &approved).await.expect("it is approved");
     eventually("the request is signed", Duration::from_secs(30), async || {
-        let request = requests.get("somebody").await.map_err(|error| error.to_string())?;
+        let request = requests.get("test-client").await.map_err(|error| error.to_string())?;
         let signed = request.status.and_then(|status| status.certificate).ok_or("not yet")?;
         Ok::<_, String>(CertificateInfo::parse(&signed.0, None, None).unwrap().issuer)
     })

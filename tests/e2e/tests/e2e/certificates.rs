@@ -93,9 +93,11 @@ async fn assert_renewed_without_disruption(
     // The supervisors' client certificates were renewed too, so their probes must still succeed.
     let serves_all = |it: &Instance| {
         it.ready
-            && ["apiServers", "etcdMembers"]
-                .iter()
-                .all(|of| it.details.get(*of).is_none_or(|reported| !reported.contains("not")))
+            && ["apiServers", "etcdMembers"].iter().all(|of| {
+                it.details
+                    .get(*of)
+                    .is_none_or(|reported| !reported.contains("not") && !reported.contains("unresponsive"))
+            })
     };
     plane.until("all backends are serving", READY_TIMEOUT, |all| all.iter().all(serves_all)).await;
 }

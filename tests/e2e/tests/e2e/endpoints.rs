@@ -31,9 +31,9 @@ async fn the_advertised_address_is_served_named_and_kept_in_the_endpoints() {
         let client = client_at(&plane, &server, Some(name)).await;
         client.apiserver_version().await.unwrap_or_else(|error| panic!("no certificate for {name}: {error}"));
     }
-    let stranger = client_at(&plane, &server, Some("other.pilothouse.example")).await;
+    let wrong_name = client_at(&plane, &server, Some("other.pilothouse.example")).await;
     let error =
-        stranger.apiserver_version().await.expect_err("the certificate has only the names it was given");
+        wrong_name.apiserver_version().await.expect_err("the certificate has only the names it was given");
     assert!(!matches!(error, kube::Error::Api(_)), "{error}");
 
     let client = client(&plane.kubeconfig()).await;

@@ -149,7 +149,7 @@ async fn an_api_server_that_cannot_shut_down_without_etcd_is_killed() {
     println!("an API server without etcd exited {:?} after SIGTERM", asked.elapsed());
     let log = plane.state_directory().join("instances/kube-apiserver-0/log");
     let log = std::fs::read_to_string(log).unwrap();
-    let reason = "SIGKILL sent: further waiting is senseless: etcd has had no quorum for 10s";
+    let reason = "SIGKILL sent: further waiting is futile: etcd has had no quorum for 10s";
     assert!(log.contains(reason), "{log}");
     drop(frozen);
     drop(frozen_supervisor);

@@ -25,7 +25,7 @@ const ROOT_CA: &str = "kube-root-ca.crt";
 async fn run(program: PathBuf, arguments: &[&str]) -> (i32, String) {
     let spawn = Spawn::new(program).arguments(arguments).allow_any_thread();
     let captured = capture(&spawn, Duration::from_secs(180)).await.expect("the process is running");
-    let code = match captured.ending {
+    let code = match captured.exit {
         ChildExit::Exited(code) => code,
         ChildExit::Signaled(signal) => 128 + signal,
     };
@@ -163,13 +163,16 @@ async fn recovers_from_a_surviving_member_and_then_from_a_snapshot() {
     let maps: Api<ConfigMap> = Api::namespaced(admin, "writes");
     let written = write(&maps, "before", 100).await;
     let (code, printed) = recover(&plane, "etcd-2", &[&BOTH_LOST[..], &["--yes"]].concat()).await;
-    assert!(code == 1 && printed.contains("serves with a quorum: there is nothing to recover"), "{printed}");
+    assert!(
+        code == 1 && printed.contains("is serving with quorum, so there is nothing to recover"),
+        "{printed}"
+    );
 
     println!("two of three are lost");
     for member in ["etcd-0", "etcd-1"] {
         destroy(&plane.instance(member).await);
     }
-    until_status_names(&plane, "etcd-supervisor recover --lost etcd-0 --lost etcd-1` beside etcd-2").await;
+    until_status_names(&plane, "etcd-supervisor recover --lost etcd-0 --lost etcd-1` on etcd-2").await;
     let (code, printed) = recover(&plane, "etcd-2", &["--yes"]).await;
     assert!(code == 1 && printed.contains("add --lost etcd-0"), "{printed}");
     let before = plane.status().await.unwrap();

@@ -28,10 +28,10 @@ async fn one_api_server_initializes_an_empty_etcd_and_later_starts_are_parallel(
         api_servers(&plane.status().await.unwrap()).iter().map(|it| it.name.clone()).collect();
     let first: Vec<&String> = names
         .iter()
-        .filter(|name| logged_at(&plane, name, "the others wait for this one").is_some())
+        .filter(|name| logged_at(&plane, name, "the other API servers wait for this one").is_some())
         .collect();
     let [first] = first[..] else { panic!("{first:?} started first") };
-    let written = logged_at(&plane, first, "what every cluster begins with is written").unwrap();
+    let written = logged_at(&plane, first, "etcd is initialized").unwrap();
     for name in &names {
         let started = logged_at(&plane, name, "from=Waiting to=Starting").unwrap();
         assert_eq!(started < written, name == first, "{name} started at {started}, initialized at {written}");
@@ -61,7 +61,7 @@ async fn a_first_api_server_that_hangs_is_not_waited_for() {
     let waits = |it: &Instance| {
         it.last_observation
             .as_ref()
-            .is_some_and(|seen| *seen == format!("{} starts first and is not ready yet", first.name))
+            .is_some_and(|seen| *seen == format!("{} is initializing etcd", first.name))
     };
     plane
         .until("the others wait and name the first API server", Duration::from_secs(20), |instances| {

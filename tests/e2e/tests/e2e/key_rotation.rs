@@ -49,9 +49,9 @@ async fn rotating_both_keys_is_invisible_to_clients() {
         let (code, output, error) = plane.command(&["rotate", key]).await;
         assert_eq!((code, output.contains("key 2 is on its way")), (0, true), "{output}{error}");
     }
-    until_stage(&plane, "service-account", "key 2 is made known").await;
+    until_stage(&plane, "service-account", "key 2 is published").await;
     let (code, _, error) = plane.command(&["rotate", "service-account-key"]).await;
-    assert_eq!((code, error.contains("a rotation is under way: key 2")), (1, true), "{error}");
+    assert_eq!((code, error.contains("a rotation is already in progress: key 2")), (1, true), "{error}");
 
     // Kill the certificate-authority after every stage change.
     let mut stages = BTreeMap::new();
@@ -63,7 +63,7 @@ async fn rotating_both_keys_is_invisible_to_clients() {
             return Err(stages.clone());
         }
         let stage = |set: &str| reported.get(set).map(|reported| reported.stage.clone());
-        if stage("service-account").is_some_and(|stage| stage.contains("about to go")) {
+        if stage("service-account").is_some_and(|stage| stage.contains("being retired")) {
             checker.first_token_may_expire.store(true, Ordering::Relaxed);
         }
         let now: BTreeMap<String, String> =
@@ -197,12 +197,15 @@ fn content_of(data: Option<BTreeMap<String, k8s_openapi::ByteString>>) -> String
 async fn stored_secrets(plane: &ControlPlane) -> BTreeMap<String, String> {
     let urls = plane.instance("etcd-0").await.child_flag("listen-client-urls").unwrap();
     let runtime = plane.state_directory().join("instances/kube-apiserver-0/runtime");
-    let leaf = runtime.join("certificates/apiserver-etcd-client");
+    let certificate_dir = runtime.join("certificates/apiserver-etcd-client");
     let file = |flag: &str, path: &Path| format!("{flag}={}", path.display());
     let spawn = Spawn::new(component("etcdctl"))
         .arguments([format!("--endpoints={urls}")])
         .arguments([file("--cacert", &runtime.join("trust/etcd.crt"))])
-        .arguments([file("--cert", &leaf.join("tls.crt")), file("--key", &leaf.join("tls.key"))])
+        .arguments([
+            file("--cert", &certificate_dir.join("tls.crt")),
+            file("--key", &certificate_dir.join("tls.key")),
+        ])
         .arguments(["get", "/registry/secrets/", "--prefix", "-w", "json"])
         .allow_any_thread();
     let captured = capture(&spawn, Duration::from_secs(20)).await.expect("etcdctl runs");

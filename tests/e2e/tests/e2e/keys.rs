@@ -1,4 +1,5 @@
 //! Restarts with missing, damaged, swapped or world-readable keys, and with mistimed certificates.
+#![expect(clippy::disallowed_methods, reason = "these tests damage files with plain writes")]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -32,23 +33,23 @@ async fn unusable_keys_fail_the_start_without_damaging_data() {
     assert_fails_while(&mut plane, &key, || truncate(&key), &["damaged", backup]).await;
     assert_fails_while(&mut plane, &key, || fs::write(&key, "").unwrap(), &["empty", backup]).await;
     let swap = || assert!(fs::copy(&other_certificate, &certificate).is_ok());
-    assert_fails_while(&mut plane, &certificate, swap, &["another certificate", backup]).await;
+    assert_fails_while(&mut plane, &certificate, swap, &["is not the certificate that", backup]).await;
     let swap = || assert!(fs::copy(&other_key, &key).is_ok());
     assert_fails_while(&mut plane, &key, swap, &["is not the key of", backup]).await;
     let open = || fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).unwrap();
-    assert_fails_while(&mut plane, &key, open, &["accessible to others", "0644", "chmod 600"]).await;
+    assert_fails_while(&mut plane, &key, open, &["accessible to other users", "0644", "chmod 600"]).await;
     assert_fails_without_directory(&mut plane, &authority).await;
 
     assert!(files() == before, "keys and bundles are unchanged");
 
     // Simulate a clock that was a day ahead or days behind: valid signatures, wrong validity
     // periods. Those certificates must be replaced. One that is valid now must be kept.
-    let leaf = |instance: &str, profile: &str| {
+    let certificate_dir = |instance: &str, profile: &str| {
         state.join("instances").join(instance).join("runtime/certificates").join(profile)
     };
-    let ahead = leaf("kube-scheduler-0", "scheduler-client");
-    let behind = leaf("cluster-bootstrap-0", "cluster-bootstrap-client");
-    let good = leaf("kube-controller-manager-0", "controller-manager-client");
+    let ahead = certificate_dir("kube-scheduler-0", "scheduler-client");
+    let behind = certificate_dir("cluster-bootstrap-0", "cluster-bootstrap-client");
+    let good = certificate_dir("kube-controller-manager-0", "controller-manager-client");
     let certificates = [
         (&ahead, reissue(&authority, &ahead, "system:kube-scheduler", time::Duration::days(1))),
         (&behind, reissue(&authority, &behind, "pilothouse:cluster-bootstrap", time::Duration::days(-5))),
@@ -66,7 +67,7 @@ async fn unusable_keys_fail_the_start_without_damaging_data() {
 
 /// Replaces a client certificate with one for the same key, valid for three days from now +
 /// `begins`.
-fn reissue(authority: &Path, leaf: &Path, subject: &str, begins: time::Duration) -> String {
+fn reissue(authority: &Path, certificate_dir: &Path, subject: &str, begins: time::Duration) -> String {
     let text = |path: PathBuf| fs::read_to_string(path).unwrap();
     let key = |path| rcgen::KeyPair::from_pem(&text(path)).unwrap();
     let (certificate, own_key) = (text(authority.join("cluster.crt")), key(authority.join("cluster.key")));
@@ -76,8 +77,8 @@ fn reissue(authority: &Path, leaf: &Path, subject: &str, begins: time::Duration)
     parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
     parameters.not_before = time::OffsetDateTime::now_utc() + begins;
     parameters.not_after = parameters.not_before + time::Duration::days(3);
-    let certificate = parameters.signed_by(&key(leaf.join("tls.key")), &issuer).unwrap().pem();
-    fs::write(leaf.join("tls.crt"), &certificate).unwrap();
+    let certificate = parameters.signed_by(&key(certificate_dir.join("tls.key")), &issuer).unwrap().pem();
+    fs::write(certificate_dir.join("tls.crt"), &certificate).unwrap();
     certificate
 }
 

@@ -36,7 +36,10 @@ async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
     for forbidden in ["certificates/etcd-server", "certificates/administrator", "shared-keys/cluster-signing"]
     {
         let (code, body) = ask(&format!("/v1/{forbidden}"), &own).await;
-        assert!(code == 403 && body.contains("kube-scheduler may not have"), "{forbidden}: {code}: {body}");
+        assert!(
+            code == 403 && body.contains("kube-scheduler may not request"),
+            "{forbidden}: {code}: {body}"
+        );
     }
 
     let mut other = ControlPlane::starting(&SMALLEST);
@@ -56,7 +59,11 @@ async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
     let mut plane = ControlPlane::planned(&with("--kube-apiserver-argument=--no-such-flag=1"));
     plane.assert_start_fails(&["kube-apiserver", "--no-such-flag", "correct or remove"]).await;
     let log = fs::read_to_string(plane.state_directory().join("instances/kube-apiserver-0/log")).unwrap();
-    assert_eq!(log.matches("component_runtime::run: started").count(), 1, "started once, never again: {log}");
+    assert_eq!(
+        log.matches("supervisor_runtime::run: started").count(),
+        1,
+        "started once, never again: {log}"
+    );
     plane.set_arguments(&with("--etcd-argument=--no-such-flag"));
     plane.assert_start_fails(&["etcd", "no-such-flag", "correct or remove"]).await;
     plane.set_arguments(&with("--kube-apiserver-argument=--secure-port=1"));

@@ -17,8 +17,7 @@ use supervisor_probes::preflight::{BinaryError, UpstreamBinary, VersionOutput};
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 fn binary(name: &str) -> UpstreamBinary {
-    let directory = std::env::var_os("PILOTHOUSE_COMPONENTS").unwrap();
-    UpstreamBinary::new(Path::new(&directory).join(name))
+    UpstreamBinary::new(test_harness::components().join(name))
 }
 
 fn file(name: &str) -> PathBuf {

@@ -107,7 +107,7 @@ fn kills(plane: &ControlPlane) -> Vec<String> {
         let log = std::fs::read_to_string(instance.path().join("log")).unwrap_or_default();
         log.lines().map(str::to_owned).collect::<Vec<_>>()
     });
-    let reported = ["did not end in time and is killed", "SIGKILL sent"];
+    let reported = ["did not exit in time; killing it", "SIGKILL sent"];
     lines.filter(|line| reported.iter().any(|reported| line.contains(reported))).collect()
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base_names::Component;
 use base_process::{ChildExit, Signal};
-use etcd_driver::record::{ClusterRecord, Creation, InitialMember, MemberLine, RecordStore};
+use etcd_driver::record::{ClusterRecord, Creation, InitialMember, MemberEntry, RecordStore};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Endpoints, Service};
@@ -228,7 +228,7 @@ async fn many_create_one_record(management: &Management) {
     assert_eq!(stores[0].read().await.unwrap(), None, "there is no record yet");
     let mut creations = JoinSet::new();
     for store in stores.clone() {
-        let record = ClusterRecord::for_founding(vec![member.clone()]);
+        let record = ClusterRecord::for_bootstrap(vec![member.clone()]);
         creations.spawn(async move { (store.create(&record).await.unwrap(), record.token) });
     }
     let creations = creations.join_all().await;
@@ -237,7 +237,7 @@ async fn many_create_one_record(management: &Management) {
     let mut changes = JoinSet::new();
     for (number, store) in stores.clone().into_iter().enumerate() {
         changes.spawn(async move {
-            let line = MemberLine { volume_id: None, started: true };
+            let line = MemberEntry { volume_id: None, started: true };
             let change =
                 |record: &mut ClusterRecord| drop(record.members.insert(format!("m{number}"), line.clone()));
             store.change(change).await.unwrap();

@@ -33,7 +33,7 @@ async fn upgrades_keep_the_data_and_downgrades_are_rejected() {
     let [oldest, _, ..] = versions.as_slice() else { panic!("there is nothing to upgrade to") };
 
     let mut plane = ControlPlane::planned(&[]);
-    begins(&mut plane, oldest).await;
+    start_with(&mut plane, oldest).await;
     create_namespace(&client(&plane.kubeconfig()).await, "kept").await;
     settled(&plane, oldest).await;
     plane.stop().await;
@@ -42,20 +42,20 @@ async fn upgrades_keep_the_data_and_downgrades_are_rejected() {
         if let Some(beyond) = versions.get(index + 2) {
             Box::pin(skipping_is_rejected(&mut plane, before, next, beyond)).await;
         }
-        let took = begins(&mut plane, next).await;
+        let took = start_with(&mut plane, next).await;
         println!("from {before} to {next}: everything was ready {took:.1?} after `up`");
-        kept(&plane).await;
+        assert_data_survived(&plane).await;
         settled(&plane, next).await;
         plane.stop().await;
         Box::pin(downgrading_is_rejected(&mut plane, before, next)).await;
-        begins(&mut plane, next).await;
-        kept(&plane).await;
+        start_with(&mut plane, next).await;
+        assert_data_survived(&plane).await;
         plane.stop().await;
     }
 }
 
 /// Starts the control plane with these binaries. Returns the time until it was ready.
-async fn begins(plane: &mut ControlPlane, with: &Binaries) -> Duration {
+async fn start_with(plane: &mut ControlPlane, with: &Binaries) -> Duration {
     let began = Instant::now();
     plane.set_components(&with.directory);
     plane.start();
@@ -70,21 +70,21 @@ async fn skipping_is_rejected(
     next: &Binaries,
     beyond: &Binaries,
 ) {
-    let rejection = format!("Kubernetes {} is refused", beyond.kubernetes);
+    let rejection = format!("cannot upgrade to Kubernetes {}", beyond.kubernetes);
     let remedy = format!("set {} first", series(&next.kubernetes));
     assert_up_fails(plane, &beyond.directory, &[&rejection, &before.kubernetes, &remedy]).await;
 }
 
 /// `up` rejects a Kubernetes downgrade. Only etcd's supervisors know the version of etcd's data.
 async fn downgrading_is_rejected(plane: &mut ControlPlane, before: &Binaries, now: &Binaries) {
-    let rejection = format!("Kubernetes {} is refused", before.kubernetes);
-    assert_up_fails(plane, &before.directory, &[&rejection, &format!("has run {}", now.kubernetes)]).await;
+    let rejection = format!("cannot downgrade to Kubernetes {}", before.kubernetes);
+    assert_up_fails(plane, &before.directory, &[&rejection, &format!("have run {}", now.kubernetes)]).await;
     // Kubernetes 1.35 and 1.36 ship with the same etcd series, which can be downgraded.
     if series(&before.etcd) != series(&now.etcd) {
         let mixed = mixed(now, before);
         plane.set_components(mixed.path());
         plane.start();
-        rejected(plane, "etcd", &["is refused", "has gone over to", "set"]).await;
+        rejected(plane, "etcd", &["cannot downgrade to etcd", "the cluster version is", "set"]).await;
         plane.stop().await;
     }
 }
@@ -164,7 +164,7 @@ async fn settled(plane: &ControlPlane, Binaries { kubernetes, etcd, .. }: &Binar
     }
 }
 
-async fn kept(plane: &ControlPlane) {
+async fn assert_data_survived(plane: &ControlPlane) {
     let namespaces: Api<Namespace> = Api::all(client(&plane.kubeconfig()).await);
     namespaces.get("kept").await.expect("earlier data survives");
 }

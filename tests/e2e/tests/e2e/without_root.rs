@@ -38,7 +38,7 @@ async fn a_control_plane_without_root_identifies_its_leaders() {
             })
             .await;
         let instance = plane.instance(&format!("{component}-0")).await;
-        let clearing = instance.details.get("leaseClearing");
+        let clearing = instance.details.get("leaseRelease");
         if hostnames {
             assert!(holder.starts_with(&format!("{component}-0_")), "{holder}");
             assert_eq!(clearing, None);
@@ -54,5 +54,5 @@ async fn hostnames_are_allowed(unshare: Spawn) -> bool {
     let probe = unshare
         .arguments(["--user", "--map-root-user", "--uts", "/bin/hostname", "probe"])
         .allow_any_thread();
-    capture(&probe, Duration::from_secs(20)).await.unwrap().ending == ChildExit::Exited(0)
+    capture(&probe, Duration::from_secs(20)).await.unwrap().exit == ChildExit::Exited(0)
 }

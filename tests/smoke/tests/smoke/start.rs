@@ -59,7 +59,7 @@ pub(crate) async fn start() -> ControlPlane {
         .arguments(["--kubeconfig", printed.trim(), "get", "namespaces", "--output", "name"])
         .allow_any_thread();
     let answer = capture(&spawn, Duration::from_secs(20)).await.unwrap();
-    assert_eq!(answer.ending, ChildExit::Exited(0), "{answer:?}");
+    assert_eq!(answer.exit, ChildExit::Exited(0), "{answer:?}");
     let namespaces = String::from_utf8(answer.stdout).unwrap();
     assert!(namespaces.lines().any(|namespace| namespace == "namespace/kube-system"), "{namespaces}");
 
@@ -110,13 +110,13 @@ async fn anonymous_clients_reach_only_health_endpoints(plane: &ControlPlane, ins
 /// `certificate-authority inspect` lists and describes every file that contains a certificate.
 async fn every_certificate_is_listed(state: &Path) {
     let spawn = Spawn::new(binary("certificate-authority"))
-        .arguments(["inspect", "-o", "json", "--state-directory"])
+        .arguments(["inspect", "-o", "json", "--state-dir"])
         .arguments([state])
         .allow_any_thread();
     let answer = capture(&spawn, Duration::from_secs(20)).await.unwrap();
-    assert_eq!(answer.ending, ChildExit::Exited(0), "{answer:?}");
+    assert_eq!(answer.exit, ChildExit::Exited(0), "{answer:?}");
     let listed: Vec<serde_json::Value> = serde_json::from_slice(&answer.stdout).unwrap();
-    assert!(listed.iter().all(|certificate| certificate["what"].is_string()), "{listed:#?}");
+    assert!(listed.iter().all(|certificate| certificate["profile"].is_string()), "{listed:#?}");
     let listed = listed.iter().map(|certificate| state.join(certificate["file"].as_str().unwrap()));
     assert_eq!(listed.collect::<BTreeSet<_>>(), files_with_certificates(state));
 }

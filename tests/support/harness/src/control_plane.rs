@@ -379,7 +379,7 @@ pub async fn pilothouse(arguments: &[&str], state_directory: &Path) -> (i32, Str
         .arguments([Path::new("--state-dir"), state_directory])
         .allow_any_thread();
     let captured = capture(&spawn, START_TIMEOUT).await.expect("pilothouse runs");
-    let code = match captured.ending {
+    let code = match captured.exit {
         base_process::ChildExit::Exited(code) => code,
         base_process::ChildExit::Signaled(signal) => 128 + signal,
     };

@@ -1,4 +1,4 @@
-//! Records who held a leader lease and when.
+//! Records the holders of a leader lease over time.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -28,7 +28,7 @@ pub async fn reexec_in_namespaces(kinds: &[&str], timeout: Duration) -> bool {
     let captured = capture(&spawn, timeout).await.expect("the test finishes in its namespaces");
     let output = [captured.stdout, captured.stderr].concat();
     let output = String::from_utf8_lossy(&output);
-    assert_eq!(captured.ending, ChildExit::Exited(0), "{test} failed in its namespaces: {output}");
+    assert_eq!(captured.exit, ChildExit::Exited(0), "{test} failed in its namespaces: {output}");
     assert!(output.contains("ok. 1 passed"), "no test is named {test}: {output}");
     println!("{output}");
     false
@@ -43,7 +43,7 @@ fn current_test() -> String {
 pub async fn shell(line: &str) -> String {
     let spawn = Spawn::new("/bin/sh").arguments(["-ec", line]).allow_any_thread();
     let captured = capture(&spawn, Duration::from_secs(20)).await.expect("the shell runs");
-    assert_eq!(captured.ending, ChildExit::Exited(0), "{line}: {captured:?}");
+    assert_eq!(captured.exit, ChildExit::Exited(0), "{line}: {captured:?}");
     String::from_utf8_lossy(&captured.stdout).into_owned()
 }
 

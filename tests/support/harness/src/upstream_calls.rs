@@ -151,7 +151,9 @@ async fn call_until_stopped(callers: Vec<Caller>, stopped: Arc<AtomicBool>) -> C
         for caller in &callers {
             let started = SystemTime::now();
             match call(&caller.client, &caller.path).await {
-                Ok(leaf) => _ = calls.presented.entry(caller.name.clone()).or_default().insert(leaf),
+                Ok(fingerprint) => {
+                    _ = calls.presented.entry(caller.name.clone()).or_default().insert(fingerprint)
+                }
                 Err(message) => calls.failed.push(FailedCall {
                     caller: caller.name.clone(),
                     profile: caller.profile,

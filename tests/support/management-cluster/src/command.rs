@@ -72,7 +72,7 @@ impl Command {
             .map_err(|source| ClusterError::Command { line: self.text(), source })?;
         let output = String::from_utf8_lossy(&captured.stdout).into_owned();
         let stderr = String::from_utf8_lossy(&captured.stderr).into_owned();
-        match captured.ending {
+        match captured.exit {
             ChildExit::Exited(0) => Ok(CommandOutput { output, stderr }),
             ending => Err(ClusterError::Failed {
                 line: self.text(),

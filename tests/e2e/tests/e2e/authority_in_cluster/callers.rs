@@ -13,13 +13,13 @@ pub(crate) async fn only_valid_tokens_are_accepted(tenancy: &Tenancy, authority:
     let pod = tenancy.pod("demo-etcd-0", "demo-etcd").await;
     let token = tenancy.token(&pod, AUDIENCE).await;
     let began = Instant::now();
-    let leaf = authority.issue(Profile::EtcdPeer, &token).await.unwrap();
+    let pem = authority.issue(Profile::EtcdPeer, &token).await.unwrap();
     println!("a certificate for the right token: {:?}", began.elapsed());
     let bundle = tenancy.bundle("etcd-peer.crt").await;
-    let facts = CertificateInfo::parse(leaf.as_bytes(), None, Some(bundle.as_bytes())).unwrap();
-    assert!(facts.issued_by.is_some());
-    assert_eq!(facts.contents.common_name, "demo-etcd-0");
-    let names: Vec<String> = facts.contents.names.iter().map(ToString::to_string).collect();
+    let info = CertificateInfo::parse(pem.as_bytes(), None, Some(bundle.as_bytes())).unwrap();
+    assert!(info.issued_by.is_some());
+    assert_eq!(info.contents.common_name, "demo-etcd-0");
+    let names: Vec<String> = info.contents.names.iter().map(ToString::to_string).collect();
     for name in ["demo-etcd-0.demo-etcd-peers.tenants.svc", "demo-etcd.tenants.svc", "localhost", "::1"] {
         assert!(names.contains(&name.to_owned()), "{name} in {names:?}");
     }
@@ -57,7 +57,7 @@ pub(crate) async fn only_valid_tokens_are_accepted(tenancy: &Tenancy, authority:
     let scheduler = tenancy.pod("demo-kube-scheduler-0", "demo-kube-scheduler").await;
     let scheduler = tenancy.token(&scheduler, AUDIENCE).await;
     let why = authority.issue(Profile::EtcdPeer, &scheduler).await.unwrap_err();
-    assert!(why.contains("403") && why.contains("may not have"), "{why}");
+    assert!(why.contains("403") && why.contains("may not request"), "{why}");
     authority.issue(Profile::SchedulerClient, &scheduler).await.unwrap();
 
     // A terminating Pod may still renew. A deleted, finished or replaced Pod may not.
@@ -71,7 +71,7 @@ pub(crate) async fn only_valid_tokens_are_accepted(tenancy: &Tenancy, authority:
     let token = tenancy.token(&again, AUDIENCE).await;
     authority.issue(Profile::EtcdPeer, &token).await.unwrap();
     tenancy.end(&again).await;
-    rejected("of a Pod that has ended", &token, "has terminated").await;
+    rejected("a Pod that has terminated", &token, "has terminated").await;
 
     let accounts: Api<ServiceAccount> = Api::namespaced(tenancy.client.clone(), &tenancy.namespace);
     accounts.delete("demo-kube-scheduler", &DeleteParams::default()).await.unwrap();

@@ -76,13 +76,9 @@ pub(crate) async fn rolled_back_keys_are_reported(tenancy: &Tenancy, both: &[Aut
     let ahead = json!({ "data": { "generations.json": "{\"keySets\":{\"service-account\":3}}" } });
     maps.patch("demo-trust", &PatchParams::default(), &Patch::Merge(&ahead)).await.unwrap();
     let names_both = |reported: &str| {
-        [
-            "demo-keys-service-account are of generation 1,",
-            "generation 3 was handed out",
-            "tenants/demo-trust",
-        ]
-        .iter()
-        .all(|part| reported.contains(part))
+        ["demo-keys-service-account have generation 1,", "generation 3 is published", "tenants/demo-trust"]
+            .iter()
+            .all(|part| reported.contains(part))
     };
     for authority in both {
         authority.until("the mismatch is reported", |document| names_both(&document.not_ready_reason)).await;
@@ -168,7 +164,7 @@ pub(crate) async fn an_incomplete_key_set_is_reported(tenancy: &Tenancy) {
     let token = tenancy.token(&pod, AUDIENCE).await;
     let client = authority.http_client().await;
     let why = authority.issue_once(&client, Profile::ApiserverServing, &token).await.unwrap_err();
-    assert!(why.contains("503") && why.contains("ask again"), "{why}");
+    assert!(why.contains("503") && why.contains("retry later"), "{why}");
     tenancy.grant("demo").await;
     authority.until("the permission is granted again", |document| document.ready).await;
     authority.issue(Profile::ApiserverServing, &token).await.unwrap();
@@ -182,7 +178,7 @@ pub(crate) async fn lost_keys_are_never_regenerated(tenancy: &Tenancy) {
     let authority = tenancy.authority(1, &[]).await;
     let document = authority
         .until("the authority does not create new keys", |document| {
-            document.reason.contains("ConfigMap tenants/demo-trust says")
+            document.reason.contains("ConfigMap tenants/demo-trust shows")
         })
         .await;
     println!("all keys lost: {}", document.reason);
@@ -225,7 +221,7 @@ pub(crate) async fn concurrent_replicas_agree_on_keys(tenancy: &Tenancy) {
             }
         }
         assert_eq!(seen.len(), 2, "all have the same keys");
-        let creators = all.iter().filter(|authority| authority.log().contains("keys made")).count();
+        let creators = all.iter().filter(|authority| authority.log().contains("created the CA keys")).count();
         println!("{creators} of four concurrent replicas created keys");
         assert!(creators >= 1);
     }

@@ -86,7 +86,7 @@ async fn answer(stream: TlsStream<TcpStream>, callers: &dyn ClientCertVerifier) 
             }
         }
         let (status, body) = match callers.verify_client_cert(&presented, &[], UnixTime::now()) {
-            Err(refused) => ("401 Unauthorized", refused.to_string()),
+            Err(error) => ("401 Unauthorized", error.to_string()),
             Ok(_) if ANSWERED.iter().any(|path| head.starts_with(path)) => ("200 OK", discovery(&presented)),
             Ok(_) => ("404 Not Found", String::new()),
         };
