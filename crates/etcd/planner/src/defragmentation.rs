@@ -1,10 +1,9 @@
-//! Which member's database file is rewritten next, and when: one at a time, the leader last, and not again and again where
-//! the space is taken again at once; by need while all members serve and nothing else goes on, and once writes have stopped for
-//! want of space while a quorum serves. Pure: the view and the time are arguments. Refuses to rewrite what gains little, and
-//! where the disk could not hold both files.
-
-mod need;
-mod wording;
+//! Decides which member to defragment next, and when. No I/O.
+//!
+//! Members are defragmented one at a time, the leader last, with a backoff for members that
+//! fragment again quickly. Normally all members must be serving and no other change may be in
+//! progress. After a NOSPACE alarm, a quorum is enough. A member is skipped if little space would
+//! be reclaimed, or if its disk cannot hold a second copy of the database.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,131 +11,145 @@ use std::time::Duration;
 use crate::MemberId;
 use crate::quorum::has_quorum;
 
-pub use need::{NEAR_QUOTA_FREE_PERCENT, NEAR_QUOTA_PERCENT, DefragmentationReason, STILL_FULL_PERCENT};
-use need::{by_need, for_writes, pause};
-
-/// Half of the file is free: etcd's own alert `etcdDatabaseHighFragmentationRatio` (contrib/mixin of etcd) asks people to
-/// defragment then; `OpenShift`'s cluster-etcd-operator does it at 45 %.
+/// The default reclaimable share of the file that triggers defragmentation. It matches etcd's alert
+/// `etcdDatabaseHighFragmentationRatio` (contrib/mixin). `OpenShift`'s cluster-etcd-operator uses
+/// 45%.
 pub const DEFAULT_MIN_FREE_PERCENT: u8 = 50;
-/// Smaller gains are not worth a member's pause; both of the above have a floor of 100 MiB, too.
+/// The default minimum gain. etcd's alert and cluster-etcd-operator also use 100 MiB.
 pub const DEFAULT_MIN_FREE_BYTES: u64 = 100 * MIB;
-/// So long all members must have served, before the first and between two. A member's clients wait while it is rewritten;
-/// cluster-etcd-operator leaves 36 s between two.
+/// The default time that all members must be serving before each defragmentation, which blocks the
+/// member's clients. cluster-etcd-operator waits 36 s between members.
 pub const DEFAULT_STABLE_PERIOD: Duration = Duration::from_secs(30);
-/// Beside the new file a disk must have room for the next segment of etcd's log (64 MB), or etcd dies of it.
+/// Disk space needed in addition to the new file. etcd crashes if it cannot allocate the next
+/// segment of its write-ahead log (64 MB).
 pub const DISK_RESERVE: u64 = 100 * MIB;
-/// The shortest calm. A supervisor whose member lost its leadership may still have an order under way, behind two looks at its
-/// member of 2 s each; the next leader's supervisor begins to count only when it leads, so it never gives one beside it.
+/// The shortest allowed stable period. A former leader's supervisor may still send a request after
+/// two status checks of 2 s each. The new leader's period starts when it is elected, so the two
+/// supervisors never defragment at the same time.
 pub const MIN_STABLE_PERIOD: Duration = Duration::from_secs(6);
-/// The calm once writes have stopped. Members that do not serve are passed over then, and one of them may be about to be rewritten
-/// for the leader before: by an order that is under way for up to 5 s, status by its own supervisor up to 4 s later.
-const WRITES_CALM: Duration = Duration::from_secs(10);
-/// While writes are stopped and objects are deleted the history is compacted so often: deleting then gives space back by that alone.
+/// The stable period during a NOSPACE alarm, when members that do not serve are skipped. A former
+/// leader may be defragmenting such a member: its request takes up to 5 s to arrive, and the
+/// member's supervisor reports it up to 4 s later.
+const NOSPACE_STABLE_PERIOD: Duration = Duration::from_secs(10);
+/// How often the history is compacted during a NOSPACE alarm while objects are being deleted.
+/// Deleting objects is then enough to free space.
 pub const COMPACTION_INTERVAL: Duration = Duration::from_secs(10);
-/// So long after a compaction what members say of their databases is not believed yet: they were asked before it.
-const COMPACTED_IS_SEEN: Duration = Duration::from_secs(4);
+/// For this long after a compaction, reported database sizes may still predate it.
+const STALE_SIZE_PERIOD: Duration = Duration::from_secs(4);
+/// A file of at least this share of the quota is near the quota. etcd compares the quota with the
+/// file size, including reclaimable space.
+pub const NEAR_QUOTA_PERCENT: u64 = 80;
+/// The reclaimable share of the file that triggers defragmentation near the quota.
+pub const NEAR_QUOTA_FREE_PERCENT: u64 = 10;
+/// A database of at least this share of the quota would soon raise NOSPACE again.
+pub const STILL_FULL_PERCENT: u64 = 90;
 const MIB: u64 = 1024 * 1024;
 
-/// What is worth it.
+/// Thresholds for automatic defragmentation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DefragmentationPolicy {
-    /// At least this share of a file must be free, in percent.
+    /// The minimum reclaimable share of the file, in percent.
     pub free_percent: u8,
-    /// And at least so many bytes.
+    /// The minimum reclaimable space, in bytes.
     pub free_bytes: u64,
-    /// How long all members must have served before each.
+    /// How long all members must be serving before each defragmentation.
     pub stable_period: Duration,
 }
 
 impl Default for DefragmentationPolicy {
     fn default() -> Self {
-        Self { free_percent: DEFAULT_MIN_FREE_PERCENT, free_bytes: DEFAULT_MIN_FREE_BYTES, stable_period: DEFAULT_STABLE_PERIOD }
+        Self {
+            free_percent: DEFAULT_MIN_FREE_PERCENT,
+            free_bytes: DEFAULT_MIN_FREE_BYTES,
+            stable_period: DEFAULT_STABLE_PERIOD,
+        }
     }
 }
 
-/// What the leading member's supervisor sees in one look.
+/// The database and disk sizes that the leader's supervisor observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SpaceView {
-    /// The member beside me, which leads.
+    /// The local member, which is the leader.
     pub me: MemberId,
-    /// Every listed member, myself among them.
+    /// All listed members, including the local member.
     pub members: Vec<MemberSpace>,
-    /// Whether etcd takes no writes because a member ran out of its quota (NOSPACE).
+    /// Whether a NOSPACE alarm is active, so that etcd rejects writes.
     pub writes_stopped: bool,
-    /// etcd's revision: while writes are stopped it moves with deletions alone.
+    /// etcd's revision. During a NOSPACE alarm, only deletions increase it.
     pub revision: i64,
-    /// What else goes on or is amiss, as something to wait for.
+    /// Another change or problem that blocks defragmentation. The text completes "waiting for ...".
     pub waiting_for: Option<String>,
 }
 
 /// A member and its database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberSpace {
-    /// Its id.
+    /// The member ID.
     pub id: MemberId,
-    /// Its name.
+    /// The member name.
     pub name: String,
-    /// Whether it is a started voter.
+    /// Whether the member is a started voter.
     pub votes: bool,
-    /// Whether it answers a linearizable read.
+    /// Whether the member answers a linearizable read.
     pub serves: bool,
-    /// Whether its supervisor says that it rewrites its file now, whoever asked it to.
+    /// Whether the member's supervisor reports a running defragmentation, including a manual one.
     pub defragmenting: bool,
-    /// What it says of its database; none without an answer.
+    /// The database sizes, or `None` if the member did not respond.
     pub database: Option<DatabaseSpace>,
-    /// Bytes that its disk has free, as its supervisor says.
+    /// Free disk space in bytes, as reported by the member's supervisor.
     pub disk_free_bytes: Option<u64>,
 }
 
-/// A database file.
+/// The sizes of a database file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DatabaseSpace {
-    /// Its size.
+    /// The file size.
     pub file_bytes: u64,
-    /// What of it is in use.
+    /// The part of the file that is in use.
     pub used_bytes: u64,
-    /// The size at which etcd takes no more writes.
+    /// The file size at which etcd rejects writes.
     pub quota_bytes: Option<u64>,
 }
 
-/// What to do.
+/// The result of [`Defragmenter::plan`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DefragmentationPlan {
-    /// Who needs it, and what is waited for; none when nobody does. Beside [`DefragmentationAction::Compact`], none when that is no news.
+    /// A status line that names the next member and what it waits for. It only changes when the
+    /// state does. `None` if no member needs defragmentation, and for a repeated compaction.
     pub status: Option<String>,
-    /// What is to be done now.
+    /// The action to take now.
     pub action: DefragmentationAction,
 }
 
-/// What is to be done now.
+/// An action of the leader's supervisor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DefragmentationAction {
-    /// Nothing.
+    /// Do nothing.
     Nothing,
-    /// Compact the history up to the view's revision. [`Defragmenter::compacted`] must follow.
+    /// Compact the history up to the view's revision, then call [`Defragmenter::compacted`].
     Compact,
-    /// Rewrite this member's file. [`Defragmenter::finished`] or [`Defragmenter::canceled`] must follow.
+    /// Defragment this member, then call [`Defragmenter::finished`] or [`Defragmenter::canceled`].
     Defragment(MemberId),
-    /// Let writes in again: no member that serves is nearly full any more.
+    /// Disarm the NOSPACE alarm, because no serving member is nearly full.
     Disarm,
 }
 
-/// Remembers when each member was last done. [`Defragmenter::reset`] whenever the member beside does not lead.
+/// Plans defragmentation and remembers when each member was last defragmented.
 #[derive(Debug)]
 pub struct Defragmenter {
-    /// None: only once writes have stopped.
+    /// `None` disables defragmentation except during a NOSPACE alarm.
     policy: Option<DefragmentationPolicy>,
-    calm: Option<Calm>,
-    /// The last for the space that is wanted now.
+    stable: Option<StablePeriod>,
+    /// The last compaction during the current NOSPACE alarm.
     compacted: Option<Compacted>,
-    /// Who is being rewritten, and why.
+    /// The member that is being defragmented, and why.
     running: Option<(MemberId, DefragmentationReason)>,
-    past: BTreeMap<MemberId, Past>,
+    last: BTreeMap<MemberId, LastRun>,
 }
 
-/// A time in which nothing was in the way and the same members served.
+/// A period in which nothing blocked defragmentation and the same members were serving.
 #[derive(Debug)]
-struct Calm {
+struct StablePeriod {
     since: Duration,
     serving: BTreeSet<MemberId>,
 }
@@ -148,39 +161,41 @@ struct Compacted {
     revision: i64,
 }
 
-/// The last time.
+/// A member's last defragmentation.
 #[derive(Debug, Clone, Copy)]
-struct Past {
+struct LastRun {
     ended: Duration,
-    /// Up to where the history was compacted then; none where that was of no matter.
+    /// The compacted revision at that time, if a NOSPACE alarm was active.
     compacted: Option<i64>,
-    /// How many before it followed each other soon.
+    /// How many earlier defragmentations followed each other closely.
     streak: u32,
 }
 
 impl Defragmenter {
-    /// Nobody was done yet. Without a policy nobody is, before writes have stopped.
+    /// Creates a planner. Without a policy, it only acts during a NOSPACE alarm.
     #[must_use]
     pub fn new(policy: Option<DefragmentationPolicy>) -> Self {
-        Self { policy, calm: None, compacted: None, running: None, past: BTreeMap::new() }
+        Self { policy, stable: None, compacted: None, running: None, last: BTreeMap::new() }
     }
 
-    /// Somebody else decides. Whoever begins to lead again begins with calm.
+    /// Restarts the stable period. Call this whenever the local member is not the leader.
     pub fn reset(&mut self) {
-        self.calm = None;
+        self.stable = None;
     }
 
-    /// Whether anybody of these needs it and may be done now, so that the rest is worth asking for.
+    /// Whether any member is due. If not, the caller can skip collecting the rest of the view.
     #[must_use]
     pub fn is_needed(&self, view: &SpaceView, now: Duration) -> bool {
-        view.writes_stopped || self.needy(view).iter().any(|needy| self.is_due(needy, now))
+        view.writes_stopped || self.candidates(view).iter().any(|it| self.is_due(it, now))
     }
 
-    /// What to do now; `now` is any clock that only goes forward.
+    /// Returns the action to take now. `now` is the time on any monotonic clock.
     pub fn plan(&mut self, view: &SpaceView, now: Duration) -> DefragmentationPlan {
-        self.past.retain(|id, _| view.members.iter().any(|member| member.id == *id));
+        self.last.retain(|id, _| view.members.iter().any(|member| member.id == *id));
         if let Some((running, _)) = self.running {
-            return self.wait(Some(wording::running(view, running)));
+            let member = view.members.iter().find(|member| member.id == running);
+            let name = member.map_or_else(|| running.to_string(), |member| member.name.clone());
+            return self.wait(Some(format!("{name} is being defragmented")));
         }
         if !view.writes_stopped {
             self.compacted = None;
@@ -188,129 +203,166 @@ impl Defragmenter {
             .compacted
             .is_none_or(|it| it.revision < view.revision && now.saturating_sub(it.at) >= COMPACTION_INTERVAL)
         {
-            // Again and again is no news.
-            let status = self.compacted.is_none().then(|| wording::COMPACTS.to_owned());
+            // Report only the first compaction.
+            let status = self.compacted.is_none().then(|| "the history is being compacted".to_owned());
             return DefragmentationPlan { status, action: DefragmentationAction::Compact };
         }
-        let needy = self.needy(view);
-        let due: Vec<Needy<'_>> = needy.iter().copied().filter(|needy| self.is_due(needy, now)).collect();
-        // Its followers first, the one that gains most before the others; then the leader itself.
+        let candidates = self.candidates(view);
+        let due: Vec<Candidate<'_>> = candidates.iter().copied().filter(|it| self.is_due(it, now)).collect();
+        // Followers go before the leader, and the largest gain goes first.
         let next = due.iter().filter(|due| due.fits()).max_by_key(|due| {
             (due.member.id != view.me, due.database.free_bytes(), std::cmp::Reverse(&due.member.name))
         });
-        let full = wording::full(needy.iter().filter(|needy| needy.need == DefragmentationReason::Objects));
+        let full = quota_full_status(&candidates);
         let status = |text: String| Some(full.iter().cloned().chain([text]).collect::<Vec<_>>().join("; "));
-        let hindrance = hindrance(view).filter(|_| view.writes_stopped || !due.is_empty());
-        if let Some(waiting_for) = hindrance {
-            let name = next.or(due.first()).map(|needy| needy.member.name.as_str());
-            return self.wait(status(wording::waiting_for(name, &waiting_for)));
+        let blocker = blocker(view).filter(|_| view.writes_stopped || !due.is_empty());
+        if let Some(waiting_for) = blocker {
+            return self.wait(status(match next.or(due.first()) {
+                Some(next) => format!("next: {}, waiting for {waiting_for}", next.member.name),
+                None => format!("waiting for {waiting_for}"),
+            }));
         }
         let Some(next) = next else {
-            if needy.is_empty() && view.writes_stopped {
+            if candidates.is_empty() && view.writes_stopped {
                 return DefragmentationPlan { status: None, action: DefragmentationAction::Disarm };
             }
-            let names = needy.iter().map(|needy| needy.member.name.as_str());
+            let names: Vec<&str> = candidates.iter().map(|it| it.member.name.as_str()).collect();
             return self.wait(match due.first() {
-                Some(due) => status(wording::no_room(due.member, due.database)),
-                None if needy.is_empty() => None,
-                None => status(wording::paused(names)),
+                Some(due) => status(due.disk_space_status()),
+                None if candidates.is_empty() => None,
+                None => status(format!("backing off after a recent defragmentation of {}", names.join(", "))),
             });
         };
-        // A member that goes or comes begins it anew: one of another leader's orders may be behind it.
+        // Restart the period when the serving set changes: a former leader's request may be the
+        // cause.
         let serving: BTreeSet<MemberId> = serving(view).collect();
-        let calm = self.calm.take().filter(|calm| calm.serving == serving);
-        let calm = calm.unwrap_or(Calm { since: now, serving });
-        let desired =
-            if view.writes_stopped { WRITES_CALM } else { self.policy.map_or(MIN_STABLE_PERIOD, |it| it.stable_period) };
-        let text = wording::next(&next.member.name, next.member.id == view.me, desired, view.writes_stopped);
-        let unseen = self.compacted.is_some_and(|it| now.saturating_sub(it.at) < COMPACTED_IS_SEEN);
-        if now.saturating_sub(calm.since) < desired || unseen {
-            self.calm = Some(calm);
+        let stable = self.stable.take().filter(|stable| stable.serving == serving);
+        let stable = stable.unwrap_or(StablePeriod { since: now, serving });
+        let period = if view.writes_stopped {
+            NOSPACE_STABLE_PERIOD
+        } else {
+            self.policy.map_or(MIN_STABLE_PERIOD, |it| it.stable_period)
+        };
+        let text = format!(
+            "next: {}{}, after {} members have been serving for {}s",
+            next.member.name,
+            if next.member.id == view.me { " (leader, last)" } else { "" },
+            if view.writes_stopped { "the same" } else { "all" },
+            period.as_secs(),
+        );
+        let sizes_are_stale = self.compacted.is_some_and(|it| now.saturating_sub(it.at) < STALE_SIZE_PERIOD);
+        if now.saturating_sub(stable.since) < period || sizes_are_stale {
+            self.stable = Some(stable);
             return DefragmentationPlan { status: status(text), action: DefragmentationAction::Nothing };
         }
-        self.running = Some((next.member.id, next.need));
-        DefragmentationPlan { status: status(text), action: DefragmentationAction::Defragment(next.member.id) }
+        self.running = Some((next.member.id, next.reason));
+        DefragmentationPlan {
+            status: status(text),
+            action: DefragmentationAction::Defragment(next.member.id),
+        }
     }
 
-    /// The history was compacted up to this revision; none when it could not be. Calm stays: while objects are deleted without
-    /// a pause, by leases that end, it would never come.
+    /// Records a compaction up to `revision`, or a failed one if `revision` is `None`.
+    ///
+    /// This does not restart the stable period. Expiring leases cause continuous deletions, so the
+    /// period would never complete.
     pub fn compacted(&mut self, revision: Option<i64>, now: Duration) {
         let before = self.compacted.map(|it| it.revision);
         self.compacted = Some(Compacted { at: now, revision: revision.or(before).unwrap_or(0) });
     }
 
-    /// The one that was to be done was not begun after all.
+    /// Records that the planned defragmentation was not started.
     pub fn canceled(&mut self) {
         self.running = None;
     }
 
-    /// The one that was begun is over, whether it helped or failed.
+    /// Records that the running defragmentation has finished, successfully or not.
     pub fn finished(&mut self, now: Duration) {
-        let Some((member, need)) = self.running.take() else { return };
-        let before = self.past.get(&member).copied();
-        let soon = |past: &Past| now.saturating_sub(past.ended) < 2 * self.pause(need, past);
-        let streak = before.filter(soon).map_or(0, |past| past.streak.saturating_add(1));
+        let Some((member, reason)) = self.running.take() else { return };
+        let before = self.last.get(&member).copied();
+        let soon = |last: &LastRun| now.saturating_sub(last.ended) < 2 * self.backoff(reason, last);
+        let streak = before.filter(soon).map_or(0, |last| last.streak.saturating_add(1));
         let compacted = self.compacted.map(|it| it.revision);
-        self.past.insert(member, Past { ended: now, compacted, streak });
+        self.last.insert(member, LastRun { ended: now, compacted, streak });
     }
 
     fn wait(&mut self, status: Option<String>) -> DefragmentationPlan {
-        self.calm = None;
+        self.stable = None;
         DefragmentationPlan { status, action: DefragmentationAction::Nothing }
     }
 
-    fn needy<'a>(&self, view: &'a SpaceView) -> Vec<Needy<'a>> {
+    fn candidates<'a>(&self, view: &'a SpaceView) -> Vec<Candidate<'a>> {
         let alone = view.members.len() == 1;
-        let need = |member: &MemberSpace, database| {
+        let reason = |member: &MemberSpace, database| {
             if view.writes_stopped {
-                // Who does not serve holds up nobody: it raises the alarm again by itself once it is back.
-                return for_writes(database).filter(|_| member.votes && member.serves);
+                // Skip members that do not serve. They raise the alarm again when they return.
+                return nospace_reason(database).filter(|_| member.votes && member.serves);
             }
-            // The only member's pause is everybody's: only what threatens all writes is worth it.
-            by_need(self.policy?, database).filter(|need| !alone || *need == DefragmentationReason::Quota)
+            // Defragmenting the only member blocks all clients, so do it only near the quota.
+            policy_reason(self.policy?, database)
+                .filter(|reason| !alone || *reason == DefragmentationReason::NearQuota)
         };
-        let needy = |member: &'a MemberSpace| {
+        let candidate = |member: &'a MemberSpace| {
             let database = member.database?;
-            Some(Needy { member, database, need: need(member, database)? })
+            Some(Candidate { member, database, reason: reason(member, database)? })
         };
-        view.members.iter().filter_map(needy).collect()
+        view.members.iter().filter_map(candidate).collect()
     }
 
-    fn is_due(&self, Needy { member, need, .. }: &Needy<'_>, now: Duration) -> bool {
-        let past = self.past.get(&member.id);
-        past.is_none_or(|past| now.saturating_sub(past.ended) >= self.pause(*need, past))
+    fn is_due(&self, Candidate { member, reason, .. }: &Candidate<'_>, now: Duration) -> bool {
+        let last = self.last.get(&member.id);
+        last.is_none_or(|last| now.saturating_sub(last.ended) >= self.backoff(*reason, last))
     }
 
-    fn pause(&self, need: DefragmentationReason, past: &Past) -> Duration {
-        // Without a compaction then, or with none since, nothing says that there is less.
-        let deleted = past.compacted.zip(self.compacted).is_some_and(|(then, now)| then < now.revision);
-        pause(need, deleted, past.streak)
+    fn backoff(&self, reason: DefragmentationReason, last: &LastRun) -> Duration {
+        // Objects were deleted only if a later compaction reached a higher revision.
+        let deleted = last.compacted.zip(self.compacted).is_some_and(|(then, now)| then < now.revision);
+        backoff(reason, deleted, last.streak)
     }
 }
 
-/// A member whose file should be rewritten.
+/// A member that needs defragmentation.
 #[derive(Debug, Clone, Copy)]
-struct Needy<'a> {
+struct Candidate<'a> {
     member: &'a MemberSpace,
     database: DatabaseSpace,
-    need: DefragmentationReason,
+    reason: DefragmentationReason,
 }
 
-impl Needy<'_> {
+impl Candidate<'_> {
     fn fits(&self) -> bool {
         self.member.disk_free_bytes.is_some_and(|free| has_disk_space(free, self.database))
     }
+
+    fn disk_space_status(&self) -> String {
+        let name = &self.member.name;
+        if self.member.disk_free_bytes.is_none() {
+            return format!(
+                "next: {name}, waiting for its supervisor to report free disk space (with --member, also set \
+                 --peer-health)"
+            );
+        }
+        // Round up, so that the status does not change with every write.
+        let needed = (self.database.used_bytes + DISK_RESERVE).div_ceil(DISK_RESERVE) * DISK_RESERVE;
+        format!(
+            "cannot defragment {name}: it needs {} MiB of free disk space. Expand its volume",
+            needed / MIB
+        )
+    }
 }
 
-/// Whether a disk with so much free can hold what is in use of the database a second time.
+/// Whether the free disk space can hold a second copy of the data in use, plus [`DISK_RESERVE`].
 #[must_use]
 pub fn has_disk_space(disk_free_bytes: u64, database: DatabaseSpace) -> bool {
     disk_free_bytes >= database.used_bytes.saturating_add(DISK_RESERVE)
 }
 
-/// A member that is rewritten answers nobody until it is done, so all others must be there; once nobody can write anyway it
-/// is enough that no other one is rewritten and that those that serve decide, since it goes on voting.
-fn hindrance(view: &SpaceView) -> Option<String> {
+/// Returns what defragmentation has to wait for.
+///
+/// A member answers no clients while it is defragmented, so normally all members must be serving.
+/// During a NOSPACE alarm, a quorum is enough if no other defragmentation is running: writes fail
+/// anyway, and the member keeps voting.
+fn blocker(view: &SpaceView) -> Option<String> {
     if let Some(waiting_for) = &view.waiting_for {
         return Some(waiting_for.clone());
     }
@@ -318,16 +370,20 @@ fn hindrance(view: &SpaceView) -> Option<String> {
         if let Some(defragmenting) = view.members.iter().find(|member| member.defragmenting) {
             return Some(format!("{} to be defragmented", defragmenting.name));
         }
-        // It may be full.
-        let silent = |member: &&MemberSpace| member.votes && member.serves && member.database.is_none();
-        if let Some(silent) = view.members.iter().find(silent) {
-            return Some(format!("{} to say how large its database is", silent.name));
+        // A member that has not reported its size may be full.
+        let unknown = |member: &&MemberSpace| member.votes && member.serves && member.database.is_none();
+        if let Some(member) = view.members.iter().find(unknown) {
+            return Some(format!("{} to report its database size", member.name));
         }
         let voters = view.members.iter().filter(|member| member.votes).count();
         return (!has_quorum(serving(view).count(), voters)).then(|| "a quorum to serve".to_owned());
     }
-    let unwell = view.members.iter().find(|member| !member.votes || !member.serves)?;
-    Some(if unwell.votes { format!("{} to serve", unwell.name) } else { format!("{} to vote", unwell.name) })
+    let unhealthy = view.members.iter().find(|member| !member.votes || !member.serves)?;
+    Some(if unhealthy.votes {
+        format!("{} to serve", unhealthy.name)
+    } else {
+        format!("{} to vote", unhealthy.name)
+    })
 }
 
 fn serving(view: &SpaceView) -> impl Iterator<Item = MemberId> + use<'_> {
@@ -335,11 +391,78 @@ fn serving(view: &SpaceView) -> impl Iterator<Item = MemberId> + use<'_> {
 }
 
 impl DatabaseSpace {
-    /// What rewriting it would give back.
+    /// The bytes that defragmentation would reclaim.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
         self.file_bytes.saturating_sub(self.used_bytes)
     }
+}
+
+/// Returns a status for the members whose live data fills the quota, if there are any.
+fn quota_full_status(candidates: &[Candidate<'_>]) -> Option<String> {
+    let full = || candidates.iter().filter(|it| it.reason == DefragmentationReason::QuotaFull);
+    let quota = full().next()?.database.quota_bytes? / MIB;
+    let names = full().map(|it| it.member.name.as_str()).collect::<Vec<_>>().join(", ");
+    Some(format!("live data fills the {quota} MiB quota on {names}. Delete objects or raise the quota"))
+}
+
+/// Why a member needs defragmentation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum DefragmentationReason {
+    /// Much of the file is reclaimable.
+    Fragmented,
+    /// The file is near the quota, and some of it is reclaimable.
+    NearQuota,
+    /// NOSPACE is active, and the data in use is well below the quota.
+    NoSpace,
+    /// NOSPACE is active, and the data in use nearly fills the quota. etcd counts whole pages, so
+    /// repacking them can still help after scattered deletions.
+    QuotaFull,
+}
+
+/// Applies the policy while no alarm is active.
+fn policy_reason(policy: DefragmentationPolicy, database: DatabaseSpace) -> Option<DefragmentationReason> {
+    let free = database.free_bytes();
+    let file = database.file_bytes;
+    if database.quota_bytes.is_some_and(|quota| reaches(file, quota, NEAR_QUOTA_PERCENT))
+        && reaches(free, file, NEAR_QUOTA_FREE_PERCENT)
+        && free > 0
+    {
+        return Some(DefragmentationReason::NearQuota);
+    }
+    let much = reaches(free, file, policy.free_percent.into());
+    (much && free > 0 && free >= policy.free_bytes).then_some(DefragmentationReason::Fragmented)
+}
+
+/// Decides during a NOSPACE alarm.
+fn nospace_reason(database: DatabaseSpace) -> Option<DefragmentationReason> {
+    let full = |bytes| database.quota_bytes.is_some_and(|quota| reaches(bytes, quota, STILL_FULL_PERCENT));
+    match (full(database.file_bytes), full(database.used_bytes)) {
+        (false, _) => None,
+        (true, false) => Some(DefragmentationReason::NoSpace),
+        (true, true) => Some(DefragmentationReason::QuotaFull),
+    }
+}
+
+/// Returns the time before a member may be defragmented again. It doubles with each closely spaced
+/// repetition. `deleted` says whether objects were deleted since the last defragmentation.
+fn backoff(reason: DefragmentationReason, deleted: bool, streak: u32) -> Duration {
+    const MINUTE: u64 = 60;
+    let (first, longest) = match reason {
+        DefragmentationReason::Fragmented => (60 * MINUTE, 24 * 60 * MINUTE),
+        // The gain may be larger than reported: etcd counts freed pages only after two more
+        // commits, and the alarm blocks writes.
+        DefragmentationReason::QuotaFull if deleted => (MINUTE, 10 * MINUTE),
+        DefragmentationReason::NearQuota | DefragmentationReason::QuotaFull => (10 * MINUTE, 60 * MINUTE),
+        // The last attempt failed, or the file has filled up again.
+        DefragmentationReason::NoSpace => (MINUTE, MINUTE),
+    };
+    let doubled = first.saturating_mul(1_u64.checked_shl(streak).unwrap_or(u64::MAX));
+    Duration::from_secs(doubled.min(longest))
+}
+
+fn reaches(bytes: u64, of: u64, percent: u64) -> bool {
+    u128::from(bytes) * 100 >= u128::from(of) * u128::from(percent)
 }
 
 #[cfg(test)]

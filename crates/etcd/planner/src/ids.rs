@@ -1,14 +1,13 @@
-//! etcd's ids as types of their own, written in hexadecimal as etcd and etcdctl do.
-//! Refuses arithmetic: ids are compared and shown.
+//! Member and cluster IDs. They are formatted in hexadecimal, as in etcd and etcdctl.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// The id of a member. A member that is removed and added again has another one.
+/// A member ID. A member that is removed and added again gets a new ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(pub u64);
 
-/// The id of a cluster; it follows from the founders' ids.
+/// A cluster ID. etcd derives it from the IDs of the initial members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub u64);
 

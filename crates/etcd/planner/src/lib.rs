@@ -1,39 +1,42 @@
-//! How an etcd member finds its way into its cluster and stays a good member: pure decisions, and the client that acts.
-//! The decisions (`planner`, `caretaker`, `defragmentation`, `departure`, `surplus`, `update`, `quorum`) take observations
-//! and time as arguments; only `client`, `snapshot` and `rejoin_lock` talk. Refuses files and processes: etcd-component has those.
+//! Decides what the etcd supervisor does next. Observations and the time are arguments. No I/O.
+//!
 #![doc = include_str!("../README.md")]
 
-mod caretaker;
 mod defragmentation;
-mod departure;
-#[cfg(test)]
-mod generated;
 mod ids;
+mod learners;
 mod observation;
-mod planner;
+mod preconditions;
+#[cfg(test)]
+mod proptest_config;
 pub mod quorum;
 pub mod recovery;
-mod surplus;
-mod update;
+mod rollout;
+mod scale_down;
+mod shutdown;
+mod startup;
 
-pub use caretaker::{LEARNER_STALL_TIMEOUT, LearnerAction, LearnerMonitor, ClusterView};
 pub use defragmentation::{
-    COMPACTION_INTERVAL, DISK_RESERVE, DatabaseSpace, DefragmentationPlan, DefragmentationPolicy, Defragmenter,
-    MIN_STABLE_PERIOD, MemberSpace, NEAR_QUOTA_FREE_PERCENT, NEAR_QUOTA_PERCENT, DefragmentationReason, DefragmentationAction, STILL_FULL_PERCENT,
-    SpaceView, DEFAULT_STABLE_PERIOD, DEFAULT_MIN_FREE_BYTES, DEFAULT_MIN_FREE_PERCENT, has_disk_space,
-};
-pub use departure::{
-    ShutdownDecision, ELECTION_GRACE_PERIOD, PeerState, PeerIntent, LocalState, check_restart, plan_shutdown,
+    COMPACTION_INTERVAL, DEFAULT_MIN_FREE_BYTES, DEFAULT_MIN_FREE_PERCENT, DEFAULT_STABLE_PERIOD,
+    DISK_RESERVE, DatabaseSpace, DefragmentationAction, DefragmentationPlan, DefragmentationPolicy,
+    Defragmenter, MIN_STABLE_PERIOD, MemberSpace, NEAR_QUOTA_FREE_PERCENT, NEAR_QUOTA_PERCENT,
+    STILL_FULL_PERCENT, SpaceView, has_disk_space,
 };
 pub use ids::{ClusterId, MemberId};
+pub use learners::{ClusterView, LEARNER_STALL_TIMEOUT, LearnerAction, LearnerMonitor};
 pub use observation::{
-    Crashes, Data, Identity, RecordEntry, ListedMember, LiveView, Observation, PeerVolume, PeerView, Quorum, Record,
-    Volume, DesiredMember,
+    Crashes, Data, DesiredMember, Identity, ListedMember, LiveView, Observation, PeerView, PeerVolume,
+    Quorum, Record, RecordEntry, Volume,
 };
-pub use planner::{QuarantineReason, SUSPECT_DATA_CRASHES, SUSPECT_DATA_RETRY_INTERVAL, Step, next_step};
-pub use surplus::{
+pub use preconditions::{ShutdownStep, needs_disk_space, plan_shutdown_step};
+pub use rollout::{
+    DEFAULT_SETTLE_TIME, EvictionReason, EvictionTarget, MIN_SETTLE_TIME, PodState, RolloutMember,
+    RolloutPlan, RolloutPlanner, RolloutView,
+};
+pub use scale_down::{
     Leaving, LeavingView, MemberRole, Removal, SurplusMember, SurplusView, plan_leave, plan_removal,
 };
-pub use update::{
-    MIN_SETTLE_TIME, RolloutMember, PodState, EvictionReason, DEFAULT_SETTLE_TIME, RolloutPlan, RolloutView, RolloutPlanner, EvictionTarget,
+pub use shutdown::{
+    ELECTION_GRACE_PERIOD, LocalState, PeerIntent, PeerState, ShutdownDecision, check_restart, plan_shutdown,
 };
+pub use startup::{QuarantineReason, SUSPECT_DATA_CRASHES, SUSPECT_DATA_RETRY_INTERVAL, Step, next_step};

@@ -1,178 +1,179 @@
-//! All that the planner may know: the volume, the record, the peers. Plain data that somebody else gathered.
-//! Refuses conclusions; a look that was not made is `None`, which is not the same as a look that saw nothing.
+//! The input of the startup planner: the state of the volume, the cluster record and the peers.
 
 use std::time::Duration;
 
 use crate::{ClusterId, MemberId};
 
-/// A member that should exist, as the supervisor was told.
+/// A member that should exist according to the supervisor's configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DesiredMember {
-    /// Its instance name.
+    /// The instance name.
     pub name: String,
-    /// Where its peers reach it.
+    /// The URL for peer traffic.
     pub peer_url: String,
-    /// Where clients reach it (gRPC).
+    /// The URL for gRPC clients.
     pub client_url: String,
 }
 
-/// One round of looking.
+/// Everything that the supervisor observed in one planning round.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observation {
-    /// My name.
+    /// The local member's name.
     pub me: String,
-    /// All members that should exist, myself among them.
+    /// All desired members, including the local member.
     pub desired: Vec<DesiredMember>,
-    /// My volume.
+    /// The local volume.
     pub volume: Volume,
-    /// What is remembered outside the volumes.
+    /// The cluster record, which is stored outside the volumes.
     pub record: Record,
-    /// What the peers say; none: not asked in this round.
+    /// The peers' state, or `None` if they were not queried in this round.
     pub live: Option<LiveView>,
-    /// The cluster in which I hold the lock under which one member at a time is replaced. It says nothing in any other one:
-    /// a cluster that lost everything and was founded anew knows none of the old one's locks.
+    /// The cluster in which the local member holds the rejoin lock. The lock is not valid in any
+    /// other cluster, such as one that was bootstrapped again after losing all data.
     pub rejoin_lock: Option<ClusterId>,
-    /// How my child ended lately.
+    /// Recent crashes of the local etcd.
     pub crashes: Crashes,
 }
 
-/// My volume.
+/// The state of the local volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Volume {
-    /// The random id that a supervisor wrote on it; none: a fresh volume, or one that lost it.
+    /// The random ID that a supervisor wrote to the volume. `None` for a new or wiped volume.
     pub id: Option<String>,
-    /// etcd's data on it.
+    /// The state of etcd's data directory.
     pub data: Data,
-    /// The ids written beside the data when they were known.
+    /// The owner of the data, once its IDs are known.
     pub identity: Option<Identity>,
-    /// Whether so little space is left that a fresh copy of the data could not even begin.
+    /// Whether the volume is too full to start receiving a new copy of the data.
     pub full: bool,
 }
 
-/// What is in the data directory.
+/// The state of the data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Data {
-    /// There is no such directory. It is made before the volume gets its id: with an id, somebody deleted it.
+    /// The directory does not exist. It is created before the volume ID is written, so if the
+    /// volume has an ID, the directory was deleted.
     NoDirectory,
     /// An empty directory.
     Empty,
-    /// Something, but no write-ahead log: etcd died before it took part in anything.
+    /// Files without a write-ahead log: etcd exited before it participated in the cluster.
     Leftovers,
-    /// A write-ahead log: the member took part.
+    /// A write-ahead log exists: the member has participated in the cluster.
     Present,
 }
 
-/// Who the data belongs to.
+/// The member that owns the data on a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The instance name of the member.
     pub name: String,
-    /// Its cluster.
+    /// The cluster ID.
     pub cluster: ClusterId,
-    /// Its id in that cluster.
+    /// The member ID.
     pub member: MemberId,
 }
 
-/// The cluster record as far as it concerns me.
+/// The parts of the cluster record that concern the local member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
-    /// There is none.
+    /// No record exists.
     Absent,
-    /// There is one.
+    /// The record was read.
     Present {
-        /// The founders: name and peer URL.
+        /// The name and peer URL of each member that bootstraps the cluster.
         initial_members: Vec<(String, String)>,
-        /// My line in it.
+        /// The local member's entry.
         mine: Option<RecordEntry>,
-        /// The cluster that is served, once a member told it.
+        /// The current cluster's ID, once a member has recorded it.
         cluster: Option<ClusterId>,
-        /// Clusters that a recovery gave up.
+        /// Clusters that a recovery has abandoned.
         abandoned: Vec<ClusterId>,
     },
-    /// It cannot be read; the text says why and what to do.
+    /// The record cannot be read. The text gives the reason and a remedy.
     Unreadable(String),
 }
 
-/// A member's line in the record.
+/// A member's entry in the cluster record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordEntry {
-    /// The volume it had; none: unknown.
+    /// The ID of the member's volume, if known.
     pub volume_id: Option<String>,
-    /// Whether it ever served.
+    /// Whether the member has ever served.
     pub started: bool,
 }
 
-/// What the peers said when they were asked.
+/// The result of querying the peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveView {
-    /// The members as a quorum knows them: from a linearizable answer; none if no peer gave one.
+    /// The member list from a linearizable read, or `None` if no peer has quorum.
     pub quorum: Option<Quorum>,
-    /// One entry for each wanted member but me, and for each that is not wanted any more and still there: it may have the data
-    /// without which I cannot come back.
+    /// All other desired members, plus surplus members that still exist. A surplus member may hold
+    /// data that the local member needs.
     pub peers: Vec<PeerView>,
 }
 
-/// A linearizable answer.
+/// The result of a linearizable member list request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
     /// The cluster that answered.
     pub cluster: ClusterId,
-    /// Its members.
+    /// The cluster's members.
     pub members: Vec<ListedMember>,
 }
 
 /// A member as etcd lists it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedMember {
-    /// Its id.
+    /// The member ID.
     pub id: MemberId,
-    /// Its name; empty for one that was added and never started.
+    /// The member name. Empty for a member that was added but never started.
     pub name: String,
-    /// Where its peers reach it.
+    /// The URLs for peer traffic.
     pub peer_urls: Vec<String>,
-    /// Whether it published its client URLs, so that it certainly ran. (A founder has a name before it ever ran.)
+    /// Whether the member has published its client URLs, which proves that it has run. A name does
+    /// not prove this, because initial members have one from the start.
     pub started: bool,
-    /// Whether it has no vote.
+    /// Whether the member is a learner.
     pub learner: bool,
 }
 
-/// What is known about one peer.
+/// The observed state of one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerView {
-    /// Its name.
+    /// The member name.
     pub name: String,
-    /// Whether its etcd answers at all, quorum or not.
+    /// Whether the peer's etcd responds, with or without quorum.
     pub etcd_answers: bool,
-    /// What its supervisor says.
+    /// The state of the peer's volume.
     pub report: PeerVolume,
 }
 
-/// What a peer's supervisor says about its volume.
+/// The state of a peer's volume, as reported by its supervisor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerVolume {
-    /// We do not know where to ask.
+    /// The supervisor's address is not configured.
     NoEndpoint,
-    /// It did not answer, or does not know yet.
+    /// The supervisor did not respond, or has not inspected its volume yet.
     Unresponsive,
-    /// There is no data on its volume.
+    /// The volume has no data.
     Empty,
-    /// There is data on its volume.
+    /// The volume has data.
     Data,
 }
 
-/// The endings of my child since it last served.
+/// Crashes of the local etcd since it last served.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Crashes {
-    /// How many, without one good moment between them.
+    /// The number of consecutive crashes.
     pub count: u32,
-    /// How long ago the last one was.
+    /// The time since the last crash.
     pub since_last: Duration,
-    /// Whether its data was already set aside for that, so that doing it again would help nobody.
+    /// Whether the data was already quarantined because of these crashes.
     pub data_was_quarantined: bool,
 }
 
 impl ListedMember {
-    /// Whether this entry stands for the wanted member.
+    /// Whether this entry belongs to the desired member, by peer URL or by name.
     #[must_use]
     pub fn matches(&self, desired: &DesiredMember) -> bool {
         self.peer_urls.contains(&desired.peer_url) || self.name == desired.name
@@ -180,7 +181,7 @@ impl ListedMember {
 }
 
 impl Quorum {
-    /// How many members vote.
+    /// The number of voting members.
     #[must_use]
     pub fn voters(&self) -> usize {
         self.members.iter().filter(|member| !member.learner).count()

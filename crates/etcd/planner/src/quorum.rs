@@ -1,5 +1,4 @@
-//! How many voters decide, and what a change of voters does to that. Pure numbers.
-//! Refuses learners: they do not count.
+//! Quorum arithmetic. Learners never count. No I/O.
 
 /// How many of `voters` must agree.
 #[must_use]
@@ -7,19 +6,19 @@ pub const fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// How many of `voters` may be gone while the others still decide.
+/// How many of `voters` can fail without loss of quorum.
 #[must_use]
 pub const fn tolerated_losses(voters: usize) -> usize {
     voters.saturating_sub(quorum(voters))
 }
 
-/// Whether `serving` of `voters` can decide.
+/// Whether `serving` members are a quorum of `voters`.
 #[must_use]
 pub const fn has_quorum(serving: usize, voters: usize) -> bool {
     voters > 0 && serving >= quorum(voters)
 }
 
-/// Whether the others can still decide after one voter that does not serve is removed. `serving` does not count it.
+/// Whether the cluster has quorum after one voter is removed. `serving` excludes that voter.
 #[must_use]
 pub const fn removal_is_safe(serving: usize, voters: usize) -> bool {
     voters > 1 && has_quorum(serving, voters - 1)
@@ -32,14 +31,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_usual_sizes() {
+    fn common_cluster_sizes() {
         assert_eq!([1, 2, 3, 4, 5].map(quorum), [1, 2, 2, 3, 3]);
         assert_eq!([1, 2, 3, 4, 5].map(tolerated_losses), [0, 0, 1, 1, 2]);
         assert!(!has_quorum(0, 0) && !removal_is_safe(1, 1) && !removal_is_safe(0, 2));
     }
 
     proptest! {
-        #![proptest_config(crate::generated::histories(256))]
+        #![proptest_config(crate::proptest_config::config(256))]
 
         #[test]
         fn two_quorums_always_share_a_voter(voters in 1_usize..100) {
@@ -47,7 +46,7 @@ mod tests {
         }
 
         #[test]
-        fn removing_a_dead_voter_never_costs_the_majority(voters in 2_usize..100, serving in 0_usize..100) {
+        fn removing_a_failed_voter_never_breaks_quorum(voters in 2_usize..100, serving in 0_usize..100) {
             prop_assume!(serving < voters && has_quorum(serving, voters));
             prop_assert!(removal_is_safe(serving, voters));
         }

@@ -1,11 +1,11 @@
-//! What a person may do when a majority is lost for good: whether it is allowed, what it costs, and in which steps it is done.
-//! Pure, so that every moment of a crash can be tested. Refuses to guess who is lost: a person names them.
+//! Plans the manual recovery from a permanently lost majority: whether it is allowed, what may be
+//! lost, and which steps it takes. The operator must name the lost members. No I/O.
 
-mod judgement;
 mod report;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod validation;
 
 use serde::{Deserialize, Serialize};
 
@@ -13,96 +13,96 @@ use crate::ClusterId;
 use crate::observation::{Data, PeerVolume};
 use crate::quorum::has_quorum;
 
-pub use judgement::{Rejection, validate};
 pub use report::report;
 pub use steps::{Phase, RecordState, RecoveryProgress, RecoveryStep, Verdict, next_recovery_step};
+pub use validation::{Rejection, validate};
 
-/// What the new cluster begins with.
+/// The data that the new cluster starts with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum RecoverySource {
-    /// This member's own data.
+    /// The local member's data.
     OwnData,
     /// A snapshot file.
     Snapshot,
-    /// Nothing: all members found together again.
+    /// No data: all members bootstrap an empty cluster.
     Nothing,
 }
 
-/// What a person asks for.
+/// An operator's request for a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoveryRequest {
-    /// What the new cluster begins with.
+    /// The data that the new cluster starts with.
     pub source: RecoverySource,
-    /// The members that the person knows to be lost for good.
+    /// The members that the operator declares permanently lost.
     pub lost: Vec<String>,
-    /// Members whose data the person gives up, newer or damaged.
-    pub despite_newer: Vec<String>,
+    /// The members whose data the operator discards, even if it is newer.
+    pub discard_data: Vec<String>,
 }
 
-/// How far a member got.
+/// How recent a member's data is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
-    /// Its cluster; positions in different ones cannot be compared.
+    /// The cluster ID. Positions in different clusters cannot be compared.
     pub cluster: ClusterId,
-    /// Revision of its store.
+    /// The revision of the member's store.
     pub revision: i64,
-    /// Raft index that it applied; none: its etcd does not answer, and the revision was read from its data.
+    /// The applied raft index. `None` if etcd does not respond and the revision was read from disk.
     pub applied: Option<u64>,
 }
 
-/// Everything that counts, as it was seen within the last seconds.
+/// The state against which a request is validated. It must be at most a few seconds old.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveryView {
-    /// The member that was asked.
+    /// The name of the local member, which received the request.
     pub me: String,
-    /// Its data.
+    /// The state of the local data directory.
     pub data: Data,
-    /// Whether it serves with a quorum.
+    /// Whether the local member serves with quorum.
     pub serves: bool,
-    /// How far it got; none: its etcd does not answer.
+    /// The local member's position, if known.
     pub position: Option<Position>,
-    /// All others that should exist, or that vote as far as this one knows.
+    /// All other members that are desired or that the local member lists as voters.
     pub others: Vec<OtherMember>,
-    /// The record.
+    /// The state of the cluster record.
     pub record: RecordState,
-    /// Which etcdutl there is, or why there is none.
+    /// The version of etcdutl, or why it is unavailable.
     pub etcdutl: Result<String, String>,
-    /// What is in the snapshot file, if one was given, or why it is none.
+    /// The content of the snapshot file, or why it is invalid. `None` if no file was given.
     pub snapshot: Option<Result<SnapshotContent, String>>,
-    /// What is missing on the volume for a second copy of the data.
+    /// Describes the shortage if the volume cannot hold a second copy of the data.
     pub space_shortage: Option<String>,
 }
 
-/// Another member, as far as it could be asked.
+/// The observed state of another member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OtherMember {
-    /// Its name.
+    /// The member name.
     pub name: String,
-    /// What its supervisor says about its volume.
+    /// The state of the member's volume.
     pub report: PeerVolume,
-    /// Whether its etcd answers.
+    /// Whether the member's etcd responds.
     pub etcd_answers: bool,
-    /// Whether it serves with a quorum.
+    /// Whether the member serves with quorum.
     pub serves: bool,
-    /// How far it got, if its etcd says.
+    /// The member's position, if its etcd reported one.
     pub position: Option<Position>,
 }
 
-/// What a snapshot holds.
+/// A summary of a snapshot file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotContent {
     /// The revision at which it was taken.
     pub revision: i64,
-    /// How many keys it has, old revisions included.
+    /// The number of keys, including old revisions.
     pub keys: u64,
-    /// Its size.
+    /// The file size.
     pub bytes: u64,
 }
 
 impl RecoveryView {
-    /// Whether those that have data would be enough for a quorum, if all of it is good.
+    /// Whether the members with data would form a quorum if all their data is intact.
     fn has_data_of_a_quorum(&self) -> bool {
         let others = self.others.iter().filter(|other| other.has_data()).count();
         has_quorum(others + usize::from(self.data == Data::Present), self.others.len() + 1)
@@ -110,7 +110,6 @@ impl RecoveryView {
 }
 
 impl OtherMember {
-    /// Whether it could take part in something.
     fn has_data(&self) -> bool {
         self.report == PeerVolume::Data || self.etcd_answers
     }

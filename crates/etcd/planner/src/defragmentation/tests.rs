@@ -1,34 +1,34 @@
-//! Generated histories: databases grow and are compacted, members get sick and well, leadership moves while an order is
-//! under way, space that was given back is taken again at once, writes stop.
+//! Tests single decisions, and generated histories in which databases grow and are compacted,
+//! members fail and recover, leadership moves during a request, and NOSPACE is raised.
 
 use proptest::prelude::*;
 
 use super::*;
-use crate::generated::histories;
+use crate::proptest_config::config;
 
-mod deletions;
-
-const CALM: Duration = MIN_STABLE_PERIOD;
+const STABLE: Duration = MIN_STABLE_PERIOD;
 const GIB: u64 = 1024 * MIB;
-/// How long an order may be under way before the member begins.
-const LATEST: u64 = 5;
+/// Longest time from a request to the start of the defragmentation, in seconds.
+const MAX_REQUEST_DELAY: u64 = 5;
 
-/// How long after its beginning a member's supervisor may take to tell that it rewrites its file.
-const TOLD_AFTER: u64 = 4;
+/// Longest time until the member's supervisor reports the defragmentation, in seconds.
+const MAX_REPORT_DELAY: u64 = 4;
 
 fn policy() -> DefragmentationPolicy {
-    DefragmentationPolicy { stable_period: CALM, ..DefragmentationPolicy::default() }
+    DefragmentationPolicy { stable_period: STABLE, ..DefragmentationPolicy::default() }
 }
 
 fn defragmenter() -> Defragmenter {
     Defragmenter::new(Some(policy()))
 }
 
-/// Whom an order is for.
+/// Returns the member that the action defragments.
 fn member_of(action: DefragmentationAction) -> Option<u64> {
     match action {
         DefragmentationAction::Defragment(id) => Some(id.0),
-        DefragmentationAction::Nothing | DefragmentationAction::Compact | DefragmentationAction::Disarm => None,
+        DefragmentationAction::Nothing | DefragmentationAction::Compact | DefragmentationAction::Disarm => {
+            None
+        }
     }
 }
 
@@ -60,98 +60,107 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Who is done after a time of calm, and what is status then.
-fn after_calm(view: &SpaceView) -> (Option<u64>, String) {
+/// Returns the member that is chosen after the stable period, and the status.
+fn after_stable_period(view: &SpaceView) -> (Option<u64>, String) {
     let mut defragmenter = defragmenter();
     if view.writes_stopped {
         assert_eq!(defragmenter.plan(view, Duration::ZERO).action, DefragmentationAction::Compact);
         defragmenter.compacted(Some(7), Duration::ZERO);
     }
-    assert_eq!(member_of(defragmenter.plan(view, Duration::ZERO).action), None, "haste");
-    let calm = if view.writes_stopped { WRITES_CALM } else { CALM };
-    let then = defragmenter.plan(view, calm);
+    assert_eq!(
+        member_of(defragmenter.plan(view, Duration::ZERO).action),
+        None,
+        "the stable period was skipped"
+    );
+    let stable = if view.writes_stopped { NOSPACE_STABLE_PERIOD } else { STABLE };
+    let then = defragmenter.plan(view, stable);
     (member_of(then.action), then.status.unwrap_or_default())
 }
 
 #[test]
-fn half_a_file_of_some_size_is_worth_it_and_near_the_quota_a_tenth_is() {
-    let three =
-        |file, used| after_calm(&view(0, &[member(0, 10, 9), member(1, file, used), member(2, 10, 9)])).0;
+fn thresholds_are_half_the_file_or_a_tenth_near_the_quota() {
+    let three = |file, used| {
+        after_stable_period(&view(0, &[member(0, 10, 9), member(1, file, used), member(2, 10, 9)])).0
+    };
     assert_eq!(three(400, 200), Some(1));
     assert_eq!(three(400, 201), None, "less than half");
     assert_eq!(three(198, 99), None, "less than 100 MiB");
     assert_eq!(three(1639, 1475), Some(1), "near the quota of 2048 MiB");
-    assert_eq!(three(1639, 1500), None, "near the quota, but full of what is in use");
+    assert_eq!(three(1639, 1500), None, "near the quota, but full of live data");
     assert_eq!(three(1637, 1400), None, "not near it");
     assert_eq!(three(0, 0), None);
 }
 
 #[test]
-fn the_greatest_gain_goes_first_and_the_leader_last() {
+fn largest_gain_goes_first_and_the_leader_last() {
     let members = [member(0, 900, 1), member(1, 400, 100), member(2, 500, 100)];
-    assert_eq!(after_calm(&view(0, &members)).0, Some(2));
+    assert_eq!(after_stable_period(&view(0, &members)).0, Some(2));
     let members = [member(0, 900, 1), member(1, 400, 100), member(2, 100, 100)];
-    assert_eq!(after_calm(&view(0, &members)).0, Some(1));
+    assert_eq!(after_stable_period(&view(0, &members)).0, Some(1));
     let members = [member(0, 900, 1), member(1, 100, 100), member(2, 100, 100)];
-    let (next, status) = after_calm(&view(0, &members));
+    let (next, status) = after_stable_period(&view(0, &members));
     assert_eq!(next, Some(0));
-    assert_eq!(status, "next e-0, the leader and the last; goes once all have served for 6 s");
+    assert_eq!(status, "next: e-0 (leader, last), after all members have been serving for 6s");
 }
 
 #[test]
-fn nobody_goes_while_anything_is_amiss() {
+fn any_problem_blocks_defragmentation() {
     let members = [member(0, 10, 9), member(1, 400, 100), member(2, 10, 9)];
-    let refused = |change: &dyn Fn(&mut SpaceView), status: &str| {
+    let blocked = |change: &dyn Fn(&mut SpaceView), status: &str| {
         let mut view = view(0, &members);
         change(&mut view);
-        assert_eq!(after_calm(&view), (None, status.to_owned()));
+        assert_eq!(after_stable_period(&view), (None, status.to_owned()));
     };
-    refused(&|view| view.members[2].serves = false, "next e-1, waits for e-2 to serve");
-    refused(&|view| view.members[0].votes = false, "next e-1, waits for e-0 to vote");
-    refused(
+    blocked(&|view| view.members[2].serves = false, "next: e-1, waiting for e-2 to serve");
+    blocked(&|view| view.members[0].votes = false, "next: e-1, waiting for e-0 to vote");
+    blocked(
         &|view| view.waiting_for = Some("the update of the Pods".into()),
-        "next e-1, waits for the update of the Pods",
+        "next: e-1, waiting for the update of the Pods",
     );
-    refused(
+    blocked(
         &|view| view.members[1].disk_free_bytes = None,
-        "next e-1, waits for its supervisor to say how much its disk has free; beside --member, --peer-health says where to ask it",
+        "next: e-1, waiting for its supervisor to report free disk space (with --member, also set --peer-health)",
     );
-    refused(
+    blocked(
         &|view| view.members[1].disk_free_bytes = Some(150 * MIB),
-        "e-1 needs it, but its disk has less than 200 MiB free for the new file beside the old one: enlarge the volume",
+        "cannot defragment e-1: it needs 200 MiB of free disk space. Expand its volume",
     );
 }
 
 #[test]
-fn a_disk_that_is_too_small_holds_up_nobody_else() {
+fn full_disk_does_not_block_other_members() {
     let mut members = [member(0, 900, 100), member(1, 800, 100), member(2, 10, 9)];
     members[1].disk_free_bytes = Some(0);
-    assert_eq!(after_calm(&view(0, &members)).0, Some(0));
+    assert_eq!(after_stable_period(&view(0, &members)).0, Some(0));
 }
 
 #[test]
-fn a_single_member_pauses_for_its_quota_only() {
-    assert_eq!(after_calm(&view(0, &[member(0, 1000, 100)])), (None, String::new()));
-    assert_eq!(after_calm(&view(0, &[member(0, 1700, 100)])).0, Some(0));
+fn single_member_is_defragmented_only_near_the_quota() {
+    assert_eq!(after_stable_period(&view(0, &[member(0, 1000, 100)])), (None, String::new()));
+    assert_eq!(after_stable_period(&view(0, &[member(0, 1700, 100)])).0, Some(0));
 }
 
 #[test]
-fn calm_begins_anew_with_every_trouble() {
+fn stable_period_restarts_after_every_problem() {
     let well = view(0, &[member(0, 10, 9), member(1, 400, 100)]);
-    let mut sick = well.clone();
-    sick.members[0].serves = false;
+    let mut failed = well.clone();
+    failed.members[0].serves = false;
     let mut defragmenter = defragmenter();
-    for (at, seen) in [(0, &well), (5, &sick), (6, &well), (11, &well)] {
+    for (at, seen) in [(0, &well), (5, &failed), (6, &well), (11, &well)] {
         assert_eq!(member_of(defragmenter.plan(seen, seconds(at)).action), None, "at {at}");
     }
     defragmenter.reset();
-    assert_eq!(member_of(defragmenter.plan(&well, seconds(12)).action), None, "another led meanwhile");
+    assert_eq!(
+        member_of(defragmenter.plan(&well, seconds(12)).action),
+        None,
+        "another member was the leader meanwhile"
+    );
     assert_eq!(member_of(defragmenter.plan(&well, seconds(18)).action), Some(1));
     assert_eq!(defragmenter.plan(&well, seconds(60)).status.unwrap(), "e-1 is being defragmented");
 }
 
 #[test]
-fn space_that_is_taken_again_at_once_is_given_back_less_and_less_often() {
+fn repeated_fragmentation_backs_off() {
     for (file, most) in [(1000, 14), (1700, 24 * 10 + 5)] {
         let churning = view(0, &[member(0, 10, 9), member(1, file, 100)]);
         let mut defragmenter = defragmenter();
@@ -166,13 +175,13 @@ fn space_that_is_taken_again_at_once_is_given_back_less_and_less_often() {
     }
 }
 
-/// Writes have stopped.
+/// A view with an active NOSPACE alarm.
 fn stopped(members: &[MemberSpace]) -> SpaceView {
     SpaceView { writes_stopped: true, ..view(0, members) }
 }
 
 #[test]
-fn once_writes_have_stopped_only_full_files_are_rewritten_and_then_writes_are_let_in() {
+fn nospace_defragments_only_full_members_and_then_disarms() {
     let mut members = [member(0, 1900, 300), member(1, 1844, 300), member(2, 1843, 100)];
     let mut defragmenter = defragmenter();
     assert_eq!(defragmenter.plan(&stopped(&members), seconds(0)).action, DefragmentationAction::Compact);
@@ -186,7 +195,7 @@ fn once_writes_have_stopped_only_full_files_are_rewritten_and_then_writes_are_le
                 members[usize::try_from(id.0).unwrap()] = member(id.0, 300, 300);
             }
             DefragmentationAction::Disarm => {
-                // The third has less than 90 % of its quota of 2048 MiB.
+                // The third member is below 90% of its 2048 MiB quota.
                 assert_eq!(done, [(1, 11), (0, 22)], "the leader last");
                 return;
             }
@@ -198,7 +207,7 @@ fn once_writes_have_stopped_only_full_files_are_rewritten_and_then_writes_are_le
 }
 
 #[test]
-fn without_a_policy_files_are_rewritten_only_once_writes_have_stopped() {
+fn without_a_policy_only_nospace_triggers_defragmentation() {
     let full = [member(0, 1900, 300)];
     let mut never = Defragmenter::new(None);
     assert!(!never.is_needed(&view(0, &full), seconds(100)));
@@ -211,75 +220,78 @@ fn without_a_policy_files_are_rewritten_only_once_writes_have_stopped() {
 }
 
 #[test]
-fn objects_that_fill_the_quota_and_a_disk_that_is_too_small_are_both_told() {
+fn status_reports_both_a_full_quota_and_a_full_disk() {
     let mut members = [member(0, 2048, 2000), member(1, 2048, 2000), member(2, 2048, 2000)];
     for member in &mut members {
         member.disk_free_bytes = Some(500 * MIB);
     }
-    let (action, status) = after_calm(&stopped(&members));
+    let (action, status) = after_stable_period(&stopped(&members));
     assert_eq!(action, None);
     assert_eq!(
         status,
-        "the objects themselves fill the quota of 2048 MiB of e-0, e-1, e-2: delete some, or raise the quota; \
-         e-0 needs it, but its disk has less than 2100 MiB free for the new file beside the old one: enlarge the volume"
+        "live data fills the 2048 MiB quota on e-0, e-1, e-2. Delete objects or raise the quota; \
+         cannot defragment e-0: it needs 2100 MiB of free disk space. Expand its volume"
     );
     members[2].disk_free_bytes = Some(10 * GIB);
-    assert_eq!(after_calm(&stopped(&members)).0, Some(2), "a new file packs them closer");
+    assert_eq!(after_stable_period(&stopped(&members)).0, Some(2), "repacking the pages may help");
 }
 
 #[test]
-fn who_does_not_serve_holds_up_nobody_once_writes_have_stopped_but_who_is_rewritten_does() {
+fn nospace_skips_failed_members_but_waits_for_a_running_defragmentation() {
     let mut members = [member(0, 2000, 300), member(1, 2000, 300), member(2, 2000, 300)];
     members[1].serves = false;
-    assert_eq!(after_calm(&stopped(&members)).0, Some(2));
+    assert_eq!(after_stable_period(&stopped(&members)).0, Some(2));
     members[1].defragmenting = true;
     assert_eq!(
-        after_calm(&stopped(&members)),
-        (None, "next e-2, waits for e-1 to be defragmented".to_owned())
+        after_stable_period(&stopped(&members)),
+        (None, "next: e-2, waiting for e-1 to be defragmented".to_owned())
     );
     members[1].defragmenting = false;
     members[2].serves = false;
-    assert_eq!(after_calm(&stopped(&members)), (None, "next e-0, waits for a quorum to serve".to_owned()));
+    assert_eq!(
+        after_stable_period(&stopped(&members)),
+        (None, "next: e-0, waiting for a quorum to serve".to_owned())
+    );
 }
 
 #[test]
-fn writes_are_not_let_in_before_all_that_serve_said_how_large_their_databases_are() {
+fn alarm_stays_until_all_serving_members_report_their_size() {
     let mut members = [member(0, 300, 300), member(1, 300, 300), member(2, 300, 300)];
     members[1].database = None;
     let mut defragmenter = defragmenter();
     defragmenter.plan(&stopped(&members), seconds(0));
     defragmenter.compacted(Some(7), seconds(0));
-    let look = defragmenter.plan(&stopped(&members), seconds(10));
-    assert_eq!(look.action, DefragmentationAction::Nothing);
-    assert_eq!(look.status.unwrap(), "waits for e-1 to say how large its database is");
+    let plan = defragmenter.plan(&stopped(&members), seconds(10));
+    assert_eq!(plan.action, DefragmentationAction::Nothing);
+    assert_eq!(plan.status.unwrap(), "waiting for e-1 to report its database size");
     members[1].serves = false;
     assert_eq!(defragmenter.plan(&stopped(&members), seconds(12)).action, DefragmentationAction::Disarm);
 }
 
 #[test]
-fn one_that_cannot_be_rewritten_holds_up_no_other_and_is_tried_again_after_a_minute() {
+fn failed_defragmentation_blocks_no_other_member_and_is_retried_after_a_minute() {
     let members = [member(0, 2000, 300), member(1, 2000, 300), member(2, 2000, 1900)];
     let mut defragmenter = defragmenter();
     let mut tried = Vec::new();
     for at in 0..90 {
-        let look = defragmenter.plan(&stopped(&members), seconds(at));
-        match look.action {
+        let plan = defragmenter.plan(&stopped(&members), seconds(at));
+        match plan.action {
             DefragmentationAction::Compact => defragmenter.compacted(Some(7), seconds(at)),
             DefragmentationAction::Defragment(id) => {
                 tried.push((id.0, at));
-                // It failed.
+                // The attempt fails.
                 defragmenter.finished(seconds(at));
             }
             DefragmentationAction::Nothing => {}
             DefragmentationAction::Disarm => panic!("all are full"),
         }
     }
-    // The third, full of what is in use, only after ten.
+    // The third member is full of live data, so its retry comes after ten minutes.
     assert_eq!(tried, [(1, 11), (2, 22), (0, 33), (1, 81)]);
 }
 
 #[test]
-fn a_member_that_goes_or_comes_begins_the_calm_anew() {
+fn stable_period_restarts_when_the_serving_set_changes() {
     let mut members = [member(0, 2000, 300), member(1, 2000, 300), member(2, 2000, 300)];
     let mut defragmenter = defragmenter();
     defragmenter.plan(&stopped(&members), seconds(0));
@@ -290,12 +302,77 @@ fn a_member_that_goes_or_comes_begins_the_calm_anew() {
     assert_eq!(member_of(defragmenter.plan(&stopped(&members), seconds(20)).action), Some(1));
 }
 
+/// The members are defragmented without gain just before objects are deleted.
+#[test]
+fn deleting_objects_shortens_the_backoff() {
+    let mut members = [member(0, 2000, 1990), member(1, 2000, 1990), member(2, 2000, 1990)];
+    let mut defragmenter = defragmenter();
+    let mut done: Vec<(u64, u64)> = Vec::new();
+    let mut compactions = Vec::new();
+    for at in 0..120 {
+        let deleted = at >= 34;
+        if at == 50 {
+            // etcd reports the last deletions late.
+            members = [member(0, 2000, 300), member(1, 2000, 300), member(2, 2000, 300)];
+        }
+        let mut view = stopped(&members);
+        view.revision = if deleted { 8 } else { 7 };
+        match defragmenter.plan(&view, seconds(at)).action {
+            DefragmentationAction::Compact => {
+                compactions.push(at);
+                defragmenter.compacted(Some(view.revision), seconds(at));
+            }
+            DefragmentationAction::Defragment(id) => {
+                done.push((id.0, at));
+                defragmenter.finished(seconds(at));
+                if at >= 50 {
+                    members[usize::try_from(id.0).unwrap()] = member(id.0, 300, 300);
+                }
+            }
+            DefragmentationAction::Nothing => {}
+            DefragmentationAction::Disarm => break,
+        }
+    }
+    assert_eq!(compactions, [0, 34]);
+    assert_eq!(done, [(1, 11), (2, 22), (0, 33), (1, 81), (2, 92), (0, 103)]);
+}
+
+/// Expiring leases cause continuous deletions.
+#[test]
+fn continuous_deletions_do_not_block_defragmentation() {
+    let members = [member(0, 2000, 1990), member(1, 2000, 1990), member(2, 2000, 1990)];
+    let mut defragmenter = defragmenter();
+    let mut done: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
+    let mut compactions = Vec::new();
+    for at in 0..3600 {
+        let mut view = stopped(&members);
+        view.revision = 7 + i64::try_from(at).unwrap();
+        match defragmenter.plan(&view, seconds(at)).action {
+            DefragmentationAction::Compact => {
+                compactions.push(at);
+                defragmenter.compacted(Some(view.revision), seconds(at));
+            }
+            DefragmentationAction::Defragment(id) => {
+                done.entry(id.0).or_default().push(at);
+                let settled = compactions.last().is_some_and(|compacted| at - compacted >= 4);
+                assert!(settled, "at {at}, before a compaction was seen");
+                defragmenter.finished(seconds(at));
+            }
+            DefragmentationAction::Nothing => {}
+            DefragmentationAction::Disarm => panic!("all are full"),
+        }
+    }
+    assert!(compactions.windows(2).all(|two| two[1] - two[0] >= 10), "{compactions:?}");
+    // 1, 2, 4, 8 and then every 10 minutes.
+    assert!(done.values().all(|times| (7..=9).contains(&times.len())), "{done:?}");
+}
+
 #[derive(Debug, Clone)]
 enum Event {
     Grow(usize, u64),
     Compact(u64),
-    Sick(usize),
-    Well,
+    Fail(usize),
+    Recover,
     Lead(usize),
     Other(bool),
     Stop,
@@ -306,8 +383,8 @@ fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         2 => (0_usize..5, 1_u64..600).prop_map(|(member, mib)| Event::Grow(member, mib)),
         2 => (1_u64..50).prop_map(Event::Compact),
-        1 => (0_usize..5).prop_map(Event::Sick),
-        3 => Just(Event::Well),
+        1 => (0_usize..5).prop_map(Event::Fail),
+        3 => Just(Event::Recover),
         4 => (0_usize..5).prop_map(Event::Lead),
         1 => any::<bool>().prop_map(Event::Other),
         1 => Just(Event::Stop),
@@ -316,10 +393,10 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Given by a supervisor: whom it is for, when the member begins, when it is done.
+/// A defragmentation request: the member, and the start and end times in seconds.
 #[derive(Debug, Clone, Copy)]
-struct Given {
-    victim: usize,
+struct Request {
+    target: usize,
     begins: u64,
     ends: u64,
 }
@@ -329,10 +406,10 @@ struct Model {
     leader: usize,
     members: Vec<MemberSpace>,
     revision: i64,
-    sick: Vec<bool>,
+    failed: Vec<bool>,
     other: bool,
     writes_stopped: bool,
-    supervisors: Vec<(Defragmenter, Option<Given>)>,
+    supervisors: Vec<(Defragmenter, Option<Request>)>,
     done: usize,
 }
 
@@ -343,7 +420,7 @@ impl Model {
             leader: 0,
             members: (0..size as u64).map(|id| member(id, 900, 100)).collect(),
             revision: 1,
-            sick: vec![false; size],
+            failed: vec![false; size],
             other: false,
             writes_stopped: false,
             supervisors: (0..size).map(|_| (defragmenter(), None)).collect(),
@@ -351,23 +428,23 @@ impl Model {
         }
     }
 
-    fn rewritten(&self, member: usize) -> bool {
+    fn is_defragmenting(&self, member: usize) -> bool {
         let orders = self.supervisors.iter().filter_map(|(_, action)| *action);
         orders
-            .filter(|action| action.victim == member)
+            .filter(|action| action.target == member)
             .any(|action| (action.begins..action.ends).contains(&self.now))
     }
 
-    fn told_to_be_rewritten(&self, member: usize) -> bool {
+    fn reports_defragmenting(&self, member: usize) -> bool {
         let mut orders = self.supervisors.iter().filter_map(|(_, action)| *action);
-        orders.any(|action| action.victim == member && action.begins + TOLD_AFTER <= self.now)
+        orders.any(|action| action.target == member && action.begins + MAX_REPORT_DELAY <= self.now)
     }
 
     fn view(&self) -> SpaceView {
         let mut view = view(self.leader as u64, &self.members);
         for (ordinal, member) in view.members.iter_mut().enumerate() {
-            member.serves = !self.sick[ordinal] && !self.rewritten(ordinal);
-            member.defragmenting = self.rewritten(ordinal) && self.told_to_be_rewritten(ordinal);
+            member.serves = !self.failed[ordinal] && !self.is_defragmenting(ordinal);
+            member.defragmenting = self.is_defragmenting(ordinal) && self.reports_defragmenting(ordinal);
             if !member.serves {
                 member.database = None;
             }
@@ -384,13 +461,13 @@ impl Model {
             let Some(action) = self.supervisors[supervisor].1.filter(|action| action.ends <= self.now) else {
                 continue;
             };
-            let database = self.members[action.victim].database.as_mut().unwrap();
+            let database = self.members[action.target].database.as_mut().unwrap();
             database.file_bytes = database.used_bytes;
             self.supervisors[supervisor].1 = None;
             self.supervisors[supervisor].0.finished(seconds(self.now));
             self.done += 1;
         }
-        let busy = (0..self.members.len()).filter(|member| self.rewritten(*member)).count();
+        let busy = (0..self.members.len()).filter(|member| self.is_defragmenting(*member)).count();
         assert!(busy <= 1, "two at once");
         let view = self.view();
         for (ordinal, (defragmenter, _)) in self.supervisors.iter_mut().enumerate() {
@@ -399,35 +476,37 @@ impl Model {
             }
         }
         let (defragmenter, action) = &mut self.supervisors[self.leader];
-        let victim = match defragmenter.plan(&view, seconds(self.now)).action {
+        let target = match defragmenter.plan(&view, seconds(self.now)).action {
             DefragmentationAction::Nothing => return,
-            DefragmentationAction::Defragment(victim) => victim,
-            DefragmentationAction::Compact => return defragmenter.compacted(Some(view.revision), seconds(self.now)),
+            DefragmentationAction::Defragment(target) => target,
+            DefragmentationAction::Compact => {
+                return defragmenter.compacted(Some(view.revision), seconds(self.now));
+            }
             DefragmentationAction::Disarm => {
                 let full = |member: &MemberSpace| {
-                    member.serves && member.database.is_some_and(|it| for_writes(it).is_some())
+                    member.serves && member.database.is_some_and(|it| nospace_reason(it).is_some())
                 };
                 assert!(!view.members.iter().any(full), "writes would stop again at once");
                 self.writes_stopped = false;
                 return;
             }
         };
-        assert!(action.is_none(), "a second order");
+        assert!(action.is_none(), "a second request");
         let well = view.members.iter().filter(|member| member.serves && member.votes).count();
         if view.writes_stopped {
             assert!(has_quorum(well, view.members.len()), "{view:?}");
         } else {
             assert!(view.waiting_for.is_none() && well == view.members.len(), "{view:?}");
         }
-        let victim = view.members.iter().position(|member| member.id == victim).unwrap();
-        if victim == self.leader {
-            let followers = defragmenter.needy(&view).into_iter().filter(|needy| needy.member.id != view.me);
+        let target = view.members.iter().position(|member| member.id == target).unwrap();
+        if target == self.leader {
+            let followers = defragmenter.candidates(&view).into_iter().filter(|it| it.member.id != view.me);
             for follower in followers {
                 assert!(!defragmenter.is_due(&follower, seconds(self.now)), "the leader before a follower");
             }
         }
         let begins = self.now + delay;
-        *action = Some(Given { victim, begins, ends: begins + duration });
+        *action = Some(Request { target, begins, ends: begins + duration });
     }
 
     fn grow(&mut self, member: usize, mib: u64) {
@@ -438,12 +517,12 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(histories(256))]
+    #![proptest_config(config(256))]
 
     #[test]
-    fn one_at_a_time_never_beside_trouble_and_in_the_end_nobody_is_left(
+    fn defragments_one_healthy_member_at_a_time_until_none_needs_it(
         size in 1_usize..=5,
-        delays in proptest::collection::vec((0..=LATEST, 1_u64..60), 1..40),
+        delays in proptest::collection::vec((0..=MAX_REQUEST_DELAY, 1_u64..60), 1..40),
         events in proptest::collection::vec(event(), 0..60),
     ) {
         let mut model = Model::new(size);
@@ -458,12 +537,12 @@ proptest! {
                         database.used_bytes = database.used_bytes / 100 * percent;
                     }
                 },
-                Event::Sick(member) if member < size => model.sick[member] = true,
-                Event::Well => model.sick.iter_mut().for_each(|sick| *sick = false),
+                Event::Fail(member) if member < size => model.failed[member] = true,
+                Event::Recover => model.failed.iter_mut().for_each(|failed| *failed = false),
                 Event::Lead(member) if member < size => model.leader = member,
                 Event::Other(other) => model.other = other,
                 Event::Stop => model.writes_stopped = true,
-                // Nobody looks for so long: all that was under way is over.
+                // A long gap without checks. Every running defragmentation finishes.
                 Event::Pass(time) if time >= 1800 => model.now += time,
                 Event::Pass(time) => for _ in 0..time {
                     let (delay, duration) = delays.next().unwrap();
@@ -472,21 +551,21 @@ proptest! {
                 _ => {}
             }
         }
-        model.sick.iter_mut().for_each(|sick| *sick = false);
+        model.failed.iter_mut().for_each(|failed| *failed = false);
         model.other = false;
-        // Somebody deletes objects.
+        // An operator deletes objects.
         for database in model.members.iter_mut().filter_map(|member| member.database.as_mut()) {
             database.used_bytes = database.used_bytes.min(GIB);
         }
         model.now += 3 * 24 * 3600;
         let before = model.done;
-        for _ in 0..(size as u64 + 2) * (WRITES_CALM.as_secs() + LATEST + 62) {
+        for _ in 0..(size as u64 + 2) * (NOSPACE_STABLE_PERIOD.as_secs() + MAX_REQUEST_DELAY + 62) {
             let (delay, duration) = delays.next().unwrap();
             model.second(delay, duration);
         }
-        prop_assert!(model.done - before <= size + 1, "one each is enough, but for one that was under way");
+        prop_assert!(model.done - before <= size + 1, "one run per member, plus one that was in progress");
         let left = model.members.iter().filter(|member| {
-            by_need(policy(), member.database.unwrap()).is_some_and(|need| size > 1 || need == DefragmentationReason::Quota)
+            policy_reason(policy(), member.database.unwrap()).is_some_and(|reason| size > 1 || reason == DefragmentationReason::NearQuota)
         });
         prop_assert_eq!(left.count(), 0);
         prop_assert!(!model.writes_stopped);

@@ -1,44 +1,44 @@
-//! What a person reads before deciding: who answers, who has what, what may be lost, what would be done.
-//! Refuses comfort: what is not known is called unknown.
+//! Formats the report that an operator reads before confirming a recovery.
 
 use std::fmt::Write as _;
 
-use super::{Position, RecoveryRequest, RecoverySource, Rejection, RecoveryView};
+use super::{Position, RecoveryRequest, RecoverySource, RecoveryView, Rejection};
 use crate::observation::{Data, PeerVolume};
 
-const OTHERS: &str = "Every other member joins anew as a learner, one at a time, with an empty data directory. Data of the \
-     old cluster that a lost member still has is set aside on its volume when it comes back.";
-const MAY_BE_SLOW: &str = "\nThe members that have data would be enough for a quorum. If their etcd does not end at every start, \
-     but only takes long, wait for it: nothing is lost then.\n";
+const OTHERS: &str = "\
+    - All other members rejoin as learners, one at a time, with an empty data directory.\n\
+    - If a lost member returns with data of the old cluster, that data is quarantined on its volume.\n";
+const MAY_BE_SLOW: &str = "\nThe members with data are enough for a quorum. If their etcd is only slow to start and does \
+    not crash, wait for it instead: no data is lost that way.\n";
 
-/// The report on a request and what came of judging it.
+/// Returns a table of the members, followed by the rejections or by the effects of the recovery.
 #[must_use]
-pub fn report(request: &RecoveryRequest, seen: &RecoveryView, refusals: &[Rejection]) -> String {
-    let mut text = table(request, seen);
+pub fn report(request: &RecoveryRequest, view: &RecoveryView, rejections: &[Rejection]) -> String {
+    let mut text = table(request, view);
     // Writing to a String cannot fail.
-    if let Some(Ok(snapshot)) = seen.snapshot {
+    if let Some(Ok(snapshot)) = view.snapshot {
         let _ = writeln!(
             text,
-            "\nThe snapshot is whole: revision {}, {} keys, {} bytes.",
+            "\nThe snapshot is valid: revision {}, {} keys, {} bytes.",
             snapshot.revision, snapshot.keys, snapshot.bytes
         );
     }
-    if refusals.is_empty() {
-        text.push_str(&costs(request, seen));
-        if seen.has_data_of_a_quorum() {
+    if rejections.is_empty() {
+        text.push_str(&effects(request, view));
+        if view.has_data_of_a_quorum() {
             text.push_str(MAY_BE_SLOW);
         }
     } else {
-        text.push_str("\nRefused:\n");
-        for Rejection { problem, remedy } in refusals {
+        text.push_str("\nThe recovery is rejected:\n");
+        for Rejection { problem, remedy } in rejections {
             let _ = writeln!(text, "- {problem}; {remedy}");
         }
     }
     text
 }
 
-fn table(request: &RecoveryRequest, seen: &RecoveryView) -> String {
-    let heads = ["MEMBER", "NAMED LOST", "SUPERVISOR", "ETCD", "DATA", "REVISION", "RAFT INDEX"];
+fn table(request: &RecoveryRequest, view: &RecoveryView) -> String {
+    let heads = ["MEMBER", "LOST", "SUPERVISOR", "ETCD", "DATA", "REVISION", "RAFT INDEX"];
     let mut rows = vec![heads.map(str::to_owned)];
     let mut row = |name: &str, lost: &str, supervisor, etcd, data, position: Option<Position>| {
         let (revision, applied) = position.map_or_else(
@@ -55,24 +55,24 @@ fn table(request: &RecoveryRequest, seen: &RecoveryView) -> String {
     };
     let named = |name: &String| yes(request.lost.contains(name));
     let etcd = |serves, answers| match (serves, answers) {
-        (true, _) => "serves",
-        (false, true) => "answers, no quorum",
-        (false, false) => "silent",
+        (true, _) => "serving",
+        (false, true) => "no quorum",
+        (false, false) => "unresponsive",
     };
     row(
-        &format!("{} (here)", seen.me),
-        named(&seen.me),
-        "answers",
-        etcd(seen.serves, seen.position.is_some_and(|position| position.applied.is_some())),
-        yes(seen.data == Data::Present),
-        seen.position,
+        &format!("{} (local)", view.me),
+        named(&view.me),
+        "running",
+        etcd(view.serves, view.position.is_some_and(|position| position.applied.is_some())),
+        yes(view.data == Data::Present),
+        view.position,
     );
-    for other in &seen.others {
+    for other in &view.others {
         let (supervisor, data) = match other.report {
             PeerVolume::NoEndpoint => ("unknown", "unknown"),
-            PeerVolume::Unresponsive => ("silent", "unknown"),
-            PeerVolume::Empty => ("answers", "no"),
-            PeerVolume::Data => ("answers", "yes"),
+            PeerVolume::Unresponsive => ("unresponsive", "unknown"),
+            PeerVolume::Empty => ("running", "no"),
+            PeerVolume::Data => ("running", "yes"),
         };
         let etcd = etcd(other.serves, other.etcd_answers);
         row(&other.name, named(&other.name), supervisor, etcd, data, other.position);
@@ -91,33 +91,36 @@ fn aligned(rows: &[[String; 7]]) -> String {
     text
 }
 
-fn costs(request: &RecoveryRequest, seen: &RecoveryView) -> String {
-    let me = &seen.me;
+fn effects(request: &RecoveryRequest, view: &RecoveryView) -> String {
+    let me = &view.me;
     match request.source {
         RecoverySource::OwnData => {
-            let after = seen.position.map_or_else(
-                || format!("what is in the data of {me}, whose revision cannot be told"),
+            let after = view.position.map_or_else(
+                || format!("the last one stored on {me} (revision unknown)"),
                 |own| format!("revision {} of {me}", own.revision),
             );
-            let beyond = |name: &String| format!("- what {name} has beyond that, as --discard-data says\n");
-            let abandoned = request.despite_newer.iter().map(beyond).collect::<Vec<_>>().concat();
+            let discarded = |name: &String| format!("- any newer writes on {name} (--discard-data)\n");
+            let discarded = request.discard_data.iter().map(discarded).collect::<Vec<_>>().concat();
             format!(
                 "\nWhat may be lost:\n\
-                 - every write after {after}, those that were acknowledged included\n{abandoned}\
-                 Nothing up to there is lost.\n\
-                 \nWhat is done: etcd is ended beside {me}, its data is restored into a new cluster of which {me} is the \
-                 only member, with revisions far above all that were given out, and the old data directory is set aside on \
-                 its volume. {OTHERS}\n"
+                 - every write after {after}, including acknowledged writes\n{discarded}\
+                 All earlier writes are kept.\n\
+                 \nWhat the recovery does:\n\
+                 - It stops etcd on {me} and restores its data into a new single-member cluster.\n\
+                 - The new cluster starts at a revision far above all earlier revisions.\n\
+                 - The old data directory is quarantined on the volume.\n{OTHERS}"
             )
         }
         RecoverySource::Snapshot => format!(
             "\nWhat may be lost:\n\
              - every write after the snapshot was taken\n\
-             \nWhat is done: the snapshot is restored into a new cluster of which {me} is the only member, with revisions \
-             far above all that were given out until then. {OTHERS}\n"
+             \nWhat the recovery does:\n\
+             - It restores the snapshot into a new cluster with {me} as the only member.\n\
+             - The new cluster starts at a revision far above the snapshot's revision.\n{OTHERS}"
         ),
         RecoverySource::Nothing => "\nWhat is lost: every stored object.\n\
-             \nWhat is done: the cluster record forgets the cluster, and the members found a new, empty one.\n"
+             \nWhat the recovery does:\n\
+             - It resets the cluster record. The members then bootstrap a new, empty cluster.\n"
             .to_owned(),
     }
 }

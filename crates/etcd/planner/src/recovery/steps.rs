@@ -1,32 +1,34 @@
-//! The steps of a recovery that was allowed, from what is on the volume and in the record alone: whoever crashes between two
-//! of them goes on where it was. The change of the record is the one moment that decides; before it everything can be
-//! given up, after it nothing. Refuses to act without a fresh verdict, or while it is unknown which cluster holds.
+//! The steps of an allowed recovery.
+//!
+//! Each step depends only on the volume and the cluster record, so a recovery resumes after a
+//! crash. Updating the record is the commit point: before it the recovery can be abandoned, and
+//! after it the recovery must finish.
 
 use serde::{Deserialize, Serialize};
 
 use super::RecoverySource;
 use crate::observation::Data;
 
-/// How far a recovery is, written on the volume.
+/// The progress of a recovery. It is stored on the volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Phase {
-    /// Allowed; nothing was done.
+    /// The request was allowed, and nothing has changed yet.
     Requested,
-    /// The new data directory is there beside the old one.
+    /// The new data directory exists next to the old one.
     Built,
     /// The record names the new cluster.
     Switched,
 }
 
-/// What the record says now.
+/// The state of the cluster record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RecordState {
-    /// There is none.
+    /// No record exists.
     Absent,
-    /// It can be read.
+    /// The record was read.
     Present {
-        /// The recovery that made it what it is.
+        /// The nonce of the last recovery that updated the record.
         recovery: Option<String>,
     },
     /// It cannot be read, for this reason.
@@ -36,60 +38,62 @@ pub enum RecordState {
 /// Whether the recovery is allowed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nobody looked yet in this round.
+    /// The request has not been validated in this round.
     Unchecked,
-    /// Nothing is in the way.
+    /// The request is valid.
     Allowed,
-    /// This is in the way.
+    /// The request is rejected for this reason.
     Rejected(String),
 }
 
 /// All that the next step depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveryProgress {
-    /// Which recovery this is.
+    /// The unique ID of this recovery.
     pub nonce: String,
-    /// What the new cluster begins with.
+    /// The data that the new cluster starts with.
     pub source: RecoverySource,
-    /// How far it is.
+    /// The stored progress.
     pub phase: Phase,
-    /// The recovery that the record named when this one was allowed.
+    /// The recovery nonce that the record held when this recovery was allowed.
     pub previous: Option<String>,
-    /// What the record says now.
+    /// The current state of the record.
     pub record: RecordState,
-    /// What is in the data directory.
+    /// The state of the data directory.
     pub data: Data,
-    /// Whether the new data directory lies beside it.
+    /// Whether the new data directory exists.
     pub built: bool,
-    /// Whether etcd, in this life of the supervisor, wrote all that its log holds into its database, or could not.
+    /// Whether etcd has replayed its log into the database, or failed to, since the supervisor
+    /// started.
     pub replayed: bool,
-    /// Whether it is still allowed.
+    /// Whether the recovery is still allowed.
     pub verdict: Verdict,
 }
 
-/// What to do next. After every step but `LetEtcdReplay`, `Abandon` and `Finish`, look again.
+/// The next recovery step. After any step except `LetEtcdReplay`, `Abandon` and `Finish`, observe
+/// and plan again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RecoveryStep {
-    /// Look at everybody again, and judge.
+    /// Query all members and validate the request again.
     Validate,
-    /// Go back to [`Phase::Requested`], remove what was built, and start etcd once more on its data: what its log knows to be
-    /// committed must get into its database.
+    /// Return to [`Phase::Requested`], delete the new data directory, and start etcd on the old
+    /// data once more, so that all committed log entries reach the database.
     LetEtcdReplay,
-    /// Make the new data directory beside the old one, from scratch, and write [`Phase::Built`] last.
+    /// Build the new data directory from scratch, then store [`Phase::Built`].
     Build,
-    /// Make the record that of the new cluster, if it still names the former recovery.
+    /// Switch the record to the new cluster, if it still holds the previous nonce.
     SwitchRecord,
-    /// Write [`Phase::Switched`].
+    /// Store [`Phase::Switched`].
     MarkSwitched,
-    /// Set the old data directory aside.
+    /// Quarantine the old data directory.
     QuarantineData,
-    /// Forget whom the old data belonged to, and put the new data directory in its place.
+    /// Delete the old identity and move the new data directory into place.
     InstallData,
-    /// The record cannot be read, and it may name this recovery: look again later.
+    /// Try again later. The record is unreadable and may already hold this recovery's nonce.
     Wait(String),
-    /// Give it up: remove the mark, then what was built. Nothing else was touched.
+    /// Delete the recovery marker, then the new data directory. Nothing else has changed.
     Abandon(String),
-    /// All is done; remove the mark.
+    /// Delete the recovery marker. The recovery is complete.
     Finish,
 }
 
@@ -110,7 +114,7 @@ fn after_the_switch(now: &RecoveryProgress) -> RecoveryStep {
         return RecoveryStep::Finish;
     }
     match (now.built, now.data) {
-        // It was put in place already.
+        // The new data directory is already in place.
         (false, _) => RecoveryStep::Finish,
         (true, Data::NoDirectory) => RecoveryStep::InstallData,
         (true, _) => RecoveryStep::QuarantineData,
@@ -119,10 +123,10 @@ fn after_the_switch(now: &RecoveryProgress) -> RecoveryStep {
 
 fn before_the_switch(now: &RecoveryProgress) -> RecoveryStep {
     match &now.record {
-        // The answer to the change may have been lost, and the change not.
+        // The update may have succeeded even though its response was lost.
         RecordState::Unreadable(why) if now.phase == Phase::Built => return RecoveryStep::Wait(why.clone()),
         RecordState::Present { recovery } if *recovery != now.previous => {
-            return RecoveryStep::Abandon("another recovery was faster".to_owned());
+            return RecoveryStep::Abandon("another recovery finished first".to_owned());
         }
         _ => {}
     }

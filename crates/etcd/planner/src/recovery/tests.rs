@@ -1,10 +1,10 @@
-//! Every refusal by the smallest change that causes it, and crashes between any two steps of any histories of two recoveries.
+//! Tests each rejection, and two concurrent recoveries that crash between any two steps.
 
 use proptest::prelude::*;
 
 use super::*;
-use crate::generated::histories;
 use crate::observation::PeerVolume;
+use crate::proptest_config::config;
 
 fn position(revision: i64, applied: u64) -> Position {
     Position { cluster: ClusterId(1), revision, applied: Some(applied) }
@@ -20,7 +20,7 @@ fn gone(name: &str) -> OtherMember {
     }
 }
 
-/// etcd-2 of three has its data, the others lost theirs.
+/// etcd-2 has its data. The other two members have none.
 fn lost_majority() -> RecoveryView {
     RecoveryView {
         me: "etcd-2".into(),
@@ -35,19 +35,19 @@ fn lost_majority() -> RecoveryView {
     }
 }
 
-fn asks(source: RecoverySource, lost: &[&str]) -> RecoveryRequest {
+fn request_for(source: RecoverySource, lost: &[&str]) -> RecoveryRequest {
     let lost = lost.iter().map(|name| (*name).to_owned()).collect();
-    RecoveryRequest { source, lost, despite_newer: Vec::new() }
+    RecoveryRequest { source, lost, discard_data: Vec::new() }
 }
 
 fn with_both_named() -> RecoveryRequest {
-    asks(RecoverySource::OwnData, &["etcd-0", "etcd-1"])
+    request_for(RecoverySource::OwnData, &["etcd-0", "etcd-1"])
 }
 
-fn refused(request: &RecoveryRequest, seen: &RecoveryView) -> String {
-    let refusals = validate(request, seen);
+fn rejected(request: &RecoveryRequest, view: &RecoveryView) -> String {
+    let rejections = validate(request, view);
     let lines: Vec<String> =
-        refusals.iter().map(|refusal| format!("{}; {}\n", refusal.problem, refusal.remedy)).collect();
+        rejections.iter().map(|rejection| format!("{}; {}\n", rejection.problem, rejection.remedy)).collect();
     lines.concat()
 }
 
@@ -61,168 +61,174 @@ fn survivor(name: &str, revision: i64, applied: u64) -> OtherMember {
 }
 
 #[test]
-fn a_survivor_is_allowed_when_all_others_are_named_and_show_nothing() {
-    assert_eq!(refused(&with_both_named(), &lost_majority()), "");
+fn allowed_when_all_other_members_are_declared_lost() {
+    assert_eq!(rejected(&with_both_named(), &lost_majority()), "");
 }
 
 #[test]
-fn who_is_not_named_may_come_back() {
+fn rejected_when_a_missing_member_is_not_declared_lost() {
     for lost in [&[][..], &["etcd-0"], &["etcd-1"]] {
-        let text = refused(&asks(RecoverySource::OwnData, lost), &lost_majority());
+        let text = rejected(&request_for(RecoverySource::OwnData, lost), &lost_majority());
         assert!(text.contains("may still come back") && text.contains("add --lost etcd-"), "{text}");
     }
 }
 
 #[test]
-fn nothing_is_recovered_while_anybody_serves() {
-    let mut seen = lost_majority();
-    seen.serves = true;
-    assert!(refused(&with_both_named(), &seen).contains("etcd-2 serves with a quorum"));
-    let mut seen = lost_majority();
-    seen.others[1].serves = true;
-    assert!(refused(&with_both_named(), &seen).contains("etcd-1 serves with a quorum"));
+fn rejected_while_any_member_serves() {
+    let mut view = lost_majority();
+    view.serves = true;
+    assert!(rejected(&with_both_named(), &view).contains("etcd-2 is serving with quorum"));
+    let mut view = lost_majority();
+    view.others[1].serves = true;
+    assert!(rejected(&with_both_named(), &view).contains("etcd-1 is serving with quorum"));
 }
 
 #[test]
-fn whoever_is_named_as_lost_and_has_data_is_believed() {
-    let mut seen = lost_majority();
-    seen.others[0] = OtherMember { report: PeerVolume::Data, ..gone("etcd-0") };
-    assert!(refused(&with_both_named(), &seen).contains("was named as lost, and it answers"));
-    seen.others[0] = OtherMember { etcd_answers: true, ..gone("etcd-0") };
-    assert!(refused(&with_both_named(), &seen).contains("was named as lost, and it answers"));
+fn rejected_when_a_member_declared_lost_has_data() {
+    let mut view = lost_majority();
+    view.others[0] = OtherMember { report: PeerVolume::Data, ..gone("etcd-0") };
+    assert!(rejected(&with_both_named(), &view).contains("is listed in --lost, but it responds"));
+    view.others[0] = OtherMember { etcd_answers: true, ..gone("etcd-0") };
+    assert!(rejected(&with_both_named(), &view).contains("is listed in --lost, but it responds"));
 }
 
 #[test]
-fn of_two_survivors_of_five_the_newer_one_is_named() {
+fn rejected_when_another_survivor_has_newer_data() {
     let lost = ["etcd-0", "etcd-3", "etcd-4"];
-    let mut request = asks(RecoverySource::OwnData, &lost);
-    let mut seen = lost_majority();
-    seen.others = lost.map(gone).into();
-    seen.others.push(survivor("etcd-1", 100, 120));
-    assert_eq!(refused(&request, &seen), "", "as new as this one");
-    seen.others[3] = survivor("etcd-1", 101, 121);
-    let text = refused(&request, &seen);
+    let mut request = request_for(RecoverySource::OwnData, &lost);
+    let mut view = lost_majority();
+    view.others = lost.map(gone).into();
+    view.others.push(survivor("etcd-1", 100, 120));
+    assert_eq!(rejected(&request, &view), "", "as new as this one");
+    view.others[3] = survivor("etcd-1", 101, 121);
+    let text = rejected(&request, &view);
     assert!(
-        text.contains("run this beside etcd-1 instead") && text.contains("--discard-data etcd-1"),
+        text.contains("run this command on etcd-1 instead") && text.contains("--discard-data etcd-1"),
         "{text}"
     );
-    request.despite_newer.push("etcd-1".into());
-    assert_eq!(refused(&request, &seen), "");
-    request.despite_newer.clear();
-    seen.others[3] = survivor("etcd-1", 100, 120);
-    seen.position = Some(Position { applied: None, ..position(100, 0) });
-    assert_eq!(refused(&request, &seen), "", "its own etcd does not answer, and its data is as new");
-    seen.position = Some(Position { applied: None, ..position(99, 0) });
-    assert!(refused(&request, &seen).contains("etcd-1 has newer data: revision 100"));
-    seen.others[3].position = None;
-    assert!(refused(&request, &seen).contains("cannot be told whether it is newer"));
+    request.discard_data.push("etcd-1".into());
+    assert_eq!(rejected(&request, &view), "");
+    request.discard_data.clear();
+    view.others[3] = survivor("etcd-1", 100, 120);
+    view.position = Some(Position { applied: None, ..position(100, 0) });
+    assert_eq!(rejected(&request, &view), "", "its own etcd does not answer, and its data is as new");
+    view.position = Some(Position { applied: None, ..position(99, 0) });
+    assert!(rejected(&request, &view).contains("etcd-1 has newer data: revision 100"));
+    view.others[3].position = None;
+    assert!(rejected(&request, &view).contains("has data that may be newer"));
 }
 
 #[test]
-fn survivors_that_are_a_quorum_are_left_to_themselves() {
-    let mut seen = lost_majority();
-    seen.others[1] = survivor("etcd-1", 100, 120);
-    let text = refused(&asks(RecoverySource::OwnData, &["etcd-0"]), &seen);
-    assert!(text.contains("2 of 3 members answer and have data"), "{text}");
+fn rejected_when_the_survivors_are_a_quorum() {
+    let mut view = lost_majority();
+    view.others[1] = survivor("etcd-1", 100, 120);
+    let text = rejected(&request_for(RecoverySource::OwnData, &["etcd-0"]), &view);
+    assert!(text.contains("2 of 3 members respond and have data"), "{text}");
 }
 
-/// etcd of two of three ends at every start, and their supervisors say that there is data.
+/// Two of three members have data, but their etcd crashes at every start.
 fn damaged_majority() -> RecoveryView {
     let damaged = |name| OtherMember { report: PeerVolume::Data, ..gone(name) };
     RecoveryView { others: vec![damaged("etcd-0"), damaged("etcd-1")], ..lost_majority() }
 }
 
 #[test]
-fn a_majority_with_damaged_data_is_given_up_by_name() {
-    let mut seen = damaged_majority();
-    let mut request = asks(RecoverySource::OwnData, &[]);
-    request.despite_newer.push("etcd-0".into());
-    assert!(refused(&request, &seen).contains("with --discard-data etcd-1"));
-    request.despite_newer.push("etcd-1".into());
-    assert_eq!(refused(&request, &seen), "");
-    assert!(report(&request, &seen, &[]).contains("only takes long, wait for it"), "it may be good data");
-    seen.others[0].report = PeerVolume::Unresponsive;
-    assert_eq!(refused(&request, &seen), "", "its supervisor ended with its etcd, and comes back");
+fn corrupt_majority_can_be_discarded_by_name() {
+    let mut view = damaged_majority();
+    let mut request = request_for(RecoverySource::OwnData, &[]);
+    request.discard_data.push("etcd-0".into());
+    assert!(rejected(&request, &view).contains("use --discard-data etcd-1"));
+    request.discard_data.push("etcd-1".into());
+    assert_eq!(rejected(&request, &view), "");
+    assert!(report(&request, &view, &[]).contains("only slow to start"), "it may be good data");
+    view.others[0].report = PeerVolume::Unresponsive;
+    assert_eq!(rejected(&request, &view), "", "its supervisor exited and will restart");
 
     let from_snapshot = RecoveryRequest { source: RecoverySource::Snapshot, ..request };
-    assert!(refused(&from_snapshot, &seen).contains("etcd-2 has data of its own"));
+    assert!(rejected(&from_snapshot, &view).contains("etcd-2 has its own data"));
     let all = RecoveryRequest { lost: vec!["etcd-2".into()], ..from_snapshot };
-    assert_eq!(refused(&all, &seen), "");
+    assert_eq!(rejected(&all, &view), "");
     let nothing = RecoveryRequest { source: RecoverySource::Nothing, ..all };
-    assert!(refused(&nothing, &seen).contains("etcd-1 has data; run this beside etcd-1"));
+    assert!(rejected(&nothing, &view).contains("etcd-1 has data; run this command on etcd-1"));
 }
 
 #[test]
-fn good_data_is_not_given_up_by_name_while_a_quorum_has_it() {
-    let mut request = asks(RecoverySource::OwnData, &[]);
-    request.despite_newer = vec!["etcd-0".into(), "etcd-1".into()];
-    let mut seen = damaged_majority();
-    seen.others[0].serves = true;
-    assert!(refused(&request, &seen).contains("etcd-0 serves with a quorum"), "it only took long to start");
-    // It had a quorum since it started: only the network is in the way.
-    seen.others[0] = survivor("etcd-0", 100, 120);
-    assert!(refused(&request, &seen).contains("2 of 3 members answer and have data"));
+fn data_cannot_be_discarded_while_a_quorum_has_it() {
+    let mut request = request_for(RecoverySource::OwnData, &[]);
+    request.discard_data = vec!["etcd-0".into(), "etcd-1".into()];
+    let mut view = damaged_majority();
+    view.others[0].serves = true;
+    assert!(
+        rejected(&request, &view).contains("etcd-0 is serving with quorum"),
+        "it only took long to start"
+    );
+    // The member has had quorum since it started, so the problem is the network.
+    view.others[0] = survivor("etcd-0", 100, 120);
+    assert!(rejected(&request, &view).contains("2 of 3 members respond and have data"));
 }
 
 #[test]
-fn what_is_missing_or_misspelt_is_told() {
-    let mut seen = lost_majority();
-    seen.record = RecordState::Unreadable("cut off".into());
-    seen.etcdutl = Err("there is no etcdutl".into());
-    seen.space_shortage = Some("the disk is full".into());
+fn missing_prerequisites_and_unknown_names_are_reported() {
+    let mut view = lost_majority();
+    view.record = RecordState::Unreadable("cut off".into());
+    view.etcdutl = Err("there is no etcdutl".into());
+    view.space_shortage = Some("the disk is full".into());
     let mut request = with_both_named();
     request.lost.push("etcd-9".into());
     request.lost.push("etcd-2".into());
-    let text = refused(&request, &seen);
+    let text = rejected(&request, &view);
     for expected in
-        ["cut off", "no etcdutl", "disk is full", "etcd-9 is no member", "etcd-2 is named as lost"]
+        ["cut off", "no etcdutl", "disk is full", "etcd-9 is not a member", "etcd-2 is listed in --lost"]
     {
         assert!(text.contains(expected), "{expected}: {text}");
     }
-    let mut seen = lost_majority();
-    seen.data = Data::Empty;
-    assert!(refused(&with_both_named(), &seen).contains("etcd-2 has no data"));
+    let mut view = lost_majority();
+    view.data = Data::Empty;
+    assert!(rejected(&with_both_named(), &view).contains("etcd-2 has no data"));
 }
 
 #[test]
-fn a_snapshot_needs_that_all_data_is_given_up() {
-    let mut seen = lost_majority();
-    let all = asks(RecoverySource::Snapshot, &["etcd-0", "etcd-1", "etcd-2"]);
-    assert_eq!(refused(&all, &seen), "");
-    let others = asks(RecoverySource::Snapshot, &["etcd-0", "etcd-1"]);
-    assert!(refused(&others, &seen).contains("etcd-2 has data of its own"));
-    seen.data = Data::Empty;
-    assert_eq!(refused(&others, &seen), "");
-    seen.snapshot = Some(Err("cut off".into()));
-    assert!(refused(&others, &seen).contains("cut off"));
-    seen.snapshot = None;
-    seen.others[0] = survivor("etcd-0", 1, 1);
-    assert!(refused(&asks(RecoverySource::Snapshot, &["etcd-1"]), &seen).contains("run this beside etcd-0"));
+fn snapshot_requires_discarding_all_existing_data() {
+    let mut view = lost_majority();
+    let all = request_for(RecoverySource::Snapshot, &["etcd-0", "etcd-1", "etcd-2"]);
+    assert_eq!(rejected(&all, &view), "");
+    let others = request_for(RecoverySource::Snapshot, &["etcd-0", "etcd-1"]);
+    assert!(rejected(&others, &view).contains("etcd-2 has its own data"));
+    view.data = Data::Empty;
+    assert_eq!(rejected(&others, &view), "");
+    view.snapshot = Some(Err("cut off".into()));
+    assert!(rejected(&others, &view).contains("cut off"));
+    view.snapshot = None;
+    view.others[0] = survivor("etcd-0", 1, 1);
+    assert!(
+        rejected(&request_for(RecoverySource::Snapshot, &["etcd-1"]), &view)
+            .contains("run this command on etcd-0")
+    );
 }
 
 #[test]
-fn nothing_is_founded_anew_while_anybody_has_data() {
-    let mut seen = lost_majority();
-    let request = asks(RecoverySource::Nothing, &["etcd-0", "etcd-1"]);
-    assert!(refused(&request, &seen).contains("etcd-2 has data"));
-    seen.data = Data::Empty;
-    seen.etcdutl = Err("not needed".into());
-    assert_eq!(refused(&request, &seen), "");
-    seen.record = RecordState::Absent;
-    assert!(refused(&request, &seen).contains("found a cluster by themselves"));
+fn empty_cluster_is_rejected_while_any_member_has_data() {
+    let mut view = lost_majority();
+    let request = request_for(RecoverySource::Nothing, &["etcd-0", "etcd-1"]);
+    assert!(rejected(&request, &view).contains("etcd-2 has data"));
+    view.data = Data::Empty;
+    view.etcdutl = Err("not needed".into());
+    assert_eq!(rejected(&request, &view), "");
+    view.record = RecordState::Absent;
+    assert!(rejected(&request, &view).contains("bootstrap a cluster automatically"));
 }
 
 #[test]
-fn the_report_says_who_has_what_and_what_may_be_lost() {
-    let (request, seen) = (with_both_named(), lost_majority());
-    insta::assert_snapshot!(report(&request, &seen, &validate(&request, &seen)));
-    let request = asks(RecoverySource::OwnData, &["etcd-0"]);
-    insta::assert_snapshot!(report(&request, &seen, &validate(&request, &seen)));
+fn report_shows_members_and_possible_loss() {
+    let (request, view) = (with_both_named(), lost_majority());
+    insta::assert_snapshot!(report(&request, &view, &validate(&request, &view)));
+    let request = request_for(RecoverySource::OwnData, &["etcd-0"]);
+    insta::assert_snapshot!(report(&request, &view, &validate(&request, &view)));
 }
 
-/// A survivor's volume and mark, with a world that is hostile: crashes, an unreadable record, verdicts that change.
+/// A survivor's volume and recovery marker.
 #[derive(Debug, Clone)]
-#[allow(clippy::struct_excessive_bools, reason = "each is there or is not, on its own")]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts about the volume")]
 struct Survivor {
     nonce: &'static str,
     mark: Option<(Phase, Option<String>)>,
@@ -230,22 +236,23 @@ struct Survivor {
     new_data: bool,
     built: bool,
     replayed: bool,
-    set_aside: bool,
+    quarantined: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Event {
-    Step { who: usize, crashes: bool, refused: bool, readable: bool },
+    Step { index: usize, crashes: bool, rejected: bool, readable: bool },
 }
 
 fn event() -> impl Strategy<Value = Event> {
     (0_usize..2, prop::bool::weighted(0.3), prop::bool::weighted(0.1), prop::bool::weighted(0.8))
-        .prop_map(|(who, crashes, refused, readable)| Event::Step { who, crashes, refused, readable })
+        .prop_map(|(index, crashes, rejected, readable)| Event::Step { index, crashes, rejected, readable })
 }
 
-/// One step of one survivor; `crashes` ends the supervisor after the step's effect and before what it notes.
+/// Runs one step. With `crashes`, the supervisor exits after the step but before it stores
+/// progress.
 fn take(record: &mut Option<String>, switches: &mut Vec<&'static str>, it: &mut Survivor, event: Event) {
-    let Event::Step { crashes, refused, readable, .. } = event;
+    let Event::Step { crashes, rejected, readable, .. } = event;
     let Some((phase, previous)) = it.mark.clone() else { return };
     let mut now = RecoveryProgress {
         nonce: it.nonce.into(),
@@ -264,8 +271,8 @@ fn take(record: &mut Option<String>, switches: &mut Vec<&'static str>, it: &mut 
     };
     let mut step = next_recovery_step(&now);
     if step == RecoveryStep::Validate {
-        let is_refused = refused || !readable;
-        now.verdict = if is_refused { Verdict::Rejected("no".into()) } else { Verdict::Allowed };
+        let is_rejected = rejected || !readable;
+        now.verdict = if is_rejected { Verdict::Rejected("no".into()) } else { Verdict::Allowed };
         step = next_recovery_step(&now);
     }
     let note = |it: &mut Survivor, phase| it.mark = it.mark.take().map(|(_, previous)| (phase, previous));
@@ -283,13 +290,13 @@ fn take(record: &mut Option<String>, switches: &mut Vec<&'static str>, it: &mut 
                 note(it, Phase::Built);
             }
         }
-        // Somebody may have been faster since it was read.
+        // The other recovery may have updated the record since it was read.
         RecoveryStep::SwitchRecord if *record == now.previous => {
             *record = Some(it.nonce.to_owned());
             switches.push(it.nonce);
         }
         RecoveryStep::MarkSwitched if !crashes => note(it, Phase::Switched),
-        RecoveryStep::QuarantineData => (it.old_data, it.set_aside) = (false, true),
+        RecoveryStep::QuarantineData => (it.old_data, it.quarantined) = (false, true),
         RecoveryStep::InstallData => (it.built, it.new_data) = (false, true),
         RecoveryStep::Abandon(_) => {
             it.mark = None;
@@ -298,7 +305,7 @@ fn take(record: &mut Option<String>, switches: &mut Vec<&'static str>, it: &mut 
             }
         }
         RecoveryStep::Finish if !crashes => it.mark = None,
-        RecoveryStep::Validate => panic!("judged already"),
+        RecoveryStep::Validate => panic!("already validated"),
         _ => {}
     }
     if crashes {
@@ -307,10 +314,10 @@ fn take(record: &mut Option<String>, switches: &mut Vec<&'static str>, it: &mut 
 }
 
 proptest! {
-    #![proptest_config(histories(256))]
+    #![proptest_config(config(256))]
 
     #[test]
-    fn while_no_etcd_answers_there_is_a_way_to_go_on_with_what_one_member_has(
+    fn recovery_from_one_member_is_possible_whenever_no_etcd_responds(
         reports in prop::collection::vec(
             prop::sample::select(vec![PeerVolume::NoEndpoint, PeerVolume::Unresponsive, PeerVolume::Empty, PeerVolume::Data]),
             1..7,
@@ -325,13 +332,13 @@ proptest! {
             named.map(|other| other.name.clone()).collect()
         };
         let request =
-            RecoveryRequest { source: RecoverySource::OwnData, lost: names(false), despite_newer: names(true) };
-        let seen = RecoveryView { others, ..lost_majority() };
-        prop_assert_eq!(refused(&request, &seen), "");
+            RecoveryRequest { source: RecoverySource::OwnData, lost: names(false), discard_data: names(true) };
+        let view = RecoveryView { others, ..lost_majority() };
+        prop_assert_eq!(rejected(&request, &view), "");
     }
 
     #[test]
-    fn of_two_recoveries_with_crashes_anywhere_at_most_one_takes_place_and_it_ends(
+    fn at_most_one_of_two_crashing_recoveries_commits_and_both_finish(
         events in prop::collection::vec(event(), 0..120)
     ) {
         let fresh = |nonce| Survivor {
@@ -341,25 +348,25 @@ proptest! {
             new_data: false,
             built: false,
             replayed: false,
-            set_aside: false,
+            quarantined: false,
         };
         let mut both = [fresh("one"), fresh("two")];
         let mut record = None;
         let mut switches = Vec::new();
-        let calm = (0..24).map(|reason| Event::Step { who: reason % 2, crashes: false, refused: false, readable: true });
-        for event in events.into_iter().chain(calm) {
-            let Event::Step { who, .. } = event;
-            take(&mut record, &mut switches, &mut both[who], event);
+        let fault_free = (0..24).map(|step| Event::Step { index: step % 2, crashes: false, rejected: false, readable: true });
+        for event in events.into_iter().chain(fault_free) {
+            let Event::Step { index, .. } = event;
+            take(&mut record, &mut switches, &mut both[index], event);
             for it in &both {
                 prop_assert!(!(it.old_data && it.new_data));
                 prop_assert!(!it.new_data || record.as_deref() == Some(it.nonce), "a cluster that the record does not name");
                 prop_assert!(it.old_data || record.as_deref() == Some(it.nonce), "data was touched without the record");
-                prop_assert!(it.old_data || it.set_aside, "data was deleted");
+                prop_assert!(it.old_data || it.quarantined, "data was deleted");
             }
             prop_assert!(switches.len() <= 1, "{switches:?}");
         }
         for it in &both {
-            prop_assert!(it.mark.is_none(), "{it:?} did not end");
+            prop_assert!(it.mark.is_none(), "{it:?} did not finish");
             let holds = record.as_deref() == Some(it.nonce);
             prop_assert_eq!(it.new_data, holds);
             prop_assert_eq!(it.old_data, !holds);

@@ -1,18 +1,19 @@
-//! A model of etcd: logs, votes, commits and changes of members with etcd's own checks (3.7: server/etcdserver).
-//! Atomic where etcd is; what etcd may interrupt is several calls. Refuses time: elections and replication are events.
+//! A model of etcd: logs, votes, commits, and membership changes with etcd's own checks (3.7,
+//! server/etcdserver). An operation is atomic here only if it is atomic in etcd. The model has no
+//! clock: elections and replication are events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcd_planner::quorum::quorum;
 
-/// Position of a member in the list of wanted members.
+/// A member's ordinal.
 pub(crate) type Slot = usize;
 /// A member's id.
 pub(crate) type Id = u64;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
-    Found(Id, Slot),
+    Bootstrap(Id, Slot),
     AddLearner(Id, Slot),
     Promote(Id),
     Remove(Id),
@@ -35,7 +36,7 @@ pub(crate) struct Entry {
     pub(crate) change: Change,
 }
 
-/// What a member keeps in its data directory.
+/// The content of a member's data directory.
 #[derive(Debug, Clone)]
 pub(crate) struct Data {
     pub(crate) cluster: u64,
@@ -54,7 +55,7 @@ pub(crate) struct Listed {
     pub(crate) started: bool,
 }
 
-/// What the applied entries add up to.
+/// The state after applying log entries.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Applied {
     pub(crate) members: BTreeMap<Id, Listed>,
@@ -69,7 +70,7 @@ impl Applied {
 
     fn apply(&mut self, change: &Change) {
         match change {
-            Change::Found(id, slot) => {
+            Change::Bootstrap(id, slot) => {
                 self.members.insert(*id, Listed { slot: *slot, learner: false, named: true, started: false });
             }
             Change::AddLearner(id, slot) => {
@@ -97,9 +98,11 @@ impl Applied {
 }
 
 impl Data {
-    pub(crate) fn founding(cluster: u64, id: Id, initial_members: &[(Id, Slot)]) -> Self {
-        let entries: Vec<Entry> =
-            initial_members.iter().map(|(id, slot)| Entry { term: 1, change: Change::Found(*id, *slot) }).collect();
+    pub(crate) fn bootstrapping(cluster: u64, id: Id, initial_members: &[(Id, Slot)]) -> Self {
+        let entries: Vec<Entry> = initial_members
+            .iter()
+            .map(|(id, slot)| Entry { term: 1, change: Change::Bootstrap(*id, *slot) })
+            .collect();
         Self { cluster, id, term: 1, commit: entries.len(), entries, corrupt: false }
     }
 
@@ -124,25 +127,26 @@ pub(crate) fn applied(entries: &[Entry]) -> Applied {
     applied
 }
 
-/// A running child.
+/// A running etcd process.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Process {
-    /// Term in which it leads, and what it believes each member to have.
+    /// For a leader: its term, and the log length that each member has acknowledged.
     pub(crate) leads: Option<(u32, BTreeMap<Id, usize>)>,
 }
 
-/// All members' data and children, and who reaches whom.
+/// The data and processes of all members, and the network between them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Etcds {
     pub(crate) data: Vec<Option<Data>>,
     pub(crate) processes: Vec<Option<Process>>,
     /// Members with equal numbers reach each other.
     pub(crate) partition: Vec<u8>,
-    /// Whatever was committed, per cluster: the truth that no member may contradict.
+    /// The committed entries of each cluster. No member may contradict them.
     pub(crate) committed: BTreeMap<u64, Vec<Entry>>,
-    /// While set, requests get no answer, and what they propose goes to these members only: it may take effect later, or never.
-    pub(crate) unheard: Option<u8>,
-    /// A broken invariant, told once.
+    /// While set, requests time out and their entries reach only the members in this bit mask. Such
+    /// an entry may be committed later, or never.
+    pub(crate) timed_out: Option<u8>,
+    /// The first violated invariant.
     pub(crate) violation: Option<String>,
     next_id: u64,
 }
@@ -182,7 +186,7 @@ impl Etcds {
         self.processes[slot] = None;
     }
 
-    /// A candidate asks for votes; raft's election restriction and one vote per term.
+    /// Runs an election, with raft's election restriction and one vote per term.
     pub(crate) fn elect(&mut self, candidate: Slot) {
         let Some(mine) = self.data(candidate).cloned() else { return };
         let applied = mine.applied();
@@ -196,9 +200,9 @@ impl Etcds {
             1 + reached.iter().filter_map(|slot| self.data(*slot)).map(|data| data.term).max().unwrap_or(0);
         let mut granted = 0;
         for slot in reached {
-            let Some(theirs) = self.data[slot].as_mut() else { continue };
-            if theirs.term < term && mine.last() >= theirs.last() {
-                theirs.term = term;
+            let Some(remote) = self.data[slot].as_mut() else { continue };
+            if remote.term < term && mine.last() >= remote.last() {
+                remote.term = term;
                 granted += 1;
             }
         }
@@ -222,7 +226,7 @@ impl Etcds {
         matches.insert(data.id, data.entries.len());
     }
 
-    /// The leader sends its log to the members in `to` that it reaches, then commits what a majority has.
+    /// Replicates the leader's log to the reachable members in the bit mask `to`, then commits.
     pub(crate) fn replicate(&mut self, leader: Slot, to: u8) {
         let (Some(mine), Some((term, _))) = (
             self.data(leader).cloned(),
@@ -241,13 +245,13 @@ impl Etcds {
             self.send(leader, &mine, term, slot, *id);
         }
         self.advance_commit(leader);
-        self.tell_commit(leader, to);
+        self.send_commit(leader, to);
         self.check(leader);
     }
 
     fn send(&mut self, leader: Slot, mine: &Data, term: u32, slot: Slot, id: Id) {
-        let Some(theirs) = self.data[slot].as_mut() else { return };
-        if theirs.term > term {
+        let Some(remote) = self.data[slot].as_mut() else { return };
+        if remote.term > term {
             if let Some(data) = self.data[leader].as_mut() {
                 data.term = data.term.max(term);
             }
@@ -259,18 +263,19 @@ impl Etcds {
             .and_then(|process| process.leads.as_ref())
             .and_then(|(_, matches)| matches.get(&id).copied())
             .unwrap_or(0);
-        if theirs.entries.len() < known {
-            // "tocommit(n) is out of range [lastIndex(m)]. Was the raft log corrupted, truncated, or lost?"
+        if remote.entries.len() < known {
+            // "tocommit(n) is out of range [lastIndex(m)]. Was the raft log corrupted, truncated,
+            // or lost?"
             self.violation
                 .get_or_insert(format!("member {slot} panics: its log is shorter than what it acknowledged"));
             return;
         }
-        let common = theirs.entries.iter().zip(&mine.entries).take_while(|(a, b)| a == b).count();
-        if common < theirs.commit {
+        let common = remote.entries.iter().zip(&mine.entries).take_while(|(a, b)| a == b).count();
+        if common < remote.commit {
             self.violation.get_or_insert(format!("member {slot} must forget committed entries"));
         }
-        theirs.term = term;
-        theirs.entries.clone_from(&mine.entries);
+        remote.term = term;
+        remote.entries.clone_from(&mine.entries);
         self.step_down(slot);
         let length = mine.entries.len();
         if let Some((_, matches)) = self.processes[leader].as_mut().and_then(|process| process.leads.as_mut())
@@ -285,14 +290,14 @@ impl Etcds {
         }
     }
 
-    /// One entry at a time: a change of members counts from the moment it is applied.
+    /// Commits step by step, because a membership change takes effect as soon as it is applied.
     fn advance_commit(&mut self, leader: Slot) {
         let Some((term, matches)) = self.processes[leader].as_ref().and_then(|process| process.leads.clone())
         else {
             return;
         };
         let Some(data) = self.data[leader].as_mut() else { return };
-        // Earlier terms' entries commit only together with one of the own term.
+        // Entries of earlier terms commit only together with an entry of the current term.
         while let Some(next) =
             (data.commit + 1..=data.entries.len()).find(|end| data.entries[end - 1].term == term)
         {
@@ -309,18 +314,18 @@ impl Etcds {
         }
     }
 
-    fn tell_commit(&mut self, leader: Slot, to: u8) {
+    fn send_commit(&mut self, leader: Slot, to: u8) {
         let Some(mine) = self.data(leader).cloned() else { return };
-        // A removed member is told of its removal as well: its entry is gone, its log still gets the commit index.
+        // A removed member also receives the commit index, so it learns of its removal.
         for slot in 0..self.data.len() {
             if to >> slot & 1 == 0 || !self.reach(leader, slot) || !self.runs(slot) {
                 continue;
             }
-            if let Some(theirs) = self.data[slot].as_mut().filter(|theirs| theirs.cluster == mine.cluster)
-                && theirs.entries.len() >= mine.commit
-                && theirs.entries[..mine.commit] == mine.entries[..mine.commit]
+            if let Some(remote) = self.data[slot].as_mut().filter(|remote| remote.cluster == mine.cluster)
+                && remote.entries.len() >= mine.commit
+                && remote.entries[..mine.commit] == mine.entries[..mine.commit]
             {
-                theirs.commit = theirs.commit.max(mine.commit);
+                remote.commit = remote.commit.max(mine.commit);
             }
         }
     }
@@ -337,7 +342,7 @@ impl Etcds {
         }
     }
 
-    /// The leader that `from` can use, with a majority behind it; elections happen as needed.
+    /// Returns a leader with quorum that `from` can reach. Runs elections as needed.
     pub(crate) fn leader(&mut self, from: Slot) -> Option<Slot> {
         self.data(from)?;
         for attempt in 0..=self.data.len() {
@@ -369,7 +374,7 @@ impl Etcds {
             let confirmed = voters
                 .iter()
                 .filter_map(|id| self.peer(leader, cluster, *id))
-                .filter(|slot| self.data(*slot).is_some_and(|theirs| theirs.term == term))
+                .filter(|slot| self.data(*slot).is_some_and(|remote| remote.term == term))
                 .count()
                 >= quorum(voters.len());
             let still_leads =
@@ -381,7 +386,7 @@ impl Etcds {
         None
     }
 
-    /// A linearizable look through `from`; learners refuse such reads.
+    /// A linearizable read through `from`. Learners reject such reads.
     pub(crate) fn linearizable(&mut self, from: Slot) -> Option<(u64, Applied)> {
         let leader = self.leader(from)?;
         let data = self.data(leader)?;
@@ -391,7 +396,8 @@ impl Etcds {
         Some((data.cluster, applied))
     }
 
-    /// A request through `from`, replicated to `to` only. True: it is committed. False: refused, or nobody knows.
+    /// Proposes a change through `from` and replicates it only to `to`. Returns true if it is known
+    /// to be committed, and false if it was rejected or timed out.
     pub(crate) fn propose(&mut self, from: Slot, change: Change, to: u8) -> bool {
         let Some(leader) = self.leader(from) else { return false };
         if !self.permits(leader, &change) {
@@ -399,8 +405,8 @@ impl Etcds {
         }
         let Some(before) = self.data(leader).map(|data| data.entries.len()) else { return false };
         self.append(leader, change);
-        self.replicate(leader, to & self.unheard.unwrap_or(u8::MAX) | 1 << leader);
-        self.unheard.is_none() && self.data(leader).is_some_and(|data| data.commit > before)
+        self.replicate(leader, to & self.timed_out.unwrap_or(u8::MAX) | 1 << leader);
+        self.timed_out.is_none() && self.data(leader).is_some_and(|data| data.commit > before)
     }
 
     /// mayAddMember, mayRemoveMember, mayPromoteMember and the checks when a change is applied.

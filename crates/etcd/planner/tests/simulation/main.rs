@@ -1,6 +1,8 @@
-//! Property tests of the planner over a simulated cluster: generated histories of crashes, lost volumes, partitions,
-//! half-done joins and removed members. `etcd` is faithful to etcd's rules, `supervisor` drives the real planner,
-//! `world` has the faults and the invariants, `history` generates and judges.
+//! Property tests of the planner on a simulated cluster, with crashes, lost volumes, partitions,
+//! interrupted joins and removed members.
+//!
+//! `etcd` models etcd, `supervisor` and `scaling` drive the real planner, `world` holds the faults
+//! and invariants, and `history` generates the cases.
 
 #![allow(
     clippy::expect_used,
@@ -10,9 +12,9 @@
 )]
 
 mod etcd;
-#[path = "../../src/generated.rs"]
-mod generated;
 mod history;
+#[path = "../../src/proptest_config.rs"]
+mod proptest_config;
 mod scaling;
 mod supervisor;
 mod world;

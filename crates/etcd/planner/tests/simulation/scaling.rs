@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use etcd_planner::{
-    LeavingView, Leaving, LocalState, MemberId, MemberRole, PeerIntent, PeerState, Removal, ShutdownDecision,
+    Leaving, LeavingView, LocalState, MemberId, MemberRole, PeerIntent, PeerState, Removal, ShutdownDecision,
     SurplusMember, SurplusView, plan_leave, plan_removal, plan_shutdown,
 };
 
@@ -13,21 +13,23 @@ use crate::supervisor::name;
 use crate::world::{Late, Volume, World};
 
 impl World {
-    /// Not before the cluster is founded: founders that are not wanted any more never come.
+    /// Ignored before bootstrap, which would wait forever for initial members that were scaled
+    /// away.
     pub(crate) fn scale(&mut self, desired: usize) {
         if desired == 0 || self.configuration().is_none() {
             return;
         }
         (self.desired, self.paused) = (desired, false);
         for slot in desired..self.size {
-            self.going[slot] = true;
+            self.terminating[slot] = true;
             if !self.etcds.runs(slot) {
-                self.pod_ended(slot);
+                self.delete_pod(slot);
             }
         }
     }
 
-    /// The set's size is 0, and is to be what it was before. Not while members leave: those that come back might be too few then.
+    /// Scales to zero temporarily. Ignored during a scale-down, because too few members might
+    /// return.
     pub(crate) fn pause(&mut self) {
         let Some((_, applied)) = self.configuration() else { return };
         if applied.members.values().any(|member| member.slot >= self.desired) {
@@ -35,18 +37,19 @@ impl World {
         }
         self.paused = true;
         for slot in 0..self.desired {
-            self.going[slot] = true;
+            self.terminating[slot] = true;
             if !self.etcds.runs(slot) {
-                self.pod_ended(slot);
+                self.delete_pod(slot);
             }
         }
     }
 
-    /// The Pod is gone, and maybe its claim as well if nobody wants it. If somebody does, there is another one at once.
-    /// Without a record nobody would know of claims that are left (see README.md), so none are.
-    pub(crate) fn pod_ended(&mut self, slot: Slot) {
+    /// Deletes the Pod. A desired member gets a new Pod immediately, and a surplus member may lose
+    /// its volume. Without a record it always does, because kept volumes are a known gap (see
+    /// README.md).
+    pub(crate) fn delete_pod(&mut self, slot: Slot) {
         self.crash_supervisor(slot);
-        self.going[slot] = false;
+        self.terminating[slot] = false;
         let is_kept = self.claims_kept && self.record.is_some();
         if slot >= self.desired && !is_kept {
             self.volumes[slot] = Volume::default();
@@ -55,22 +58,22 @@ impl World {
         }
     }
 
-    /// One act of a supervisor that was asked to stop.
-    pub(crate) fn step_going(&mut self, slot: Slot, parts: usize, majority_stays: bool) {
+    /// Runs one step of a supervisor whose Pod is terminating.
+    pub(crate) fn step_terminating(&mut self, slot: Slot, parts: usize, majority_stays: bool) {
         if !self.etcds.runs(slot) {
-            return self.lose(slot, majority_stays, Self::pod_ended);
+            return self.lose(slot, majority_stays, Self::delete_pod);
         }
         let had_quorum = self.serves_somewhere();
         if !(if slot < self.desired { self.may_shut_down(slot) } else { self.may_leave(slot) }) {
-            return self.beside_child(slot, parts);
+            return self.step_running(slot, parts);
         }
         self.last_steps.push(format!("{}: stops", name(slot)));
         self.crash_supervisor(slot);
-        // Of those that are wanted, all may be told to stop at once, and then none holds back for the others.
+        // All desired members may be terminating at once. In that case none delays its shutdown.
         if slot >= self.desired && had_quorum && !self.serves_somewhere() {
-            self.violations.push(format!("{} stopped and cost the quorum", name(slot)));
+            self.violations.push(format!("{} stopped and broke quorum", name(slot)));
         }
-        self.pod_ended(slot);
+        self.delete_pod(slot);
     }
 
     fn serves_somewhere(&mut self) -> bool {
@@ -93,7 +96,11 @@ impl World {
             applied.voters().filter(|(voter, _)| **voter != id).map(|(_, member)| member.slot).collect();
         let view = LeavingView {
             listed: applied.members.get(&id).map(|member| role(member.learner)),
-            higher: applied.members.values().find(|member| member.slot > slot).map(|member| name(member.slot)),
+            higher: applied
+                .members
+                .values()
+                .find(|member| member.slot > slot)
+                .map(|member| name(member.slot)),
             voters: applied.voters().count(),
             others_serving: others.into_iter().filter(|other| self.answers(slot, *other)).count(),
         };
@@ -109,7 +116,7 @@ impl World {
         let mut peers = Vec::new();
         for peer in (0..self.desired).filter(|peer| *peer != slot) {
             let runs = self.etcds.runs(peer);
-            let intent = match (self.etcds.reach(slot, peer), self.going[peer]) {
+            let intent = match (self.etcds.reach(slot, peer), self.terminating[peer]) {
                 (false, _) => PeerIntent::Unknown,
                 (true, true) => PeerIntent::Leaves { runs },
                 (true, false) => PeerIntent::Stays,
@@ -123,12 +130,12 @@ impl World {
         !matches!(plan_shutdown(&name(slot), own, &peers), ShutdownDecision::Delay(_))
     }
 
-    /// What the supervisor beside the leader does about members that nobody wants.
+    /// Runs the scale-down logic of the leader's supervisor.
     pub(crate) fn remove_surplus(&mut self, leader: Slot, late: Option<Late>) {
         let is_late = late.is_some();
         let verdict = match late {
             Some(Late::Surplus(verdict)) => Some(verdict),
-            _ => self.judge_surplus(leader),
+            _ => self.plan_surplus(leader),
         };
         let Some(verdict) = verdict else { return };
         self.last_steps.push(format!("{}: {verdict:?}", name(leader)));
@@ -136,7 +143,7 @@ impl World {
             Removal::Remove(id) => {
                 let bad = self.bad_removal(leader, id.0);
                 self.etcds.propose(leader, Change::Remove(id.0), u8::MAX);
-                self.judge_removal(bad, id.0, is_late);
+                self.check_removal(bad, id.0, is_late);
             }
             Removal::TransferLeadership(successor) => {
                 let successor =
@@ -149,8 +156,8 @@ impl World {
         }
     }
 
-    /// None: there is nothing to decide, or nothing can be known.
-    pub(crate) fn judge_surplus(&mut self, leader: Slot) -> Option<Removal> {
+    /// Returns `None` if there is no surplus member or the state cannot be read.
+    pub(crate) fn plan_surplus(&mut self, leader: Slot) -> Option<Removal> {
         if !self.record_readable || self.paused {
             return None;
         }

@@ -1,12 +1,13 @@
-//! One act of a supervisor in the simulated world: look, let the real planner decide, do it in interruptible parts.
-//! Also what supervisors do beside a running child. Refuses shortcuts: nothing is known that could not be observed.
+//! Models a supervisor: it observes, lets the real planner decide, and executes the step in parts
+//! that a crash can interrupt. It uses only information that a real supervisor could observe.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use etcd_planner::{
-    QuarantineReason, LearnerAction, ClusterId, ClusterView, Crashes, Data, Identity, RecordEntry, ListedMember, LiveView,
-    MemberId, Observation, PeerVolume, PeerView, Quorum, Record, Step, Volume, DesiredMember, next_step,
+    ClusterId, ClusterView, Crashes, Data, DesiredMember, Identity, LearnerAction, ListedMember, LiveView,
+    MemberId, Observation, PeerView, PeerVolume, QuarantineReason, Quorum, Record, RecordEntry, Step, Volume,
+    next_step,
 };
 
 use crate::etcd::{self, Applied, Change, Process, Slot};
@@ -25,22 +26,22 @@ fn slot_of(url: &str) -> Slot {
 }
 
 impl World {
-    /// Starts the supervisor, or lets it act, or lets its child act; at most `parts` parts of an act happen.
+    /// Starts the supervisor or runs its next step. At most `parts` parts of the step are executed.
     pub(crate) fn step(&mut self, slot: Slot, parts: usize, majority_stays: bool) {
-        if self.going[slot] {
-            self.step_going(slot, parts, majority_stays);
+        if self.terminating[slot] {
+            self.step_terminating(slot, parts, majority_stays);
         } else if slot >= self.desired || self.paused {
-            // It has no Pod.
+            // The member has no Pod.
         } else if self.supervisors[slot].is_none() {
             self.supervisors[slot] = Some(Supervisor::default());
         } else if self.etcds.runs(slot) {
-            self.beside_child(slot, parts);
+            self.step_running(slot, parts);
         } else {
             self.plan(slot, parts);
         }
     }
 
-    /// How many members this one believes to be wanted.
+    /// The desired member count, as far as this member knows.
     fn known(&self, slot: Slot) -> Option<usize> {
         if self.record_readable {
             return Some(self.desired);
@@ -48,15 +49,16 @@ impl World {
         self.volumes[slot].known.filter(|_| self.etcds.data[slot].is_some())
     }
 
-    /// Decides now what it does at its next step. It goes by what it saw then, its lock included.
-    pub(crate) fn look(&mut self, slot: Slot) {
-        if self.going[slot] || slot >= self.desired || self.supervisors[slot].is_none() {
+    /// Plans now and executes the plan at the next step, when the state and the lock may have
+    /// changed.
+    pub(crate) fn plan_ahead(&mut self, slot: Slot) {
+        if self.terminating[slot] || slot >= self.desired || self.supervisors[slot].is_none() {
             return;
         }
         let late = if !self.etcds.runs(slot) {
             self.decide(slot).map(Late::OwnStep)
         } else if self.etcds.leader(slot) == Some(slot) {
-            self.judge_surplus(slot).map(Late::Surplus)
+            self.plan_surplus(slot).map(Late::Surplus)
         } else {
             None
         };
@@ -82,17 +84,17 @@ impl World {
         if self.record_readable {
             self.volumes[slot].known = Some(self.desired);
         }
-        let mut seen = self.observe(slot);
+        let mut observed = self.observe(slot);
         let read = self.record.as_ref().filter(|_| self.record_readable);
         let read = read.map(|record| (record.token, record.initial_members));
         if let Some(supervisor) = self.supervisors[slot].as_mut() {
             supervisor.read = read.or(supervisor.read);
         }
-        let mut step = next_step(&seen);
+        let mut step = next_step(&observed);
         if step == Step::QueryPeers {
-            seen.live = Some(self.ask_peers(slot));
-            step = next_step(&seen);
-            assert_ne!(step, Step::QueryPeers, "asking twice: {seen:?}");
+            observed.live = Some(self.ask_peers(slot));
+            step = next_step(&observed);
+            assert_ne!(step, Step::QueryPeers, "asking twice: {observed:?}");
         }
         let holder = self.configuration().and_then(|(_, applied)| applied.lock);
         if let Some(supervisor) = self.supervisors[slot].as_mut() {
@@ -114,10 +116,10 @@ impl World {
             (None, true) => Record::Absent,
             (Some(record), true) => Record::Present {
                 initial_members: (0..record.initial_members).map(|slot| (name(slot), url(slot))).collect(),
-                mine: record
-                    .lines
-                    .get(&slot)
-                    .map(|(volume_id, started)| RecordEntry { volume_id: volume_id.clone(), started: *started }),
+                mine: record.entries.get(&slot).map(|(volume_id, started)| RecordEntry {
+                    volume_id: volume_id.clone(),
+                    started: *started,
+                }),
                 cluster: None,
                 abandoned: record.abandoned.map(ClusterId).into_iter().collect(),
             },
@@ -125,7 +127,11 @@ impl World {
         Observation {
             me: name(slot),
             desired: (0..self.known(slot).unwrap_or_default())
-                .map(|slot| DesiredMember { name: name(slot), peer_url: url(slot), client_url: String::new() })
+                .map(|slot| DesiredMember {
+                    name: name(slot),
+                    peer_url: url(slot),
+                    client_url: String::new(),
+                })
                 .collect(),
             volume: Volume {
                 id: volume.id.clone(),
@@ -145,8 +151,8 @@ impl World {
                 .map(ClusterId),
             crashes: Crashes {
                 count: volume.crashes,
-                since_last: if self.patience_over { Duration::from_secs(3600) } else { Duration::ZERO },
-                data_was_quarantined: volume.set_aside,
+                since_last: if self.retry_due { Duration::from_secs(3600) } else { Duration::ZERO },
+                data_was_quarantined: volume.quarantined,
             },
         }
     }
@@ -188,14 +194,14 @@ impl World {
             Step::WriteVolumeId => self.write_volume_id(slot),
             Step::CreateRecord => {
                 let token = self.fresh();
-                let (initial_members, lines) = (self.desired, [].into());
-                self.record.get_or_insert(world::Record { token, initial_members, lines, abandoned: None });
+                let (initial_members, entries) = (self.desired, [].into());
+                self.record.get_or_insert(world::Record { token, initial_members, entries, abandoned: None });
             }
             Step::RewriteRecord => self.rewrite_record(slot),
             Step::WriteRecordEntry => {
                 let id = self.volumes[slot].id.clone();
                 if let Some(record) = self.record.as_mut() {
-                    record.lines.entry(slot).or_insert((id, false));
+                    record.entries.entry(slot).or_insert((id, false));
                 }
             }
             Step::ClearLeftovers => self.volumes[slot].leftovers = false,
@@ -204,13 +210,13 @@ impl World {
                 self.volumes[slot].directory = false;
                 if parts >= 2 {
                     self.volumes[slot].crashes = 0;
-                    self.volumes[slot].set_aside |= *reason == QuarantineReason::Corrupt;
+                    self.volumes[slot].quarantined |= *reason == QuarantineReason::Corrupt;
                 }
             }
             Step::TakeRejoinLock => {
                 let taken_in = self.through_others(slot, &Change::Lock(slot));
                 if let Some(supervisor) = self.supervisors[slot].as_mut().filter(|_| taken_in.is_some()) {
-                    (supervisor.lock_in, supervisor.gives_back) = (taken_in, false);
+                    (supervisor.lock_in, supervisor.release_pending) = (taken_in, false);
                 }
             }
             Step::ReleaseRejoinLock => {
@@ -240,11 +246,11 @@ impl World {
         self.volumes[slot].id = Some(format!("volume-{id}"));
     }
 
-    /// Whom it asks.
+    /// The peers that a member queries.
     fn others(&self, me: Slot) -> Vec<Slot> {
         let known = self.known(me).unwrap_or_default();
         (0..self.size)
-            .filter(|peer| *peer != me && (*peer < known || self.record_readable && self.going[*peer]))
+            .filter(|peer| *peer != me && (*peer < known || self.record_readable && self.terminating[*peer]))
             .collect()
     }
 
@@ -271,18 +277,18 @@ impl World {
         }
         let bad = self.bad_removal(slot, id);
         self.through_others(slot, &Change::Remove(id));
-        self.judge_removal(bad, id, is_late);
+        self.check_removal(bad, id, is_late);
     }
 
-    /// What was decided on the present state must be right by itself; what comes late, etcd may refuse.
-    pub(crate) fn judge_removal(&mut self, bad: Option<String>, id: u64, is_late: bool) {
+    /// A fresh decision must be safe. A delayed one only counts if etcd accepted it.
+    pub(crate) fn check_removal(&mut self, bad: Option<String>, id: u64, is_late: bool) {
         let removed = self.configuration().is_some_and(|(_, applied)| applied.removed.contains(&id));
         if !is_late || removed {
             self.violations.extend(bad);
         }
     }
 
-    /// Enough voters that have their data must be left.
+    /// Describes the violation if the removal would leave too few voters with data.
     pub(crate) fn bad_removal(&self, slot: Slot, id: u64) -> Option<String> {
         let (cluster, applied) = self.configuration()?;
         if !applied.members.contains_key(&id) {
@@ -305,22 +311,27 @@ impl World {
 
     fn rewrite_record(&mut self, slot: Slot) {
         let token = self.fresh();
-        let lines = (0..self.desired)
-            .map(|line| (line, (if line == slot { self.volumes[slot].id.clone() } else { None }, true)))
+        let entries = (0..self.desired)
+            .map(|entry| (entry, (if entry == slot { self.volumes[slot].id.clone() } else { None }, true)))
             .collect();
-        self.record.get_or_insert(world::Record { token, initial_members: self.desired, lines, abandoned: None });
+        self.record.get_or_insert(world::Record {
+            token,
+            initial_members: self.desired,
+            entries,
+            abandoned: None,
+        });
     }
 
     fn start_new(&mut self, slot: Slot, parts: usize) {
         let read = self.supervisors[slot].as_ref().and_then(|supervisor| supervisor.read);
         let Some((token, count)) = read else { return };
-        let id = Self::founder_id(token, slot);
+        let id = Self::initial_member_id(token, slot);
         if parts == 1 {
             // Killed before the write-ahead log exists.
             self.volumes[slot].leftovers = true;
             return;
         }
-        if self.took_part.contains(&(slot, id)) {
+        if self.participated.contains(&(slot, id)) {
             self.violations.push(format!("{} starts `new` after it took part and lost its log", name(slot)));
         }
         let bootstrapped = (0..self.size).any(|peer| {
@@ -333,28 +344,33 @@ impl World {
         });
         if bootstrapped {
             self.volumes[slot].leftovers = true;
-            self.child_ended(slot);
+            self.child_exited(slot);
             return;
         }
         if let Some(other) = self.etcds.data.iter().flatten().find(|data| data.cluster != token) {
-            self.violations.push(format!("{} founds {token} beside {}", name(slot), other.cluster));
+            self.violations.push(format!(
+                "{} bootstraps {token} while cluster {} exists",
+                name(slot),
+                other.cluster
+            ));
         }
         let initial_members: Vec<(u64, Slot)> =
-            (0..count).map(|founder| (Self::founder_id(token, founder), founder)).collect();
-        self.etcds.data[slot] = Some(etcd::Data::founding(token, id, &initial_members));
+            (0..count).map(|initial| (Self::initial_member_id(token, initial), initial)).collect();
+        self.etcds.data[slot] = Some(etcd::Data::bootstrapping(token, id, &initial_members));
         self.etcds.processes[slot] = Some(Process::default());
-        self.took_part.insert((slot, id));
+        self.participated.insert((slot, id));
     }
 
-    pub(crate) fn start_existing(&mut self, slot: Slot) {
+    fn start_existing(&mut self, slot: Slot) {
         if self.etcds.data[slot].as_ref().is_some_and(|data| data.corrupt) {
-            self.child_ended(slot);
+            self.child_exited(slot);
         } else {
             self.etcds.processes[slot] = Some(Process::default());
         }
     }
 
-    /// etcd takes the list of any one peer and refuses unless it fits; the id is found by peer URL.
+    /// etcd fetches the member list from one peer and exits unless it matches. It finds its ID by
+    /// peer URL.
     fn start_joining(&mut self, slot: Slot, members: &[(String, String)], parts: usize) {
         self.volumes[slot].identity = None;
         if parts == 1 {
@@ -376,28 +392,29 @@ impl World {
         if let Some((cluster, id)) = fitting {
             self.etcds.data[slot] = Some(etcd::Data::joining(cluster, id));
             self.etcds.processes[slot] = Some(Process::default());
-            self.took_part.insert((slot, id));
+            self.participated.insert((slot, id));
         } else {
             self.volumes[slot].leftovers = true;
-            self.child_ended(slot);
+            self.child_exited(slot);
         }
     }
 
-    /// The child publishes itself; then identity, record and lock are brought in order; the leader's neighbour promotes.
-    pub(crate) fn beside_child(&mut self, slot: Slot, parts: usize) {
+    /// Runs one step while etcd is running: publish the member, update identity, record and lock,
+    /// and on the leader, manage the other members.
+    pub(crate) fn step_running(&mut self, slot: Slot, parts: usize) {
         let late = self.supervisors[slot].as_mut().and_then(|supervisor| supervisor.late.take());
         let Some((id, cluster)) = self.etcds.data[slot].as_ref().map(|data| (data.id, data.cluster)) else {
             return;
         };
-        let told_removed = (0..self.size).any(|peer| {
+        let knows_removed = (0..self.size).any(|peer| {
             self.etcds.reach(slot, peer)
                 && self.etcds.runs(peer)
                 && self.etcds.data[peer]
                     .as_ref()
                     .is_some_and(|data| data.cluster == cluster && data.applied().removed.contains(&id))
         });
-        if told_removed {
-            self.child_ended(slot);
+        if knows_removed {
+            self.child_exited(slot);
             return;
         }
         let Some(leader) = self.etcds.leader(slot) else { return };
@@ -410,11 +427,11 @@ impl World {
             self.volumes[slot].identity = Some((cluster, id));
         } else if !mine.learner && parts > 0 {
             self.volumes[slot].crashes = 0;
-            self.volumes[slot].set_aside = false;
-            let line = (volume_id, true);
+            self.volumes[slot].quarantined = false;
+            let entry = (volume_id, true);
             match (&mut self.record, self.record_readable) {
-                (Some(record), true) if record.lines.get(&slot) != Some(&line) => {
-                    record.lines.insert(slot, line);
+                (Some(record), true) if record.entries.get(&slot) != Some(&entry) => {
+                    record.entries.insert(slot, entry);
                     return;
                 }
                 (None, true) => {
@@ -423,22 +440,23 @@ impl World {
                 }
                 _ => {}
             }
-            let to_return = |supervisor: &Supervisor| supervisor.lock_in.is_some() || supervisor.gives_back;
+            let to_return =
+                |supervisor: &Supervisor| supervisor.lock_in.is_some() || supervisor.release_pending;
             if self.supervisors[slot].as_ref().is_some_and(to_return) {
                 let answered = self.etcds.propose(slot, Change::Unlock(slot), u8::MAX);
                 if let Some(supervisor) = self.supervisors[slot].as_mut() {
-                    (supervisor.lock_in, supervisor.gives_back) = (None, !answered);
+                    (supervisor.lock_in, supervisor.release_pending) = (None, !answered);
                 }
             }
             if leader == slot {
                 self.remove_surplus(slot, late);
             }
-            self.care(slot, leader == slot);
+            self.manage_learners(slot, leader == slot);
         }
     }
 
-    /// What the caretaker beside the leader does for learners; it asks those that are wanted how far they are.
-    fn care(&mut self, slot: Slot, leads: bool) {
+    /// Runs the learner monitor with the progress of the desired members.
+    fn manage_learners(&mut self, slot: Slot, leads: bool) {
         let Some((cluster, applied)) = self.etcds.linearizable(slot) else { return };
         let progress = (0..self.desired)
             .filter(|peer| *peer != slot && self.etcds.reach(slot, *peer) && self.etcds.runs(*peer));
@@ -452,10 +470,14 @@ impl World {
         let view = ClusterView { me, leader, members, applied: progress, received_bytes };
         let now = self.now;
         let Some(supervisor) = self.supervisors[slot].as_mut() else { return };
-        for care in supervisor.caretaker.plan(&view, now) {
-            match care {
-                LearnerAction::Promote(learner) => self.etcds.propose(slot, Change::Promote(learner.0), u8::MAX),
-                LearnerAction::RemoveStalled(learner) => self.etcds.propose(slot, Change::Remove(learner.0), u8::MAX),
+        for action in supervisor.monitor.plan(&view, now) {
+            match action {
+                LearnerAction::Promote(learner) => {
+                    self.etcds.propose(slot, Change::Promote(learner.0), u8::MAX)
+                }
+                LearnerAction::RemoveStalled(learner) => {
+                    self.etcds.propose(slot, Change::Remove(learner.0), u8::MAX)
+                }
             };
         }
     }

@@ -1,5 +1,4 @@
-//! Members with volumes and supervisors, the record, the faults that befall them, and the invariants.
-//! Refuses to decide anything for a member: `supervisor` does, with the real planner.
+//! The simulated world: volumes, supervisors, the cluster record, faults and invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +9,7 @@ use etcd_planner::{LEARNER_STALL_TIMEOUT, LearnerMonitor, Removal, Step};
 
 use crate::etcd::{Applied, Change, Data, Etcds, Id, Slot};
 
-/// What survives on a volume beside etcd's data (which `Etcds` holds).
+/// The files on a volume, except etcd's data, which `Etcds` holds.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Volume {
     pub(crate) id: Option<String>,
@@ -18,26 +17,28 @@ pub(crate) struct Volume {
     pub(crate) leftovers: bool,
     pub(crate) identity: Option<(u64, Id)>,
     pub(crate) crashes: u32,
-    pub(crate) set_aside: bool,
-    /// How many members were wanted when that could be read last.
+    pub(crate) quarantined: bool,
+    /// The last desired member count that the supervisor could read.
     pub(crate) known: Option<usize>,
 }
 
-/// What a supervisor knows only while it lives.
+/// A supervisor's in-memory state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Supervisor {
     /// The cluster in which it took the rejoin lock.
     pub(crate) lock_in: Option<u64>,
-    /// It was to give the lock back, and got no answer: it has it no more, and tries again.
-    pub(crate) gives_back: bool,
-    /// What it decided and has not done yet, while the world went on.
+    /// Releasing the lock timed out. The supervisor treats the lock as lost and retries the
+    /// release.
+    pub(crate) release_pending: bool,
+    /// A decision that has not been executed yet.
     pub(crate) late: Option<Late>,
-    /// Token and founders of the record that it read last: it founds by these, whatever the record says by then.
+    /// The token and initial member count of the last record read. Bootstrap uses these values even
+    /// if the record has changed since.
     pub(crate) read: Option<(u64, usize)>,
-    /// Whether the lock was its own in truth when it decided last.
+    /// Whether the supervisor really held the lock at its last decision.
     pub(crate) held_lock: bool,
-    /// What it remembers of learners while its child runs.
-    pub(crate) caretaker: LearnerMonitor,
+    /// The progress of learners. It is reset when etcd exits.
+    pub(crate) monitor: LearnerMonitor,
 }
 
 #[derive(Debug, Clone)]
@@ -49,38 +50,38 @@ pub(crate) enum Late {
 #[derive(Debug, Clone)]
 pub(crate) struct Record {
     pub(crate) token: u64,
-    /// The first so many slots.
+    /// The number of initial members. They occupy the first slots.
     pub(crate) initial_members: usize,
-    pub(crate) lines: BTreeMap<Slot, (Option<String>, bool)>,
-    /// The cluster that a recovery gave up.
+    pub(crate) entries: BTreeMap<Slot, (Option<String>, bool)>,
+    /// The cluster that a recovery abandoned.
     pub(crate) abandoned: Option<u64>,
 }
 
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "facts that do not depend on each other")]
 pub(crate) struct World {
-    /// How many members there can be.
+    /// The maximum number of members.
     pub(crate) size: usize,
-    /// How many there should be: the first so many slots.
+    /// The desired number of members. They occupy the first slots.
     pub(crate) desired: usize,
-    /// Whether none is wanted for a while, and the same ones again after it.
+    /// Whether the cluster is temporarily scaled to zero.
     pub(crate) paused: bool,
-    /// Whose Pods are being deleted.
-    pub(crate) going: Vec<bool>,
+    /// Whether each member's Pod is terminating.
+    pub(crate) terminating: Vec<bool>,
     pub(crate) etcds: Etcds,
     pub(crate) volumes: Vec<Volume>,
     pub(crate) supervisors: Vec<Option<Supervisor>>,
     pub(crate) record: Option<Record>,
-    /// The record and the wanted number, which are in the management cluster.
+    /// Whether the management API is reachable. It holds the record and the desired member count.
     pub(crate) record_readable: bool,
-    /// Whether the claim of a Pod that nobody wants outlives it, as the chart has it, or somebody deletes it.
+    /// Whether surplus members keep their volumes, as in the chart, or an operator deletes them.
     pub(crate) claims_kept: bool,
     pub(crate) now: Duration,
-    /// Whether long enough passed since each last crash.
-    pub(crate) patience_over: bool,
-    /// Members whose volume once took part as this founder; it must never be founded with again after a loss.
-    pub(crate) took_part: BTreeSet<(Slot, Id)>,
-    /// What was on the volume that a member lost last.
+    /// Whether the retry interval has passed since each member's last crash.
+    pub(crate) retry_due: bool,
+    /// Member IDs that have participated. They must never bootstrap again after losing their data.
+    pub(crate) participated: BTreeSet<(Slot, Id)>,
+    /// The last volume that each member lost.
     pub(crate) lost: Vec<Option<(Volume, Option<Data>)>>,
     pub(crate) acknowledged: Vec<u64>,
     pub(crate) violations: Vec<String>,
@@ -90,41 +91,41 @@ pub(crate) struct World {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Event {
-    /// The supervisor acts once, or its child does.
+    /// The supervisor or its etcd runs one step.
     Step(Slot),
-    /// As Step, but the supervisor dies after so many parts of the act.
+    /// Like `Step`, but the supervisor crashes after this many parts of the step.
     HalfStep(Slot, usize),
-    /// As Step, but what it asks of etcd reaches only some members, and no answer comes.
-    Unheard(Slot, u8),
-    /// The supervisor decides, and acts on that at its next step, whatever happened meanwhile.
-    Look(Slot),
+    /// Like `Step`, but requests to etcd reach only some members and time out.
+    TimedOut(Slot, u8),
+    /// The supervisor plans now and executes the plan at its next step.
+    PlanAhead(Slot),
     CrashSupervisor(Slot),
     CrashChild(Slot),
     LoseVolume(Slot),
-    /// The volume that was lost last is there again, in place of the present one.
+    /// The last lost volume returns and replaces the current one.
     ReturnVolume(Slot),
     DeleteDirectory(Slot),
-    /// What is in the data directory, which itself stays.
+    /// Deletes the content of the data directory, but not the directory.
     DeleteContents(Slot),
     Corrupt(Slot),
-    RemoveByHand(Slot),
+    RemoveManually(Slot),
     Partition([u8; 5]),
     Heal,
     Elect(Slot),
     Write(Slot, u8),
     LockExpires,
-    /// The same while its holder lives: it was not heard in time.
+    /// The lock expires although its holder is alive, because a renewal was late.
     LockIsLost,
     FiveMinutes,
     RecordReadable(bool),
     LoseRecord,
-    Patience(bool),
-    /// So many members are wanted from now on.
+    RetryDue(bool),
+    /// Sets the desired member count.
     Scale(usize),
-    /// None is wanted until there is another size.
+    /// Scales to zero until the next `Scale`.
     Pause,
     ClaimsKept(bool),
-    /// A Pod that is being deleted is killed, whatever it holds.
+    /// The grace period of a terminating Pod expires, and the Pod is killed.
     GraceEnds(Slot),
 }
 
@@ -133,13 +134,13 @@ impl World {
         Self::scalable(size, size)
     }
 
-    /// Members of whom not all are wanted at first.
+    /// Creates a world with `size` slots, of which `desired` are in use at first.
     pub(crate) fn scalable(size: usize, desired: usize) -> Self {
         Self {
             size,
             desired,
             paused: false,
-            going: vec![false; size],
+            terminating: vec![false; size],
             lost: vec![None; size],
             etcds: Etcds::new(size),
             volumes: vec![Volume::default(); size],
@@ -148,8 +149,8 @@ impl World {
             record_readable: true,
             claims_kept: true,
             now: Duration::ZERO,
-            patience_over: false,
-            took_part: BTreeSet::new(),
+            retry_due: false,
+            participated: BTreeSet::new(),
             acknowledged: Vec::new(),
             violations: Vec::new(),
             last_steps: Vec::new(),
@@ -162,28 +163,28 @@ impl World {
         self.next
     }
 
-    /// Ids follow from list and token.
-    pub(crate) fn founder_id(token: u64, slot: Slot) -> Id {
+    /// Like etcd, derives the ID from the member and the token.
+    pub(crate) fn initial_member_id(token: u64, slot: Slot) -> Id {
         token * 100 + slot as u64 + 1
     }
 
-    pub(crate) fn happen(&mut self, event: Event, majority_stays: bool) {
+    pub(crate) fn apply(&mut self, event: Event, majority_stays: bool) {
         match event {
             Event::Step(slot) => self.step(slot % self.size, usize::MAX, majority_stays),
             Event::HalfStep(slot, parts) => {
                 self.step(slot % self.size, parts, majority_stays);
                 self.end(slot % self.size, majority_stays, Self::crash_supervisor);
             }
-            Event::Unheard(slot, reached) => {
-                self.etcds.unheard = Some(reached);
+            Event::TimedOut(slot, reached) => {
+                self.etcds.timed_out = Some(reached);
                 self.step(slot % self.size, usize::MAX, majority_stays);
-                self.etcds.unheard = None;
+                self.etcds.timed_out = None;
             }
-            Event::Look(slot) => self.look(slot % self.size),
+            Event::PlanAhead(slot) => self.plan_ahead(slot % self.size),
             Event::CrashSupervisor(slot) => {
                 self.end(slot % self.size, majority_stays, Self::crash_supervisor);
             }
-            Event::CrashChild(slot) => self.end(slot % self.size, majority_stays, Self::child_ended),
+            Event::CrashChild(slot) => self.end(slot % self.size, majority_stays, Self::child_exited),
             Event::LoseVolume(slot) => self.hit(slot % self.size, majority_stays, Self::lose_volume),
             Event::ReturnVolume(slot) => self.hit(slot % self.size, majority_stays, Self::return_volume),
             Event::DeleteDirectory(slot) => {
@@ -193,10 +194,10 @@ impl World {
             Event::Corrupt(slot) => self.hit(slot % self.size, majority_stays, |world, slot| {
                 if let Some(data) = world.etcds.data[slot].as_mut() {
                     data.corrupt = true;
-                    world.child_ended(slot);
+                    world.child_exited(slot);
                 }
             }),
-            Event::RemoveByHand(slot) => self.remove_by_hand(slot % self.size, majority_stays),
+            Event::RemoveManually(slot) => self.remove_manually(slot % self.size, majority_stays),
             Event::Partition(groups) => {
                 self.etcds.partition = groups[..self.size].iter().map(|group| group % 3).collect();
             }
@@ -208,13 +209,13 @@ impl World {
             Event::FiveMinutes => self.now += LEARNER_STALL_TIMEOUT,
             Event::RecordReadable(readable) => self.record_readable = readable,
             Event::LoseRecord => self.lose_record(majority_stays),
-            Event::Patience(over) => self.patience_over = over,
+            Event::RetryDue(over) => self.retry_due = over,
             Event::Scale(desired) => self.lose(desired.min(self.size), majority_stays, Self::scale),
             Event::Pause => self.pause(),
             Event::ClaimsKept(kept) => self.claims_kept = kept,
             Event::GraceEnds(slot) => self.lose(slot % self.size, majority_stays, |world, slot| {
-                if world.going[slot] {
-                    world.pod_ended(slot);
+                if world.terminating[slot] {
+                    world.delete_pod(slot);
                 }
             }),
         }
@@ -232,21 +233,21 @@ impl World {
         acknowledged
     }
 
-    /// Nobody starts again what is being deleted.
+    /// Applies a crash. A terminating Pod is not restarted.
     fn end(&mut self, slot: Slot, majority_stays: bool, end: impl Fn(&mut Self, Slot)) {
-        if self.going[slot] {
-            self.lose(slot, majority_stays, Self::pod_ended);
+        if self.terminating[slot] {
+            self.lose(slot, majority_stays, Self::delete_pod);
         } else {
             end(self, slot);
         }
     }
 
-    /// The same for what befalls a volume: a Pod that is being deleted does not outlive its child either.
+    /// Applies a volume fault. A terminating Pod is gone once its etcd has exited.
     fn hit(&mut self, slot: Slot, majority_stays: bool, fault: impl Fn(&mut Self, Slot)) {
         self.lose(slot, majority_stays, |world, slot| {
             fault(world, slot);
-            if world.going[slot] && !world.etcds.runs(slot) {
-                world.pod_ended(slot);
+            if world.terminating[slot] && !world.etcds.runs(slot) {
+                world.delete_pod(slot);
             }
         });
     }
@@ -256,16 +257,17 @@ impl World {
         self.etcds.kill(slot);
     }
 
-    /// The child ended unasked; a supervisor that is there writes it down, or ends with it after too many.
-    pub(crate) fn child_ended(&mut self, slot: Slot) {
+    /// etcd crashed. A running supervisor counts the crash.
+    pub(crate) fn child_exited(&mut self, slot: Slot) {
         self.etcds.kill(slot);
         if let Some(supervisor) = self.supervisors[slot].as_mut() {
             self.volumes[slot].crashes += 1;
-            (supervisor.late, supervisor.caretaker) = (None, LearnerMonitor::default());
+            (supervisor.late, supervisor.monitor) = (None, LearnerMonitor::default());
         }
     }
 
-    /// Whatever costs a member its data.
+    /// Applies a fault that may destroy data. With `majority_stays`, skips it if it destroys a
+    /// majority.
     pub(crate) fn lose(&mut self, slot: Slot, majority_stays: bool, loss: impl Fn(&mut Self, Slot)) {
         let mut after = self.clone();
         loss(&mut after, slot);
@@ -282,10 +284,11 @@ impl World {
         }
     }
 
-    /// Not one of a cluster that was founded before the present one, when nobody could know of it: that is a foreign volume.
+    /// Ignores a volume of an earlier cluster that no member can know about. That is a foreign
+    /// volume.
     fn return_volume(&mut self, slot: Slot) {
         let token = self.record.as_ref().map(|record| record.token);
-        let decided = self.founding_is_decided();
+        let decided = self.bootstrap_is_planned();
         let here: BTreeSet<u64> = self.etcds.data.iter().flatten().map(|data| data.cluster).collect();
         let is_known = |(_, data): &mut (Volume, Option<Data>)| {
             let cluster = data.as_ref().map(|data| data.cluster);
@@ -301,38 +304,39 @@ impl World {
         }
     }
 
-    /// While the child runs: it goes on with deleted files until something ends it, so it is ended here.
+    /// Also stops etcd, which would otherwise keep running on the deleted files.
     fn delete_directory(&mut self, slot: Slot) {
         if self.volumes[slot].directory {
-            self.child_ended(slot);
+            self.child_exited(slot);
             self.volumes[slot].directory = false;
             self.volumes[slot].leftovers = false;
             self.etcds.data[slot] = None;
         }
     }
 
-    /// Only once the record says that the member served: before, it looks like one that never started (see README.md).
+    /// Applies only after the record says that the member has served. Before that, this fault is a
+    /// known gap (see README.md).
     fn delete_contents(&mut self, slot: Slot) {
         let recorded = self
             .record
             .as_ref()
-            .and_then(|record| record.lines.get(&slot))
+            .and_then(|record| record.entries.get(&slot))
             .is_some_and(|(_, started)| *started);
         if recorded {
-            self.child_ended(slot);
+            self.child_exited(slot);
             self.volumes[slot].leftovers = false;
             self.etcds.data[slot] = None;
         }
     }
 
-    /// The newest committed configuration of the only cluster of which anybody has data.
+    /// The latest committed membership of the only cluster that still has data.
     pub(crate) fn configuration(&self) -> Option<(u64, Applied)> {
         let alive = |cluster: &u64| self.etcds.data.iter().flatten().any(|data| data.cluster == *cluster);
         let (cluster, entries) = self.etcds.committed.iter().find(|(cluster, _)| alive(cluster))?;
         Some((*cluster, crate::etcd::applied(entries)))
     }
 
-    /// Whether no more than a minority lost what it had, so that the others must be able to heal everything.
+    /// Whether at most a minority has lost its data, so that the cluster must be able to recover.
     pub(crate) fn majority_is_intact(&self) -> bool {
         let initial_members = self.record.as_ref().map_or(self.desired, |record| record.initial_members);
         let impaired = (0..initial_members).filter(|slot| !self.is_intact(*slot)).count();
@@ -341,14 +345,14 @@ impl World {
         };
         let able = |(id, member): &(&Id, &crate::etcd::Listed)| {
             self.has_pod(member.slot)
-                && (self.holds(member.slot, cluster, **id) || self.can_still_found(member.slot, **id))
+                && (self.holds(member.slot, cluster, **id) || self.can_still_bootstrap(member.slot, **id))
         };
         applied.voters().filter(able).count() >= quorum(applied.voters().count())
     }
 
     /// Whether a Pod can run the member. A terminating Pod can until its etcd exits.
     fn has_pod(&self, slot: Slot) -> bool {
-        slot < self.desired || self.going[slot] && self.etcds.runs(slot)
+        slot < self.desired || self.terminating[slot] && self.etcds.runs(slot)
     }
 
     fn holds(&self, slot: Slot, cluster: u64, id: Id) -> bool {
@@ -357,19 +361,20 @@ impl World {
         })
     }
 
-    fn can_still_found(&self, slot: Slot, id: Id) -> bool {
+    fn can_still_bootstrap(&self, slot: Slot, id: Id) -> bool {
         let volume = &self.volumes[slot];
-        let untouched = slot < self.desired && !self.took_part.contains(&(slot, id));
-        // A record that was lost and written anew has other founders and another token: nobody founds by it any more.
-        let is_founder =
-            |record: &Record| slot < record.initial_members && id == Self::founder_id(record.token, slot);
-        let line_fits = self.record.as_ref().filter(|record| is_founder(record)).is_some_and(|record| {
-            match record.lines.get(&slot) {
+        let untouched = slot < self.desired && !self.participated.contains(&(slot, id));
+        // A re-created record has a new token, so an unstarted member can no longer bootstrap.
+        let is_initial_member = |record: &Record| {
+            slot < record.initial_members && id == Self::initial_member_id(record.token, slot)
+        };
+        let entry_fits = self.record.as_ref().filter(|record| is_initial_member(record)).is_some_and(
+            |record| match record.entries.get(&slot) {
                 None => true,
-                Some((line, started)) => *line == volume.id && volume.directory && !started,
-            }
-        });
-        untouched && line_fits
+                Some((entry, started)) => *entry == volume.id && volume.directory && !started,
+            },
+        );
+        untouched && entry_fits
     }
 
     fn is_intact(&self, slot: Slot) -> bool {
@@ -386,10 +391,10 @@ impl World {
         let Some(record) = &self.record else { return true };
         data_is_good
             || (self.etcds.data[slot].is_none()
-                && self.can_still_found(slot, Self::founder_id(record.token, slot)))
+                && self.can_still_bootstrap(slot, Self::initial_member_id(record.token, slot)))
     }
 
-    fn remove_by_hand(&mut self, slot: Slot, majority_stays: bool) {
+    fn remove_manually(&mut self, slot: Slot, majority_stays: bool) {
         let mut after = self.clone();
         let Some((_, applied)) = after.configuration() else { return };
         let Some(id) = applied.members.iter().find(|(_, member)| member.slot == slot).map(|(id, _)| *id)
@@ -399,22 +404,22 @@ impl World {
         let done = (0..self.size)
             .filter(|through| *through != slot)
             .any(|through| after.etcds.propose(through, Change::Remove(id), u8::MAX));
-        // An operator's removal that is left half-done may break the quorum later; that is not the planner's to mend.
+        // The planner is not expected to repair a manual removal that is left half done.
         if done && (!majority_stays || after.majority_is_intact()) {
             *self = after;
         }
     }
 
-    /// The lease of a holder that is gone runs out, or of one that was not heard. It knows then that it has lost it: it counts
-    /// from before it asked, etcd from after.
-    pub(crate) fn lock_expires(&mut self, though_it_lives: bool) {
+    /// Expires the lock's lease. A live holder knows that it lost the lock, because its timer
+    /// starts before etcd's does.
+    pub(crate) fn lock_expires(&mut self, despite_live_holder: bool) {
         for slot in 0..self.size {
             let Some((cluster, applied)) = self.etcds.linearizable(slot) else { continue };
             let Some(holder) = applied.lock else { return };
             let kept = self.supervisors[holder]
                 .as_ref()
                 .is_some_and(|supervisor| supervisor.lock_in == Some(cluster));
-            if !kept || though_it_lives {
+            if !kept || despite_live_holder {
                 if let Some(supervisor) = self.supervisors[holder].as_mut() {
                     supervisor.lock_in = None;
                 }
@@ -424,44 +429,42 @@ impl World {
         }
     }
 
-    /// With a promise of progress only once all have started: a record lost while founding can only be waited for.
+    /// Recovery is only guaranteed once all members have started. If the record is lost during
+    /// bootstrap, the members can only wait.
     fn lose_record(&mut self, majority_stays: bool) {
         let all_started = self.record.as_ref().is_some_and(|record| {
-            (0..self.desired).all(|slot| record.lines.get(&slot).is_some_and(|(_, started)| *started))
+            (0..self.desired).all(|slot| record.entries.get(&slot).is_some_and(|(_, started)| *started))
         });
-        let somebody_has_data = self.etcds.data.iter().any(Option::is_some);
-        // Members with data that are not wanted any more are known by the record alone, and so are volumes that come back to them.
+        let any_data = self.etcds.data.iter().any(Option::is_some);
+        // Only the record shows that surplus members, or their lost volumes, have data.
         let others_have_data = self.etcds.data[self.desired..].iter().any(Option::is_some)
             || self.lost[self.desired..].iter().any(Option::is_some);
-        if !others_have_data
-            && !self.founding_is_decided()
-            && (!majority_stays && somebody_has_data || all_started)
-        {
+        if !others_have_data && !self.bootstrap_is_planned() && (!majority_stays && any_data || all_started) {
             self.record = None;
         }
     }
 
-    /// Somebody found no record, and all members empty, and is about to make one: what comes back from now on, or is deleted, it does
-    /// not see (see README.md).
-    fn founding_is_decided(&self) -> bool {
-        let founds =
+    /// Whether a supervisor has decided to create the record but has not done so yet. It would miss
+    /// any change in this window, which is a known gap (see README.md).
+    fn bootstrap_is_planned(&self) -> bool {
+        let bootstraps =
             |supervisor: &Supervisor| matches!(supervisor.late, Some(Late::OwnStep(Step::CreateRecord)));
-        self.supervisors.iter().flatten().any(founds)
+        self.supervisors.iter().flatten().any(bootstraps)
     }
 
-    /// All members are voters that ran, and a write succeeds.
-    pub(crate) fn is_whole(&mut self) -> bool {
+    /// Whether exactly the desired members are started voters and a write succeeds.
+    pub(crate) fn is_healthy(&mut self) -> bool {
         let Some((cluster, applied)) = self.configuration() else { return false };
-        let whole = (0..self.desired).all(|slot| {
+        let healthy = (0..self.desired).all(|slot| {
             self.etcds.runs(slot)
                 && applied.members.iter().any(|(id, member)| {
                     member.slot == slot && !member.learner && member.started && self.holds(slot, cluster, *id)
                 })
         });
-        whole && applied.members.len() == self.desired && self.write(0, u8::MAX)
+        healthy && applied.members.len() == self.desired && self.write(0, u8::MAX)
     }
 
-    /// Every acknowledged write is among what was committed, in every cluster that ever committed one.
+    /// Returns the acknowledged writes that no cluster has committed.
     pub(crate) fn missing_writes(&self) -> Vec<u64> {
         let kept: BTreeSet<u64> = self
             .etcds

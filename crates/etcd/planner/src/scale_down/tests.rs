@@ -7,7 +7,13 @@ use proptest::prelude::*;
 use super::*;
 
 fn member(ordinal: u64, terminating: bool, runs: bool) -> SurplusMember {
-    SurplusMember { id: MemberId(ordinal), name: format!("etcd-{ordinal}"), learner: false, terminating, runs }
+    SurplusMember {
+        id: MemberId(ordinal),
+        name: format!("etcd-{ordinal}"),
+        learner: false,
+        terminating,
+        runs,
+    }
 }
 
 fn view(surplus: Vec<SurplusMember>, voters: usize, serving: &[u64]) -> SurplusView {
@@ -28,7 +34,10 @@ fn member_stops_before_removal_unless_quorum_needs_it() {
     let alone = view(vec![member(2, true, true)], 3, &[0, 2]);
     let reason = "more serving members: removing etcd-2 would leave 1 of 2 serving";
     assert_eq!(plan_removal(&alone), Removal::Wait(reason.into()));
-    assert!(matches!(plan_removal(&view(vec![member(0, true, true)], 1, &[0])), Removal::Wait(_)), "the last");
+    assert!(
+        matches!(plan_removal(&view(vec![member(0, true, true)], 1, &[0])), Removal::Wait(_)),
+        "the last"
+    );
     assert_eq!(plan_removal(&view(Vec::new(), 1, &[0])), Removal::Done);
 }
 
@@ -127,7 +136,10 @@ impl Cluster {
     fn leader_view(&self, leader: usize) -> SurplusView {
         let id = |ordinal: usize| MemberId(ordinal as u64);
         SurplusView {
-            surplus: self.surplus().map(|(ordinal, voter)| member(ordinal as u64, true, voter.runs)).collect(),
+            surplus: self
+                .surplus()
+                .map(|(ordinal, voter)| member(ordinal as u64, true, voter.runs))
+                .collect(),
             me: id(leader),
             voters: self.members.len(),
             serving: self.serving().into_iter().map(id).collect(),
@@ -174,7 +186,8 @@ impl Cluster {
 #[test]
 fn scale_down_completes_for_every_size_and_leader() {
     for size in 3..=7 {
-        for (desired, leader) in (1..size).flat_map(|desired| (0..size).map(move |leader| (desired, leader))) {
+        for (desired, leader) in (1..size).flat_map(|desired| (0..size).map(move |leader| (desired, leader)))
+        {
             for oldest in 0..size {
                 Cluster::new(size, desired, leader, oldest).assert_completes();
             }
@@ -183,7 +196,7 @@ fn scale_down_completes_for_every_size_and_leader() {
 }
 
 proptest! {
-    #![proptest_config(crate::generated::histories(256))]
+    #![proptest_config(crate::proptest_config::config(256))]
 
     #[test]
     fn scale_down_keeps_quorum_and_completes_despite_faults(

@@ -1,8 +1,8 @@
-//! Single decisions that the simulation cannot tell apart, because every choice would heal in the end.
-//! Histories are tested in `tests/simulation`.
+//! Tests decisions that `tests/simulation` cannot distinguish, because the cluster would recover
+//! after any of the choices.
 
 use super::*;
-use crate::observation::{Crashes, Identity, ListedMember, LiveView, PeerView, Volume, DesiredMember};
+use crate::observation::{Crashes, DesiredMember, Identity, ListedMember, LiveView, PeerView, Volume};
 
 fn desired(name: &str) -> DesiredMember {
     DesiredMember {
@@ -12,8 +12,8 @@ fn desired(name: &str) -> DesiredMember {
     }
 }
 
-/// etcd-0 of three, running since long, with everything in order.
-fn settled() -> Observation {
+/// A healthy etcd-0 in a cluster of three.
+fn healthy() -> Observation {
     Observation {
         me: "etcd-0".into(),
         desired: ["etcd-0", "etcd-1", "etcd-2"].map(desired).into(),
@@ -67,23 +67,23 @@ fn waiting_for(step: &Step) -> &str {
 }
 
 #[test]
-fn data_starts_without_asking_and_without_a_record() {
-    assert_eq!(next_step(&settled()), Step::StartExisting);
-    let mut unreadable = Observation { record: Record::Unreadable("gone".into()), ..settled() };
+fn member_with_data_starts_without_peers_or_a_record() {
+    assert_eq!(next_step(&healthy()), Step::StartExisting);
+    let mut unreadable = Observation { record: Record::Unreadable("gone".into()), ..healthy() };
     unreadable.volume.identity = None;
-    assert_eq!(next_step(&unreadable), Step::StartExisting, "no answer could tell whose data it is");
-    assert_eq!(next_step(&Observation { record: Record::Absent, ..settled() }), Step::RewriteRecord);
-    let mut anonymous = settled();
+    assert_eq!(next_step(&unreadable), Step::StartExisting, "peers could not identify the data");
+    assert_eq!(next_step(&Observation { record: Record::Absent, ..healthy() }), Step::RewriteRecord);
+    let mut anonymous = healthy();
     anonymous.volume.id = None;
     assert_eq!(next_step(&anonymous), Step::WriteVolumeId);
 }
 
 #[test]
-fn data_is_doubted_only_after_five_crashes_and_a_copy_that_never_voted_is_not_replaced_again() {
-    let crashed = |count, set_aside| Observation {
-        crashes: Crashes { count, since_last: Duration::ZERO, data_was_quarantined: set_aside },
+fn data_is_quarantined_after_five_crashes_unless_it_is_a_replacement_that_never_voted() {
+    let crashed = |count, quarantined| Observation {
+        crashes: Crashes { count, since_last: Duration::ZERO, data_was_quarantined: quarantined },
         live: Some(live(all())),
-        ..settled()
+        ..healthy()
     };
     assert_eq!(next_step(&Observation { live: None, ..crashed(1, false) }), Step::QueryPeers);
     assert_eq!(next_step(&crashed(1, false)), Step::StartExisting);
@@ -106,24 +106,24 @@ fn data_is_doubted_only_after_five_crashes_and_a_copy_that_never_voted_is_not_re
 
 #[test]
 fn data_of_another_cluster_or_member_is_left_alone() {
-    let mut foreign = Observation { live: Some(live(all())), ..settled() };
+    let mut foreign = Observation { live: Some(live(all())), ..healthy() };
     foreign.crashes.count = 1;
     foreign.live.as_mut().unwrap().quorum.as_mut().unwrap().cluster = ClusterId(2);
     assert_eq!(waiting_for(&next_step(&foreign)), "peers of cluster 1, whose data is on this volume");
-    let mut another = settled();
+    let mut another = healthy();
     another.volume.identity.as_mut().unwrap().name = "etcd-1".into();
     assert!(matches!(next_step(&another), Step::Fail { problem, .. } if problem.contains("etcd-1")));
     let stranger = Observation {
         me: "etcd-9".into(),
-        volume: Volume { identity: None, ..settled().volume },
-        ..settled()
+        volume: Volume { identity: None, ..healthy().volume },
+        ..healthy()
     };
     assert!(matches!(next_step(&stranger), Step::Fail { problem, .. } if problem.contains("etcd-9")));
 }
 
 #[test]
-fn a_lost_member_removes_adds_and_joins_under_the_lock() {
-    let mut lost = settled();
+fn member_without_data_rejoins_under_the_lock() {
+    let mut lost = healthy();
     (lost.volume.data, lost.volume.identity) = (Data::Empty, None);
     assert_eq!(next_step(&lost), Step::QueryPeers);
     lost.live = Some(live(all()));
@@ -131,18 +131,14 @@ fn a_lost_member_removes_adds_and_joins_under_the_lock() {
     lost.rejoin_lock = Some(ClusterId(1));
     assert_eq!(next_step(&lost), Step::RemoveSelf(MemberId(10)));
     lost.rejoin_lock = Some(ClusterId(2));
-    assert_eq!(next_step(&lost), Step::TakeRejoinLock, "a lock of another cluster is none");
+    assert_eq!(next_step(&lost), Step::TakeRejoinLock, "another cluster's lock is not valid");
     lost.rejoin_lock = Some(ClusterId(1));
     lost.live = Some(live(all()[1..].to_vec()));
     assert_eq!(next_step(&lost), Step::AddSelfAsLearner);
     let admitted =
         ListedMember { learner: true, started: false, name: String::new(), ..listed(20, "etcd-0") };
     lost.live = Some(live(vec![admitted.clone(), listed(11, "etcd-1"), listed(12, "etcd-2")]));
-    assert_eq!(
-        next_step(&lost),
-        Step::RemoveSelf(MemberId(20)),
-        "somebody else's admission, or one of a lost volume"
-    );
+    assert_eq!(next_step(&lost), Step::RemoveSelf(MemberId(20)), "the entry was not added from this volume");
     lost.volume.identity =
         Some(Identity { name: "etcd-0".into(), cluster: ClusterId(1), member: MemberId(20) });
     let urls = ["etcd-0", "etcd-1", "etcd-2"].map(|name| (name.to_owned(), format!("https://{name}:2380")));
@@ -156,8 +152,8 @@ fn a_lost_member_removes_adds_and_joins_under_the_lock() {
 }
 
 #[test]
-fn a_removal_needs_enough_members_that_ran() {
-    let mut lost = settled();
+fn removal_needs_a_majority_of_started_members() {
+    let mut lost = healthy();
     (lost.volume.data, lost.volume.identity) = (Data::Empty, None);
     lost.rejoin_lock = Some(ClusterId(1));
     let never_ran = ListedMember { started: false, ..listed(12, "etcd-2") };
@@ -166,8 +162,8 @@ fn a_removal_needs_enough_members_that_ran() {
 }
 
 #[test]
-fn one_learner_at_a_time_and_the_lock_is_given_back_meanwhile() {
-    let mut lost = settled();
+fn lock_is_released_while_another_learner_exists() {
+    let mut lost = healthy();
     (lost.volume.data, lost.volume.identity) = (Data::Empty, None);
     let learner = ListedMember { learner: true, ..listed(12, "etcd-2") };
     lost.live = Some(live(vec![listed(10, "etcd-0"), listed(11, "etcd-1"), learner]));
@@ -177,30 +173,30 @@ fn one_learner_at_a_time_and_the_lock_is_given_back_meanwhile() {
 }
 
 #[test]
-fn a_founder_that_crashed_founds_again_only_while_its_peers_know_it_as_one_that_never_ran() {
-    let mut founder = settled();
-    (founder.volume.data, founder.volume.identity) = (Data::Empty, None);
-    let Record::Present { mine: Some(mine), .. } = &mut founder.record else { panic!() };
+fn crashed_initial_member_bootstraps_again_only_if_it_never_started() {
+    let mut member = healthy();
+    (member.volume.data, member.volume.identity) = (Data::Empty, None);
+    let Record::Present { mine: Some(mine), .. } = &mut member.record else { panic!() };
     mine.started = false;
-    assert_eq!(next_step(&founder), Step::StartNew, "nobody is asked before the first start");
-    founder.crashes.count = 1;
-    assert_eq!(next_step(&founder), Step::QueryPeers);
+    assert_eq!(next_step(&member), Step::StartNew, "peers are not queried before the first start");
+    member.crashes.count = 1;
+    assert_eq!(next_step(&member), Step::QueryPeers);
     let with_me = |me: ListedMember| Observation {
         live: Some(live(vec![me, listed(11, "etcd-1"), listed(12, "etcd-2")])),
-        ..founder.clone()
+        ..member.clone()
     };
     let never_ran = ListedMember { started: false, ..listed(10, "etcd-0") };
     assert_eq!(next_step(&with_me(never_ran.clone())), Step::StartNew);
     assert_eq!(next_step(&with_me(listed(10, "etcd-0"))), Step::TakeRejoinLock);
     assert_eq!(next_step(&with_me(ListedMember { learner: true, ..never_ran })), Step::TakeRejoinLock);
-    founder.volume.data = Data::Leftovers;
-    founder.crashes.count = 0;
-    assert_eq!(next_step(&founder), Step::ClearLeftovers);
+    member.volume.data = Data::Leftovers;
+    member.crashes.count = 0;
+    assert_eq!(next_step(&member), Step::ClearLeftovers);
 }
 
 #[test]
-fn a_founder_with_another_url_than_recorded_is_refused() {
-    let mut moved = settled();
+fn initial_member_with_a_changed_peer_url_fails() {
+    let mut moved = healthy();
     moved.volume.data = Data::Empty;
     moved.desired[0].peer_url = "https://elsewhere:2380".into();
     let Record::Present { mine, .. } = &mut moved.record else { panic!() };
@@ -211,31 +207,31 @@ fn a_founder_with_another_url_than_recorded_is_refused() {
 }
 
 #[test]
-fn data_of_a_cluster_that_was_given_up_is_set_aside_without_asking_anybody() {
-    let mut seen = settled();
-    let Record::Present { cluster, abandoned, .. } = &mut seen.record else { panic!() };
+fn data_of_an_abandoned_cluster_is_quarantined_without_querying_peers() {
+    let mut view = healthy();
+    let Record::Present { cluster, abandoned, .. } = &mut view.record else { panic!() };
     *cluster = Some(ClusterId(2));
     abandoned.push(ClusterId(1));
-    assert_eq!(next_step(&seen), Step::QuarantineData(QuarantineReason::Abandoned));
-    seen.volume.identity =
+    assert_eq!(next_step(&view), Step::QuarantineData(QuarantineReason::Abandoned));
+    view.volume.identity =
         Some(Identity { name: "etcd-0".into(), cluster: ClusterId(2), member: MemberId(10) });
-    assert_eq!(next_step(&seen), Step::StartExisting, "the data of the cluster that took its place");
+    assert_eq!(next_step(&view), Step::StartExisting, "the data of the cluster that took its place");
 }
 
 #[test]
-fn data_for_which_no_record_vouches_starts_unless_another_cluster_serves() {
-    let unreadable = Observation { record: Record::Unreadable("late".into()), ..settled() };
-    let mut of_another = settled();
+fn data_not_confirmed_by_the_record_starts_unless_another_cluster_serves() {
+    let unreadable = Observation { record: Record::Unreadable("late".into()), ..healthy() };
+    let mut of_another = healthy();
     let Record::Present { cluster, .. } = &mut of_another.record else { panic!() };
     *cluster = Some(ClusterId(2));
-    for seen in [unreadable, of_another] {
-        assert_eq!(next_step(&seen), Step::QueryPeers);
-        let told = |served: Option<u64>| {
+    for view in [unreadable, of_another] {
+        assert_eq!(next_step(&view), Step::QueryPeers);
+        let step_with = |served: Option<u64>| {
             let quorum = served.map(|cluster| Quorum { cluster: ClusterId(cluster), members: all() });
-            next_step(&Observation { live: Some(LiveView { quorum, ..live(all()) }), ..seen.clone() })
+            next_step(&Observation { live: Some(LiveView { quorum, ..live(all()) }), ..view.clone() })
         };
-        assert_eq!(told(None), Step::StartExisting, "all were away, and the management API still is");
-        assert_eq!(told(Some(1)), Step::StartExisting);
-        assert!(waiting_for(&told(Some(2))).contains("cluster 1"));
+        assert_eq!(step_with(None), Step::StartExisting, "a full outage, with the management API still down");
+        assert_eq!(step_with(Some(1)), Step::StartExisting);
+        assert!(waiting_for(&step_with(Some(2))).contains("cluster 1"));
     }
 }

@@ -1,19 +1,18 @@
-//! Generated histories of updates: Pods end, start and crash, revisions change in mid-roll and break members, leadership
-//! moves, and what a supervisor decided may reach the API after another one leads.
+//! Tests single decisions, and generated rollouts in which Pods crash, revisions change or break
+//! members, leadership moves, and a former leader's eviction arrives late.
 
 use proptest::prelude::*;
 
 use super::*;
-use crate::generated::histories;
+use crate::proptest_config::config;
 use crate::quorum::quorum;
 
 const SETTLE: Duration = Duration::from_secs(10);
-/// How long an eviction may be under way.
-const LATEST: Duration = Duration::from_secs(7);
+/// Longest time from the decision to evict until the eviction arrives.
+const MAX_EVICTION_DELAY: Duration = Duration::from_secs(7);
 
-fn well(name: &str, revision: &str) -> RolloutMember {
-    let pod =
-        PodState::Present { uid: format!("{name}-{revision}"), revision: revision.into(), ready: true };
+fn healthy(name: &str, revision: &str) -> RolloutMember {
+    let pod = PodState::Present { uid: format!("{name}-{revision}"), revision: revision.into(), ready: true };
     RolloutMember { name: name.into(), pod, votes: true, serves: true }
 }
 
@@ -28,66 +27,70 @@ fn view(me: &str, members: &[RolloutMember]) -> RolloutView {
 }
 
 fn after_settling(view: &RolloutView) -> (String, Option<(String, EvictionReason)>) {
-    let mut updater = RolloutPlanner::new(SETTLE);
-    let first = updater.plan(view, Duration::ZERO);
-    assert!(first.evict.is_none_or(|victim| victim.reason == EvictionReason::OnlyMember), "{:?}", first.status);
-    let then = updater.plan(view, SETTLE);
-    (then.status.unwrap_or_default(), then.evict.map(|victim| (victim.name, victim.reason)))
+    let mut planner = RolloutPlanner::new(SETTLE);
+    let first = planner.plan(view, Duration::ZERO);
+    assert!(
+        first.evict.is_none_or(|target| target.reason == EvictionReason::OnlyMember),
+        "{:?}",
+        first.status
+    );
+    let then = planner.plan(view, SETTLE);
+    (then.status.unwrap_or_default(), then.evict.map(|target| (target.name, target.reason)))
 }
 
 #[test]
-fn the_highest_goes_first_and_the_leader_last() {
-    let members = [well("e-0", "old"), well("e-1", "old"), well("e-2", "old")];
+fn highest_ordinal_goes_first_and_the_leader_last() {
+    let members = [healthy("e-0", "old"), healthy("e-1", "old"), healthy("e-2", "old")];
     assert_eq!(after_settling(&view("e-2", &members)).1, Some(("e-1".into(), EvictionReason::OthersHealthy)));
     assert_eq!(after_settling(&view("e-1", &members)).1, Some(("e-2".into(), EvictionReason::OthersHealthy)));
-    let members = [well("e-0", "new"), well("e-1", "old"), well("e-2", "new")];
+    let members = [healthy("e-0", "new"), healthy("e-1", "old"), healthy("e-2", "new")];
     let (status, evict) = after_settling(&view("e-1", &members));
     assert_eq!(evict, Some(("e-1".into(), EvictionReason::Leader)));
-    assert!(status.starts_with("2 of 3 members at revision new; next e-1, the leader and the last"), "{status}");
-    let all = [well("e-0", "new"), well("e-1", "new"), well("e-2", "new")];
+    assert!(status.starts_with("2 of 3 members at revision new; next: e-1 (leader, last)"), "{status}");
+    let all = [healthy("e-0", "new"), healthy("e-1", "new"), healthy("e-2", "new")];
     assert_eq!(after_settling(&view("e-1", &all)), (String::new(), None));
 }
 
 #[test]
-fn a_single_member_goes_at_once() {
-    let mut updater = RolloutPlanner::new(SETTLE);
-    let update = updater.plan(&view("e-0", &[well("e-0", "old")]), Duration::ZERO);
-    assert_eq!(update.evict.map(|victim| victim.reason), Some(EvictionReason::OnlyMember));
+fn single_member_is_evicted_immediately() {
+    let mut planner = RolloutPlanner::new(SETTLE);
+    let update = planner.plan(&view("e-0", &[healthy("e-0", "old")]), Duration::ZERO);
+    assert_eq!(update.evict.map(|target| target.reason), Some(EvictionReason::OnlyMember));
 }
 
 #[test]
-fn who_does_not_serve_goes_first_but_never_with_the_quorum() {
-    let sick = |mut member: RolloutMember| {
+fn unhealthy_member_goes_first_unless_quorum_is_at_risk() {
+    let unhealthy = |mut member: RolloutMember| {
         member.serves = false;
         member
     };
-    let members = [well("e-0", "old"), sick(well("e-1", "old")), well("e-2", "old")];
+    let members = [healthy("e-0", "old"), unhealthy(healthy("e-1", "old")), healthy("e-2", "old")];
     assert_eq!(after_settling(&view("e-0", &members)).1, Some(("e-1".into(), EvictionReason::Unhealthy)));
-    let members = [well("e-0", "old"), sick(well("e-1", "new")), well("e-2", "old")];
+    let members = [healthy("e-0", "old"), unhealthy(healthy("e-1", "new")), healthy("e-2", "old")];
     let (status, evict) = after_settling(&view("e-0", &members));
     assert_eq!(evict, None);
-    assert_eq!(status, "1 of 3 members at revision new; next e-2, waits for e-1 to serve");
-    let members = [well("e-0", "old"), sick(well("e-1", "old")), sick(well("e-2", "old"))];
+    assert_eq!(status, "1 of 3 members at revision new; next: e-2, waiting for e-1 to serve");
+    let members = [healthy("e-0", "old"), unhealthy(healthy("e-1", "old")), unhealthy(healthy("e-2", "old"))];
     let (status, evict) = after_settling(&view("e-0", &members));
     assert_eq!(evict, None);
     assert!(
-        status.ends_with("waits for more members that serve: without it 1 would, and 2 of 3 are needed"),
+        status.ends_with("waiting for more serving members: quorum needs 2 of 3, but only 1 would remain"),
         "{status}"
     );
 }
 
 #[test]
-fn nobody_goes_while_another_is_away_joins_or_leaves_or_the_set_is_behind() {
-    let mut away = well("e-1", "new");
+fn waits_for_missing_pods_membership_changes_and_the_controller() {
+    let mut away = healthy("e-1", "new");
     away.pod = PodState::Terminating;
-    let members = [well("e-0", "old"), away.clone(), well("e-2", "old")];
+    let members = [healthy("e-0", "old"), away.clone(), healthy("e-2", "old")];
     let (status, evict) = after_settling(&view("e-0", &members));
-    assert_eq!((evict, status.contains("waits for e-1 to end and come back")), (None, true), "{status}");
+    assert_eq!((evict, status.contains("waiting for e-1 to restart")), (None, true), "{status}");
     away.pod = PodState::Missing;
-    let mut sick = well("e-2", "old");
-    sick.serves = false;
-    assert_eq!(after_settling(&view("e-0", &[well("e-0", "old"), away, sick])).1, None);
-    let mut joining = view("e-0", &[well("e-0", "old"), well("e-1", "old"), well("e-2", "old")]);
+    let mut unhealthy = healthy("e-2", "old");
+    unhealthy.serves = false;
+    assert_eq!(after_settling(&view("e-0", &[healthy("e-0", "old"), away, unhealthy])).1, None);
+    let mut joining = view("e-0", &[healthy("e-0", "old"), healthy("e-1", "old"), healthy("e-2", "old")]);
     joining.membership_change = Some("e-4 to leave".into());
     assert_eq!(after_settling(&joining).1, None);
     joining.revision = None;
@@ -95,24 +98,24 @@ fn nobody_goes_while_another_is_away_joins_or_leaves_or_the_set_is_behind() {
 }
 
 #[test]
-fn another_choice_begins_anew() {
-    let members = [well("e-0", "old"), well("e-1", "old"), well("e-2", "old")];
+fn settle_time_restarts_when_the_choice_changes() {
+    let members = [healthy("e-0", "old"), healthy("e-1", "old"), healthy("e-2", "old")];
     let now = view("e-0", &members);
-    let mut updater = RolloutPlanner::new(SETTLE);
-    assert_eq!(updater.plan(&now, Duration::ZERO).evict, None);
+    let mut planner = RolloutPlanner::new(SETTLE);
+    assert_eq!(planner.plan(&now, Duration::ZERO).evict, None);
     let mut blip = now.clone();
     blip.members[1].serves = false;
-    assert_eq!(updater.plan(&blip, SETTLE / 2).evict, None);
-    assert_eq!(updater.plan(&now, SETTLE).evict, None);
-    assert!(updater.plan(&now, SETTLE * 2).evict.is_some());
+    assert_eq!(planner.plan(&blip, SETTLE / 2).evict, None);
+    assert_eq!(planner.plan(&now, SETTLE).evict, None);
+    assert!(planner.plan(&now, SETTLE * 2).evict.is_some());
 }
 
-/// One member as it really is.
+/// The true state of a member.
 #[derive(Debug, Clone)]
 struct Real {
-    /// None: there is no Pod.
+    /// `None` if the Pod does not exist.
     pod: Option<RealPod>,
-    /// Until then its etcd is down, though the Pod is there.
+    /// The member's etcd is down until this time, although its Pod exists.
     down_until: Duration,
 }
 
@@ -129,13 +132,13 @@ struct World {
     now: Duration,
     members: Vec<Real>,
     revision: u32,
-    /// The highest that there ever was.
+    /// The highest revision so far.
     latest: u32,
-    /// Whether members of this revision ever serve.
+    /// Revisions whose Pods never become ready.
     broken: std::collections::BTreeSet<u32>,
     leader: usize,
-    updaters: Vec<RolloutPlanner>,
-    /// Evictions that were decided, whether the decider was the last, and what was then the quorum's reserve.
+    planners: Vec<RolloutPlanner>,
+    /// Evictions that are in flight, with the time of the decision.
     in_progress: Vec<(Duration, EvictionTarget)>,
     faults: u32,
     next_uid: u32,
@@ -145,8 +148,8 @@ struct World {
 #[derive(Debug, Clone)]
 enum Event {
     Pass(u64),
-    Look,
-    LookAndStall,
+    Plan,
+    PlanAndStall,
     Deliver,
     Lead(usize),
     Kubelet(usize),
@@ -169,7 +172,7 @@ impl World {
             latest: 0,
             broken: [].into(),
             leader: 0,
-            updaters: (0..size).map(|_| RolloutPlanner::new(SETTLE)).collect(),
+            planners: (0..size).map(|_| RolloutPlanner::new(SETTLE)).collect(),
             in_progress: Vec::new(),
             faults: 0,
             next_uid: 100,
@@ -218,7 +221,8 @@ impl World {
         }
     }
 
-    /// Somebody with a quorum behind him leads; whoever did before has to begin anew when he leads again.
+    /// Moves leadership to a serving member, if there is a quorum. The new leader's planner is
+    /// reset.
     fn lead(&mut self, member: usize) {
         let candidates = (0..self.members.len()).map(|step| (member + step) % self.members.len());
         if let Some(next) =
@@ -226,11 +230,11 @@ impl World {
             && next != self.leader
         {
             self.leader = next;
-            self.updaters[next] = RolloutPlanner::new(SETTLE);
+            self.planners[next] = RolloutPlanner::new(SETTLE);
         }
     }
 
-    fn look(&mut self) -> Option<EvictionTarget> {
+    fn plan(&mut self) -> Option<EvictionTarget> {
         if !self.serves(self.leader) {
             self.lead(self.leader);
         }
@@ -239,34 +243,34 @@ impl World {
         }
         let me = self.leader;
         let view = self.view(me);
-        let victim = self.updaters[me].plan(&view, self.now).evict?;
-        let number: usize = victim.name[2..].parse().unwrap();
+        let target = self.planners[me].plan(&view, self.now).evict?;
+        let number: usize = target.name[2..].parse().unwrap();
         let pod = self.members[number].pod.clone().unwrap();
-        assert_ne!(pod.revision, self.revision, "{victim:?} is of the latest settings: {self:#?}");
+        assert_ne!(pod.revision, self.revision, "{target:?} is up to date: {self:#?}");
         if number == me {
             let old = |real: &&Real| real.pod.as_ref().is_some_and(|pod| pod.revision != self.revision);
             assert_eq!(self.members.iter().filter(old).count(), 1, "the leader goes last: {self:#?}");
         }
         let remain = self.serving() - usize::from(self.serves(number));
-        assert!(self.members.len() == 1 || remain >= quorum(self.members.len()), "{victim:?}: {self:#?}");
-        Some(victim)
+        assert!(self.members.len() == 1 || remain >= quorum(self.members.len()), "{target:?}: {self:#?}");
+        Some(target)
     }
 
-    /// The API: a precondition on the UID, and no budget.
-    fn evict(&mut self, victim: &EvictionTarget) {
-        let number: usize = victim.name[2..].parse().unwrap();
+    /// Models the eviction API with a UID precondition and no disruption budget.
+    fn evict(&mut self, target: &EvictionTarget) {
+        let number: usize = target.name[2..].parse().unwrap();
         let away = self.away();
         let Some(pod) = self.members[number].pod.as_mut() else { return };
-        if pod.uid.to_string() != victim.uid || pod.leaving {
+        if pod.uid.to_string() != target.uid || pod.leaving {
             return;
         }
         pod.leaving = true;
         self.evictions.push((number, pod.revision));
-        assert_eq!(away, 0, "two are away: {self:#?}");
+        assert_eq!(away, 0, "two Pods are down: {self:#?}");
         assert!(self.faults > 0 || self.members.len() == 1 || self.has_quorum(), "{self:#?}");
     }
 
-    /// A Pod goes one step on its way: ends, is made anew with the latest settings, becomes ready.
+    /// Advances a Pod by one step: deleted, created at the target revision, ready.
     fn kubelet(&mut self, member: usize) {
         let real = &mut self.members[member];
         match &mut real.pod {
@@ -281,23 +285,23 @@ impl World {
         }
     }
 
-    fn happen(&mut self, event: &Event) {
+    fn apply(&mut self, event: &Event) {
         let size = self.members.len();
         match event {
             Event::Pass(seconds) => self.now += Duration::from_secs(*seconds),
-            Event::Look => {
-                if let Some(victim) = self.look() {
-                    self.evict(&victim);
+            Event::Plan => {
+                if let Some(target) = self.plan() {
+                    self.evict(&target);
                 }
             }
-            Event::LookAndStall => {
-                let decided = self.look().map(|victim| (self.now, victim));
+            Event::PlanAndStall => {
+                let decided = self.plan().map(|target| (self.now, target));
                 self.in_progress.extend(decided);
             }
             Event::Deliver => {
-                for (at, victim) in std::mem::take(&mut self.in_progress) {
-                    if self.now.saturating_sub(at) <= LATEST {
-                        self.evict(&victim);
+                for (at, target) in std::mem::take(&mut self.in_progress) {
+                    if self.now.saturating_sub(at) <= MAX_EVICTION_DELAY {
+                        self.evict(&target);
                     }
                 }
             }
@@ -318,11 +322,11 @@ impl World {
         }
     }
 
-    fn calm_down(&mut self) {
+    fn run_without_faults(&mut self) {
         for _ in 0..200 {
             self.now += Duration::from_secs(2);
             (0..self.members.len()).for_each(|member| self.kubelet(member));
-            self.happen(&Event::Look);
+            self.apply(&Event::Plan);
         }
     }
 
@@ -336,8 +340,8 @@ impl World {
 fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         6 => (0_u64..8).prop_map(Event::Pass),
-        6 => Just(Event::Look),
-        2 => Just(Event::LookAndStall),
+        6 => Just(Event::Plan),
+        2 => Just(Event::PlanAndStall),
         2 => Just(Event::Deliver),
         2 => (0_usize..5).prop_map(Event::Lead),
         6 => (0_usize..5).prop_map(Event::Kubelet),
@@ -347,11 +351,11 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// What matters each second when leadership moves while an eviction is under way.
+/// Events that make leadership move while an eviction is in flight.
 fn race() -> impl Strategy<Value = Event> {
     prop_oneof![
-        6 => Just(Event::Look),
-        3 => Just(Event::LookAndStall),
+        6 => Just(Event::Plan),
+        3 => Just(Event::PlanAndStall),
         1 => Just(Event::Deliver),
         1 => (0_usize..3).prop_map(Event::Lead),
     ]
@@ -362,44 +366,44 @@ fn size() -> impl Strategy<Value = usize> {
 }
 
 proptest! {
-    #![proptest_config(histories(400))]
+    #![proptest_config(config(400))]
 
     #[test]
-    fn one_at_a_time_and_never_the_quorum_whatever_happens(
+    fn evicts_one_pod_at_a_time_and_never_breaks_quorum(
         size in size(),
         events in proptest::collection::vec(event(), 0..150),
     ) {
         let mut world = World::new(size);
         for event in &events {
-            world.happen(event);
+            world.apply(event);
         }
-        // The settings are corrected; what is under way is over.
+        // The spec is fixed, and no eviction is in flight.
         world.in_progress.clear();
         world.now += Duration::from_secs(60);
-        world.happen(&Event::Revise { broken: false });
-        // A single member that cannot start leads nobody: its Pod waits for a hand.
+        world.apply(&Event::Revise { broken: false });
+        // A single member that cannot start is not a leader. Its Pod must be deleted manually.
         prop_assume!(size > 1 || world.members[0].pod.as_ref().is_none_or(|pod| !world.broken.contains(&pod.revision)));
-        world.calm_down();
+        world.run_without_faults();
         prop_assert!(world.is_done(), "{world:#?}");
     }
 
     #[test]
-    fn two_that_both_think_they_lead_do_not_evict_beside_each_other(events in proptest::collection::vec(race(), 0..60)) {
+    fn old_and_new_leader_never_evict_concurrently(events in proptest::collection::vec(race(), 0..60)) {
         let mut world = World::new(3);
-        world.happen(&Event::Revise { broken: false });
+        world.apply(&Event::Revise { broken: false });
         for event in &events {
-            world.happen(&Event::Pass(1));
-            world.happen(event);
+            world.apply(&Event::Pass(1));
+            world.apply(event);
         }
     }
 
     #[test]
-    fn undisturbed_each_goes_exactly_once_and_the_leader_last(size in size(), leader in 0_usize..5) {
+    fn without_faults_each_pod_is_evicted_once_and_the_leader_last(size in size(), leader in 0_usize..5) {
         let mut world = World::new(size);
         world.lead(leader % size);
         let leader = world.leader;
-        world.happen(&Event::Revise { broken: false });
-        world.calm_down();
+        world.apply(&Event::Revise { broken: false });
+        world.run_without_faults();
         prop_assert!(world.is_done());
         let mut members: Vec<usize> = world.evictions.iter().map(|(member, _)| *member).collect();
         prop_assert_eq!(members.last(), Some(&leader));
@@ -408,19 +412,19 @@ proptest! {
     }
 
     #[test]
-    fn settings_that_break_members_stop_after_the_first_and_corrected_ones_heal_it(
+    fn broken_revision_stops_after_one_pod_and_a_fix_completes_the_rollout(
         size in prop_oneof![Just(3_usize), Just(5)],
         back in any::<bool>(),
     ) {
         let mut world = World::new(size);
-        world.happen(&Event::Revise { broken: true });
-        world.calm_down();
+        world.apply(&Event::Revise { broken: true });
+        world.run_without_faults();
         prop_assert_eq!(world.evictions.len(), 1);
         prop_assert_eq!(world.serving(), size - 1);
-        world.happen(&if back { Event::RollBack } else { Event::Revise { broken: false } });
-        world.calm_down();
+        world.apply(&if back { Event::RollBack } else { Event::Revise { broken: false } });
+        world.run_without_faults();
         prop_assert!(world.is_done());
         prop_assert_eq!(world.evictions.len(), if back { 2 } else { 1 + size });
-        prop_assert_eq!(world.evictions[0].0, world.evictions[1].0, "the sick one first");
+        prop_assert_eq!(world.evictions[0].0, world.evictions[1].0, "the unhealthy Pod goes first");
     }
 }

@@ -1,36 +1,36 @@
-//! Whether a member that was asked to stop may go now, or holds back because its going would cost the quorum, and whether it
-//! can be spared for a restart that nobody forces.
-//! Pure; for a stop best effort: a disruption budget is the guarantee. Refuses to hold for members that nobody expects back.
+//! Decides whether a member can stop or restart now without breaking quorum. No I/O.
+//!
+//! Delaying a shutdown is best effort: the `PodDisruptionBudget` is the guarantee.
 
 use std::time::Duration;
 
 use crate::quorum::{has_quorum, quorum, tolerated_losses};
 
-/// So long ago a member may have served last and still count as serving: when a leader dies or freezes nobody serves for
-/// the second or two of an election, which the member must not leave in the middle of.
+/// A member that served this recently still counts as serving. No member serves during the one or
+/// two seconds of an election, and a member must not stop in the middle of one.
 pub const ELECTION_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-/// A peer, as seen by a member that was asked to stop.
+/// A peer's state, as observed by a member that wants to stop or restart.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerState {
-    /// Its name.
+    /// The member name.
     pub name: String,
-    /// Whether its etcd answers as a voter.
+    /// Whether the peer's etcd answers as a voter.
     pub serves: bool,
-    /// What its supervisor is about to do.
+    /// What the peer's supervisor is about to do.
     pub intent: PeerIntent,
 }
 
-/// What a peer's supervisor says about itself.
+/// What a peer's supervisor reports that it is about to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerIntent {
-    /// It does not answer.
+    /// The supervisor does not respond.
     Unknown,
-    /// It is not stopping.
+    /// The supervisor is not stopping.
     Stays,
-    /// It is about to replace its etcd, which serves until then, and comes back.
+    /// The supervisor is about to restart its etcd, which serves until then.
     Restarts,
-    /// It is stopping.
+    /// The supervisor is stopping.
     Leaves {
         /// Whether its etcd still runs.
         runs: bool,
@@ -38,7 +38,8 @@ pub enum PeerIntent {
 }
 
 impl PeerState {
-    /// It will stop as well, though it may not have been told yet: nobody wants any member any more.
+    /// Treats the peer as stopping. Use this when all members are being shut down, even if the peer
+    /// has not received its signal yet.
     pub fn assume_stopping(&mut self) {
         if self.intent.comes_back() {
             self.intent = PeerIntent::Leaves { runs: self.serves };
@@ -47,45 +48,52 @@ impl PeerState {
 }
 
 impl PeerIntent {
-    /// Whether it will be there in a while.
+    /// Whether the peer is expected to be running soon.
     #[must_use]
     pub fn comes_back(self) -> bool {
         matches!(self, Self::Stays | Self::Restarts)
     }
 }
 
-/// How the member itself does.
+/// The local member's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LocalState {
-    /// Whether it has a quorum behind it, or had one within [`ELECTION_GRACE_PERIOD`].
+    /// Whether the member has quorum, or had it within [`ELECTION_GRACE_PERIOD`].
     pub serves: bool,
-    /// Whether it leads.
+    /// Whether the member is the leader.
     pub leads: bool,
-    /// How many voters its etcd lists, itself among them. As many as should exist, but for a while after a change of that.
+    /// The number of listed voters, including the local member. It differs from the desired number
+    /// while the cluster is being scaled.
     pub voters: usize,
 }
 
-/// The answer.
+/// The result of [`plan_shutdown`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShutdownDecision {
-    /// Send the SIGTERM.
+    /// Send SIGTERM to etcd.
     Proceed,
-    /// Not yet, for this reason.
+    /// Delay the shutdown for this reason.
     Delay(String),
-    /// All stop, and this is the leader: it would try for 7 s to hand leadership to members that are going. Once they
-    /// are gone it stops at once. Not worth waiting for long.
+    /// All members are stopping, and this one is the leader. It would spend 7 s trying to transfer
+    /// leadership, but stops immediately once the followers are gone. Wait only briefly.
     WaitForFollowers,
 }
 
-/// Decides for `me` among `peers` (the other members that should exist). A member that serves nobody costs nothing by
-/// going. Of several that leave or restart together, the first by name goes first; the others count on it to come back.
+/// Decides whether the member `me` may stop. `peers` are the other desired members.
+///
+/// A member that is not serving may always stop. If several members stop or restart together, the
+/// first by name proceeds and the others wait for it to return.
 #[must_use]
 pub fn plan_shutdown(me: &str, own: LocalState, peers: &[PeerState]) -> ShutdownDecision {
     if !peers.iter().any(|peer| peer.intent.comes_back()) {
         let others_are_going = peers.iter().any(|peer| peer.intent == PeerIntent::Leaves { runs: true });
-        return if own.leads && others_are_going { ShutdownDecision::WaitForFollowers } else { ShutdownDecision::Proceed };
+        return if own.leads && others_are_going {
+            ShutdownDecision::WaitForFollowers
+        } else {
+            ShutdownDecision::Proceed
+        };
     }
-    if !own.serves || no_wait_helps(own, peers) {
+    if !own.serves || waiting_is_futile(own, peers) {
         return ShutdownDecision::Proceed;
     }
     let remaining = |peer: &PeerState| {
@@ -98,18 +106,20 @@ pub fn plan_shutdown(me: &str, own: LocalState, peers: &[PeerState]) -> Shutdown
     }
 }
 
-/// Whether a member among `peers` can be spared for as long as a restart takes, or why not. Stricter than [`plan_shutdown`],
-/// which ends with a grace period: who does not answer, who stops and who restarts does not count, and nobody is given up.
+/// Checks that the cluster keeps quorum during a voluntary restart, and returns the reason if not.
+///
+/// This is stricter than [`plan_shutdown`], because no grace period limits the wait. Peers that are
+/// unresponsive, stopping or restarting never count toward quorum.
 pub fn check_restart(own: LocalState, peers: &[PeerState]) -> Result<(), String> {
-    // One that has no quorum behind it takes none away.
-    if !own.serves || no_wait_helps(own, peers) {
+    // A member without quorum cannot break it.
+    if !own.serves || waiting_is_futile(own, peers) {
         return Ok(());
     }
     enough_remain(own.voters, peers, |peer| peer.serves && peer.intent == PeerIntent::Stays)
 }
 
-/// One or two members lose their quorum by every restart, however long it waits.
-fn no_wait_helps(own: LocalState, peers: &[PeerState]) -> bool {
+/// A cluster of one or two members loses quorum on every restart, so waiting is futile.
+fn waiting_is_futile(own: LocalState, peers: &[PeerState]) -> bool {
     tolerated_losses(own.voters.max(peers.len() + 1)) == 0
 }
 
@@ -123,11 +133,12 @@ fn enough_remain(
         return Ok(());
     }
     let missing: Vec<&str> = missing.iter().map(|peer| peer.name.as_str()).collect();
-    let expected = if missing.is_empty() { "nobody".to_owned() } else { missing.join(", ") };
+    let waiting =
+        if missing.is_empty() { String::new() } else { format!("; waiting for {}", missing.join(", ")) };
     Err(format!(
-        "{} of the {} members needed would remain; expected back: {expected}",
-        remaining.len(),
+        "quorum needs {} members, but only {} would remain{waiting}",
         quorum(voters),
+        remaining.len()
     ))
 }
 
@@ -145,29 +156,40 @@ mod tests {
     const LEFT: PeerIntent = PeerIntent::Leaves { runs: false };
     const SERVES: LocalState = LocalState { serves: true, leads: false, voters: 3 };
     const LEADS: LocalState = LocalState { leads: true, ..SERVES };
-    const HELPLESS: LocalState = LocalState { serves: false, ..SERVES };
+    const NO_QUORUM: LocalState = LocalState { serves: false, ..SERVES };
 
     #[test]
-    fn holds_only_for_those_who_are_expected_back() {
-        assert_eq!(plan_shutdown("a", SERVES, &[]), ShutdownDecision::Proceed, "a single member has nobody to protect");
+    fn delays_only_for_peers_that_are_expected_back() {
+        assert_eq!(
+            plan_shutdown("a", SERVES, &[]),
+            ShutdownDecision::Proceed,
+            "a single member has no quorum to protect"
+        );
         let (up_b, up_c) = (peer("b", true, PeerIntent::Stays), peer("c", true, PeerIntent::Stays));
         assert_eq!(plan_shutdown("a", SERVES, &[up_b.clone(), up_c.clone()]), ShutdownDecision::Proceed);
         let restarting_c = peer("c", false, PeerIntent::Stays);
-        assert!(matches!(plan_shutdown("a", SERVES, &[up_b.clone(), restarting_c]), ShutdownDecision::Delay(_)));
+        assert!(matches!(
+            plan_shutdown("a", SERVES, &[up_b.clone(), restarting_c]),
+            ShutdownDecision::Delay(_)
+        ));
         let dead_c = peer("c", false, PeerIntent::Unknown);
         assert!(matches!(plan_shutdown("a", SERVES, &[up_b, dead_c.clone()]), ShutdownDecision::Delay(_)));
         let leaving_b = peer("b", true, LEAVES);
-        assert_eq!(plan_shutdown("a", SERVES, &[leaving_b, dead_c.clone()]), ShutdownDecision::Proceed, "all stop");
-        let helpless_b = peer("b", false, PeerIntent::Stays);
         assert_eq!(
-            plan_shutdown("a", HELPLESS, &[helpless_b, dead_c]),
+            plan_shutdown("a", SERVES, &[leaving_b, dead_c.clone()]),
+            ShutdownDecision::Proceed,
+            "all stop"
+        );
+        let isolated_b = peer("b", false, PeerIntent::Stays);
+        assert_eq!(
+            plan_shutdown("a", NO_QUORUM, &[isolated_b, dead_c]),
             ShutdownDecision::Proceed,
             "there is no quorum to lose"
         );
     }
 
     #[test]
-    fn nobody_is_held_back_for_members_that_will_be_told_to_stop() {
+    fn does_not_delay_for_peers_that_will_stop_too() {
         let mut peers = [peer("b", true, PeerIntent::Stays), peer("c", false, PeerIntent::Unknown)];
         assert!(matches!(plan_shutdown("a", SERVES, &peers), ShutdownDecision::Delay(_)));
         peers.iter_mut().for_each(PeerState::assume_stopping);
@@ -176,10 +198,10 @@ mod tests {
     }
 
     #[test]
-    fn when_all_stop_the_leader_goes_last() {
-        let going = [peer("b", true, LEAVES), peer("c", false, LEFT)];
-        assert_eq!(plan_shutdown("a", LEADS, &going), ShutdownDecision::WaitForFollowers);
-        assert_eq!(plan_shutdown("a", SERVES, &going), ShutdownDecision::Proceed);
+    fn leader_stops_last_when_all_members_stop() {
+        let terminating = [peer("b", true, LEAVES), peer("c", false, LEFT)];
+        assert_eq!(plan_shutdown("a", LEADS, &terminating), ShutdownDecision::WaitForFollowers);
+        assert_eq!(plan_shutdown("a", SERVES, &terminating), ShutdownDecision::Proceed);
         assert_eq!(
             plan_shutdown("a", LEADS, &[peer("b", false, LEFT), peer("c", false, PeerIntent::Unknown)]),
             ShutdownDecision::Proceed
@@ -188,14 +210,20 @@ mod tests {
     }
 
     #[test]
-    fn of_two_that_leave_the_first_by_name_goes() {
+    fn first_by_name_of_two_stopping_members_proceeds() {
         let stays = peer("c", true, PeerIntent::Stays);
-        assert_eq!(plan_shutdown("a", SERVES, &[peer("b", true, LEAVES), stays.clone()]), ShutdownDecision::Proceed);
-        assert!(matches!(plan_shutdown("b", SERVES, &[peer("a", true, LEAVES), stays]), ShutdownDecision::Delay(_)));
+        assert_eq!(
+            plan_shutdown("a", SERVES, &[peer("b", true, LEAVES), stays.clone()]),
+            ShutdownDecision::Proceed
+        );
+        assert!(matches!(
+            plan_shutdown("b", SERVES, &[peer("a", true, LEAVES), stays]),
+            ShutdownDecision::Delay(_)
+        ));
     }
 
     #[test]
-    fn of_one_that_restarts_and_one_that_stops_the_first_by_name_goes() {
+    fn first_by_name_of_a_restarting_and_a_stopping_member_proceeds() {
         let (dead_c, back_c) = (peer("c", false, PeerIntent::Unknown), peer("c", true, PeerIntent::Stays));
         let restarting = |name| peer(name, true, PeerIntent::Restarts);
         assert!(matches!(plan_shutdown("a", SERVES, &[restarting("b"), dead_c]), ShutdownDecision::Delay(_)));
@@ -204,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_voters_that_there_are_count_and_not_those_that_there_should_be() {
+    fn quorum_is_computed_from_listed_voters_not_desired_members() {
         let stay = |names: &[&str]| -> Vec<_> {
             names.iter().map(|name| peer(name, true, PeerIntent::Stays)).collect()
         };
@@ -221,30 +249,36 @@ mod tests {
     }
 
     #[test]
-    fn nobody_restarts_unforced_without_a_quorum_of_others() {
+    fn voluntary_restart_needs_a_quorum_of_other_members() {
         let (up_b, up_c) = (peer("b", true, PeerIntent::Stays), peer("c", true, PeerIntent::Stays));
         assert_eq!(check_restart(SERVES, &[up_b.clone(), up_c]), Ok(()));
         for absent in [PeerIntent::Unknown, PeerIntent::Stays, LEFT] {
             assert!(check_restart(LEADS, &[up_b.clone(), peer("c", false, absent)]).is_err(), "{absent:?}");
         }
-        for going in [PeerIntent::Restarts, LEAVES] {
-            assert!(check_restart(SERVES, &[up_b.clone(), peer("c", true, going)]).is_err(), "{going:?}");
+        for terminating in [PeerIntent::Restarts, LEAVES] {
+            assert!(
+                check_restart(SERVES, &[up_b.clone(), peer("c", true, terminating)]).is_err(),
+                "{terminating:?}"
+            );
         }
-        let silent = ["b", "c"].map(|name| peer(name, false, PeerIntent::Unknown));
-        assert!(check_restart(SERVES, &silent).is_err(), "who is silent may serve all the same");
-        assert_eq!(check_restart(HELPLESS, &silent), Ok(()), "there is no quorum to lose");
+        let unresponsive = ["b", "c"].map(|name| peer(name, false, PeerIntent::Unknown));
+        assert!(check_restart(SERVES, &unresponsive).is_err(), "unresponsive peers may still be serving");
+        assert_eq!(check_restart(NO_QUORUM, &unresponsive), Ok(()), "there is no quorum to lose");
         let of_two = LocalState { voters: 2, ..SERVES };
         assert_eq!(check_restart(LocalState { voters: 1, ..SERVES }, &[]), Ok(()));
-        assert_eq!(check_restart(of_two, std::slice::from_ref(&up_b)), Ok(()), "waiting helps nobody");
+        assert_eq!(check_restart(of_two, std::slice::from_ref(&up_b)), Ok(()), "waiting is futile");
         assert_eq!(plan_shutdown("a", of_two, std::slice::from_ref(&up_b)), ShutdownDecision::Proceed);
-        assert!(check_restart(of_two, &[up_b, peer("c", false, PeerIntent::Stays)]).is_err(), "it grows");
+        assert!(
+            check_restart(of_two, &[up_b, peer("c", false, PeerIntent::Stays)]).is_err(),
+            "the cluster is growing"
+        );
     }
 
     proptest! {
-        #![proptest_config(crate::generated::histories(256))]
+        #![proptest_config(crate::proptest_config::config(256))]
 
         #[test]
-        fn never_does_an_unforced_restart_leave_less_than_a_quorum(
+        fn voluntary_restart_never_breaks_quorum(
             states in proptest::collection::vec((any::<bool>(), 0_usize..4), 0..=6), voters in 1_usize..=7
         ) {
             let intents = [PeerIntent::Unknown, PeerIntent::Stays, PeerIntent::Restarts, LEAVES];
@@ -257,7 +291,7 @@ mod tests {
         }
 
         #[test]
-        fn while_a_majority_can_stay_never_so_many_go_at_once_that_it_is_lost(
+        fn concurrent_shutdowns_never_break_quorum_while_any_member_stays(
             leaves in proptest::collection::vec(any::<bool>(), 3..=5)
         ) {
             let peers = |me: usize| -> Vec<PeerState> {

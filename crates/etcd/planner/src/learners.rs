@@ -1,0 +1,152 @@
+//! Decides when the leader's supervisor promotes a learner or removes a stalled one. No I/O.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::{ListedMember, MemberId};
+
+/// A learner that makes no progress for this long is removed, because etcd allows only one learner
+/// at a time. k3s and Talos use the same timeout.
+pub const LEARNER_STALL_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The cluster state that the leader's supervisor observed.
+#[derive(Debug, Clone)]
+pub struct ClusterView {
+    /// The local member.
+    pub me: MemberId,
+    /// The current leader, if there is one.
+    pub leader: Option<MemberId>,
+    /// All members.
+    pub members: Vec<ListedMember>,
+    /// The applied raft index of each member that responds.
+    pub applied: BTreeMap<MemberId, u64>,
+    /// Bytes of the initial snapshot that each learner has received. A learner's etcd does not
+    /// respond until the snapshot is complete.
+    pub received_bytes: BTreeMap<MemberId, u64>,
+}
+
+/// An action on a learner.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LearnerAction {
+    /// Promote the learner to a voter. etcd rejects this while the learner lags.
+    Promote(MemberId),
+    /// Remove the learner, because it prevents other members from joining.
+    RemoveStalled(MemberId),
+}
+
+/// Tracks when each learner last made progress.
+#[derive(Debug, Clone, Default)]
+pub struct LearnerMonitor {
+    learners: BTreeMap<MemberId, Progress>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Progress {
+    applied: u64,
+    received_bytes: u64,
+    started: bool,
+    at: Duration,
+}
+
+impl LearnerMonitor {
+    /// Returns the actions to take now. Returns none unless the local member is the leader.
+    /// `now` is the time on any monotonic clock.
+    pub fn plan(&mut self, view: &ClusterView, now: Duration) -> Vec<LearnerAction> {
+        if view.leader != Some(view.me) {
+            self.learners.clear();
+            return Vec::new();
+        }
+        let learners: Vec<&ListedMember> = view.members.iter().filter(|member| member.learner).collect();
+        self.learners.retain(|known, _| learners.iter().any(|learner| learner.id == *known));
+        let mut actions = Vec::new();
+        for learner in learners {
+            let answers = view.applied.get(&learner.id).copied();
+            let received_bytes = view.received_bytes.get(&learner.id).copied();
+            let (applied, started) = (answers.unwrap_or(0), learner.started);
+            let first = Progress { applied, received_bytes: received_bytes.unwrap_or(0), started, at: now };
+            let last = self.learners.entry(learner.id).or_insert(first);
+            // Compare with the previous value, not the maximum: an interrupted transfer restarts at
+            // 0.
+            let observed =
+                Progress { received_bytes: received_bytes.unwrap_or(last.received_bytes), ..first };
+            if observed.applied > last.applied
+                || observed.received_bytes > last.received_bytes
+                || (started && !last.started)
+            {
+                *last = observed;
+            }
+            last.received_bytes = observed.received_bytes;
+            let stalled = now.saturating_sub(last.at) >= LEARNER_STALL_TIMEOUT;
+            if stalled {
+                actions.push(LearnerAction::RemoveStalled(learner.id));
+            } else if learner.started && answers.is_some() {
+                actions.push(LearnerAction::Promote(learner.id));
+            }
+        }
+        actions
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn learner(id: u64, started: bool) -> ListedMember {
+        ListedMember { id: MemberId(id), name: String::new(), peer_urls: Vec::new(), started, learner: true }
+    }
+
+    fn view(leader: u64, members: Vec<ListedMember>, applied: &[(u64, u64)]) -> ClusterView {
+        let applied = applied.iter().map(|(id, index)| (MemberId(*id), *index)).collect();
+        let leader = Some(MemberId(leader));
+        ClusterView { me: MemberId(1), leader, members, applied, received_bytes: BTreeMap::new() }
+    }
+
+    #[test]
+    fn only_the_leader_promotes_and_only_responsive_learners() {
+        let mut monitor = LearnerMonitor::default();
+        let now = Duration::ZERO;
+        assert_eq!(monitor.plan(&view(2, vec![learner(9, true)], &[(9, 5)]), now), []);
+        assert_eq!(monitor.plan(&view(1, vec![learner(9, false)], &[]), now), []);
+        assert_eq!(monitor.plan(&view(1, vec![learner(9, true)], &[]), now), []);
+        assert_eq!(
+            monitor.plan(&view(1, vec![learner(9, true)], &[(9, 5)]), now),
+            [LearnerAction::Promote(MemberId(9))]
+        );
+        let voter = ListedMember { learner: false, ..learner(3, true) };
+        assert_eq!(monitor.plan(&view(1, vec![voter], &[(3, 5)]), now + 2 * LEARNER_STALL_TIMEOUT), []);
+    }
+
+    #[test]
+    fn learner_is_removed_after_five_minutes_without_progress() {
+        let mut monitor = LearnerMonitor::default();
+        let at = |seconds| Duration::from_secs(seconds);
+        assert_eq!(monitor.plan(&view(1, vec![learner(9, false)], &[(9, 1)]), at(0)), []);
+        assert_eq!(monitor.plan(&view(1, vec![learner(9, false)], &[(9, 2)]), at(290)), []);
+        assert_eq!(monitor.plan(&view(1, vec![learner(9, false)], &[(9, 2)]), at(589)), []);
+        let removal = [LearnerAction::RemoveStalled(MemberId(9))];
+        assert_eq!(monitor.plan(&view(1, vec![learner(9, false)], &[]), at(590)), removal);
+        assert_eq!(
+            monitor.plan(&view(2, vec![learner(9, false)], &[]), at(591)),
+            [],
+            "another member is the leader"
+        );
+        assert_eq!(monitor.plan(&view(1, vec![learner(9, false)], &[]), at(592)), [], "the timeout restarts");
+    }
+
+    #[test]
+    fn learner_is_kept_while_its_snapshot_transfer_progresses() {
+        let mut monitor = LearnerMonitor::default();
+        let mut plan = |minute: u64, received_bytes: Option<u64>| {
+            let received_bytes = received_bytes.map(|bytes| (MemberId(9), bytes)).into_iter().collect();
+            let view = ClusterView { received_bytes, ..view(1, vec![learner(9, false)], &[]) };
+            monitor.plan(&view, Duration::from_secs(minute * 60))
+        };
+        for minute in 0..60 {
+            // The transfer restarts after 30 minutes, and every third progress report is missing.
+            let received_bytes = if minute < 30 { minute + 1 } else { minute - 29 };
+            assert_eq!(plan(minute, (minute % 3 != 1).then_some(received_bytes)), [], "minute {minute}");
+        }
+        assert_eq!(plan(63, Some(30)), []);
+        assert_eq!(plan(65, None), [LearnerAction::RemoveStalled(MemberId(9))]);
+    }
+}

@@ -1,0 +1,324 @@
+//! Decides how a member starts: bootstrap, start with existing data, rejoin or wait. No I/O.
+//!
+//! The planner keeps no state, and every step is idempotent.
+
+mod rejoin;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use crate::observation::{Data, ListedMember, Observation, PeerVolume, Quorum, Record, RecordEntry};
+use crate::{ClusterId, MemberId};
+
+/// After this many consecutive crashes, the data is suspected to be corrupt. By default, the
+/// supervisor exits after the same number of crashes.
+pub const SUSPECT_DATA_CRASHES: u32 = 5;
+/// The time between starts with suspect data, while the data cannot be replaced.
+pub const SUSPECT_DATA_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The next startup step. After any step except `Start*`, `Wait` and `Fail`, observe and plan
+/// again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Query the peers, then plan again with the result.
+    QueryPeers,
+    /// Delete the volume's ID and identity, create the data directory, and write a new random ID.
+    /// In this order, an interrupted preparation is repeated.
+    PrepareVolume,
+    /// Write a new random ID to a volume that has data.
+    WriteVolumeId,
+    /// Create the record with all desired members as initial members, unless it exists.
+    CreateRecord,
+    /// Re-create a lost record, with all desired members marked as started.
+    RewriteRecord,
+    /// Write the local member's entry with its volume ID, marked as not started.
+    WriteRecordEntry,
+    /// Delete the files of a start that never participated in the cluster.
+    ClearLeftovers,
+    /// Rename the data directory. Keep only the latest quarantined directory and the data of
+    /// abandoned clusters. For [`QuarantineReason::Corrupt`], record that this was done.
+    QuarantineData(QuarantineReason),
+    /// Try to take the rejoin lock, which lets one member rejoin at a time.
+    TakeRejoinLock,
+    /// Release the rejoin lock.
+    ReleaseRejoinLock,
+    /// Remove the local member's old entry from the cluster.
+    RemoveSelf(MemberId),
+    /// Add the local member as a learner, and write its new identity to the volume.
+    AddSelfAsLearner,
+    /// Start with cluster state `new`, using the record's initial members and token.
+    StartNew,
+    /// Start with the existing data.
+    StartExisting,
+    /// Delete the identity, which is valid for one start only. Then start without data, with
+    /// cluster state `existing` and these members (name, peer URL), which include the local member.
+    StartJoining(Vec<(String, String)>),
+    /// Wait, then plan again.
+    Wait {
+        /// Completes "waiting for ...".
+        waiting_for: String,
+        /// The observed state, and what an operator can do if it persists.
+        detail: String,
+    },
+    /// Fail with a configuration error.
+    Fail {
+        /// What is wrong.
+        problem: String,
+        /// What the operator can do.
+        remedy: String,
+    },
+}
+
+/// Why data is quarantined. The planner never deletes data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QuarantineReason {
+    /// The cluster no longer lists the member that owns the data.
+    Removed,
+    /// etcd keeps crashing on the data, and a healthy quorum can provide a new copy.
+    Corrupt,
+    /// A recovery has replaced the data's cluster. Serving the data would create a second cluster.
+    Abandoned,
+}
+
+/// Decides the next step.
+#[must_use]
+pub fn next_step(view: &Observation) -> Step {
+    if let Some(identity) = view.volume.identity.as_ref().filter(|identity| identity.name != view.me) {
+        return Step::Fail {
+            problem: format!("the volume holds the data of member {}, not of {}", identity.name, view.me),
+            remedy: "give each member its own --data-directory, or set --instance-name to the member that owns this volume".into(),
+        };
+    }
+    if view.desired_self().is_none() {
+        let names: Vec<&str> = view.desired.iter().map(|member| member.name.as_str()).collect();
+        return Step::Fail {
+            problem: format!("{} is not in the member list ({})", view.me, names.join(", ")),
+            remedy: "add it with --member NAME=PEER_URL,CLIENT_URL, or correct --instance-name".into(),
+        };
+    }
+    if view.volume.data == Data::Present { with_data(view) } else { without_data(view) }
+}
+
+fn with_data(view: &Observation) -> Step {
+    if view.volume.id.is_none() {
+        return Step::WriteVolumeId;
+    }
+    if view.record == Record::Absent {
+        return Step::RewriteRecord;
+    }
+    if view.data_is_abandoned() {
+        return Step::QuarantineData(QuarantineReason::Abandoned);
+    }
+    // Usually no query is needed: if the member was removed, its peers reject it, etcd exits, and
+    // planning starts again. This does not work for an abandoned cluster, whose members could form
+    // their own quorum.
+    if view.crashes.count == 0 && !view.data_may_be_abandoned() {
+        return Step::StartExisting;
+    }
+    let Some(live) = &view.live else { return Step::QueryPeers };
+    let suspect = view.crashes.count >= SUSPECT_DATA_CRASHES;
+    match &live.quorum {
+        Some(quorum) => match (view.foreign_cluster(quorum), view.data_owner(quorum)) {
+            (Some(mine), _) => wait_for_own_cluster(view, quorum, mine),
+            (None, None) => Step::QuarantineData(QuarantineReason::Removed),
+            (None, Some(owner)) if !suspect || replacement_failed(view, owner) => Step::StartExisting,
+            (None, Some(_)) if view.volume.full => retry_or(view, wait_for_disk_space(view)),
+            (None, Some(_)) => Step::QuarantineData(QuarantineReason::Corrupt),
+        },
+        None if suspect => retry_or(view, wait_with_suspect_data(view)),
+        None => Step::StartExisting,
+    }
+}
+
+/// Whether the data was already quarantined and its replacement never became a voter. A replacement
+/// that was promoted has worked, so it may be quarantined again.
+fn replacement_failed(view: &Observation, owner: &ListedMember) -> bool {
+    view.crashes.data_was_quarantined && owner.learner
+}
+
+/// Retries periodically: the cause of the crashes may be gone, and the peers may need this member.
+fn retry_or(view: &Observation, otherwise: Step) -> Step {
+    if view.crashes.since_last >= SUSPECT_DATA_RETRY_INTERVAL { Step::StartExisting } else { otherwise }
+}
+
+fn without_data(view: &Observation) -> Step {
+    let volume = &view.volume;
+    if volume.id.is_none() || volume.data == Data::NoDirectory {
+        return Step::PrepareVolume;
+    }
+    match &view.record {
+        Record::Unreadable(why) => {
+            wait("a readable cluster record, which a member without data needs to start", why)
+        }
+        Record::Absent => without_record(view),
+        Record::Present { initial_members, mine, .. } => match initial_peer_url(initial_members, &view.me) {
+            None => rejoin::rejoin(view),
+            Some(url) => as_initial_member(view, url, mine.as_ref()),
+        },
+    }
+}
+
+/// Plans for an initial member without data. It has either never started or lost its data.
+fn as_initial_member(view: &Observation, my_url: &str, mine: Option<&RecordEntry>) -> Step {
+    let configured = view.desired_self().map_or("", |me| &me.peer_url);
+    match mine {
+        Some(line) if line.started || line.volume_id != view.volume.id => rejoin::rejoin(view),
+        _ if configured != my_url => Step::Fail {
+            problem: format!(
+                "the peer URL of {} is {my_url} in the cluster record, but {configured} in --member",
+                view.me
+            ),
+            remedy: "use the recorded URL in --member until the cluster is bootstrapped".into(),
+        },
+        None => Step::WriteRecordEntry,
+        Some(_) => bootstrap(view),
+    }
+}
+
+/// Starting with state `new` is safe for as long as the member's original entry has never started.
+fn bootstrap(view: &Observation) -> Step {
+    if view.crashes.count > 0 && view.live.is_none() {
+        return Step::QueryPeers;
+    }
+    let quorum = view.live.as_ref().and_then(|live| live.quorum.as_ref());
+    let can_bootstrap = quorum.is_none_or(|quorum| {
+        view.listed(quorum).is_some_and(|entry| !entry.started && !entry.learner && !entry.name.is_empty())
+    });
+    match (can_bootstrap, view.volume.data) {
+        (false, _) => rejoin::rejoin(view),
+        (true, Data::Leftovers) => Step::ClearLeftovers,
+        (true, _) => Step::StartNew,
+    }
+}
+
+/// Plans for a member without data or record. This is the first start, or the record was lost.
+fn without_record(view: &Observation) -> Step {
+    let Some(live) = &view.live else { return Step::QueryPeers };
+    if live.quorum.is_some() {
+        return rejoin::rejoin(view);
+    }
+    for peer in &live.peers {
+        match peer.report {
+            PeerVolume::Data => return wait_for_lost_record(view, &peer.name),
+            PeerVolume::NoEndpoint if peer.etcd_answers => return wait_for_lost_record(view, &peer.name),
+            PeerVolume::Unresponsive => {
+                return wait(
+                    format!("{} to report that its volume is empty", peer.name),
+                    format!(
+                        "there is no cluster record yet, and {} may have data. {} bootstraps a cluster only when all \
+                         members are known to be empty",
+                        peer.name, view.me
+                    ),
+                );
+            }
+            PeerVolume::NoEndpoint | PeerVolume::Empty => {}
+        }
+    }
+    Step::CreateRecord
+}
+
+fn initial_peer_url<'a>(initial_members: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    initial_members.iter().find(|(member, _)| member == name).map(|(_, url)| url.as_str())
+}
+
+fn wait(waiting_for: impl Into<String>, detail: impl Into<String>) -> Step {
+    Step::Wait { waiting_for: waiting_for.into(), detail: detail.into() }
+}
+
+fn wait_for_own_cluster(view: &Observation, quorum: &Quorum, mine: ClusterId) -> Step {
+    let other = quorum.cluster;
+    if let Record::Unreadable(why) = &view.record {
+        return wait(
+            format!("a readable cluster record, to check whether a recovery abandoned cluster {mine}"),
+            format!(
+                "this volume has data of cluster {mine}, but the peers form the healthy cluster {other}; {why}"
+            ),
+        );
+    }
+    wait(
+        format!("peers of cluster {mine}, whose data is on this volume"),
+        format!(
+            "the peers form the healthy cluster {other}, so {} has the wrong volume. Attach its own volume, or \
+             wipe this one to let it join the peers",
+            view.me
+        ),
+    )
+}
+
+fn wait_for_disk_space(view: &Observation) -> Step {
+    wait(
+        "space on the data volume",
+        format!(
+            "etcd exited {} times in a row and the volume is full. Expand the volume or free space on it. The \
+             supervisor retries automatically",
+            view.crashes.count
+        ),
+    )
+}
+
+fn wait_with_suspect_data(view: &Observation) -> Step {
+    wait(
+        "a quorum of the other members, or the next retry",
+        format!(
+            "etcd exited {} times in a row. Its data may be corrupt, and there is no quorum to provide a new \
+             copy. Check etcd's log. If a majority of members is corrupt, run `etcd-supervisor recover \
+             --discard-data {}` on a member with good data. It shows what may be lost, and changes nothing \
+             without --yes",
+            view.crashes.count, view.me
+        ),
+    )
+}
+
+fn wait_for_lost_record(view: &Observation, holder: &str) -> Step {
+    wait(
+        format!("{holder} to re-create the cluster record"),
+        format!(
+            "there is no cluster record and {holder} has data, so {} must not bootstrap a new cluster. Start \
+             {holder}'s supervisor, or delete its data if that data is obsolete",
+            view.me
+        ),
+    )
+}
+
+impl Observation {
+    /// The local member's entry among the desired members.
+    fn desired_self(&self) -> Option<&crate::DesiredMember> {
+        self.desired.iter().find(|member| member.name == self.me)
+    }
+
+    /// The local member's entry in etcd's member list, regardless of its ID.
+    fn listed<'a>(&self, quorum: &'a Quorum) -> Option<&'a ListedMember> {
+        let me = self.desired_self()?;
+        quorum.members.iter().find(|member| member.matches(me))
+    }
+
+    /// The listed member that owns the local data. Without an identity, matches by URL or name.
+    fn data_owner<'a>(&self, quorum: &'a Quorum) -> Option<&'a ListedMember> {
+        match &self.volume.identity {
+            Some(identity) => quorum.members.iter().find(|member| member.id == identity.member),
+            None => self.listed(quorum),
+        }
+    }
+
+    fn data_is_abandoned(&self) -> bool {
+        let Record::Present { abandoned, .. } = &self.record else { return false };
+        self.volume.identity.as_ref().is_some_and(|identity| abandoned.contains(&identity.cluster))
+    }
+
+    /// Whether a recovery may have abandoned the data's cluster although the record does not list
+    /// it.
+    fn data_may_be_abandoned(&self) -> bool {
+        let Some(identity) = &self.volume.identity else { return false };
+        match &self.record {
+            Record::Absent => false,
+            Record::Present { cluster, .. } => cluster.is_some_and(|cluster| cluster != identity.cluster),
+            Record::Unreadable(_) => true,
+        }
+    }
+
+    /// The local data's cluster, if it differs from the cluster that answered.
+    fn foreign_cluster(&self, quorum: &Quorum) -> Option<ClusterId> {
+        self.volume.identity.as_ref().map(|identity| identity.cluster).filter(|mine| *mine != quorum.cluster)
+    }
+}

@@ -1,0 +1,161 @@
+//! Rejoins a member that has lost its data: remove its old entry, add it as a learner, and start it
+//! empty. This needs a quorum and the rejoin lock. The leader's supervisor promotes the learner.
+
+use super::{Step, wait};
+use crate::observation::{Data, ListedMember, LiveView, Observation, PeerView, PeerVolume, Quorum, Record};
+use crate::quorum::{has_quorum, quorum, removal_is_safe, tolerated_losses};
+
+pub(super) fn rejoin(view: &Observation) -> Step {
+    let Some(live) = &view.live else { return Step::QueryPeers };
+    let Some(quorum) = &live.quorum else {
+        return release_or(view, wait("a quorum of the other members", describe_no_quorum(view, live)));
+    };
+    let mine = view.listed(quorum);
+    let another_learner =
+        quorum.members.iter().find(|member| member.learner && mine.is_none_or(|mine| mine.id != member.id));
+    if let Some(learner) = another_learner {
+        let name = if learner.name.is_empty() { "not started yet" } else { &learner.name };
+        let detail = "members join one at a time. A learner that makes no progress for 5 minutes is removed";
+        return release_or(view, wait(format!("learner {} ({name}) to be promoted", learner.id), detail));
+    }
+    if mine.is_none() && !may_add(view, live, quorum) {
+        let detail = format!(
+            "too few of the {} voters are serving for etcd to add a member. Restart or replace the failed voters first",
+            quorum.voters()
+        );
+        return release_or(view, wait("more serving voters", detail));
+    }
+    if view.rejoin_lock != Some(quorum.cluster) {
+        return Step::TakeRejoinLock;
+    }
+    if view.volume.data == Data::Leftovers {
+        return Step::ClearLeftovers;
+    }
+    match mine {
+        None => Step::AddSelfAsLearner,
+        Some(entry) if is_own_new_entry(view, entry) => Step::StartJoining(initial_cluster(view, quorum)),
+        Some(entry) if entry.learner || may_remove(entry, quorum) => Step::RemoveSelf(entry.id),
+        Some(entry) => wait(
+            "more started members",
+            format!(
+                "cannot remove this member's old entry {}: fewer than a majority of the other {} voters have ever \
+                 started",
+                entry.id,
+                quorum.voters().saturating_sub(1)
+            ),
+        ),
+    }
+}
+
+/// Releases the lock before waiting, because the members being waited for may need it.
+fn release_or(view: &Observation, wait: Step) -> Step {
+    if view.rejoin_lock.is_some() { Step::ReleaseRejoinLock } else { wait }
+}
+
+/// Whether the entry was added from this volume and has never started. Reusing any other entry
+/// would make raft rely on a log that no longer exists.
+fn is_own_new_entry(view: &Observation, entry: &ListedMember) -> bool {
+    let admitted = view.volume.identity.as_ref().is_some_and(|identity| identity.member == entry.id);
+    admitted && entry.learner && !entry.started
+}
+
+/// Whether the voters that have ever started are still a majority without this entry.
+fn may_remove(entry: &ListedMember, quorum: &Quorum) -> bool {
+    let started = quorum
+        .members
+        .iter()
+        .filter(|member| !member.learner && member.started && member.id != entry.id)
+        .count();
+    removal_is_safe(started, quorum.voters())
+}
+
+/// etcd adds a member, even a learner, only if the serving voters are a majority with the new
+/// member counted as down (`isConnectedToQuorumAfterAddingNewMemberSince`). Otherwise a failed
+/// voter must be replaced first, and that voter needs the lock.
+fn may_add(view: &Observation, live: &LiveView, quorum: &Quorum) -> bool {
+    let answers = |member: &&ListedMember| {
+        let desired = view.desired.iter().find(|desired| member.matches(desired));
+        // A surplus member votes until it is removed.
+        let name = desired.map_or(&member.name, |desired| &desired.name);
+        live.peers.iter().any(|peer| peer.name == *name && peer.etcd_answers)
+    };
+    let serving = quorum.members.iter().filter(|member| !member.learner).filter(answers).count();
+    quorum.voters() == 1 || has_quorum(serving, quorum.voters() + 1)
+}
+
+/// Lists all members with their peer URLs. etcd compares only URLs, so any name works for an entry
+/// that has none.
+fn initial_cluster(view: &Observation, quorum: &Quorum) -> Vec<(String, String)> {
+    let name = |member: &ListedMember| {
+        let desired = view.desired.iter().find(|desired| member.matches(desired));
+        match desired {
+            Some(desired) => desired.name.clone(),
+            None if member.name.is_empty() => format!("member-{}", member.id),
+            None => member.name.clone(),
+        }
+    };
+    quorum
+        .members
+        .iter()
+        .flat_map(|member| member.peer_urls.iter().map(move |url| (name(member), url.clone())))
+        .collect()
+}
+
+/// Explains why the member cannot rejoin. If too much data is missing, suggests a recovery.
+fn describe_no_quorum(view: &Observation, live: &LiveView) -> String {
+    // Surplus members count until they are gone.
+    let total = view.desired.len().max(live.peers.len() + 1);
+    let names = |filter: fn(&PeerView) -> bool| -> Vec<&str> {
+        live.peers.iter().filter(|peer| filter(peer)).map(|peer| peer.name.as_str()).collect()
+    };
+    let responding = names(|peer| peer.etcd_answers);
+    let unresponsive = names(|peer| peer.report == PeerVolume::Unresponsive);
+    let empty = names(|peer| peer.report == PeerVolume::Empty);
+    let reason = match &view.record {
+        Record::Present { mine: Some(mine), .. } if mine.started && mine.volume_id == view.volume.id => {
+            "has lost its data"
+        }
+        Record::Present { mine: Some(_), .. } => "has a new volume",
+        _ => "is a new member",
+    };
+    let mut text = format!(
+        "{} {reason} and needs a quorum ({} of {total} members) to join. Responding: {}",
+        view.me,
+        quorum(total),
+        if responding.is_empty() { "none".to_owned() } else { responding.join(", ") },
+    );
+    for (label, names) in [("Unresponsive", &unresponsive), ("Without data", &empty)] {
+        if !names.is_empty() {
+            text.extend([". ", label, ": ", &names.join(", ")]);
+        }
+    }
+    if empty.len() + 1 > tolerated_losses(total) {
+        text.extend([". A majority of members has no data. ", &recovery_advice(view, live)]);
+    }
+    text
+}
+
+/// Recovery is manual, because only an operator can know that the volumes are permanently lost.
+fn recovery_advice(view: &Observation, live: &LiveView) -> String {
+    let mut holders = Vec::new();
+    let mut lost = vec![view.me.as_str()];
+    for peer in &live.peers {
+        let has_data = peer.report == PeerVolume::Data || peer.etcd_answers;
+        if has_data { holders.push(peer.name.as_str()) } else { lost.push(&peer.name) }
+    }
+    lost.sort_unstable();
+    let lost: String = lost.iter().flat_map(|name| [" --lost ", *name]).collect();
+    let command = if holders.is_empty() {
+        format!(
+            "`etcd-supervisor recover --snapshot FILE{lost}` on any member. Without a snapshot, first scale up to \
+             check the volumes of removed members for older data. To discard all stored objects, run \
+             `etcd-supervisor recover --force-new-empty-cluster{lost}`"
+        )
+    } else {
+        format!("`etcd-supervisor recover{lost}` on {}", holders.join(" or "))
+    };
+    format!(
+        "The cluster cannot recover automatically. If the data is permanently lost, run {command}. The command \
+         shows what may be lost, and changes nothing without --yes"
+    )
+}
