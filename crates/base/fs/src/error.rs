@@ -1,64 +1,63 @@
-//! What can go wrong with a file, naming the file and, where there is one, the remedy.
-//! Refuses to repeat the operating system's words: they are the source.
+//! File errors. Each names the path and, where possible, a remedy.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why a file could not be read, written or locked.
+/// A file could not be read, written or locked.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// The operating system refused.
+    /// A system call failed.
     #[error("cannot {action} {}", path.display())]
     Io {
-        /// What was tried, as a verb phrase: "write".
+        /// The failed operation as a verb phrase, such as "write".
         action: &'static str,
-        /// On what.
+        /// The file or directory.
         path: PathBuf,
-        /// Its words.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// No space or no quota left.
-    #[error("cannot {action} {}: the disk is full or the quota is used up; free space on its file system", path.display())]
+    /// The file system is full, or the quota is exhausted.
+    #[error("cannot {action} {}: the disk is full or the quota is exceeded; free space on its file system", path.display())]
     DiskFull {
-        /// What was tried.
+        /// The failed operation as a verb phrase.
         action: &'static str,
-        /// On what.
+        /// The file or directory.
         path: PathBuf,
         /// ENOSPC or EDQUOT.
         #[source]
         source: io::Error,
     },
-    /// A secret lies open.
-    #[error("{} is accessible to others (mode {mode:04o}); if nobody read it: chmod {wanted:o} {}", path.display(), path.display())]
+    /// The group or other users have access to a secret.
+    #[error("{} is accessible to other users (mode {mode:04o}); if no other user has read it, run: chmod {wanted:o} {}", path.display(), path.display())]
     Exposed {
         /// The file or directory.
         path: PathBuf,
-        /// Its permission bits.
+        /// The current permission bits.
         mode: u32,
-        /// What they should be: 0600 or 0700.
+        /// The required permission bits: 0600 or 0700.
         wanted: u32,
     },
-    /// Longer than anything that belongs there.
-    #[error("{} is larger than {limit} bytes: this is not the file that belongs there", path.display())]
+    /// The file exceeds the size limit of the read.
+    #[error("{} is larger than {limit} bytes; check that it is the right file", path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
         /// The limit, in bytes.
         limit: u64,
     },
-    /// Somebody else has the lock.
+    /// Another process holds the lock.
     #[error("{} is locked by {}", path.display(), holder_text(*holder))]
     Locked {
         /// The lock file.
         path: PathBuf,
-        /// The process id that the holder wrote into it.
+        /// The process ID that the holder wrote to the lock file.
         holder: Option<u32>,
     },
 }
 
 impl FileError {
-    /// Wraps an error of the operating system, telling a full disk from everything else.
+    /// Wraps an I/O error. A full disk becomes [`Self::DiskFull`].
     pub(crate) fn io(action: &'static str, path: &Path, source: io::Error) -> Self {
         let path = path.to_owned();
         match source.kind() {
@@ -69,19 +68,19 @@ impl FileError {
         }
     }
 
-    /// Whether the file is simply not there.
+    /// Returns whether the file does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
 
-    /// Whether it passes when somebody makes space.
+    /// Returns whether freeing disk space would resolve the error.
     #[must_use]
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::DiskFull { .. })
     }
 
-    /// The file it is about.
+    /// Returns the path that the error refers to.
     #[must_use]
     pub fn path(&self) -> &Path {
         match self {
@@ -103,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_is_named_as_such() {
+    fn enospc_and_edquot_are_reported_as_disk_full() {
         for number in [nix::errno::Errno::ENOSPC, nix::errno::Errno::EDQUOT] {
             let error = FileError::io("write", Path::new("/disk/file"), number.into());
             assert!(matches!(error, FileError::DiskFull { .. }), "{error:?}");

@@ -1,5 +1,5 @@
-//! Copies the running binary into a shared volume, so that an init container can equip an unmodified upstream image.
-//! Refuses half a binary: the copy gets its name only when it is whole.
+//! Installs the running binary into a shared volume. An init container uses this to add the
+//! supervisor to an unmodified upstream image.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::FileError;
 
-/// Copies the running binary to `directory/name` (mode 0755) and returns where it is.
+/// Atomically copies the running binary to `directory/name` with mode 0755. Returns that path.
 pub fn install_running_binary(directory: &Path, name: &str) -> Result<PathBuf, FileError> {
     let target = directory.join(name);
     let unfinished = directory.join(format!(".{name}.{}", std::process::id()));
@@ -16,8 +16,8 @@ pub fn install_running_binary(directory: &Path, name: &str) -> Result<PathBuf, F
         .and_then(|()| fs::File::open(&unfinished)?.sync_all())
         .and_then(|()| fs::rename(&unfinished, &target));
     if let Err(error) = copied {
-        // What is left of the copy is of no use; the first error is the one to tell.
-        let _first_error_counts = fs::remove_file(&unfinished);
+        // Cleanup is best effort. The caller needs the original error.
+        let _ = fs::remove_file(&unfinished);
         return Err(FileError::io("install this binary as", &target, error));
     }
     Ok(target)
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_copy_is_this_binary_and_executable() {
+    fn installs_an_executable_copy() {
         let directory = tempfile::tempdir().unwrap();
         let target = install_running_binary(directory.path(), "some-supervisor").unwrap();
         assert_eq!(fs::read(&target).unwrap(), fs::read("/proc/self/exe").unwrap());
@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_directory_is_named() {
+    fn error_names_the_missing_directory() {
         let error = install_running_binary(Path::new("/nonexistent-directory"), "x").unwrap_err();
         assert!(error.to_string().contains("/nonexistent-directory/x"), "{error}");
     }

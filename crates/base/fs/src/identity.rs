@@ -1,9 +1,9 @@
-//! By what a file is told from one that took its place. Refuses to read it: whoever must know its content reads it.
+//! Detects that a file was replaced, from its metadata alone.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// Changes when a file is replaced by another or written anew.
+/// File metadata that changes when the file is replaced or rewritten.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FileIdentity {
     device: u64,
@@ -13,7 +13,8 @@ pub struct FileIdentity {
 }
 
 impl FileIdentity {
-    /// Of the file that is there now, behind any symbolic links; none where none can be looked at.
+    /// Returns the identity of the file at `path`, following symbolic links. Returns `None` if the
+    /// metadata cannot be read.
     #[must_use]
     pub fn of(path: &Path) -> Option<Self> {
         let metadata = path.metadata().ok()?;

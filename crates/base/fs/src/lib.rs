@@ -1,5 +1,7 @@
-//! Files that survive crashes: replaced whole, fsynced, with the right permissions; locks and content watches.
-//! Everything blocks. Refuses to know what the bytes mean.
+//! Crash-safe file writes, permission checks, file locks and content watches.
+//!
+//! Files are replaced atomically and synced to disk. All file I/O in this crate is blocking. Other
+//! crates write files only through this one, except for logs and the termination message.
 
 mod error;
 mod executable;
@@ -15,9 +17,10 @@ pub use error::FileError;
 pub use executable::install_running_binary;
 pub use identity::FileIdentity;
 pub use lock::FileLock;
-pub use read::{is_private, read_limited, read_mounted_secret, read_private};
+pub use read::{ensure_private, read_limited, read_mounted_secret, read_private};
 pub use swap::{create_directory_once, replace_directory};
 pub use watch::ContentWatch;
 pub use write::{
-    copy_private, create_private_directory, remove_file, take_volume_directory, write_private, write_public,
+    copy_private, create_private_directory, prepare_volume_directory, remove_file, write_private,
+    write_public,
 };

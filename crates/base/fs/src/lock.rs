@@ -1,5 +1,7 @@
-//! A lock between processes: flock on a file that holds the holder's process id, released by the kernel when it dies.
-//! Refuses to wait for longer than the caller says, and at all unless it does.
+//! A lock between processes, based on flock(2).
+//!
+//! The lock file contains the holder's process ID. The kernel releases the lock when the holder
+//! exits.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{Read, Write};
@@ -12,14 +14,15 @@ use tokio::time::Instant;
 
 use crate::FileError;
 
-/// A held lock; dropping it releases it. The file stays: removing it would let two holders in.
+/// A held lock that is released on drop. The file is never removed, because that would allow two
+/// holders at once.
 #[derive(Debug)]
 pub struct FileLock {
     _file: File,
 }
 
 impl FileLock {
-    /// Takes the lock, creating the file (0600) if need be, or says at once who has it.
+    /// Acquires the lock without waiting. Creates the file with mode 0600 if necessary.
     pub fn acquire(path: &Path) -> Result<Self, FileError> {
         let mut file = OpenOptions::new()
             .read(true)
@@ -36,7 +39,8 @@ impl FileLock {
             }
             Err(TryLockError::Error(error)) => return Err(FileError::io("lock", path, error)),
         }
-        // Written over what is there, and shortened after that: on a full disk the space of an emptied file may be gone.
+        // Overwrite first and truncate afterwards. On a full disk, the block that truncating frees
+        // may not be available again.
         let holder = format!("{}\n", std::process::id());
         file.write_all(holder.as_bytes())
             .and_then(|()| file.set_len(holder.len() as u64))
@@ -44,11 +48,11 @@ impl FileLock {
         Ok(Self { _file: file })
     }
 
-    /// The same for a lock that others hold only while they change something small: waits for them so long, and then says who
-    /// has it. A lock that is held longer belongs to a frozen process.
-    pub async fn acquire_within(path: &Path, patience: Duration) -> Result<Self, FileError> {
+    /// Acquires the lock, waiting up to `timeout`. Use this for locks that are held only briefly,
+    /// where a longer hold means that the holder is frozen.
+    pub async fn acquire_within(path: &Path, timeout: Duration) -> Result<Self, FileError> {
         let mut backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(20));
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             match Self::acquire(path) {
                 Err(FileError::Locked { .. }) if Instant::now() < deadline => {
@@ -59,7 +63,7 @@ impl FileLock {
         }
     }
 
-    /// The process id that holds the lock at `path`, if anybody does and wrote it down.
+    /// Returns the ID of the process that holds the lock at `path`, if it has recorded one.
     pub fn holder(path: &Path) -> Result<Option<u32>, FileError> {
         let mut file = match File::open(path) {
             Ok(file) => file,
@@ -75,7 +79,7 @@ impl FileLock {
 }
 
 fn read_holder(file: &mut File) -> Option<u32> {
-    // A process id has at most ten digits; anything longer is not ours.
+    // A process ID has at most ten digits.
     let mut text = String::new();
     file.take(16).read_to_string(&mut text).ok()?;
     text.trim().parse().ok()

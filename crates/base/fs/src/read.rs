@@ -1,5 +1,4 @@
-//! Reading with a limit, and refusing secrets that lie open.
-//! Refuses unlimited reads: every file of ours has a size beyond which it is not ours.
+//! Size-limited reads, and permission checks for secrets.
 
 use std::fs::{File, Metadata};
 use std::io::Read;
@@ -14,7 +13,7 @@ pub fn read_limited(path: &Path, limit: u64) -> Result<Vec<u8>, FileError> {
     read_opened(&file, path, limit)
 }
 
-/// Reads a secret of at most `limit` bytes; refuses one that group or others may access.
+/// Reads a secret of at most `limit` bytes. Fails if the group or other users have access.
 pub fn read_private(path: &Path, limit: u64) -> Result<Vec<u8>, FileError> {
     let file = open(path)?;
     let metadata = file.metadata().map_err(|error| FileError::io("inspect", path, error))?;
@@ -22,16 +21,18 @@ pub fn read_private(path: &Path, limit: u64) -> Result<Vec<u8>, FileError> {
     read_opened(&file, path, limit)
 }
 
-/// Reads a secret that may have been put there by kubelet, which decides by uid and fsGroup of the Pod who may read it: 0600,
-/// 0640 or 0644 (`pkg/volume/projected`). What kubelet mounts is known by its symbolic link into `..data`; everything else is
-/// read as by [`read_private`].
+/// Reads a secret that the kubelet may have mounted.
+///
+/// The kubelet chooses mode 0600, 0640 or 0644 from the Pod's user ID and `fsGroup`
+/// (`pkg/volume/projected`), so its files skip the permission check. They are recognized by their
+/// symbolic link into `..data`. Any other file is read with [`read_private`].
 pub fn read_mounted_secret(path: &Path, limit: u64) -> Result<Vec<u8>, FileError> {
     let by_kubelet = path.read_link().is_ok_and(|target| target.starts_with("..data"));
     if by_kubelet { read_limited(path, limit) } else { read_private(path, limit) }
 }
 
-/// Refuses a file or directory that group or others may access.
-pub fn is_private(path: &Path) -> Result<(), FileError> {
+/// Fails if the group or other users have access to the file or directory.
+pub fn ensure_private(path: &Path) -> Result<(), FileError> {
     let metadata = path.metadata().map_err(|error| FileError::io("inspect", path, error))?;
     check_private(path, &metadata, if metadata.is_dir() { 0o700 } else { 0o600 })
 }

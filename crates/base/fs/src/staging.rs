@@ -1,5 +1,7 @@
-//! Names and leftovers of things that are made beside their place and then renamed into it.
-//! Makers hold a lock on the parent directory, so that whatever is staged when the lock is taken was left by a crash.
+//! Temporary files and directories that are built next to their target and then renamed.
+//!
+//! Writers lock the parent directory. A staged entry that exists when the lock is acquired is
+//! therefore left over from a crash.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -10,10 +12,10 @@ use crate::FileError;
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// Between a target's name and a number, in the name of what is staged for it.
+/// Separates the target's name from the sequence number in a staged name.
 const MARK: &str = ".staged-";
 
-/// The directory that holds `path`.
+/// Returns the directory that contains `path`.
 pub(crate) fn parent(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
@@ -21,8 +23,8 @@ pub(crate) fn parent(path: &Path) -> &Path {
     }
 }
 
-/// Locks the directory that holds `target` against other makers and removes what crashed ones left there.
-/// Waits for a maker at work; makers hold the lock for one write only.
+/// Locks the parent directory of `target` and removes the leftovers of crashed writers. Blocks
+/// while another writer holds the lock, which lasts for one write.
 pub(crate) fn begin(target: &Path) -> Result<File, FileError> {
     let directory = parent(target);
     let lock = File::open(directory)
@@ -32,14 +34,15 @@ pub(crate) fn begin(target: &Path) -> Result<File, FileError> {
     Ok(lock)
 }
 
-/// A name beside `target` that nobody uses while the lock is held, or while nobody else makes `target`.
+/// Returns a temporary name next to `target`. The name is unique while the caller holds the lock or
+/// is the only writer of `target`.
 pub(crate) fn fresh_name(target: &Path) -> PathBuf {
     let mut name = prefix(target);
     name.push(NEXT.fetch_add(1, Ordering::Relaxed).to_string());
     parent(target).join(name)
 }
 
-/// Trouble is left to the write that follows: it meets it too.
+/// Ignores errors, because the write that follows runs into the same ones and reports them.
 fn remove_leftovers(target: &Path) {
     let prefix = prefix(target);
     let Ok(entries) = fs::read_dir(parent(target)) else { return };

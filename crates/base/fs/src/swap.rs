@@ -1,5 +1,7 @@
-//! Replacing a directory of files whole, so that no reader ever finds a file missing or half a generation by its path.
-//! Refuses to keep the old directory: fsnotify watches its inode and fires on its removal.
+//! Atomic replacement of a directory, so that readers never see a missing or partial file.
+//!
+//! The old directory is removed immediately, because fsnotify watches its inode and fires only on
+//! its removal.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
@@ -11,8 +13,8 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use crate::write::{create_file, fill, sync_directory};
 use crate::{FileError, staging};
 
-/// Puts a new directory (0700) with exactly these files (name, content; 0600) in the place of `path` and removes the
-/// old one at once.
+/// Replaces `path` with a directory (0700) that contains exactly `files` (0600), given as
+/// (name, content).
 pub fn replace_directory(path: &Path, files: &[(String, Vec<u8>)]) -> Result<(), FileError> {
     let _lock = staging::begin(path)?;
     let staged = staging::fresh_name(path);
@@ -29,8 +31,8 @@ pub fn replace_directory(path: &Path, files: &[(String, Vec<u8>)]) -> Result<(),
     sync_directory(staging::parent(path))
 }
 
-/// Puts a new directory (0700) with exactly these files (0600) at `path`, unless one that is not empty is there; says
-/// whether it did. Of several processes that try at once exactly one does, and none leaves half a directory.
+/// Atomically creates a directory (0700) with `files` (0600), unless `path` is a non-empty
+/// directory. Returns whether it did. Of several concurrent callers, exactly one creates it.
 pub fn create_directory_once(path: &Path, files: &[(String, Vec<u8>)]) -> Result<bool, FileError> {
     let _lock = staging::begin(path)?;
     if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()) {
@@ -66,7 +68,8 @@ fn exchange(staged: &Path, path: &Path) -> Result<(), FileError> {
     match renameat2(AT_FDCWD, staged, AT_FDCWD, path, RenameFlags::RENAME_EXCHANGE) {
         Ok(()) => Ok(()),
         Err(Errno::ENOENT) => fs::rename(staged, path).map_err(|error| FileError::io("replace", path, error)),
-        // File systems without an exchange (some network ones): the path is missing for an instant, never half-filled.
+        // Some network file systems lack RENAME_EXCHANGE. There the path is briefly missing, but
+        // never partially filled.
         Err(Errno::EINVAL | Errno::ENOSYS) => replace_in_two_steps(staged, path),
         Err(error) => Err(FileError::io("replace", path, error.into())),
     }
@@ -85,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_an_exchange_the_directory_is_replaced_in_two_steps() {
+    fn fallback_replaces_the_directory_in_two_steps() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("leaf");
         replace_directory(&path, &[("tls.crt".into(), b"old".to_vec())]).unwrap();

@@ -1,5 +1,7 @@
-//! Noticing that a file's content changed, by looking at the content: survives replacement, symlinks and network disks.
-//! Refuses inotify: it watches inodes, which every replacement changes.
+//! Detects changes to a file by polling its content.
+//!
+//! Unlike inotify, which watches inodes, polling works across atomic replacement, symbolic links
+//! and network file systems.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,12 +10,11 @@ use sha2::{Digest, Sha256};
 
 use crate::read_limited;
 
-/// How often the content is looked at.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Beyond this a watched file counts as unreadable, in bytes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A larger file counts as unreadable, in bytes.
 const LIMIT: u64 = 1024 * 1024;
 
-/// Watches one file's content. A missing or unreadable file is a content of its own.
+/// Watches the content of one file. A file that becomes missing or unreadable counts as changed.
 #[derive(Debug)]
 pub struct ContentWatch {
     path: PathBuf,
@@ -21,7 +22,7 @@ pub struct ContentWatch {
 }
 
 impl ContentWatch {
-    /// Remembers the content as it is now.
+    /// Starts from the current content.
     #[must_use]
     pub fn new(path: impl Into<PathBuf>) -> Self {
         let mut watch = Self { path: path.into(), seen: None };
@@ -29,17 +30,17 @@ impl ContentWatch {
         watch
     }
 
-    /// Returns when the content is another than at the last call, or than at the start. Dropping it loses nothing.
+    /// Waits until the content differs from the last check. Cancel-safe.
     pub async fn changed(&mut self) {
         loop {
             if self.has_changed() {
                 return;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Looks once: whether the content is another than when it was last asked for.
+    /// Returns whether the content differs from the last check.
     pub fn has_changed(&mut self) -> bool {
         let now = self.digest();
         let changed = now != self.seen;

@@ -1,5 +1,4 @@
-//! Replacing one file whole: written beside its place, fsynced, renamed over it, the parent fsynced.
-//! Refuses half-written files and any permission but 0600 and 0644.
+//! Atomic file replacement: write a temporary file, sync it, rename it and sync the directory.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -8,13 +7,16 @@ use std::path::Path;
 
 use crate::{FileError, staging};
 
-/// Replaces a file that only its owner may read and write (0600).
+/// Atomically replaces a file, with mode 0600.
 pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     replace_file(path, bytes, 0o600)
 }
 
-/// Replaces a file that only its owner may read and write (0600) with all that `source` has; gives its size. `source` may take its
-/// time: others write into the directory meanwhile, so `path` must be nobody else's.
+/// Atomically replaces a file with the content of `source`, with mode 0600. Returns the size in
+/// bytes.
+///
+/// `source` may be slow, so the directory is not locked during the copy. The caller must be the
+/// only writer of `path`.
 pub fn copy_private(path: &Path, source: &mut dyn Read) -> Result<u64, FileError> {
     drop(staging::begin(path)?);
     let staged = staging::fresh_name(path);
@@ -32,12 +34,12 @@ pub fn copy_private(path: &Path, source: &mut dyn Read) -> Result<u64, FileError
     sync_directory(staging::parent(path)).map(|()| size)
 }
 
-/// Replaces a file that everybody may read (0644).
+/// Atomically replaces a file, with mode 0644.
 pub fn write_public(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     replace_file(path, bytes, 0o644)
 }
 
-/// Removes a file for good; one that is not there is removed already.
+/// Removes a file and syncs its directory. Succeeds if the file does not exist.
 pub fn remove_file(path: &Path) -> Result<(), FileError> {
     match fs::remove_file(path) {
         Ok(()) => sync_directory(staging::parent(path)),
@@ -46,7 +48,7 @@ pub fn remove_file(path: &Path) -> Result<(), FileError> {
     }
 }
 
-/// Creates a directory, and its parents, that only its owner may enter (0700). One that exists is made 0700.
+/// Creates a directory and its parents with mode 0700. An existing directory is set to 0700.
 pub fn create_private_directory(path: &Path) -> Result<(), FileError> {
     DirBuilder::new()
         .recursive(true)
@@ -61,18 +63,21 @@ pub fn create_private_directory(path: &Path) -> Result<(), FileError> {
     Ok(())
 }
 
-/// The same for what may be the root of a volume that somebody else made. kubelet's belong to root and are open to a
-/// group or to everybody, but only in their own Pod; such a mount is taken as it is, and what is made in it is private.
-pub fn take_volume_directory(path: &Path) -> Result<(), FileError> {
+/// Like [`create_private_directory`], but leaves a mount point unchanged if another user owns it.
+///
+/// The kubelet's volumes belong to root and are open to a group or to all users, but only inside
+/// their own Pod.
+pub fn prepare_volume_directory(path: &Path) -> Result<(), FileError> {
     let foreign = path.metadata().is_ok_and(|metadata| metadata.uid() != nix::unistd::geteuid().as_raw());
     if foreign && is_mount_point(path) { Ok(()) } else { create_private_directory(path) }
 }
 
-/// By the kernel's own table: a volume may lie on the same device as the directory that it is mounted in.
+/// Reads the mount table, because a volume may be on the same device as its parent directory.
 fn is_mount_point(path: &Path) -> bool {
     let Ok(path) = path.canonicalize() else { return false };
     let Ok(table) = fs::read_to_string("/proc/self/mountinfo") else { return false };
-    // proc(5): the fifth field; spaces in it are written as octal numbers, and no volume of ours has any.
+    // The mount point is the fifth field (proc(5)). Spaces are escaped in octal there, but
+    // Pilothouse's volume paths contain none.
     table.lines().filter_map(|line| line.split(' ').nth(4)).any(|mounted| Path::new(mounted) == path)
 }
 
@@ -90,7 +95,7 @@ fn replace_file(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
     sync_directory(staging::parent(path))
 }
 
-/// Creates a file exclusively with exactly `mode`, whatever the umask is.
+/// Creates a new file with exactly `mode`, regardless of the umask.
 pub(crate) fn create_file(path: &Path, mode: u32) -> io::Result<File> {
     let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     file.set_permissions(fs::Permissions::from_mode(mode))?;
@@ -113,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_is_whole_and_private_or_not_there() {
+    fn copy_is_atomic_and_private() {
         struct Breaks;
         impl Read for Breaks {
             fn read(&mut self, _buffer: &mut [u8]) -> io::Result<usize> {
@@ -130,21 +135,21 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_keeps_nobody_waiting_who_writes_beside_it() {
-        struct Beside<'a>(&'a Path);
-        impl Read for Beside<'_> {
+    fn copy_does_not_block_other_writers_in_the_directory() {
+        struct LocksDirectory<'a>(&'a Path);
+        impl Read for LocksDirectory<'_> {
             fn read(&mut self, _buffer: &mut [u8]) -> io::Result<usize> {
-                // What a write would wait for.
+                // Another writer would wait for this lock.
                 File::open(self.0)?.try_lock()?;
                 Ok(0)
             }
         }
         let root = tempfile::tempdir().unwrap();
-        copy_private(&root.path().join("copy"), &mut Beside(root.path())).unwrap();
+        copy_private(&root.path().join("copy"), &mut LocksDirectory(root.path())).unwrap();
     }
 
     #[test]
-    fn mount_points_are_told_from_directories() {
+    fn mount_points_are_detected() {
         assert!(is_mount_point(Path::new("/proc")));
         assert!(is_mount_point(Path::new("/proc/self/../../proc/.")));
         assert!(!is_mount_point(Path::new("/proc/self")));
@@ -152,11 +157,11 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_ours_is_made_private_wherever_it_lies() {
+    fn an_owned_volume_directory_is_made_private() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("volume");
         for _ in 0..2 {
-            take_volume_directory(&path).unwrap();
+            prepare_volume_directory(&path).unwrap();
             assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o700);
             fs::set_permissions(&path, fs::Permissions::from_mode(0o777)).unwrap();
         }

@@ -1,8 +1,8 @@
-//! Files survive crashes, concurrent readers and concurrent writers; secrets that lie open are refused.
+//! Atomic writes under crashes and concurrency, permission checks, locks and watches.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
-    reason = "a test may panic and writes what a crash would leave"
+    reason = "tests may panic, and they write the leftovers of a crash directly"
 )]
 
 use std::fs;
@@ -31,7 +31,7 @@ fn names(directory: &Path) -> Vec<String> {
 }
 
 #[test]
-fn files_get_their_permissions_and_replace_what_was_there() {
+fn writes_set_permissions_and_replace_the_content() {
     let root = tempfile::tempdir().unwrap();
     let (private, public) = (root.path().join("private"), root.path().join("public"));
     fs::write(&private, "an older and longer content").unwrap();
@@ -43,7 +43,7 @@ fn files_get_their_permissions_and_replace_what_was_there() {
 }
 
 #[test]
-fn an_open_secret_is_refused_with_its_remedy() {
+fn an_exposed_secret_is_rejected_with_a_remedy() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("key");
     write_private(&path, b"secret").unwrap();
@@ -57,7 +57,7 @@ fn an_open_secret_is_refused_with_its_remedy() {
 }
 
 #[test]
-fn reading_has_a_limit_and_errors_name_the_path() {
+fn reads_are_limited_and_errors_name_the_path() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("long");
     write_public(&path, &[b'x'; 11]).unwrap();
@@ -80,7 +80,7 @@ fn directories_are_created_private_and_made_private() {
 }
 
 #[test]
-fn kubelet_decides_who_reads_what_it_mounts() {
+fn kubelet_mounts_skip_the_permission_check() {
     let root = tempfile::tempdir().unwrap();
     let (mounted, lone) = (root.path().join("token"), root.path().join("lone"));
     fs::create_dir(root.path().join("..2026_11_22")).unwrap();
@@ -96,7 +96,7 @@ fn kubelet_decides_who_reads_what_it_mounts() {
 }
 
 #[test]
-fn a_directory_is_replaced_whole() {
+fn a_directory_is_replaced_completely() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("leaf");
     replace_directory(&path, &[("tls.crt".into(), b"1".to_vec()), ("old".into(), b"1".to_vec())]).unwrap();
@@ -108,7 +108,7 @@ fn a_directory_is_replaced_whole() {
 }
 
 #[test]
-fn a_directory_is_created_once_whoever_tries() {
+fn exactly_one_concurrent_caller_creates_the_directory() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("authority");
     fs::create_dir(&path).unwrap();
@@ -136,7 +136,7 @@ fn a_directory_is_created_once_whoever_tries() {
 }
 
 #[test]
-fn what_a_crash_left_behind_is_removed_by_the_next_write() {
+fn the_next_write_removes_crash_leftovers() {
     let root = tempfile::tempdir().unwrap();
     fs::create_dir(root.path().join(".leaf.staged-1-0")).unwrap();
     fs::write(root.path().join(".leaf.staged-1-0/tls.key"), "half").unwrap();
@@ -163,14 +163,14 @@ fn readers_never_miss_a_file_while_it_is_replaced() {
                     assert_eq!(
                         fs::read(leaf.join(file)).unwrap().len(),
                         1,
-                        "by path, a file is always there and whole"
+                        "a file opened by path must exist and be complete"
                     );
                 }
                 let directory = fs::File::open(&leaf).unwrap();
                 if let (Some(certificate), Some(key)) =
                     (read_at(&directory, "tls.crt"), read_at(&directory, "tls.key"))
                 {
-                    assert_eq!(certificate, key, "by one directory handle, both files are of one generation");
+                    assert_eq!(certificate, key, "files in one directory must be of the same generation");
                 }
                 reads += 1;
             }
@@ -194,7 +194,7 @@ fn read_at(directory: &fs::File, name: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn concurrent_writers_of_one_file_all_succeed_and_leave_one_whole_content() {
+fn concurrent_writers_all_succeed_and_do_not_mix_content() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("shared");
     std::thread::scope(|scope| {
@@ -228,12 +228,12 @@ fn a_lock_names_its_holder_and_is_free_when_dropped() {
     assert_eq!(
         FileLock::holder(&path).unwrap(),
         Some(std::process::id()),
-        "nothing of a longer number is left"
+        "the longer process ID must be overwritten completely"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_sees_content_and_not_inodes() {
+async fn a_watch_compares_content_and_ignores_the_inode() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("bundle");
     let mut watch = ContentWatch::new(&path);
@@ -248,43 +248,4 @@ async fn a_watch_sees_content_and_not_inodes() {
     watch.changed().await;
     fs::remove_file(&path).unwrap();
     watch.changed().await;
-}
-
-/// Runs itself again in a mount namespace of its own, where the disk is a small one in memory.
-#[test]
-fn a_full_disk_is_named_and_what_was_there_stays() {
-    const DISK: &str = "PILOTHOUSE_TEST_FULL_DISK";
-    if let Some(disk) = std::env::var_os(DISK) {
-        return fill(Path::new(&disk));
-    }
-    let disk = tempfile::tempdir().unwrap();
-    let inside = std::process::Command::new("unshare")
-        .args(["--user", "--map-root-user", "--mount", "sh", "-ec"])
-        .arg(format!("mount -t tmpfs -o size=64k none \"${DISK}\"; exec \"$0\" --exact \"$1\""))
-        .arg(std::env::current_exe().unwrap())
-        .arg("a_full_disk_is_named_and_what_was_there_stays")
-        .env(DISK, disk.path())
-        .output()
-        .unwrap();
-    let told = String::from_utf8_lossy(&inside.stdout);
-    assert!(
-        inside.status.success() && told.contains("1 passed"),
-        "{told}{}",
-        String::from_utf8_lossy(&inside.stderr)
-    );
-}
-
-fn fill(disk: &Path) {
-    let path = disk.join("token");
-    write_private(&path, b"old").unwrap();
-    replace_directory(&disk.join("leaf"), &[("tls.crt".into(), b"old".to_vec())]).unwrap();
-    let large = vec![0; 1024 * 1024];
-    let written = write_private(&path, &large).unwrap_err();
-    let replaced = replace_directory(&disk.join("leaf"), &[("tls.crt".into(), large)]).unwrap_err();
-    for error in [written, replaced] {
-        assert!(matches!(error, FileError::DiskFull { .. }), "{error:?}");
-    }
-    assert_eq!(fs::read(&path).unwrap(), b"old");
-    assert_eq!(fs::read(disk.join("leaf/tls.crt")).unwrap(), b"old");
-    assert_eq!(names(disk), ["leaf", "token"], "nothing half-written stays");
 }

@@ -1,6 +1,7 @@
-//! What may stand in the names of instances, releases and nodes, between two dots.
+//! Validation of DNS labels, which name instances, releases and nodes.
 
-/// Lower-case letters, digits and inner hyphens, at most 63 of them (RFC 1123).
+/// Returns whether `text` is an RFC 1123 label: 1 to 63 lowercase letters, digits and inner
+/// hyphens.
 #[must_use]
 pub fn is_dns_label(text: &str) -> bool {
     (1..=63).contains(&text.len())
@@ -14,7 +15,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_short_and_begin_and_end_with_more_than_a_hyphen() {
+    fn accepts_only_rfc_1123_labels() {
         for label in ["a", "0", "a-1", &"a".repeat(63)] {
             assert!(is_dns_label(label), "{label}");
         }

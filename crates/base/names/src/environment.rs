@@ -1,13 +1,13 @@
-//! Environment variables: every supervisor flag `--some-flag` is also `PILOTHOUSE_SOME_FLAG`.
-//! Refuses secrets: nothing secret ever travels in an environment.
+//! Names of environment variables. Secrets are never passed in the environment.
 
-/// The prefix of all our environment variables.
+/// The prefix of Pilothouse's variables. The flag `--some-flag` is also `PILOTHOUSE_SOME_FLAG`.
 pub const PREFIX: &str = "PILOTHOUSE_";
-/// Variables that etcd and etcdctl read as flags; withheld from children, since etcd ends when one repeats a flag.
+/// The prefix of variables that etcd and etcdctl read as flags. Children do not inherit them,
+/// because etcd exits if a variable duplicates a flag.
 pub const ETCD_PREFIX: &str = "ETCD_";
-/// Go's soft memory limit; set for children to 90 % of the container's limit unless given.
+/// Go's soft memory limit. For children it defaults to 90% of the container's memory limit.
 pub const GOMEMLIMIT: &str = "GOMEMLIMIT";
-/// client-go: seconds without a frame before an HTTP/2 connection is pinged (Kubernetes default 30).
+/// Idle seconds before client-go pings an HTTP/2 connection. The Kubernetes default is 30.
 pub const HTTP2_READ_IDLE_TIMEOUT_SECONDS: &str = "HTTP2_READ_IDLE_TIMEOUT_SECONDS";
-/// client-go: seconds until an unanswered ping closes the connection (Kubernetes default 15).
+/// Seconds until client-go closes a connection after an unanswered ping. The default is 15.
 pub const HTTP2_PING_TIMEOUT_SECONDS: &str = "HTTP2_PING_TIMEOUT_SECONDS";

@@ -1,20 +1,20 @@
-//! The labels of what is made at run time, as the chart's own objects bear them, and those by which others find it.
-//! Refuses anything that changes from version to version.
+//! Labels and selectors for objects that are created at run time. They match the chart's labels.
 
 use std::collections::BTreeMap;
 
 use crate::{Component, ReleaseObjects};
 
-/// The chart that an object is of.
+/// The label for the chart's name.
 pub const NAME: &str = "app.kubernetes.io/name";
-/// The control plane that an object is part of: a release.
+/// The label for the release name, which identifies the control plane.
 pub const INSTANCE: &str = "app.kubernetes.io/instance";
-/// The component that a Pod or workload runs.
+/// The label for the component that a Pod or workload runs.
 pub const COMPONENT: &str = "app.kubernetes.io/component";
-/// The value of [`NAME`] on everything that our own chart makes.
+/// The value of [`NAME`] on every object of the Pilothouse chart.
 pub const CHART: &str = "hosted-control-plane";
 
-/// Kubernetes' recommended labels but the version, which changes; without a release those that need none.
+/// Returns the recommended Kubernetes labels, except the version label, which changes on upgrades.
+/// Without a release, [`INSTANCE`] is omitted.
 #[must_use]
 pub fn recommended(release: Option<&ReleaseObjects>, component: Component) -> BTreeMap<String, String> {
     [
@@ -29,7 +29,7 @@ pub fn recommended(release: Option<&ReleaseObjects>, component: Component) -> BT
     .collect()
 }
 
-/// Selects the Pods of these components of a release.
+/// Returns a label selector for the Pods of `components` in a release.
 #[must_use]
 pub fn selector(release: &ReleaseObjects, components: &[Component]) -> String {
     let names: Vec<&str> = components.iter().map(|component| component.name()).collect();
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn components_of_a_release_are_selected_by_the_labels_that_their_pods_bear() {
+    fn selector_matches_the_release_and_its_components() {
         let selected = selector(&ReleaseObjects::of("demo"), &[Component::Etcd, Component::KubeApiserver]);
         let labels = "app.kubernetes.io/instance=demo,app.kubernetes.io/component in (etcd,kube-apiserver)";
         assert_eq!(selected, labels);

@@ -1,5 +1,5 @@
-//! Names, ports, paths and durations that more than one room must agree on: chart, supervisors, command and tests.
-//! Owns constants and what a label is; refuses other logic, I/O and anything that just one room needs.
+//! Component descriptors, names, ports, paths and durations that the chart, the supervisors, the
+//! CLI and the tests must agree on. No I/O.
 
 pub mod component;
 mod dns_label;
@@ -10,6 +10,6 @@ pub mod objects;
 pub mod ports;
 pub mod timings;
 
-pub use component::Component;
+pub use component::{Component, Descriptor, ShutdownStage};
 pub use dns_label::is_dns_label;
 pub use objects::ReleaseObjects;

@@ -1,12 +1,12 @@
-//! Ports inside Pods. Embedded instances share one machine and get other ports from `pilothouse up`.
+//! Container ports. Local instances share one machine, so `pilothouse up` assigns them other ports.
 
 /// kube-apiserver's secure port.
 pub const KUBE_APISERVER: u16 = 6443;
-/// etcd, gRPC clients.
+/// etcd's gRPC client port.
 pub const ETCD_CLIENT: u16 = 2379;
-/// etcd, peers.
+/// etcd's peer port.
 pub const ETCD_PEER: u16 = 2380;
-/// etcd, HTTP health and metrics with the same client-certificate check as gRPC.
+/// etcd's HTTP port for health and metrics. It requires the same client certificate as gRPC.
 pub const ETCD_HTTP: u16 = 2381;
 /// kube-controller-manager's secure port.
 pub const KUBE_CONTROLLER_MANAGER: u16 = 10257;
@@ -14,7 +14,7 @@ pub const KUBE_CONTROLLER_MANAGER: u16 = 10257;
 pub const CLOUD_CONTROLLER_MANAGER: u16 = 10258;
 /// kube-scheduler's secure port.
 pub const KUBE_SCHEDULER: u16 = 10259;
-/// Health endpoints of every supervisor and service of ours.
+/// The health endpoints of every Pilothouse supervisor and service.
 pub const HEALTH: u16 = 8686;
-/// certificate-authority, HTTPS.
+/// The certificate authority's HTTPS port.
 pub const CERTIFICATE_AUTHORITY: u16 = 8443;

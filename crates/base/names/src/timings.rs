@@ -1,7 +1,10 @@
-//! Durations on which rooms that do not know each other rest.
+//! Durations that several independent crates rely on.
 
 use std::time::Duration;
 
-/// Longest life of a request to a kube-apiserver but watches and the like: its --request-timeout, at upstream's default. A
-/// drain waits so long for requests, and a rotation for those that may still write with the old key.
+/// The upstream default of kube-apiserver's `--request-timeout`, which bounds all requests except
+/// long-running ones such as watches.
+///
+/// A shutdown waits this long for open requests. A key rotation waits this long for requests that
+/// may still write with the old key.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);

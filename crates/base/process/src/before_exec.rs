@@ -1,5 +1,6 @@
-//! What happens in the child between fork and exec: dispositions, session, hostname, death signal.
-//! Refuses to allocate or lock: only async-signal-safe calls are allowed there.
+//! Child setup between fork and exec: signal dispositions, session, hostname and death signal.
+//!
+//! Only async-signal-safe calls are allowed after the fork, so this code must not allocate or lock.
 
 use std::ffi::CStr;
 use std::io;
@@ -13,19 +14,19 @@ use nix::sys::signal::{SigSet, SigmaskHow, Signal, sigprocmask};
 use nix::sys::stat::Mode;
 use nix::unistd::{Pid, getppid, setsid, write};
 
-/// Everything the child needs, made before the fork.
+/// The inputs of the child's setup, allocated before the fork.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) death_signal: Option<Signal>,
     pub(crate) own_session: bool,
     pub(crate) hostname: Option<OwnHostname>,
-    /// Us, as the child sees us.
+    /// The parent's process ID as the child sees it.
     pub(crate) parent: Pid,
-    /// Where the step that failed is told; the error itself travels through std's own pipe.
+    /// The pipe on which the child reports a failed step. The errno goes through std's own pipe.
     pub(crate) failed_step: OwnedFd,
 }
 
-/// A hostname with the maps of the user namespace that is needed without privileges.
+/// A hostname, and the ID maps of the user namespace that an unprivileged process needs to set it.
 #[derive(Debug)]
 pub(crate) struct OwnHostname {
     name: String,
@@ -33,7 +34,7 @@ pub(crate) struct OwnHostname {
     group_map: String,
 }
 
-/// Which step failed; any other error came from exec.
+/// A setup step that can fail. An error without a step came from exec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Step {
@@ -53,26 +54,26 @@ impl OwnHostname {
         }
     }
 
-    /// In a UTS namespace of our own; where that is not allowed, inside a user namespace in which it is.
+    /// Sets the hostname in a new UTS namespace. Without privileges, also creates a user namespace.
     fn set(&self) -> nix::Result<()> {
         match unshare(CloneFlags::CLONE_NEWUTS) {
             Err(Errno::EPERM) => {
                 unshare(CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWUTS)?;
-                // Without this the kernel refuses a group map to the unprivileged.
+                // The kernel requires this before an unprivileged process writes a group map.
                 write_file(c"/proc/self/setgroups", b"deny")?;
                 write_file(c"/proc/self/uid_map", self.user_map.as_bytes())?;
                 write_file(c"/proc/self/gid_map", self.group_map.as_bytes())?;
             }
             result => result?,
         }
-        // SAFETY: the pointer and the length describe the same living string.
+        // SAFETY: The pointer and the length describe the same live string.
         Errno::result(unsafe { libc::sethostname(self.name.as_ptr().cast(), self.name.len()) }).map(drop)
     }
 }
 
 impl Plan {
     /// Runs in the child, after fork and before exec.
-    pub(crate) fn carry_out(&self) -> io::Result<()> {
+    pub(crate) fn run(&self) -> io::Result<()> {
         reset_signals()?;
         if self.own_session {
             self.step(Step::Session, setsid().map(drop))?;
@@ -80,12 +81,12 @@ impl Plan {
         if let Some(hostname) = &self.hostname {
             self.step(Step::Hostname, hostname.set())?;
         }
-        // Last: a change of credentials, as a user namespace is one, clears it.
+        // This must be last: a change of credentials, such as a new user namespace, clears it.
         if let Some(signal) = self.death_signal {
             self.step(Step::DeathSignal, nix::sys::prctl::set_pdeathsig(signal))?;
             if getppid() != self.parent {
-                // It died before the kernel could know that we want to die with it.
-                // SAFETY: ends this process without running what belongs to the parent.
+                // The parent died before the death signal was set.
+                // SAFETY: `_exit` does not run the parent's exit handlers.
                 unsafe { libc::_exit(128 + signal as i32) };
             }
         }
@@ -94,31 +95,33 @@ impl Plan {
 
     fn step(&self, step: Step, result: nix::Result<()>) -> io::Result<()> {
         result.map_err(|errno| {
-            // If even this fails, the error is told as one of exec.
+            // If this write fails too, the parent reports an exec error.
             let _ = write(&self.failed_step, &[step as u8]);
             errno.into()
         })
     }
 }
 
-/// Reads, in the parent, which step failed in the child; none when it was exec itself.
+/// Reads in the parent which setup step failed. Returns `None` if exec itself failed.
 pub(crate) fn read_failed_step(pipe: BorrowedFd<'_>) -> Option<Step> {
-    let mut told = [0_u8];
-    let length = nix::unistd::read(pipe, &mut told).unwrap_or(0);
+    let mut byte = [0_u8];
+    let length = nix::unistd::read(pipe, &mut byte).unwrap_or(0);
     [Step::Session, Step::Hostname, Step::DeathSignal]
         .into_iter()
-        .find(|step| length == 1 && *step as u8 == told[0])
+        .find(|step| length == 1 && *step as u8 == byte[0])
 }
 
-/// Ignored signals and the mask survive exec; a child must begin with neither. By system call, because libc refuses
-/// the two or three signals that it keeps for itself, which somebody above us may ignore nevertheless.
+/// Resets all dispositions and the signal mask, because ignored and blocked signals survive exec.
+///
+/// This uses the raw system call. libc rejects the two or three signals that it reserves, but an
+/// ancestor process may still have ignored them.
 fn reset_signals() -> io::Result<()> {
-    // Larger than any kernel's `struct sigaction`; all zeroes are SIG_DFL without flags and with an empty mask.
+    // Larger than any kernel's `struct sigaction`. All zeros mean SIG_DFL, no flags, an empty mask.
     let default = [0_u64; 8];
     let previous = std::ptr::null_mut::<u64>();
     for signal in 1..=LAST_SIGNAL {
-        // SAFETY: the kernel reads less than `default`, and writes nothing to a null pointer. Its refusals (SIGKILL,
-        // SIGSTOP) change nothing.
+        // SAFETY: The kernel reads within `default` and does not write to a null pointer. The call
+        // fails harmlessly for SIGKILL and SIGSTOP.
         unsafe {
             libc::syscall(libc::SYS_rt_sigaction, signal, default.as_ptr(), previous, SIGNAL_SET_BYTES)
         };
@@ -133,5 +136,5 @@ fn write_file(path: &CStr, content: &[u8]) -> nix::Result<()> {
 }
 
 const LAST_SIGNAL: libc::c_int = 64;
-/// The kernel's signal set: one bit for each signal.
+/// The size of the kernel's signal set, with one bit for each signal.
 const SIGNAL_SET_BYTES: usize = 8;

@@ -1,5 +1,4 @@
-//! Runs a short-lived command to its end and returns what it wrote, both within limits.
-//! Refuses to leave anything behind: a command that takes too long is killed.
+//! Runs a short-lived command with a timeout and captures its output.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,55 +6,56 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use nix::fcntl::OFlag;
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 
-use crate::{ChildEnding, Spawn, SpawnError, WaitError};
+use crate::{ChildExit, Spawn, SpawnError, WaitError};
 
-/// What a command wrote and how it ended.
+/// The exit status and output of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Captured {
-    /// How it ended.
-    pub ending: ChildEnding,
-    /// Its standard output, cut off after [`LONGEST_OUTPUT`].
+    /// The exit status.
+    pub exit: ChildExit,
+    /// The standard output, truncated to 1 MiB.
     pub stdout: Vec<u8>,
-    /// Its standard error, cut off likewise.
+    /// The standard error, truncated to 1 MiB.
     pub stderr: Vec<u8>,
 }
 
-/// Why a command could not be run to its end.
+/// A command could not be run to completion.
 #[derive(Debug, thiserror::Error)]
 pub enum CaptureError {
-    /// It could not be started.
+    /// The command could not be started.
     #[error(transparent)]
     Spawn(#[from] SpawnError),
-    /// Its ending is unknown.
+    /// The exit status is unknown.
     #[error(transparent)]
     Wait(#[from] WaitError),
-    /// Its output could not be read.
-    #[error("cannot read what {program} writes", program = program.display())]
+    /// The output could not be read.
+    #[error("cannot read the output of {program}", program = program.display())]
     Read {
         /// The program's path.
         program: PathBuf,
-        /// What the kernel said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// It did not end in time and was killed.
-    #[error("{program} did not end within {limit:?}", program = program.display())]
-    Limit {
+    /// The command did not exit in time and was killed.
+    #[error("{program} did not exit within {timeout:?}", program = program.display())]
+    Timeout {
         /// The program's path.
         program: PathBuf,
-        /// How long it was given.
-        limit: Duration,
+        /// The timeout that expired.
+        timeout: Duration,
     },
 }
 
-/// Most bytes kept of each stream: `kube-apiserver --help` writes some 100 KiB.
-const LONGEST_OUTPUT: u64 = 1024 * 1024;
+/// The bytes kept of each stream. `kube-apiserver --help` writes about 100 KiB.
+const MAX_OUTPUT_BYTES: u64 = 1024 * 1024;
 
-/// Runs `spawn` to its end, within `limit`; its [`crate::Output`] is not used. Dropping the future kills it.
-pub async fn capture(spawn: &Spawn, limit: Duration) -> Result<Captured, CaptureError> {
+/// Runs `spawn` to completion and ignores its [`Output`](crate::Output) setting. The command is
+/// killed when `timeout` expires or the future is dropped.
+pub async fn capture(spawn: &Spawn, timeout: Duration) -> Result<Captured, CaptureError> {
     let read_error = |source| CaptureError::Read { program: spawn.program().to_owned(), source };
     let (mut stdout, stdout_end) = pipe().map_err(read_error)?;
     let (mut stderr, stderr_end) = pipe().map_err(read_error)?;
@@ -69,10 +69,10 @@ pub async fn capture(spawn: &Spawn, limit: Duration) -> Result<Captured, Capture
         .map_err(read_error)?;
         Ok::<_, CaptureError>(child.wait().await?)
     };
-    let ending = tokio::time::timeout(limit, run)
+    let exit = tokio::time::timeout(timeout, run)
         .await
-        .map_err(|_elapsed| CaptureError::Limit { program: spawn.program().to_owned(), limit })??;
-    Ok(Captured { ending, stdout: written.0, stderr: written.1 })
+        .map_err(|_elapsed| CaptureError::Timeout { program: spawn.program().to_owned(), timeout })??;
+    Ok(Captured { exit, stdout: written.0, stderr: written.1 })
 }
 
 fn pipe() -> io::Result<(Receiver, Stdio)> {
@@ -81,13 +81,7 @@ fn pipe() -> io::Result<(Receiver, Stdio)> {
 }
 
 async fn read_up_to_limit(stream: &mut Receiver, into: &mut Vec<u8>) -> io::Result<()> {
-    AsyncReadExt::take(&mut *stream, LONGEST_OUTPUT).read_to_end(into).await?;
-    // Read on, so that a talkative command is not stopped by a full pipe.
-    discard(stream).await
-}
-
-async fn discard(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
-    let mut buffer = [0_u8; 4096];
-    while stream.read(&mut buffer).await? > 0 {}
-    Ok(())
+    AsyncReadExt::take(&mut *stream, MAX_OUTPUT_BYTES).read_to_end(into).await?;
+    // Keep reading, so that a full pipe does not block the command.
+    tokio::io::copy(stream, &mut tokio::io::sink()).await.map(drop)
 }

@@ -1,5 +1,4 @@
-//! A running child: waited for and signalled through its pidfd, killed when dropped.
-//! Refuses to lose a status: only its own `wait` reaps it.
+//! A running child process. It is awaited and signaled through its pidfd, and killed on drop.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -10,68 +9,68 @@ use tokio::io::unix::AsyncFd;
 use crate::identity::{IdentityError, ProcessIdentity};
 use crate::{orphans, pidfd};
 
-/// How a child ended; its process is reaped when this value exists.
+/// The exit status of a reaped child.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ChildEnding {
-    /// It called exit with this code.
+pub enum ChildExit {
+    /// The child exited with this code.
     Exited(i32),
-    /// This signal ended it.
-    Signalled(i32),
+    /// This signal terminated the child.
+    Signaled(i32),
 }
 
-/// Why the ending of a child cannot be told. The process itself is certainly gone.
+/// The exit status of a child is unknown. The process itself is certainly gone.
 #[derive(Debug, thiserror::Error)]
-#[error("process {pid} has ended, but its exit status was taken by somebody else")]
+#[error("process {pid} has exited, but its exit status was already reaped")]
 pub struct WaitError {
-    /// The child's process id.
+    /// The child's process ID.
     pub pid: u32,
-    /// What the kernel said.
+    /// The operating system's error.
     #[source]
     pub source: io::Error,
 }
 
-/// A child of ours that was spawned and not reaped yet. Dropping it sends SIGKILL.
+/// A spawned child process. Only [`Child::wait`] takes its exit status. Dropping it sends SIGKILL.
 #[derive(Debug)]
 pub struct Child {
     pid: i32,
     pidfd: Option<AsyncFd<OwnedFd>>,
-    ending: Option<ChildEnding>,
+    exit: Option<ChildExit>,
 }
 
 impl Child {
-    /// Takes over a child that was just spawned; `orphans` already knows that it is ours.
+    /// Wraps a child that was just spawned and registered in `orphans`.
     pub(crate) fn adopt(pid: i32) -> io::Result<Self> {
-        // It is not reaped yet, so the pid is still its own.
+        // The child is not reaped yet, so its PID cannot have been reused.
         let descriptor = pidfd::open(pid)?.ok_or(io::ErrorKind::NotFound)?;
         let pidfd = pidfd::awaitable(descriptor)?;
-        Ok(Self { pid, pidfd: Some(pidfd), ending: None })
+        Ok(Self { pid, pidfd: Some(pidfd), exit: None })
     }
 
-    /// Its process id, which is its own until [`Child::wait`] has returned.
+    /// Returns the process ID. It is valid until [`Child::wait`] returns.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.pid.unsigned_abs()
     }
 
-    /// Its process id with its start time, for a pid file.
+    /// Returns the identity to store in a PID file.
     pub fn identity(&self) -> Result<ProcessIdentity, IdentityError> {
         ProcessIdentity::of(self.pid())?.ok_or(IdentityError::Gone { pid: self.pid() })
     }
 
-    /// Waits until it has ended and reaps it. Cancel-safe; after the end it returns the same ending again.
-    pub async fn wait(&mut self) -> Result<ChildEnding, WaitError> {
-        if let Some(ending) = self.ending {
-            return Ok(ending);
+    /// Waits for the child to exit and reaps it. Later calls return the same status. Cancel-safe.
+    pub async fn wait(&mut self) -> Result<ChildExit, WaitError> {
+        if let Some(exit) = self.exit {
+            return Ok(exit);
         }
-        let ended = self.ended().await;
+        let exited = self.exited().await;
         orphans::forget(self.pid);
         self.pidfd = None;
-        let ending = ended.map_err(|source| WaitError { pid: self.pid(), source })?;
-        self.ending = Some(ending);
-        Ok(ending)
+        let exit = exited.map_err(|source| WaitError { pid: self.pid(), source })?;
+        self.exit = Some(exit);
+        Ok(exit)
     }
 
-    /// Sends a signal; false when it has already ended.
+    /// Sends a signal. Returns `false` if the child has already exited.
     pub fn signal(&self, signal: Signal) -> io::Result<bool> {
         match &self.pidfd {
             Some(pidfd) => pidfd::signal(pidfd.get_ref().as_fd(), signal),
@@ -79,12 +78,12 @@ impl Child {
         }
     }
 
-    async fn ended(&self) -> io::Result<ChildEnding> {
+    async fn exited(&self) -> io::Result<ChildExit> {
         let Some(pidfd) = &self.pidfd else { return Err(io::ErrorKind::NotFound.into()) };
         loop {
             let mut readable = pidfd.readable().await?;
-            if let Some(ending) = pidfd::reap(pidfd.get_ref().as_fd())? {
-                return Ok(ending);
+            if let Some(exit) = pidfd::reap(pidfd.get_ref().as_fd())? {
+                return Ok(exit);
             }
             readable.clear_ready();
         }
@@ -95,7 +94,7 @@ impl Drop for Child {
     fn drop(&mut self) {
         let Some(pidfd) = self.pidfd.take() else { return };
         let descriptor = pidfd.into_inner();
-        // Nobody is left to tell of an error; PDEATHSIG ends it with us at the latest.
+        // An error cannot be reported here. The death signal kills the child when the parent exits.
         drop(pidfd::signal(descriptor.as_fd(), Signal::SIGKILL));
         orphans::abandon(self.pid, descriptor);
     }

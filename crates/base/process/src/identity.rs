@@ -1,5 +1,5 @@
-//! A process told apart for good: pid, start time and boot, so that a pid file never points to a stranger.
-//! Refuses to signal by pid: a handle is a pidfd whose identity was checked while it was held.
+//! Identifies a process by PID, start time and boot ID, so that a PID file is safe against PID
+//! reuse.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -9,85 +9,85 @@ use serde::{Deserialize, Serialize};
 
 use crate::pidfd;
 
-/// Which process, for ever. Serializes for pid files.
+/// A unique identity of a process. It is serialized in PID files.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ProcessIdentity {
-    /// Its process id.
+    /// The process ID.
     pub pid: u32,
-    /// When it started, in clock ticks since boot (field 22 of `/proc/<pid>/stat`).
+    /// The start time in clock ticks since boot (field 22 of `/proc/<pid>/stat`).
     pub start_time: u64,
-    /// The kernel's boot id: ticks and pids begin anew with every boot.
+    /// The kernel's boot ID. Ticks and PIDs restart at every boot.
     pub boot: String,
 }
 
-/// Why a process cannot be identified.
+/// A process cannot be identified.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The kernel's account of the process cannot be read.
+    /// A file in `/proc` cannot be read.
     #[error("cannot read {path}")]
     Unreadable {
-        /// The file below `/proc`.
+        /// The file's path.
         path: String,
-        /// What the kernel said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// The kernel's account has an unknown form.
-    #[error("cannot understand {path}: {content}")]
-    Unintelligible {
-        /// The file below `/proc`.
+    /// A file in `/proc` has an unknown format.
+    #[error("cannot parse {path}: {content}")]
+    Malformed {
+        /// The file's path.
         path: String,
-        /// What it held.
+        /// The file's content.
         content: String,
     },
-    /// No pidfd could be had.
+    /// The pidfd cannot be opened.
     #[error("cannot open a pidfd for process {pid}")]
     Descriptor {
-        /// The process id.
+        /// The process ID.
         pid: u32,
-        /// What the kernel said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// The process has ended.
-    #[error("process {pid} has ended")]
+    /// The process has exited.
+    #[error("process {pid} has exited")]
     Gone {
-        /// The process id.
+        /// The process ID.
         pid: u32,
     },
 }
 
 impl ProcessIdentity {
-    /// The identity of the living process with this pid; none when there is none.
+    /// Returns the identity of the live process with this PID, if there is one.
     pub fn of(pid: u32) -> Result<Option<Self>, IdentityError> {
-        let Some(stat) = stat_of(pid)?.filter(|stat| !stat.ended) else { return Ok(None) };
+        let Some(stat) = stat_of(pid)?.filter(|stat| !stat.exited) else { return Ok(None) };
         let boot = read_proc("/proc/sys/kernel/random/boot_id")?.unwrap_or_default().trim().to_owned();
         Ok(Some(Self { pid, start_time: stat.start_time, boot }))
     }
 
-    /// Our own identity.
+    /// Returns the identity of the current process.
     pub fn own() -> Result<Self, IdentityError> {
         let pid = std::process::id();
         Self::of(pid)?.ok_or(IdentityError::Gone { pid })
     }
 
-    /// Whether this very process lives; a zombie does not.
+    /// Returns whether this process is alive. A zombie is not.
     pub fn is_alive(&self) -> Result<bool, IdentityError> {
         Ok(Self::of(self.pid)?.as_ref() == Some(self))
     }
 
-    /// A handle by which this very process can be signalled and waited for; none when it has ended.
+    /// Opens a handle to signal and await this process. Returns `None` if it has exited.
     pub fn open(&self) -> Result<Option<ProcessHandle>, IdentityError> {
         let descriptor = pidfd::open(self.pid.cast_signed())
             .map_err(|source| IdentityError::Descriptor { pid: self.pid, source })?;
         let Some(descriptor) = descriptor else { return Ok(None) };
-        // Looked at only now: a process that still has this identity had it when the pidfd was opened.
+        // Check after opening. If the identity still matches, the pidfd refers to this process.
         Ok(self.is_alive()?.then_some(ProcessHandle { pid: self.pid, descriptor }))
     }
 }
 
-/// A process that need not be our child.
+/// A pidfd for a process that does not have to be a child.
 #[derive(Debug)]
 pub struct ProcessHandle {
     pid: u32,
@@ -95,35 +95,35 @@ pub struct ProcessHandle {
 }
 
 impl ProcessHandle {
-    /// Its process id, for messages.
+    /// Returns the process ID, for use in messages.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.pid
     }
 
-    /// Sends a signal; false when it has already ended.
+    /// Sends a signal. Returns `false` if the process has already exited.
     pub fn signal(&self, signal: Signal) -> io::Result<bool> {
         pidfd::signal(self.descriptor.as_fd(), signal)
     }
 
-    /// Whether it has ended.
-    pub fn has_ended(&self) -> io::Result<bool> {
-        pidfd::has_ended(self.descriptor.as_fd())
+    /// Returns whether the process has exited.
+    pub fn has_exited(&self) -> io::Result<bool> {
+        pidfd::has_exited(self.descriptor.as_fd())
     }
 
-    /// Waits until it has ended. Cancel-safe. Must run in a tokio runtime.
-    pub async fn ended(&self) -> io::Result<()> {
+    /// Waits until the process has exited. Cancel-safe. Requires a tokio runtime.
+    pub async fn exited(&self) -> io::Result<()> {
         let descriptor = pidfd::awaitable(self.descriptor.as_fd())?;
         descriptor.readable().await?.retain_ready();
         Ok(())
     }
 }
 
-/// What `/proc/<pid>/stat` tells.
+/// Selected fields of `/proc/<pid>/stat`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Stat {
-    /// A zombie, or on its way to be reaped.
-    pub(crate) ended: bool,
+    /// Whether the process is a zombie or being reaped.
+    pub(crate) exited: bool,
     pub(crate) parent: i32,
     /// In clock ticks since boot.
     pub(crate) start_time: u64,
@@ -132,21 +132,21 @@ pub(crate) struct Stat {
 pub(crate) fn stat_of(pid: u32) -> Result<Option<Stat>, IdentityError> {
     let path = format!("/proc/{pid}/stat");
     let Some(content) = read_proc(&path)? else { return Ok(None) };
-    parse_stat(&content).map(Some).ok_or(IdentityError::Unintelligible { path, content })
+    parse_stat(&content).map(Some).ok_or(IdentityError::Malformed { path, content })
 }
 
 fn parse_stat(content: &str) -> Option<Stat> {
-    // The name in parentheses may itself hold spaces and parentheses; what follows the last one does not.
+    // The command name may contain spaces and parentheses, so split at the last parenthesis.
     let (_name, rest) = content.rsplit_once(") ")?;
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
     Some(Stat {
-        ended: matches!(*fields.first()?, "Z" | "X" | "x"),
+        exited: matches!(*fields.first()?, "Z" | "X" | "x"),
         parent: fields.get(1)?.parse().ok()?,
         start_time: fields.get(19)?.parse().ok()?,
     })
 }
 
-/// None when the process is gone: no such file, or it went while being read (ESRCH).
+/// Returns `None` if the process is gone. ESRCH means that it exited during the read.
 fn read_proc(path: &str) -> Result<Option<String>, IdentityError> {
     match std::fs::read(path) {
         Ok(content) => Ok(Some(String::from_utf8_lossy(&content).into_owned())),
@@ -163,25 +163,25 @@ mod tests {
     #[test]
     fn a_name_with_spaces_and_parentheses_does_not_shift_the_fields() {
         let line = "42 (a) b) (c)) Z 7 42 42 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 123456 9 10 11";
-        assert_eq!(parse_stat(line), Some(Stat { ended: true, parent: 7, start_time: 123_456 }));
+        assert_eq!(parse_stat(line), Some(Stat { exited: true, parent: 7, start_time: 123_456 }));
     }
 
     #[test]
-    fn we_are_alive_and_a_twin_with_another_start_time_or_boot_is_not() {
+    fn another_start_time_or_boot_is_another_process() {
         let own = ProcessIdentity::own().unwrap();
         assert!(own.is_alive().unwrap());
-        assert!(own.open().unwrap().is_some_and(|handle| !handle.has_ended().unwrap()));
-        for twin in [
+        assert!(own.open().unwrap().is_some_and(|handle| !handle.has_exited().unwrap()));
+        for other in [
             ProcessIdentity { start_time: own.start_time + 1, ..own.clone() },
             ProcessIdentity { boot: "another".into(), ..own.clone() },
         ] {
-            assert!(!twin.is_alive().unwrap());
-            assert!(twin.open().unwrap().is_none());
+            assert!(!other.is_alive().unwrap());
+            assert!(other.open().unwrap().is_none());
         }
     }
 
     #[test]
-    fn an_identity_survives_its_pid_file() {
+    fn identity_round_trips_through_json() {
         let own = ProcessIdentity::own().unwrap();
         let text = serde_json::to_string(&own).unwrap();
         assert!(text.contains("startTime"), "{text}");

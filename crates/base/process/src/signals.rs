@@ -1,5 +1,7 @@
-//! The signals of this process: stops are counted, repeats swallowed, SIGCHLD reaps orphans, SIGPIPE is ignored.
-//! Refuses to decide what a stop means; it only tells that one was asked for, and never takes it back.
+//! Signal handling for the current process.
+//!
+//! The first SIGTERM, SIGINT or SIGHUP requests a stop, and later ones are only logged. SIGCHLD
+//! reaps orphans. SIGPIPE is ignored.
 
 use std::io::{self, Read};
 use std::os::fd::AsRawFd;
@@ -13,51 +15,52 @@ use tokio::sync::watch;
 
 use crate::{orphans, pidfd};
 
-/// Why signals cannot be attended to.
+/// Signal handling cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum SignalError {
-    /// They are process-wide and already installed.
+    /// The process-wide handlers are already installed.
     #[error("signal handlers are already installed in this process")]
     Installed,
-    /// The kernel refused.
-    #[error("cannot install the handler of {what}")]
-    Refused {
-        /// The signal, or the pipe behind the handlers.
+    /// A system call failed.
+    #[error("cannot set up {what}")]
+    Setup {
+        /// The part that failed, such as the handler of a signal.
         what: String,
-        /// What the kernel said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
 }
 
-/// Handlers are installed; nobody attends to them yet. What arrives meanwhile is remembered.
+/// Installed signal handlers. Signals are recorded until [`InstalledSignals::listen`] is called.
 #[derive(Debug)]
-#[must_use = "signals are swallowed until somebody attends to them"]
+#[must_use = "signals have no effect until `listen` is called"]
 pub struct InstalledSignals {
     wakes: UnixStream,
 }
 
-/// Tells whether this process was asked to stop. Cheap to clone.
+/// Reports whether this process was asked to stop. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Signals {
     stop: watch::Receiver<Option<Signal>>,
 }
 
 impl InstalledSignals {
-    /// Installs the handlers: the first act of `main`, before there is a runtime. SIGHUP counts as a stop too,
-    /// unless it is ignored (nohup).
+    /// Installs the handlers. Call this first in `main`, before creating a runtime.
+    ///
+    /// SIGHUP requests a stop unless it is already ignored, as under nohup.
     pub fn install() -> Result<Self, SignalError> {
         if INSTALLED.swap(true, Ordering::SeqCst) {
             return Err(SignalError::Installed);
         }
-        let pipe_error = |source| SignalError::Refused { what: "signals (its pipe)".into(), source };
-        let (wakes, wakened_by) = UnixStream::pair().map_err(pipe_error)?;
+        let pipe_error = |source| SignalError::Setup { what: "the signal pipe".into(), source };
+        let (wakes, wake_sender) = UnixStream::pair().map_err(pipe_error)?;
         wakes.set_nonblocking(true).map_err(pipe_error)?;
-        wakened_by.set_nonblocking(true).map_err(pipe_error)?;
+        wake_sender.set_nonblocking(true).map_err(pipe_error)?;
         OWNER.store(nix::unistd::getpid().as_raw(), Ordering::SeqCst);
-        WAKE.store(wakened_by.as_raw_fd(), Ordering::SeqCst);
-        // The handlers need it as long as the process lives.
-        std::mem::forget(wakened_by);
+        WAKE.store(wake_sender.as_raw_fd(), Ordering::SeqCst);
+        // The handlers use this descriptor for the lifetime of the process.
+        std::mem::forget(wake_sender);
         handle(Signal::SIGTERM, SigHandler::Handler(on_signal))?;
         handle(Signal::SIGINT, SigHandler::Handler(on_signal))?;
         if matches!(handle(Signal::SIGHUP, SigHandler::Handler(on_signal))?, SigHandler::SigIgn) {
@@ -68,49 +71,53 @@ impl InstalledSignals {
         Ok(Self { wakes })
     }
 
-    /// Begins to attend, with a task on the current tokio runtime; takes in orphans of our descendants from now on.
-    pub fn attend(self) -> Result<Signals, SignalError> {
-        let source = |source| SignalError::Refused { what: "signals (its pipe)".into(), source };
+    /// Starts processing signals in a task on the current tokio runtime, and starts adopting
+    /// orphans.
+    pub fn listen(self) -> Result<Signals, SignalError> {
+        let source = |source| SignalError::Setup { what: "the signal pipe".into(), source };
         let wakes = pidfd::awaitable(self.wakes).map_err(source)?;
-        orphans::take_in()
-            .map_err(|errno| SignalError::Refused { what: "orphans".into(), source: errno.into() })?;
+        orphans::adopt()
+            .map_err(|errno| SignalError::Setup { what: "orphan reaping".into(), source: errno.into() })?;
         let (sender, stop) = watch::channel(None);
-        tokio::spawn(attend_for_ever(wakes, sender));
+        tokio::spawn(process_signals(wakes, sender));
         Ok(Signals { stop })
     }
 }
 
 impl Signals {
-    /// The signal by which the first stop was asked for, if one was.
+    /// Returns the signal that first requested a stop, if any.
     #[must_use]
     pub fn stop(&self) -> Option<Signal> {
         *self.stop.borrow()
     }
 
-    /// Resolves with that signal once a stop is asked for, at once when it already was. Cancel-safe.
-    pub async fn stop_asked(&self) -> Signal {
+    /// Waits for a stop request and returns its signal. Returns immediately if a stop was already
+    /// requested. Cancel-safe.
+    pub async fn stop_requested(&self) -> Signal {
         let mut stop = self.stop.clone();
         match stop.wait_for(Option::is_some).await.map(|signal| *signal) {
             Ok(Some(signal)) => signal,
-            // Whoever could ask is gone: the runtime is going down.
+            // The signal task is gone, so the runtime is shutting down.
             Ok(None) | Err(_) => std::future::pending().await,
         }
     }
 }
 
-async fn attend_for_ever(wakes: AsyncFd<UnixStream>, stop: watch::Sender<Option<Signal>>) {
+async fn process_signals(wakes: AsyncFd<UnixStream>, stop: watch::Sender<Option<Signal>>) {
     loop {
         for (signal, seen) in
             [(Signal::SIGTERM, &TERMINATE), (Signal::SIGINT, &INTERRUPT), (Signal::SIGHUP, &HANG_UP)]
         {
             for _ in 0..seen.swap(0, Ordering::SeqCst) {
-                ask(&stop, signal);
+                request_stop(&stop, signal);
             }
         }
         match orphans::sweep() {
             Ok(0) => {}
             Ok(orphans) => tracing::debug!(orphans, "reaped orphans"),
-            Err(error) => tracing::warn!(%error, "cannot reap orphans; they remain as zombies until we end"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot reap orphans; they remain zombies until this process exits");
+            }
         }
         tokio::select! {
             () = orphans::OWN_CHILD_REAPED.notified() => {}
@@ -121,7 +128,7 @@ async fn attend_for_ever(wakes: AsyncFd<UnixStream>, stop: watch::Sender<Option<
                     ready.clear_ready();
                 }
                 Err(error) => {
-                    tracing::error!(%error, "signals can no longer be attended to");
+                    tracing::error!(%error, "cannot receive signals anymore");
                     return;
                 }
             },
@@ -129,16 +136,16 @@ async fn attend_for_ever(wakes: AsyncFd<UnixStream>, stop: watch::Sender<Option<
     }
 }
 
-fn ask(stop: &watch::Sender<Option<Signal>>, signal: Signal) {
-    let first = stop.send_if_modified(|asked| {
-        let first = asked.is_none();
-        asked.get_or_insert(signal);
+fn request_stop(stop: &watch::Sender<Option<Signal>>, signal: Signal) {
+    let first = stop.send_if_modified(|requested| {
+        let first = requested.is_none();
+        requested.get_or_insert(signal);
         first
     });
     if first {
-        tracing::info!(%signal, "stop asked for");
+        tracing::info!(%signal, "stop requested");
     } else {
-        tracing::info!(%signal, "stop asked for again; already stopping");
+        tracing::info!(%signal, "stop requested again; already stopping");
     }
 }
 
@@ -147,14 +154,14 @@ fn handle(signal: Signal, handler: SigHandler) -> Result<SigHandler, SignalError
     // SAFETY: `on_signal` makes async-signal-safe calls only.
     unsafe { sigaction(signal, &action) }
         .map(|before| before.handler())
-        .map_err(|errno| SignalError::Refused { what: signal.to_string(), source: errno.into() })
+        .map_err(|errno| SignalError::Setup { what: format!("the {signal} handler"), source: errno.into() })
 }
 
-/// Counts, then wakes the task. Counters and not bytes carry the news: the pipe may be full.
+/// Counts the signal and wakes the task. The pipe carries no data, because it may be full.
 extern "C" fn on_signal(signal: libc::c_int) {
     // SAFETY: getpid, write and errno are async-signal-safe.
     unsafe {
-        // A child between fork and exec has our handlers and our pipe; its signals are not ours.
+        // Between fork and exec, a child shares the handlers and the pipe. Ignore its signals.
         if libc::getpid() != OWNER.load(Ordering::SeqCst) {
             return;
         }

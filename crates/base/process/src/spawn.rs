@@ -1,5 +1,4 @@
-//! What to start and how; a builder that ends in a running [`Child`].
-//! Refuses a thread that may end before the child: the death signal is tied to the thread that spawns.
+//! The builder that spawns a [`Child`].
 
 use std::ffi::{OsStr, OsString};
 use std::fs::OpenOptions;
@@ -18,26 +17,29 @@ use crate::before_exec::{OwnHostname, Plan, Step, read_failed_step};
 use crate::file_capabilities::has_capabilities;
 use crate::{Child, orphans};
 
-/// Where the child's standard output and standard error go. Its standard input is always empty.
+/// The destination of a child's standard output and standard error. Standard input is `/dev/null`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Output {
-    /// To ours.
+    /// The parent's streams.
     #[default]
     Inherit,
-    /// To the end of this file, made with mode 0600.
+    /// The end of this file, which is created with mode 0600.
     Append(PathBuf),
-    /// Nowhere.
-    Nothing,
+    /// `/dev/null`.
+    Discard,
 }
 
-/// A child to be started. It gets a process group of its own, so that Ctrl-C in a terminal reaches only us, an
-/// empty signal mask, default dispositions, and SIGKILL when the thread that spawned it ends.
+/// A builder for a child process.
+///
+/// The child gets its own process group, so that Ctrl-C in a terminal reaches only the parent. It
+/// starts with an empty signal mask and default dispositions. By default it receives SIGKILL when
+/// the spawning thread exits.
 #[derive(Debug, Clone)]
 pub struct Spawn {
     program: PathBuf,
     arguments: Vec<OsString>,
     environment: Vec<(OsString, OsString)>,
-    withheld_environment: Vec<String>,
+    removed_prefixes: Vec<String>,
     working_directory: Option<PathBuf>,
     output: Output,
     hostname: Option<String>,
@@ -46,60 +48,61 @@ pub struct Spawn {
     from_any_thread: bool,
 }
 
-/// Why a child could not be started. None is running then.
+/// A child could not be started. No process is left running.
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {
-    /// The program cannot be executed, or no process could be made.
+    /// fork or exec failed.
     #[error("cannot execute {program}", program = program.display())]
     Execute {
         /// The program's path.
         program: PathBuf,
-        /// What the kernel said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// The kernel executes no file whose own capabilities it may not give.
+    /// The executable has file capabilities that are not in this process's bounding set.
     #[error(
-        "cannot execute {program}: its file has capabilities that are withheld from this process; in a Pod, add them again with \
-         securityContext.capabilities.add (kube-apiserver in upstream's image: NET_BIND_SERVICE)",
+        "cannot execute {program}: it has file capabilities that this process lacks; in a Pod, add them with \
+         securityContext.capabilities.add (kube-apiserver in the upstream image needs NET_BIND_SERVICE)",
         program = program.display()
     )]
     Capabilities {
         /// The program's path.
         program: PathBuf,
-        /// What the kernel said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// Neither privileges nor user namespaces: start it again without a hostname of its own.
-    #[error("cannot give a process the hostname {hostname}: UTS namespaces are not allowed here")]
+    /// Setting a hostname needs privileges or user namespaces. Start the child without one instead.
+    #[error("cannot set the hostname {hostname} for a process: UTS namespaces are not allowed here")]
     Hostname {
-        /// The hostname that was asked for.
+        /// The requested hostname.
         hostname: String,
-        /// What the kernel said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// The file for its output cannot be opened.
+    /// The output file cannot be opened.
     #[error("cannot open {path} for the output of a process", path = path.display())]
     OutputFile {
         /// The file's path.
         path: PathBuf,
-        /// What the kernel said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// Session, death signal, pipe or pidfd.
+    /// Setting up the session, the death signal, a pipe or the pidfd failed.
     #[error("cannot set up a process for {program}", program = program.display())]
     SetUp {
         /// The program's path.
         program: PathBuf,
-        /// What the kernel said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
-    /// The death signal would hit the child when this thread ends.
-    #[error("refused to start {program} from a thread that may end before it", program = program.display())]
+    /// The caller is not the main thread, and the death signal fires when the spawning thread
+    /// exits.
+    #[error("cannot start {program} from a thread that may exit before it", program = program.display())]
     Thread {
         /// The program's path.
         program: PathBuf,
@@ -107,7 +110,7 @@ pub enum SpawnError {
 }
 
 impl SpawnError {
-    /// Whether another try with the same files and settings cannot succeed.
+    /// Returns whether a retry with the same files and settings would fail again.
     #[must_use]
     pub fn is_permanent(&self) -> bool {
         use nix::libc::{EACCES, EISDIR, ELIBBAD, ELOOP, ENAMETOOLONG, ENOENT, ENOEXEC, ENOTDIR, EPERM};
@@ -121,7 +124,7 @@ impl SpawnError {
         }
     }
 
-    /// Whether there is no such file, which shells tell by exit code 127 (126 for everything else).
+    /// Returns whether the executable does not exist. Shells use exit code 127 for this case.
     #[must_use]
     pub fn is_missing(&self) -> bool {
         matches!(self, Self::Execute { source, .. } if source.kind() == io::ErrorKind::NotFound)
@@ -129,14 +132,14 @@ impl SpawnError {
 }
 
 impl Spawn {
-    /// Starts `program`, a path: nothing is searched for in `PATH`.
+    /// Creates a builder for the executable at the path `program`.
     #[must_use]
     pub fn new(program: impl Into<PathBuf>) -> Self {
         Self {
             program: program.into(),
             arguments: Vec::new(),
             environment: Vec::new(),
-            withheld_environment: Vec::new(),
+            removed_prefixes: Vec::new(),
             working_directory: None,
             output: Output::default(),
             hostname: None,
@@ -146,7 +149,7 @@ impl Spawn {
         }
     }
 
-    /// Adds arguments. Never a secret: everybody can read them.
+    /// Adds arguments. They must not contain secrets, because every user can read them.
     #[must_use]
     pub fn arguments(mut self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Self {
         self.arguments.extend(arguments.into_iter().map(|argument| argument.as_ref().to_owned()));
@@ -160,66 +163,70 @@ impl Spawn {
         self
     }
 
-    /// Does not pass on inherited variables whose names begin so.
+    /// Removes the inherited variables whose names start with `prefix`.
     #[must_use]
     pub fn withhold_environment(mut self, prefix: &str) -> Self {
-        self.withheld_environment.push(prefix.to_owned());
+        self.removed_prefixes.push(prefix.to_owned());
         self
     }
 
-    /// Starts it in this directory instead of ours.
+    /// Sets the child's working directory.
     #[must_use]
     pub fn working_directory(mut self, directory: impl Into<PathBuf>) -> Self {
         self.working_directory = Some(directory.into());
         self
     }
 
-    /// Where its output goes; to ours by default.
+    /// Sets the destination of the child's output. The default is [`Output::Inherit`].
     #[must_use]
     pub fn output(mut self, output: Output) -> Self {
         self.output = output;
         self
     }
 
-    /// Gives it a hostname of its own, at most 64 bytes, in a UTS namespace of its own (within a user namespace
-    /// with the same ids when we lack the privilege).
+    /// Sets a hostname of at most 64 bytes in a new UTS namespace. An unprivileged parent also
+    /// creates a user namespace with the same IDs.
     #[must_use]
     pub fn hostname(mut self, hostname: impl Into<String>) -> Self {
         self.hostname = Some(hostname.into());
         self
     }
 
-    /// The signal it gets when the thread that spawned it ends; none lets it outlive us. The kernel forgets it where
-    /// somebody else than root executes a file with capabilities; in a Pod, whose first process we are, such a child
-    /// ends with us all the same.
+    /// Sets the signal that the child receives when the spawning thread exits. `None` lets the
+    /// child outlive its parent.
+    ///
+    /// The kernel clears the death signal when a non-root user executes a file with capabilities.
+    /// In a Pod such a child still dies with the supervisor, which is PID 1.
     #[must_use]
     pub fn death_signal(mut self, signal: Option<Signal>) -> Self {
         self.death_signal = signal;
         self
     }
 
-    /// Makes it the leader of a session of its own, without a terminal: for what runs on in the background.
+    /// Starts the child in a new session without a terminal, for background processes.
     #[must_use]
     pub fn own_session(mut self) -> Self {
         self.own_session = true;
         self
     }
 
-    /// Allows to spawn from another thread than the main one. The caller answers for that thread to outlive the
-    /// child; tokio's blocking threads do not (they end after 10 s of idleness).
+    /// Allows spawning from a thread other than the main thread.
+    ///
+    /// The caller must ensure that the thread outlives the child. tokio's blocking threads do not:
+    /// they exit after 10s of idleness.
     #[must_use]
-    pub fn from_thread_that_outlives_it(mut self) -> Self {
+    pub fn allow_any_thread(mut self) -> Self {
         self.from_any_thread = true;
         self
     }
 
-    /// The program that will be started.
+    /// Returns the path of the executable.
     #[must_use]
     pub fn program(&self) -> &Path {
         &self.program
     }
 
-    /// Starts it and returns once exec has succeeded. Must run in a tokio runtime with I/O.
+    /// Starts the child and returns once exec has succeeded. Requires a tokio runtime with I/O.
     pub fn start(&self) -> Result<Child, SpawnError> {
         let (stdout, stderr) = self.open_output()?;
         self.start_with(stdout, stderr)
@@ -230,14 +237,15 @@ impl Spawn {
             return Err(SpawnError::Thread { program: self.program.clone() });
         }
         tokio::runtime::Handle::try_current().map_err(|error| self.set_up_error(io::Error::other(error)))?;
-        let (told, tells) = nix::unistd::pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)
+        let (step_reader, step_writer) = nix::unistd::pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)
             .map_err(|errno| self.set_up_error(errno.into()))?;
-        let mut command = self.command(tells);
+        let mut command = self.command(step_writer);
         command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
-        let pid = orphans::know(|| command.spawn().map(|child| child.id().cast_signed()))
-            .map_err(|source| self.explain(read_failed_step(told.as_fd()), source))?;
+        let pid = orphans::register(|| command.spawn().map(|child| child.id().cast_signed()))
+            .map_err(|source| self.explain(read_failed_step(step_reader.as_fd()), source))?;
         Child::adopt(pid).map_err(|source| {
-            // Not reaped yet, so the pid is still its own; forgotten, it is reaped as an orphan.
+            // The PID is still valid because the child is not reaped. A sweep reaps it as an
+            // orphan.
             let _ = nix::sys::signal::kill(Pid::from_raw(pid), Signal::SIGKILL);
             orphans::forget(pid);
             self.set_up_error(source)
@@ -249,7 +257,7 @@ impl Spawn {
         command.args(&self.arguments);
         for (name, _value) in std::env::vars_os() {
             let name_bytes = name.as_encoded_bytes();
-            if self.withheld_environment.iter().any(|prefix| name_bytes.starts_with(prefix.as_bytes())) {
+            if self.removed_prefixes.iter().any(|prefix| name_bytes.starts_with(prefix.as_bytes())) {
                 command.env_remove(&name);
             }
         }
@@ -267,15 +275,15 @@ impl Spawn {
             parent: nix::unistd::getpid(),
             failed_step,
         };
-        // SAFETY: `carry_out` makes async-signal-safe calls only; all it needs was allocated here.
-        unsafe { command.pre_exec(move || plan.carry_out()) };
+        // SAFETY: `run` makes only async-signal-safe calls, and its inputs are already allocated.
+        unsafe { command.pre_exec(move || plan.run()) };
         command
     }
 
     fn open_output(&self) -> Result<(Stdio, Stdio), SpawnError> {
         match &self.output {
             Output::Inherit => Ok((Stdio::inherit(), Stdio::inherit())),
-            Output::Nothing => Ok((Stdio::null(), Stdio::null())),
+            Output::Discard => Ok((Stdio::null(), Stdio::null())),
             Output::Append(path) => {
                 let error = |source| SpawnError::OutputFile { path: path.clone(), source };
                 let file =

@@ -1,77 +1,89 @@
-//! A hostname of one's own, with and without privileges.
+//! Setting a child's hostname, with and without privileges.
+//!
+//! Where the machine allows no UTS namespace, the tests check the documented error instead.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
-    reason = "clippy takes only #[test] functions of an integration test for tests"
+    reason = "clippy does not treat the helpers of an integration test as test code"
 )]
 
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use base_process::{Captured, ChildEnding, Spawn, SpawnError, capture};
+use base_process::{Captured, ChildExit, Spawn, SpawnError, capture};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
 async fn run(spawn: Spawn) -> Captured {
-    capture(&spawn.from_thread_that_outlives_it(), DEADLINE).await.unwrap()
+    capture(&spawn.allow_any_thread(), DEADLINE).await.unwrap()
 }
 
-/// Hostname, user and group as the child sees them.
-async fn look(hostname: &str) -> String {
+/// Returns whether this user can create a UTS namespace. If not, asserts the documented error.
+async fn namespaces_allowed() -> bool {
+    let script = "unshare --uts true || unshare --user --map-root-user --uts true";
+    if run(Spawn::new("/bin/sh").arguments(["-c", script])).await.exit == ChildExit::Exited(0) {
+        return true;
+    }
+    let error = Spawn::new("/bin/true").hostname("etcd-0").allow_any_thread().start().unwrap_err();
+    assert!(matches!(error, SpawnError::Hostname { .. }), "{error:?}");
+    false
+}
+
+/// Returns the hostname, user ID and group ID that the child sees.
+async fn child_view(hostname: &str) -> String {
     let script = "cat /proc/sys/kernel/hostname; id -u; id -g";
     let captured = run(Spawn::new("/bin/sh").arguments(["-c", script]).hostname(hostname)).await;
-    assert_eq!(captured.ending, ChildEnding::Exited(0), "{captured:?}");
+    assert_eq!(captured.exit, ChildExit::Exited(0), "{captured:?}");
     String::from_utf8(captured.stdout).unwrap().split_ascii_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[tokio::test]
-async fn a_child_has_its_own_hostname_and_we_keep_ours() {
-    let ours = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
+async fn a_child_gets_its_own_hostname() {
+    if !namespaces_allowed().await {
+        return;
+    }
+    let original = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
     let (user, group) = (nix::unistd::geteuid(), nix::unistd::getegid());
-    assert_eq!(look("kube-apiserver-1").await, format!("kube-apiserver-1 {user} {group}"));
-    assert_eq!(std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap(), ours);
+    assert_eq!(child_view("kube-apiserver-1").await, format!("kube-apiserver-1 {user} {group}"));
+    assert_eq!(std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap(), original);
 }
 
 #[tokio::test]
-async fn a_hostname_that_the_kernel_refuses_is_told_as_such() {
-    let error =
-        Spawn::new("/bin/true").hostname("x".repeat(65)).from_thread_that_outlives_it().start().unwrap_err();
+async fn an_invalid_hostname_is_a_hostname_error() {
+    let error = Spawn::new("/bin/true").hostname("x".repeat(65)).allow_any_thread().start().unwrap_err();
     assert!(matches!(error, SpawnError::Hostname { .. }), "{error:?}");
 }
 
-/// The thread that spawned ends: the child must follow, whichever way it got its hostname.
-#[test]
-fn a_child_with_a_hostname_dies_with_the_thread_that_spawned_it() {
+/// Entering a user namespace clears the death signal, so the order of the setup steps matters.
+#[tokio::test]
+async fn a_child_with_a_hostname_dies_with_the_thread_that_spawned_it() {
+    if !namespaces_allowed().await {
+        return;
+    }
     let spawned = std::thread::spawn(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let spawn = Spawn::new("/bin/sleep")
-                .arguments(["1000"])
-                .hostname("etcd-0")
-                .from_thread_that_outlives_it();
+            let spawn = Spawn::new("/bin/sleep").arguments(["1000"]).hostname("etcd-0").allow_any_thread();
             let child = spawn.start().unwrap();
             let identity = child.identity().unwrap();
-            // Not dropped, which would kill it.
+            // Dropping the child would kill it.
             std::mem::forget(child);
             identity
         })
     });
     let identity = spawned.join().unwrap();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        if let Some(handle) = identity.open().unwrap() {
-            tokio::time::timeout(DEADLINE, handle.ended()).await.unwrap().unwrap();
-        }
-    });
+    if let Some(handle) = identity.open().unwrap() {
+        tokio::time::timeout(DEADLINE, handle.exited()).await.unwrap().unwrap();
+    }
 }
 
 #[tokio::test]
 async fn without_privileges_a_user_namespace_gives_the_hostname() {
     if !nix::unistd::geteuid().is_root() {
-        // Then the tests above have shown it.
+        // The tests above already ran without privileges.
         return;
     }
-    // This very test program as nobody, from where nobody may read it.
+    // Run this test binary as the user `nobody`, from a directory that the user can read.
     let directory =
         tempfile::Builder::new().permissions(std::fs::Permissions::from_mode(0o755)).tempdir().unwrap();
     let program = directory.path().join("hostname-tests");
@@ -83,8 +95,8 @@ async fn without_privileges_a_user_namespace_gives_the_hostname() {
     .await;
     let output = String::from_utf8_lossy(&captured.stdout).into_owned();
     assert_eq!(
-        captured.ending,
-        ChildEnding::Exited(0),
+        captured.exit,
+        ChildExit::Exited(0),
         "{output}\n{}",
         String::from_utf8_lossy(&captured.stderr)
     );

@@ -1,21 +1,21 @@
-//! Spawning real processes: what they inherit, how failures are told, that nothing outlives its owner.
+//! Spawning real processes: inherited state, error reporting and cleanup.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
-    reason = "clippy takes only #[test] functions of an integration test for tests"
+    reason = "clippy does not treat the helpers of an integration test as test code"
 )]
 
 use std::time::Duration;
 
 use base_process::{
-    CaptureError, Captured, ChildEnding, Output, ProcessIdentity, Signal, Spawn, SpawnError, capture,
-    end_orphans,
+    CaptureError, Captured, ChildExit, Output, ProcessIdentity, Signal, Spawn, SpawnError, capture,
+    kill_orphans,
 };
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
 fn shell(script: &str) -> Spawn {
-    Spawn::new("/bin/sh").arguments(["-c", script]).from_thread_that_outlives_it()
+    Spawn::new("/bin/sh").arguments(["-c", script]).allow_any_thread()
 }
 
 async fn run(spawn: &Spawn) -> Captured {
@@ -27,40 +27,40 @@ fn text(bytes: &[u8]) -> &str {
 }
 
 #[tokio::test]
-async fn every_ending_is_told_real_time_signals_included() {
-    for (script, ending) in [
-        ("exit 0", ChildEnding::Exited(0)),
-        ("exit 255", ChildEnding::Exited(255)),
-        ("kill -TERM $$", ChildEnding::Signalled(15)),
-        ("kill -KILL $$", ChildEnding::Signalled(9)),
-        ("kill -40 $$", ChildEnding::Signalled(40)),
+async fn exit_statuses_are_reported_including_real_time_signals() {
+    for (script, exit) in [
+        ("exit 0", ChildExit::Exited(0)),
+        ("exit 255", ChildExit::Exited(255)),
+        ("kill -TERM $$", ChildExit::Signaled(15)),
+        ("kill -KILL $$", ChildExit::Signaled(9)),
+        ("kill -40 $$", ChildExit::Signaled(40)),
     ] {
         let mut child = shell(script).start().unwrap();
-        assert_eq!(child.wait().await.unwrap(), ending, "{script}");
-        assert_eq!(child.wait().await.unwrap(), ending, "{script}, asked again");
+        assert_eq!(child.wait().await.unwrap(), exit, "{script}");
+        assert_eq!(child.wait().await.unwrap(), exit, "{script}, second wait");
         assert!(!child.signal(Signal::SIGKILL).unwrap(), "nothing is left to signal");
     }
 }
 
 #[tokio::test]
-async fn a_wait_that_is_cancelled_loses_nothing() {
-    let mut child = shell("read line").output(Output::Nothing).start().unwrap();
+async fn wait_is_cancel_safe() {
+    let mut child = shell("read line").output(Output::Discard).start().unwrap();
     for _ in 0..10 {
         drop(tokio::time::timeout(Duration::from_millis(1), child.wait()).await);
     }
-    assert_eq!(child.wait().await.unwrap(), ChildEnding::Exited(1), "its standard input is empty");
+    assert_eq!(child.wait().await.unwrap(), ChildExit::Exited(1), "its standard input is empty");
 }
 
 #[tokio::test]
-async fn a_missing_program_is_an_error_that_names_it_and_no_exit_code() {
-    let error = Spawn::new("/nowhere/etcd").from_thread_that_outlives_it().start().unwrap_err();
+async fn a_missing_program_is_a_spawn_error_with_its_path() {
+    let error = Spawn::new("/nowhere/etcd").allow_any_thread().start().unwrap_err();
     assert_eq!(error.to_string(), "cannot execute /nowhere/etcd");
     assert!(error.is_missing() && error.is_permanent());
 
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("no-program");
     std::fs::File::create(&path).unwrap();
-    let error = Spawn::new(&path).from_thread_that_outlives_it().start().unwrap_err();
+    let error = Spawn::new(&path).allow_any_thread().start().unwrap_err();
     assert!(
         matches!(error, SpawnError::Execute { .. }) && !error.is_missing() && error.is_permanent(),
         "{error:?}"
@@ -68,12 +68,12 @@ async fn a_missing_program_is_an_error_that_names_it_and_no_exit_code() {
 }
 
 #[tokio::test]
-async fn a_thread_that_may_end_first_is_refused() {
+async fn spawning_off_the_main_thread_is_rejected() {
     let error = Spawn::new("/bin/true").start().unwrap_err();
     assert!(matches!(error, SpawnError::Thread { .. }), "{error:?}");
-    // Without a death signal no thread matters.
+    // Without a death signal, any thread may spawn.
     let mut child = Spawn::new("/bin/true").death_signal(None).start().unwrap();
-    assert_eq!(child.wait().await.unwrap(), ChildEnding::Exited(0));
+    assert_eq!(child.wait().await.unwrap(), ChildExit::Exited(0));
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn a_child_begins_with_default_signals_its_own_group_and_a_filtered_enviro
         let line = text(&status.stdout).lines().find(|line| line.starts_with(name)).unwrap().to_owned();
         u64::from_str_radix(line.split_ascii_whitespace().last().unwrap(), 16).unwrap()
     };
-    // Rust ignores SIGPIPE at start; an inherited ignore would change every child.
+    // Rust ignores SIGPIPE at startup, and children must not inherit that.
     assert_eq!((field("SigIgn"), field("SigBlk")), (0, 0), "{}", text(&status.stdout));
 
     let group = run(&shell("cut -d' ' -f5 /proc/$$/stat; echo $$")).await;
@@ -106,7 +106,7 @@ async fn output_is_appended_to_a_private_file() {
     let path = directory.path().join("log");
     for _ in 0..2 {
         let spawn = shell("echo out; echo err >&2").output(Output::Append(path.clone()));
-        assert_eq!(spawn.start().unwrap().wait().await.unwrap(), ChildEnding::Exited(0));
+        assert_eq!(spawn.start().unwrap().wait().await.unwrap(), ChildExit::Exited(0));
     }
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "out\nerr\nout\nerr\n");
     assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
@@ -118,33 +118,33 @@ async fn a_command_that_takes_too_long_is_killed() {
     let pid_file = directory.path().join("pid");
     let spawn = shell(&format!("echo $$ > {}; exec sleep 1000", pid_file.display()));
     let error = capture(&spawn, Duration::from_secs(1)).await.unwrap_err();
-    assert!(matches!(error, CaptureError::Limit { .. }), "{error:?}");
+    assert!(matches!(error, CaptureError::Timeout { .. }), "{error:?}");
     let pid: u32 = std::fs::read_to_string(&pid_file).unwrap().trim().parse().unwrap();
     if let Some(handle) = ProcessIdentity::of(pid).unwrap().and_then(|identity| identity.open().unwrap()) {
-        tokio::time::timeout(DEADLINE, handle.ended()).await.unwrap().unwrap();
+        tokio::time::timeout(DEADLINE, handle.exited()).await.unwrap().unwrap();
     }
 }
 
 #[tokio::test]
-async fn a_talkative_command_is_cut_off_and_still_ends() {
+async fn long_output_is_truncated_without_blocking_the_command() {
     let captured = run(&shell("head -c 3000000 /dev/zero; echo done >&2; exit 4")).await;
-    assert_eq!((captured.ending, captured.stdout.len()), (ChildEnding::Exited(4), 1024 * 1024));
+    assert_eq!((captured.exit, captured.stdout.len()), (ChildExit::Exited(4), 1024 * 1024));
     assert_eq!(text(&captured.stderr), "done");
 }
 
 #[tokio::test]
-async fn a_leftover_is_found_by_its_identity_and_signalled() {
+async fn a_process_is_opened_by_its_identity_and_signaled() {
     let mut child = shell("exec sleep 1000").start().unwrap();
     let identity = child.identity().unwrap();
     let handle = identity.open().unwrap().unwrap();
-    assert!(!handle.has_ended().unwrap());
+    assert!(!handle.has_exited().unwrap());
     assert!(handle.signal(Signal::SIGTERM).unwrap());
-    tokio::time::timeout(DEADLINE, handle.ended()).await.unwrap().unwrap();
-    // A zombie until it is waited for: dead for everybody else.
-    assert!(handle.has_ended().unwrap());
+    tokio::time::timeout(DEADLINE, handle.exited()).await.unwrap().unwrap();
+    // The child is a zombie until it is awaited, and a zombie counts as exited.
+    assert!(handle.has_exited().unwrap());
     assert!(!identity.is_alive().unwrap());
     assert!(identity.open().unwrap().is_none());
-    assert_eq!(child.wait().await.unwrap(), ChildEnding::Signalled(15));
+    assert_eq!(child.wait().await.unwrap(), ChildExit::Signaled(15));
 }
 
 #[tokio::test]
@@ -152,19 +152,19 @@ async fn a_dropped_child_is_killed() {
     let child = shell("exec sleep 1000").start().unwrap();
     let handle = child.identity().unwrap().open().unwrap().unwrap();
     drop(child);
-    tokio::time::timeout(DEADLINE, handle.ended()).await.unwrap().unwrap();
+    tokio::time::timeout(DEADLINE, handle.exited()).await.unwrap().unwrap();
 }
 
 #[tokio::test]
-async fn orphans_are_nobodys_business_in_a_process_that_does_not_take_them_in() {
-    let stranger = Stranger(std::process::Command::new("/bin/sleep").arg("1000").spawn().unwrap());
-    assert_eq!(end_orphans().unwrap(), 0);
-    assert!(ProcessIdentity::of(stranger.0.id()).unwrap().is_some());
+async fn kill_orphans_does_nothing_before_listen() {
+    let foreign = ForeignChild(std::process::Command::new("/bin/sleep").arg("1000").spawn().unwrap());
+    assert_eq!(kill_orphans().unwrap(), 0);
+    assert!(ProcessIdentity::of(foreign.0.id()).unwrap().is_some());
 }
 
-struct Stranger(std::process::Child);
+struct ForeignChild(std::process::Child);
 
-impl Drop for Stranger {
+impl Drop for ForeignChild {
     fn drop(&mut self) {
         drop(self.0.kill());
         drop(self.0.wait());

@@ -1,5 +1,4 @@
-//! The log flags and the subscriber behind them.
-//! Refuses to be installed twice: the second caller gets an error.
+//! The logging flags and the tracing subscriber that they configure.
 
 use std::error::Error;
 use std::fs::File;
@@ -12,54 +11,56 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::standard_error::StandardError;
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line, for log collectors.
+    /// One JSON object per line, for log collectors.
     Json,
 }
 
-/// Flags that decide what is logged and how.
+/// The logging flags.
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Logging")]
 pub struct LogArguments {
-    /// How log lines look
+    /// Log format
     #[arg(long, env = "PILOTHOUSE_LOG_FORMAT", value_enum, default_value_t)]
     pub log_format: LogFormat,
-    /// What is logged: a level (error, warn, info, debug, trace) or filters such as `info,supervision=debug`
+    /// Log level (error, warn, info, debug, trace), or a filter such as `info,net_proxy=debug`
     #[arg(long, env = "PILOTHOUSE_LOG_LEVEL", default_value = "info", value_name = "FILTER")]
     pub log_level: String,
 }
 
-/// Why logging could not be set up.
+/// Logging could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum TelemetryError {
-    /// The filter does not parse.
+    /// The filter is invalid.
     #[error(
-        "--log-level `{filter}` is no level and no filter; give for example info or info,supervision=debug"
+        "invalid --log-level `{filter}`; use a level such as info, or a filter such as info,net_proxy=debug"
     )]
     Filter {
-        /// What was given.
+        /// The value of the flag.
         filter: String,
-        /// What the parser says.
+        /// The parser's error.
         #[source]
         source: tracing_subscriber::filter::ParseError,
     },
-    /// A subscriber is installed already.
+    /// A subscriber is already installed.
     #[error("logging was set up twice")]
     Twice(#[source] tracing_subscriber::util::TryInitError),
 }
 
 impl LogArguments {
-    /// Installs the subscriber for the whole process; lines go to standard error, and are lost while nobody reads it.
+    /// Installs the global subscriber, writing to standard error. Lines are dropped while the
+    /// reader is stalled.
     pub fn install(&self) -> Result<(), TelemetryError> {
         self.install_with(|| StandardError)
     }
 
-    /// Installs the subscriber for the whole process; lines go to `file`, for a command that shows people something else.
+    /// Installs the global subscriber, writing to `file`. For commands that use the terminal for
+    /// other output.
     pub fn install_to(&self, file: File) -> Result<(), TelemetryError> {
         self.install_with(Mutex::new(file))
     }
@@ -72,8 +73,8 @@ impl LogArguments {
             .with_env_filter(self.filter()?)
             .with_writer(writer)
             .with_timer(SystemTime)
-            // It would complain on standard error, and abort the process when that cannot be written either: a full
-            // disk may cost log lines, never a supervisor.
+            // Internal errors go to standard error and abort the process if that write fails too. A
+            // full disk may lose log lines, but it must not kill a supervisor.
             .log_internal_errors(false)
             .with_ansi(false);
         match self.log_format {
@@ -84,33 +85,33 @@ impl LogArguments {
     }
 
     fn filter(&self) -> Result<EnvFilter, TelemetryError> {
-        // kube logs an error for every request that fails; a wait looks often, and says itself what it saw. What an
-        // operator asks for comes later in the filter and wins.
+        // kube logs an error for every failed request, but waits poll often and report failures
+        // themselves. The user's filter comes later and overrides this one.
         EnvFilter::try_new(format!("kube_client::client::builder=off,{}", self.log_level))
             .map_err(|source| TelemetryError::Filter { filter: self.log_level.clone(), source })
     }
 }
 
-/// An error and all its causes as one line, outermost first. Some errors of others repeat their cause in their own text; it is told
-/// once.
+/// Formats an error and its causes as one line, outermost first. A cause is skipped if the previous
+/// message already ends with it, as with some third-party errors.
 #[must_use]
 pub fn error_chain(error: &dyn Error) -> String {
     let mut line = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
-        let told = error.to_string();
-        if !line.ends_with(&told) {
-            line = format!("{line}: {told}");
+        let message = error.to_string();
+        if !line.ends_with(&message) {
+            line = format!("{line}: {message}");
         }
         cause = error.source();
     }
     line
 }
 
-/// Tells one line to standard error, for the time before logs are set up and for commands that people type.
-pub fn tell(line: &str) {
+/// Writes a line to standard error. For interactive commands, and before logging is set up.
+pub fn print_stderr(line: &str) {
     use std::io::Write as _;
-    // Nobody is left to tell when standard error is closed.
+    // Unlike `eprintln!`, do not panic if standard error is closed.
     let _closed = writeln!(std::io::stderr().lock(), "{line}");
 }
 
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cause_is_told_once() {
+    fn every_cause_appears_once() {
         let inner = || Box::new(Nested::Inner);
         assert_eq!(error_chain(&Nested::Outer(inner())), "cannot start: refused");
         let repeating = Nested::Outer(Box::new(Nested::Repeating(inner())));

@@ -1,6 +1,7 @@
-//! Standard error for a process that does everything on one thread: a line that nobody takes is lost, and holds nothing up.
-//! Refuses to wait for long. A container runtime that is being replaced reads no logs for minutes, while the child fills the
-//! pipe that it shares with us.
+//! A standard error writer that drops lines instead of blocking a single-threaded process.
+//!
+//! A container runtime that is being replaced reads no logs for minutes. Meanwhile the child fills
+//! the pipe that it shares with the supervisor.
 
 use std::io::{self, Write};
 use std::os::fd::AsFd as _;
@@ -9,29 +10,29 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-/// How long a line waits for a reader that is only busy, in milliseconds: probes are to be answered within a second.
-const PATIENCE: u8 = 250;
+/// How long a line waits for a busy reader. Probes must still be answered within a second.
+const WRITE_TIMEOUT_MS: u8 = 250;
 
-/// Whether the last line was not taken: then the next one waits for nobody.
-static STANDS_STILL: AtomicBool = AtomicBool::new(false);
+/// Set if the last line was dropped. The next line then does not wait.
+static STALLED: AtomicBool = AtomicBool::new(false);
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StandardError;
 
 impl Write for StandardError {
-    /// What is told to have room takes 4096 bytes (`PIPE_BUF`) at once; few lines are longer.
+    /// A writable pipe accepts 4096 bytes (`PIPE_BUF`) without blocking. Few lines are longer.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let mut stderr = io::stderr().lock();
-        let patience = if STANDS_STILL.load(Ordering::Relaxed) { 0 } else { PATIENCE };
-        let has_room = loop {
-            let mut asked = [PollFd::new(stderr.as_fd(), PollFlags::POLLOUT)];
-            match poll(&mut asked, PollTimeout::from(patience)) {
+        let timeout = if STALLED.load(Ordering::Relaxed) { 0 } else { WRITE_TIMEOUT_MS };
+        let writable = loop {
+            let mut descriptors = [PollFd::new(stderr.as_fd(), PollFlags::POLLOUT)];
+            match poll(&mut descriptors, PollTimeout::from(timeout)) {
                 Err(Errno::EINTR) => {}
-                answer => break answer? > 0,
+                result => break result? > 0,
             }
         };
-        STANDS_STILL.store(!has_room, Ordering::Relaxed);
-        if has_room { stderr.write(line) } else { Err(io::ErrorKind::WouldBlock.into()) }
+        STALLED.store(!writable, Ordering::Relaxed);
+        if writable { stderr.write(line) } else { Err(io::ErrorKind::WouldBlock.into()) }
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -1,20 +1,16 @@
-//! A log that cannot be written, or that nobody reads, costs its lines and nothing else.
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "test code: a broken expectation is a failed test"
-)]
+//! A full or unread log loses lines, but does not block or kill the process.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic")]
 
 use std::fs::File;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use base_telemetry::{LogArguments, LogFormat, tell};
+use base_telemetry::{LogArguments, LogFormat, print_stderr};
 
-const IS_CHILD: &str = "PILOTHOUSE_TEST_LOGS_TO_NOBODY";
+const IS_CHILD: &str = "PILOTHOUSE_TEST_IS_CHILD";
 
-/// Runs one of these tests as a process of its own with this standard error.
+/// Runs one of these tests in a child process with the given standard error.
 fn run(test: &str, stderr: impl Into<Stdio>) -> ExitStatus {
     Command::new(std::env::current_exe().unwrap())
         .args(["--exact", test, "--nocapture"])
@@ -34,19 +30,19 @@ fn is_child() -> bool {
 }
 
 #[test]
-fn a_process_whose_log_is_full_goes_on() {
+fn a_full_log_does_not_kill_the_process() {
     if is_child() {
-        tracing::info!("nobody will read this");
-        tell("nor this");
+        tracing::info!("this line is lost");
+        print_stderr("this line is lost too");
         return;
     }
     let full = File::options().write(true).open("/dev/full").unwrap();
-    let status = run("a_process_whose_log_is_full_goes_on", full);
+    let status = run("a_full_log_does_not_kill_the_process", full);
     assert!(status.success(), "{status}");
 }
 
 #[test]
-fn a_process_whose_log_nobody_reads_goes_on() {
+fn an_unread_log_does_not_block_the_process() {
     if is_child() {
         let (_ends, never) = mpsc::channel::<()>();
         std::thread::spawn(move || {
@@ -54,14 +50,14 @@ fn a_process_whose_log_nobody_reads_goes_on() {
                 std::process::abort();
             }
         });
-        // Many times what a pipe holds.
+        // Many times the capacity of a pipe.
         let line = "x".repeat(1000);
         for _ in 0..1000 {
             tracing::info!(line);
         }
         return;
     }
-    // The pipe is open until the process has ended, and never read.
-    let status = run("a_process_whose_log_nobody_reads_goes_on", Stdio::piped());
+    // The pipe stays open until the process exits, and is never read.
+    let status = run("an_unread_log_does_not_block_the_process", Stdio::piped());
     assert!(status.success(), "{status}");
 }

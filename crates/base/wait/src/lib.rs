@@ -1,8 +1,10 @@
-//! Waits as values: a condition says what it waits for and what it last saw; one loop polls, reports, is cancelled by drop.
-//! Refuses deadlines of its own: a caller that wants one wraps the wait in `tokio::time::timeout`.
+//! Polling for conditions with progress reports, and exponential backoff.
+//!
+//! A [`Condition`] describes what it waits for and what it last observed. [`wait_for`] polls it
+//! without a deadline. Wrap the call in `tokio::time::timeout` to add one.
 
 mod retry;
 mod wait;
 
 pub use retry::Backoff;
-pub use wait::{Condition, Pace, Progress, Sighting, Silent, wait_for};
+pub use wait::{CheckResult, Condition, Pace, Progress, Silent, wait_for};

@@ -1,11 +1,10 @@
-//! The project's one back-off: growing delays with jitter between two bounds, never giving up by itself.
-//! Refuses to run anything; whoever retries asks for the next delay.
+//! Exponential backoff with jitter and no retry limit.
 
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 
-/// Delays that grow from `first` to `longest`, each lengthened by a random share of itself.
+/// An endless sequence of growing delays. Jitter lengthens each delay by up to 100%.
 #[derive(Debug)]
 pub struct Backoff {
     builder: ExponentialBuilder,
@@ -14,13 +13,13 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Starts at `first`, doubles, and never exceeds twice `longest` (the jitter adds at most the delay itself).
+    /// Starts at `first` and doubles up to `longest`. With jitter, a delay is at most twice that.
     #[must_use]
     pub fn new(first: Duration, longest: Duration) -> Self {
         Self::growing(first, longest, 2.0)
     }
 
-    /// The same with delays that each are `factor` times the one before; a factor below 1 counts as 1.
+    /// Like [`Backoff::new`], but multiplies by `factor`. A factor below 1 counts as 1.
     #[must_use]
     pub fn growing(first: Duration, longest: Duration, factor: f32) -> Self {
         let builder = ExponentialBuilder::default()
@@ -32,12 +31,12 @@ impl Backoff {
         Self { builder, longest, delays: builder.build() }
     }
 
-    /// The next delay; grows with every call.
+    /// Returns the next delay.
     pub fn next_delay(&mut self) -> Duration {
         self.delays.next().unwrap_or(self.longest)
     }
 
-    /// Begins again at the first delay, after a success.
+    /// Restarts from the first delay. Call this after a success.
     pub fn reset(&mut self) {
         self.delays = self.builder.build();
     }
@@ -48,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn delays_double_up_to_the_longest_and_begin_again() {
+    fn delays_double_up_to_the_maximum_and_reset() {
         let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
         let delays: Vec<Duration> = (0..20).map(|_| backoff.next_delay()).collect();
         assert!(

@@ -1,5 +1,4 @@
-//! A condition and the loop that waits for it. The loop reports to a [`Progress`] and logs every ten seconds.
-//! Refuses to know why a condition matters or what happens when it holds.
+//! Conditions, and the loop that polls them and reports its progress.
 
 use std::future::Future;
 use std::time::Duration;
@@ -8,40 +7,40 @@ use tokio::time::Instant;
 
 use crate::Backoff;
 
-/// Something that must become true, and can say what it is.
+/// A condition that [`wait_for`] can poll.
 pub trait Condition {
-    /// What is found when the condition holds.
+    /// The value that a successful check produces.
     type Output;
 
-    /// What is waited for, as a noun phrase: "a linearizable read from etcd at https://…".
+    /// Describes what is awaited as a noun phrase, such as "a linearizable read from etcd".
     fn awaits(&self) -> String;
 
-    /// Looks once. A look may take long; it is dropped when the wait is cancelled.
-    fn look(&mut self) -> impl Future<Output = Sighting<Self::Output>>;
+    /// Checks the condition once. The future is dropped if it times out or the wait is canceled.
+    fn check(&mut self) -> impl Future<Output = CheckResult<Self::Output>>;
 
-    /// Ends the pause after a look early, when something has changed since that look began. Called anew in each pause, and dropped
-    /// with it. Most conditions have nobody who tells them.
-    fn news(&mut self) -> impl Future<Output = ()> {
+    /// Resolves if something has changed since the last check began, which ends the pause before
+    /// the next check early. It is called once per pause. The default never resolves.
+    fn changed(&mut self) -> impl Future<Output = ()> {
         std::future::pending()
     }
 }
 
-/// What one look saw.
+/// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Sighting<T> {
-    /// The condition holds.
-    Holds(T),
-    /// It does not hold yet; the text says what was seen instead, for people.
+pub enum CheckResult<T> {
+    /// The condition is met.
+    Met(T),
+    /// The condition is not met. The text describes what was observed instead.
     NotYet(String),
 }
 
-/// Where a wait tells what it waits for and what it last saw.
+/// Receives the progress of a wait.
 pub trait Progress {
-    /// Called once before the first look and after every look that saw something new.
+    /// Called before the first check, and after every check whose observation has changed.
     fn waiting(&self, awaits: &str, last_seen: Option<&str>);
 }
 
-/// Tells nobody; for waits inside tests and one-shot commands.
+/// Discards progress reports. For tests and one-shot commands.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Silent;
 
@@ -49,43 +48,45 @@ impl Progress for Silent {
     fn waiting(&self, _awaits: &str, _last_seen: Option<&str>) {}
 }
 
-/// How often to look.
+/// The polling schedule of a wait.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Pace {
-    /// Pause after the first look that saw nothing.
+    /// The pause after the first failed check.
     pub first: Duration,
-    /// Longest pause before jitter.
+    /// The longest pause, before jitter.
     pub longest: Duration,
-    /// How many times as long each pause is as the one before. With 2, as much is waited again as was waited already; with 1.03,
-    /// some 3 % of it.
+    /// The factor by which each pause grows. With 2, a pause is about as long as the wait so far.
+    /// With 1.03, it is about 3% of the wait so far.
     pub growth: f32,
-    /// A look that takes longer counts as having seen nothing.
-    pub look_limit: Duration,
-    /// How often an unfinished wait is logged.
+    /// A check that takes longer counts as failed.
+    pub probe_timeout: Duration,
+    /// The interval at which an unfinished wait is logged.
     pub report_every: Duration,
 }
 
 impl Pace {
-    /// For what a whole control plane waits for while it starts: what is there is seen soon, in proportion to how long it took
-    /// to come. So a wait is made longer by some 5 % (half a second after ten), and where many start at once and take minutes,
-    /// their looks do not take the processor from what they wait for.
+    /// For waits on the critical path of startup.
+    ///
+    /// Pauses grow in proportion to the time waited, which lengthens a wait by about 5% (0.5s after
+    /// 10s). When many instances start at once and take minutes, their checks use little CPU.
     pub const EAGER: Self = Self {
         first: Duration::from_millis(100),
         longest: Duration::from_secs(2),
         growth: 1.03,
-        ..Self::USUAL
+        ..Self::DEFAULT
     };
 
-    /// 50 ms doubling to 1 s: a start with nothing to wait for loses nothing, a long wait costs one look a second.
-    pub const USUAL: Self = Self {
+    /// Doubles from 50ms to 1s. A short wait is noticed quickly, and a long one costs one check per
+    /// second.
+    pub const DEFAULT: Self = Self {
         first: Duration::from_millis(50),
         longest: Duration::from_secs(1),
         growth: 2.0,
-        look_limit: Duration::from_secs(5),
+        probe_timeout: Duration::from_secs(5),
         report_every: Duration::from_secs(10),
     };
 
-    /// The pauses alone, for a wait whose object changes from look to look.
+    /// Returns the pauses alone, for a loop whose condition changes between checks.
     #[must_use]
     pub fn backoff(&self) -> Backoff {
         Backoff::growing(self.first, self.longest, self.growth)
@@ -94,11 +95,11 @@ impl Pace {
 
 impl Default for Pace {
     fn default() -> Self {
-        Self::USUAL
+        Self::DEFAULT
     }
 }
 
-/// Waits until `condition` holds. Has no deadline; dropping the future cancels the wait at once.
+/// Waits until `condition` is met. There is no deadline. Drop the future to cancel the wait.
 pub async fn wait_for<C: Condition>(
     condition: &mut C,
     pace: Pace,
@@ -111,13 +112,13 @@ pub async fn wait_for<C: Condition>(
     let mut last_seen: Option<String> = None;
     let mut next_report = began + pace.report_every;
     loop {
-        let seen = match tokio::time::timeout(pace.look_limit, condition.look()).await {
-            Ok(Sighting::Holds(output)) => {
-                tracing::debug!(awaits, waited = ?began.elapsed(), "condition holds");
+        let seen = match tokio::time::timeout(pace.probe_timeout, condition.check()).await {
+            Ok(CheckResult::Met(output)) => {
+                tracing::debug!(awaits, waited = ?began.elapsed(), "condition met");
                 return output;
             }
-            Ok(Sighting::NotYet(seen)) => seen,
-            Err(_elapsed) => format!("no answer within {:?}", pace.look_limit),
+            Ok(CheckResult::NotYet(seen)) => seen,
+            Err(_elapsed) => format!("no answer within {:?}", pace.probe_timeout),
         };
         if last_seen.as_deref() != Some(seen.as_str()) {
             progress.waiting(&awaits, Some(&seen));
@@ -128,12 +129,13 @@ pub async fn wait_for<C: Condition>(
         }
         last_seen = Some(seen);
         let pause = backoff.next_delay();
-        let news = async {
-            // Never all of it: news without end, or such as the looks themselves bring about, must not make the wait spin.
+        let changed = async {
+            // Always pause briefly, so that constant changes cannot make the loop spin. The checks
+            // themselves may cause such changes.
             tokio::time::sleep(pause / 10).await;
-            condition.news().await;
+            condition.changed().await;
         };
-        let _told_sooner = tokio::time::timeout(pause, news).await;
+        let _ = tokio::time::timeout(pause, changed).await;
     }
 }
 
@@ -150,92 +152,92 @@ mod tests {
         fn awaits(&self) -> String {
             "a moment".into()
         }
-        async fn look(&mut self) -> Sighting<u32> {
+        async fn check(&mut self) -> CheckResult<u32> {
             self.1 += 1;
             if Instant::now() >= self.0 {
-                Sighting::Holds(self.1)
+                CheckResult::Met(self.1)
             } else {
-                Sighting::NotYet("not now".into())
+                CheckResult::NotYet("not now".into())
             }
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_eager_wait_is_made_longer_in_proportion_and_looks_seldom_when_it_is_long() {
-        // The most: a pause of first + 3 % of what the pauses before jitter came to, and as much again of jitter.
-        for (seconds, at_most, looks_at_most) in [(1, 1.3, 12), (10, 10.9, 50), (120, 124.0, 140)] {
+    async fn an_eager_wait_adds_proportional_delay_and_polls_less_over_time() {
+        // Worst case: the first pause plus 3% of the pauses so far, doubled by jitter.
+        for (seconds, at_most, max_checks) in [(1, 1.3, 12), (10, 10.9, 50), (120, 124.0, 140)] {
             let began = Instant::now();
-            let looks =
+            let checks =
                 wait_for(&mut At(began + Duration::from_secs(seconds), 0), Pace::EAGER, &Silent).await;
             assert!(began.elapsed().as_secs_f64() <= at_most, "{seconds} s became {:?}", began.elapsed());
-            assert!(looks <= looks_at_most, "{looks} looks in {seconds} s");
+            assert!(checks <= max_checks, "{checks} checks in {seconds}s");
         }
     }
 
-    /// Holds after a while, and is told so.
-    struct Told(At);
+    /// A condition that signals a change at the moment it is met.
+    struct Notifying(At);
 
-    impl Condition for Told {
+    impl Condition for Notifying {
         type Output = u32;
         fn awaits(&self) -> String {
             self.0.awaits()
         }
-        async fn look(&mut self) -> Sighting<u32> {
-            self.0.look().await
+        async fn check(&mut self) -> CheckResult<u32> {
+            self.0.check().await
         }
-        async fn news(&mut self) {
+        async fn changed(&mut self) {
             tokio::time::sleep_until(self.0.0).await;
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn news_end_a_pause() {
+    async fn a_change_ends_the_pause() {
         let minute = Duration::from_secs(60);
-        let pace = Pace { first: minute, longest: minute, ..Pace::USUAL };
-        let holds_at = Instant::now() + Duration::from_secs(20);
-        let looks = wait_for(&mut Told(At(holds_at, 0)), pace, &Silent).await;
-        assert_eq!((Instant::now(), looks), (holds_at, 2));
+        let pace = Pace { first: minute, longest: minute, ..Pace::DEFAULT };
+        let met_at = Instant::now() + Duration::from_secs(20);
+        let checks = wait_for(&mut Notifying(At(met_at, 0)), pace, &Silent).await;
+        assert_eq!((Instant::now(), checks), (met_at, 2));
     }
 
-    /// Always has news, and holds at the hundredth look.
-    struct Restless(u32);
+    /// A condition that always signals a change and is met at the 100th check.
+    struct AlwaysChanging(u32);
 
-    impl Condition for Restless {
+    impl Condition for AlwaysChanging {
         type Output = ();
         fn awaits(&self) -> String {
-            "the hundredth look".into()
+            "the 100th check".into()
         }
-        async fn look(&mut self) -> Sighting<()> {
+        async fn check(&mut self) -> CheckResult<()> {
             self.0 += 1;
-            if self.0 == 100 { Sighting::Holds(()) } else { Sighting::NotYet("too few".into()) }
+            if self.0 == 100 { CheckResult::Met(()) } else { CheckResult::NotYet("too few".into()) }
         }
-        async fn news(&mut self) {}
+        async fn changed(&mut self) {}
     }
 
     #[tokio::test(start_paused = true)]
-    async fn news_without_end_make_no_wait_spin() {
-        for pace in [Pace::USUAL, Pace::EAGER] {
+    async fn constant_changes_do_not_make_the_loop_spin() {
+        for pace in [Pace::DEFAULT, Pace::EAGER] {
             let began = Instant::now();
-            wait_for(&mut Restless(0), pace, &Silent).await;
+            wait_for(&mut AlwaysChanging(0), pace, &Silent).await;
             assert!(began.elapsed() >= Duration::from_secs(5), "{pace:?}: {:?}", began.elapsed());
         }
     }
 
     struct Third {
-        looks: u32,
+        checks: u32,
     }
 
     impl Condition for Third {
         type Output = u32;
         fn awaits(&self) -> String {
-            "the third look".into()
+            "the third check".into()
         }
-        async fn look(&mut self) -> Sighting<u32> {
-            self.looks += 1;
-            match self.looks {
-                3 => Sighting::Holds(3),
+        async fn check(&mut self) -> CheckResult<u32> {
+            self.checks += 1;
+            match self.checks {
+                3 => CheckResult::Met(3),
                 2 => std::future::pending().await,
-                other => Sighting::NotYet(format!("look {other}")),
+                other => CheckResult::NotYet(format!("check {other}")),
             }
         }
     }
@@ -250,13 +252,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_wait_reports_what_it_saw_and_survives_a_look_that_hangs() {
+    async fn a_wait_reports_observations_and_survives_a_hung_check() {
         let recorder = Recorder::default();
-        let found = wait_for(&mut Third { looks: 0 }, Pace::default(), &recorder).await;
+        let found = wait_for(&mut Third { checks: 0 }, Pace::default(), &recorder).await;
         assert_eq!(found, 3);
         assert_eq!(
             *recorder.0.borrow(),
-            ["the third look: -", "the third look: look 1", "the third look: no answer within 5s"]
+            ["the third check: -", "the third check: check 1", "the third check: no answer within 5s"]
         );
     }
 }

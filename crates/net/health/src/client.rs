@@ -1,58 +1,59 @@
-//! Asks another process' health endpoints, plain HTTP. One client for whoever wants to know: command, peers, replicas.
-//! Refuses to wait or to retry: one question, one bounded answer.
+//! A client for the health endpoints of another instance. Each call sends one request and does not
+//! retry.
 
 use std::time::Duration;
 
 use crate::StatusDocument;
 
-/// The longest answer that is read. A document has a few KiB; an address that a Pod had before may be anybody's by now.
-const LONGEST_BYTES: usize = 1024 * 1024;
+/// The maximum response size. A status document has a few KiB, but a Pod's former address may now
+/// belong to any server.
+const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
 
-/// A client of health endpoints; cheap to clone.
+/// A client for health endpoints. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct HealthClient {
     http: reqwest::Client,
 }
 
-/// Why a health endpoint gave no answer.
+/// A status document could not be fetched.
 #[derive(Debug, thiserror::Error)]
 pub enum HealthClientError {
-    /// The client could not be made.
-    #[error("cannot make an HTTP client")]
+    /// The HTTP client could not be created.
+    #[error("cannot create an HTTP client")]
     Client(#[source] reqwest::Error),
-    /// Nobody answers, or not in time, or not as we do.
+    /// The request failed or timed out.
     #[error("no answer from {url}")]
-    Unanswered {
-        /// What was asked.
+    Unreachable {
+        /// The requested URL.
         url: String,
-        /// What the client says.
+        /// The HTTP client's error.
         #[source]
         source: reqwest::Error,
     },
-    /// Somebody else answers there.
-    #[error("the answer from {url} is no status document")]
-    Foreign {
-        /// What was asked.
+    /// The server is not a Pilothouse instance.
+    #[error("the response from {url} is not a status document")]
+    InvalidResponse {
+        /// The requested URL.
         url: String,
-        /// What is wrong with it.
+        /// The parser's error.
         #[source]
         source: serde_json::Error,
     },
-    /// Somebody else answers there, at length.
-    #[error("the answer from {url} is longer than {LONGEST_BYTES} bytes: it is no status document")]
+    /// The response is too large to be a status document.
+    #[error("the response from {url} is not a status document: it exceeds {MAX_RESPONSE_BYTES} bytes")]
     TooLong {
-        /// What was asked.
+        /// The requested URL.
         url: String,
     },
 }
 
 impl HealthClient {
-    /// Each question ends after `limit` at the latest.
-    pub fn new(limit: Duration) -> Result<Self, HealthClientError> {
+    /// Creates a client whose requests time out after `timeout`.
+    pub fn new(timeout: Duration) -> Result<Self, HealthClientError> {
         reqwest::Client::builder()
-            // Plain HTTP only. The roots of the system are none of ours, and an image FROM scratch has none.
+            // The endpoints are plain HTTP, and a `FROM scratch` image has no system roots to load.
             .tls_certs_only([])
-            .timeout(limit)
+            .timeout(timeout)
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
             .build()
@@ -60,34 +61,34 @@ impl HealthClient {
             .map_err(HealthClientError::Client)
     }
 
-    /// The status document behind `endpoint` (`http://host:port`).
+    /// Fetches the status document from `endpoint` (`http://host:port`).
     pub async fn status(&self, endpoint: &str) -> Result<StatusDocument, HealthClientError> {
         let url = url(endpoint, "statusz");
-        let unanswered = |source| HealthClientError::Unanswered { url: url.clone(), source };
-        let mut answer = self.http.get(&url).send().await.map_err(unanswered)?;
+        let unreachable = |source| HealthClientError::Unreachable { url: url.clone(), source };
+        let mut result = self.http.get(&url).send().await.map_err(unreachable)?;
         let mut body = Vec::new();
-        while let Some(part) = answer.chunk().await.map_err(unanswered)? {
-            if body.len() + part.len() > LONGEST_BYTES {
+        while let Some(part) = result.chunk().await.map_err(unreachable)? {
+            if body.len() + part.len() > MAX_RESPONSE_BYTES {
                 return Err(HealthClientError::TooLong { url });
             }
             body.extend_from_slice(&part);
         }
-        serde_json::from_slice(&body).map_err(|source| HealthClientError::Foreign { url, source })
+        serde_json::from_slice(&body).map_err(|source| HealthClientError::InvalidResponse { url, source })
     }
 
-    /// Whether `/readyz` behind `endpoint` says yes.
+    /// Returns whether `/readyz` at `endpoint` succeeds.
     pub async fn is_ready(&self, endpoint: &str) -> bool {
-        self.says_yes(endpoint, "readyz").await
+        self.succeeds(endpoint, "readyz").await
     }
 
-    /// Whether `/livez` behind `endpoint` says yes.
+    /// Returns whether `/livez` at `endpoint` succeeds.
     pub async fn is_alive(&self, endpoint: &str) -> bool {
-        self.says_yes(endpoint, "livez").await
+        self.succeeds(endpoint, "livez").await
     }
 
-    async fn says_yes(&self, endpoint: &str, path: &str) -> bool {
-        let answer = self.http.get(url(endpoint, path)).send().await;
-        answer.is_ok_and(|answer| answer.status().is_success())
+    async fn succeeds(&self, endpoint: &str, path: &str) -> bool {
+        let result = self.http.get(url(endpoint, path)).send().await;
+        result.is_ok_and(|result| result.status().is_success())
     }
 }
 
@@ -101,8 +102,8 @@ mod tests {
 
     use super::*;
 
-    /// Gives this answer to one question; the address where it does.
-    async fn answering(body: Vec<u8>) -> String {
+    /// Serves `body` to one request and returns the server's URL.
+    async fn serve_once(body: Vec<u8>) -> String {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
@@ -111,20 +112,23 @@ mod tests {
             let _read = stream.read(&mut request).await.unwrap();
             let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
             stream.write_all(head.as_bytes()).await.unwrap();
-            // The other side closes when it has had enough.
+            // The client may close the connection early.
             let _closed = stream.write_all(&body).await;
         });
         format!("http://{address}")
     }
 
     #[tokio::test]
-    async fn whoever_else_answers_is_neither_believed_nor_read_to_the_end() {
+    async fn invalid_and_oversized_responses_are_rejected() {
         net_tls::install_provider();
         let client = HealthClient::new(Duration::from_secs(10)).unwrap();
-        let foreign = answering(b"<html>".to_vec()).await;
+        let foreign = serve_once(b"<html>".to_vec()).await;
         let error = client.status(&foreign).await.unwrap_err();
-        assert_eq!(error.to_string(), format!("the answer from {foreign}/statusz is no status document"));
-        let endless = answering(vec![b' '; 4 * LONGEST_BYTES]).await;
+        assert_eq!(
+            error.to_string(),
+            format!("the response from {foreign}/statusz is not a status document")
+        );
+        let endless = serve_once(vec![b' '; 4 * MAX_RESPONSE_BYTES]).await;
         let error = client.status(&endless).await.unwrap_err();
         assert!(matches!(error, HealthClientError::TooLong { .. }), "{error}");
     }

@@ -1,5 +1,7 @@
-//! The document behind /statusz, which `pilothouse status` reads back. Nothing in it is secret.
-//! Refuses behaviour: plain data, the same on the wire and in memory.
+//! The JSON document that `/statusz` serves and `pilothouse status` reads. It contains no secrets.
+//!
+//! A test generates `docs/reference/statusz.md` from the docstrings in this file, so write them for
+//! operators.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,22 +10,23 @@ use base_names::Component;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
-/// Where a supervisor is in its life. Services without a child know Bootstrapping, Running, Draining and Stopped.
+/// The lifecycle state of an instance. Services without a child process use only `Bootstrapping`,
+/// `Running`, `Draining` and `Stopped`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum State {
-    /// Obtaining certificates and keys.
+    /// The instance is obtaining its certificates and keys.
     Bootstrapping,
-    /// A condition must hold before the child may start.
+    /// The supervisor is waiting for a dependency before it starts the child.
     Waiting,
-    /// The child was spawned and is not ready yet.
+    /// The child has started but has not been ready yet.
     Starting,
-    /// The child was ready at least once in this life.
+    /// The current child has been ready at least once. It may not be ready now.
     Running,
-    /// The child ended unasked or was ended to be replaced; the next one starts after a back-off.
+    /// The child has crashed or is being replaced. After a crash, the next start follows a backoff.
     Restarting,
-    /// A stop was asked for: holding back, or the child is draining.
+    /// A stop was requested. The supervisor is delaying SIGTERM, or the child is shutting down.
     Draining,
-    /// No child, and none will come.
+    /// No child is running, and the supervisor will not start another.
     Stopped,
 }
 
@@ -33,136 +36,144 @@ impl fmt::Display for State {
     }
 }
 
-/// The detail by which a supervisor tells that a restart of its child is wanted, and what that waits for.
+/// The key in `details` that describes a pending restart and what it is waiting for.
 pub const RESTART_DETAIL: &str = "restart";
 
-/// The detail by which the supervisor beside etcd's leader tells that etcd takes no writes, and why.
+/// The key in `details` under which the etcd leader's supervisor reports why etcd rejects writes.
 pub const ALARM_DETAIL: &str = "alarm";
 
-/// How a component takes up a renewed certificate.
+/// How a component loads a renewed certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum ReloadBehaviour {
-    /// Within seconds, by itself.
+pub enum ReloadBehavior {
+    /// The child reloads the certificate within seconds.
     Reloads,
-    /// By itself, but only every five minutes (client-go).
+    /// The child reloads the certificate every five minutes (client-go).
     ReloadsLate,
-    /// Only a restart of the child takes it up.
+    /// The supervisor must restart the child.
     NeedsRestart,
-    /// Our own client; it is rebuilt when the certificate is renewed.
+    /// Only Pilothouse uses the certificate. It rebuilds its client after a renewal.
     OwnClient,
 }
 
-/// One leaf certificate as the supervisor holds it.
+/// The status of one certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateStatus {
-    /// The profile by which it was asked for.
+    /// The certificate's profile, which determines its subject and usages.
     pub profile: String,
-    /// Start of validity.
+    /// The start of the validity period.
     #[serde(with = "time::serde::rfc3339")]
     pub not_before: OffsetDateTime,
-    /// End of validity.
+    /// The end of the validity period.
     #[serde(with = "time::serde::rfc3339")]
     pub not_after: OffsetDateTime,
-    /// When its renewal is due.
+    /// When renewal is due.
     #[serde(with = "time::serde::rfc3339")]
     pub renew_at: OffsetDateTime,
-    /// Who takes it up, and how.
-    pub reload: ReloadBehaviour,
-    /// Why the last renewal failed, if it did.
+    /// How the component loads the renewed certificate.
+    pub reload: ReloadBehavior,
+    /// The error of the last renewal. Omitted if that renewal succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
 }
 
 impl CertificateStatus {
-    pub(crate) fn in_date(&self, now: OffsetDateTime) -> Result<(), String> {
+    pub(crate) fn check_validity(&self, now: OffsetDateTime) -> Result<(), String> {
         let Self { profile, not_before, not_after, .. } = self;
         if (not_before..not_after).contains(&&now) {
             return Ok(());
         }
         let what = if now < *not_before { "is not valid yet" } else { "has expired" };
         Err(format!(
-            "certificate {profile} {what} by this machine's clock: set the clock right, or see why it is not renewed"
+            "certificate {profile} {what} by this machine's clock; correct the clock, or check why renewal fails"
         ))
     }
 }
 
-/// What an instance has in use of one CA: what it trusts, and who signed what it shows. CAs are told by fingerprints.
+/// The certificates of one CA that an instance uses, identified by their fingerprints.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AuthorityInUse {
-    /// The certificates of the bundle that is in use.
+    /// The CA certificates in the loaded trust bundle.
     pub trusted: Vec<String>,
-    /// Signers of the leaves in use; of a leaf that may or may not have been taken up yet, both.
+    /// The CA certificates that signed the instance's certificates. Lists both the old and the new
+    /// signer while the child may not have loaded a renewed certificate yet.
     pub signed_by: Vec<String>,
 }
 
-/// Where the rotation of one set of shared keys, or of the CAs, stands; told by the certificate-authority.
+/// The progress of the rotation of one shared key set, or of the CAs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RotationStatus {
-    /// Which set.
+    /// The name of the key set.
     pub key_set: String,
-    /// The number of the key that signs or writes.
+    /// The number of the key that currently signs or encrypts.
     pub key: u64,
-    /// The generation of the set that is handed out.
+    /// The generation of the key set that the certificate authority distributes.
     pub generation: u64,
-    /// Whether another key is wanted, or an old one is still there.
-    pub under_way: bool,
-    /// What that means, for people.
+    /// Whether a new key is requested or an old key is still present.
+    pub in_progress: bool,
+    /// A description of the current stage.
     pub stage: String,
-    /// For whom or what it waits.
+    /// The instances or the event that the rotation is waiting for. Omitted if it is not waiting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub waits_for: Option<String>,
+    pub waiting_for: Option<String>,
 }
 
-/// All that a supervisor tells about itself and its child.
+/// The status of an instance and its child process.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StatusDocument {
-    /// The instance's name, which is also its hostname.
+    /// The instance name, which is also its hostname.
     pub name: String,
-    /// What it runs.
+    /// The component that the instance runs, such as `etcd` or `kube-apiserver`.
     pub component: Component,
-    /// The supervisor's own version.
+    /// The Pilothouse version.
     pub version: String,
-    /// Where it is in its life.
+    /// The lifecycle state.
     pub state: State,
-    /// Why it is there, for people.
+    /// Why the instance is in this state. During a wait, the dependency that it is waiting for.
     pub reason: String,
-    /// Since when it is there.
+    /// When the instance entered this state.
     #[serde(with = "time::serde::rfc3339")]
     pub since: OffsetDateTime,
-    /// What the present wait or probe last saw.
+    /// The latest result of the current wait or probe, such as a connection error.
     pub last_observation: Option<String>,
-    /// Whether the child serves its purpose now.
+    /// Whether the instance is ready now. `/readyz` reports the same.
     pub ready: bool,
-    /// Why it does not; empty when it does.
-    pub not_ready_because: String,
-    /// The child's process id.
+    /// Why the instance is not ready. Empty while it is ready.
+    pub not_ready_reason: String,
+    /// The child's process ID. Null while no child is running.
     pub pid: Option<u32>,
-    /// Our own process id.
+    /// The supervisor's process ID.
     pub supervisor_pid: u32,
-    /// How often the child was started again in this supervisor's life.
+    /// The number of child restarts since the supervisor started.
     pub restarts: u32,
-    /// The leaves it holds; the certificate-authority tells of the CAs as well, as `ca-cluster`.
+    /// The instance's certificates. The certificate authority also lists its CAs, such as
+    /// `ca-cluster`.
     pub certificates: Vec<CertificateStatus>,
-    /// Generation in use of each shared key set.
+    /// The generation in use of each shared key set.
     pub key_generations: BTreeMap<String, u64>,
-    /// What is in use of each CA; something else than the child that carries one is named after a slash:
-    /// `cluster/kubeconfig`.
+    /// The certificates in use of each CA. A user other than the child is named after a slash, as
+    /// in `cluster/kubeconfig`. Omitted if empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub authorities: BTreeMap<String, AuthorityInUse>,
-    /// Rotations of shared keys and CAs; only the certificate-authority knows of them.
+    /// The rotations of shared keys and CAs. Only the certificate authority reports them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rotations: Vec<RotationStatus>,
-    /// What only this component knows: etcd's member id, who leads, what was refused.
+    /// Component-specific details, such as the etcd member ID or whether this replica is the
+    /// leader.
     pub details: BTreeMap<String, String>,
+    /// A versioned document through which the replicas of a component coordinate. Only etcd has
+    /// one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peer: Option<serde_json::Value>,
 }
 
 impl StatusDocument {
-    /// Whether it leads the replicas of its component; none where nobody leads, or that is not known.
+    /// Returns whether the instance is the leader of its component. Returns `None` if the component
+    /// has no leader or the leader is unknown.
     #[must_use]
     pub fn leads(&self) -> Option<bool> {
         self.details.get("leader").map(|leads| leads == "true")

@@ -1,17 +1,21 @@
-//! The plain-HTTP endpoints by which kubelet, people and Prometheus learn the truth about a supervisor.
-//! Owns the status document and how it is served; refuses to judge: others write what they know to the board.
+//! The health, status and metrics endpoints of every supervisor and service.
+//!
+//! Tasks record their status in a [`StatusRegistry`]. A [`HealthServer`] serves it over plain HTTP,
+//! and a [`HealthClient`] reads the status of other instances.
 
-mod answer;
-mod board;
 mod client;
 mod document;
 mod metrics;
+#[cfg(test)]
+mod reference_docs;
+mod registry;
+mod routes;
 mod server;
 
-pub use board::{READINESS_AGE_LIMIT, StatusBoard};
 pub use client::{HealthClient, HealthClientError};
 pub use document::{
-    ALARM_DETAIL, AuthorityInUse, CertificateStatus, RESTART_DETAIL, ReloadBehaviour, RotationStatus, State,
+    ALARM_DETAIL, AuthorityInUse, CertificateStatus, RESTART_DETAIL, ReloadBehavior, RotationStatus, State,
     StatusDocument,
 };
+pub use registry::{MAX_READINESS_AGE, StatusRegistry};
 pub use server::{BindError, HealthServer};

@@ -1,5 +1,7 @@
-//! The status document as Prometheus metrics (OpenMetrics text), made anew for every scrape.
-//! Refuses counters of its own: what is told here and under /statusz can never differ.
+//! Prometheus metrics in the OpenMetrics text format.
+//!
+//! Every scrape derives them from the status document, so they always agree with `/statusz`. A test
+//! generates `docs/reference/metrics.md` from the help texts.
 
 use std::fmt;
 use std::sync::atomic::AtomicU64;
@@ -56,27 +58,31 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
             component: document.component.name(),
         })
         .set(1);
-    registry.register("build", "Version and component; always 1", build);
+    registry.register("build", "Pilothouse version and component. The value is always 1", build);
 
     let state = Family::<StateLabel, Gauge>::default();
     for known in STATES {
         state.get_or_create(&StateLabel { state: known.to_string() }).set(i64::from(known == document.state));
     }
-    registry.register("state", "1 for the state the supervisor is in", state);
+    registry.register("state", "Lifecycle state: 1 for the current state and 0 for all others", state);
 
     let since = Gauge::<i64>::default();
     since.set(document.since.unix_timestamp());
-    registry.register("state_since_timestamp_seconds", "When the present state was entered", since);
+    registry.register(
+        "state_since_timestamp_seconds",
+        "Unix time at which the current state was entered",
+        since,
+    );
 
     let ready = Gauge::<i64>::default();
     ready.set(i64::from(document.ready));
-    registry.register("ready", "1 when the child serves its purpose now", ready);
+    registry.register("ready", "Readiness: 1 if the instance is ready and 0 if not", ready);
 
     let restarts = Counter::<u64, AtomicU64>::default();
     restarts.inc_by(u64::from(document.restarts));
     registry.register(
         "child_restarts",
-        "Starts of the child after its first, in this supervisor's life",
+        "Number of child process restarts since the supervisor started",
         restarts,
     );
 
@@ -86,7 +92,11 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
             .get_or_create(&ProfileLabel { profile: certificate.profile.clone() })
             .set(certificate.not_after.unix_timestamp());
     }
-    registry.register("certificate_expiry_timestamp_seconds", "End of validity of each certificate", expiry);
+    registry.register(
+        "certificate_expiry_timestamp_seconds",
+        "Unix time at which the certificate expires",
+        expiry,
+    );
 
     let generations = Family::<KeySetLabel, Gauge>::default();
     for (name, generation) in &document.key_generations {
@@ -94,7 +104,11 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
             .get_or_create(&KeySetLabel { key_set: name.clone() })
             .set(i64::try_from(*generation).unwrap_or(i64::MAX));
     }
-    registry.register("key_generation", "Generation in use of each shared key set", generations);
+    registry.register(
+        "key_generation",
+        "Generation of the shared key set that the instance uses",
+        generations,
+    );
 
     let mut text = String::new();
     encode_text(&mut text, &registry)?;
@@ -106,15 +120,15 @@ mod tests {
     use base_names::Component;
 
     use super::*;
-    use crate::StatusBoard;
+    use crate::StatusRegistry;
 
     #[test]
-    fn metrics_tell_what_the_document_tells() {
-        let board = StatusBoard::new("etcd-0", Component::Etcd, "0.1.0");
-        board.restarted();
-        board.restarted();
-        board.key_generation("encryption", 7);
-        let text = encode(&board.document()).unwrap();
+    fn metrics_match_the_status_document() {
+        let status = StatusRegistry::new("etcd-0", Component::Etcd, "0.1.0");
+        status.restarted();
+        status.restarted();
+        status.key_generation("encryption", 7);
+        let text = encode(&status.document()).unwrap();
         for line in [
             "pilothouse_supervisor_state{state=\"Bootstrapping\"} 1",
             "pilothouse_supervisor_state{state=\"Running\"} 0",

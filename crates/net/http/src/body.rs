@@ -1,18 +1,20 @@
-//! Reads a request's body into memory of its own length.
-//! Refuses to keep what it was read into: a body that comes byte by byte would hold a whole buffer for each.
+//! Reads a request body into one contiguous buffer.
+//!
+//! Frames are copied and released immediately. Otherwise a body that arrives byte by byte would pin
+//! one read buffer per byte.
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::body::Body;
 
-/// All of it; none if it is longer than `limit` bytes. Fails as the body does.
+/// Reads the whole body. Returns `None` if it is longer than `limit` bytes.
 pub(crate) async fn read_whole<B>(mut body: B, limit: usize) -> Result<Option<Bytes>, B::Error>
 where
     B: Body<Data = Bytes> + Unpin,
 {
     let mut whole = BytesMut::new();
     while let Some(frame) = body.frame().await {
-        // Trailers say nothing to us.
+        // Ignore trailers.
         let Ok(data) = frame?.into_data() else { continue };
         if whole.len() + data.len() > limit {
             return Ok(None);
@@ -33,7 +35,7 @@ mod tests {
 
     use super::*;
 
-    /// A body of single bytes, each in a buffer of its own.
+    /// A body that yields one byte per frame.
     struct Trickle {
         left: usize,
         buffer: Arc<[u8]>,
@@ -55,7 +57,7 @@ mod tests {
             mut self: Pin<&mut Self>,
             _: &mut Context<'_>,
         ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-            assert_eq!(Arc::strong_count(&self.buffer), 1, "the buffer of the byte before is still held");
+            assert_eq!(Arc::strong_count(&self.buffer), 1, "the previous frame's buffer is still held");
             if self.left == 0 {
                 return Poll::Ready(None);
             }
@@ -65,7 +67,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_that_trickles_in_holds_no_more_than_its_length() {
+    async fn a_slow_body_does_not_pin_read_buffers() {
         let trickle = |left| Trickle { left, buffer: Arc::from([b'x'; 8192]) };
         assert_eq!(read_whole(trickle(3), 3).await, Ok(Some(Bytes::from_static(b"xxx"))));
         assert_eq!(read_whole(trickle(4), 3).await, Ok(None));

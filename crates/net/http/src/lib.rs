@@ -1,8 +1,10 @@
-//! The one HTTP/1.1 server loop of the project: plain or TLS, bounded in connections, time and body size.
-//! Refuses routing and authentication; a handler gets a whole request and gives a whole response.
+//! An HTTP/1.1 server with optional TLS and limits on connections, time and body size.
+//!
+//! A handler receives a complete request and returns a complete response. Routing and
+//! authentication are up to the handler.
 
 mod body;
-mod places;
 mod serve;
+mod slots;
 
 pub use serve::{Limits, Request, Response, TlsSource, respond, serve};

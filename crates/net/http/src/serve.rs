@@ -1,5 +1,6 @@
-//! Accepts, limits, reads whole requests and hands them to a handler; everything runs on the calling thread.
-//! Refuses to be taken down: a broken or slow peer costs one connection for a bounded time, a crowd of them its own places.
+//! The accept loop and the per-connection tasks. Everything runs on the calling thread.
+//!
+//! A slow or broken peer holds one connection for a bounded time.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -25,15 +26,16 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::body::read_whole;
-use crate::places::Places;
+use crate::slots::Slots;
 
-/// A whole response.
+/// A complete response.
 pub type Response = http::Response<Full<Bytes>>;
 
-/// Gives the TLS configuration for the next connection, so that a renewed certificate is used at once.
+/// Returns the TLS configuration for each new connection, so that renewed certificates apply
+/// immediately.
 pub type TlsSource = Rc<dyn Fn() -> Arc<rustls::ServerConfig>>;
 
-/// A whole request.
+/// A complete request.
 #[derive(Debug, Clone)]
 pub struct Request {
     /// The method.
@@ -42,34 +44,35 @@ pub struct Request {
     pub path: String,
     /// The query without the question mark.
     pub query: Option<String>,
-    /// All headers; never logged, they may hold a bearer token.
+    /// The headers. Never log them, because they may contain a bearer token.
     pub headers: HeaderMap,
-    /// The body, at most as long as the limit.
+    /// The body, of at most [`Limits::body_bytes`].
     pub body: Bytes,
-    /// Who asks.
+    /// The client's address.
     pub peer: SocketAddr,
 }
 
-/// What a peer may cost.
+/// Limits on the resources that clients can use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Longest body in bytes; a longer one is answered 413.
+    /// The maximum body size in bytes. A larger body gets status 413.
     pub body_bytes: usize,
-    /// Time for the TLS handshake, for the headers, for the body, and for a peer to take what it is sent, each.
+    /// The timeout for each of: the TLS handshake, the headers, the body, and the client's
+    /// acknowledgment of sent data.
     pub read: Duration,
-    /// Connections at once. Whoever comes then takes the place of one that only waits, of the address
-    /// that holds the most; while all are in work, he waits outside.
+    /// The maximum number of open connections. A further connection evicts an idle one of the
+    /// address that holds the most, or waits while all are busy.
     pub connections: usize,
 }
 
 impl Default for Limits {
-    /// 64 KiB (a request with CSR and token takes about 3), 5 s, 64 connections.
+    /// 64 KiB, 5s and 64 connections. A request with a CSR and a token has about 3 KiB.
     fn default() -> Self {
         Self { body_bytes: 64 * 1024, read: Duration::from_secs(5), connections: 64 }
     }
 }
 
-/// A response with this status, content type and body.
+/// Builds a response that must not be cached.
 #[must_use]
 pub fn respond(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response {
     let mut response = http::Response::new(Full::new(body.into()));
@@ -79,7 +82,7 @@ pub fn respond(status: StatusCode, content_type: &'static str, body: impl Into<B
     response
 }
 
-/// Serves until `stop`, then closes the listener and gives open requests a second to end.
+/// Serves until `stop` is canceled, then closes the listener and gives open requests one second.
 pub async fn serve<H, F>(
     listener: TcpListener,
     tls: Option<TlsSource>,
@@ -104,8 +107,8 @@ async fn accept_until<H, F>(
     H: Fn(Request) -> F + Clone + 'static,
     F: Future<Output = Response> + 'static,
 {
-    let crowd =
-        Rc::new(Crowd { places: RefCell::new(Places::new(limits.connections)), eased: Notify::new() });
+    let open =
+        Rc::new(Connections { slots: RefCell::new(Slots::new(limits.connections)), changed: Notify::new() });
     let mut connections = JoinSet::new();
     loop {
         let (stream, peer) = tokio::select! {
@@ -113,100 +116,101 @@ async fn accept_until<H, F>(
             Some(_ended) = connections.join_next() => continue,
             accepted = accept(&listener, limits) => accepted,
         };
-        let leave = CancellationToken::new();
-        let place = tokio::select! {
+        let evict = CancellationToken::new();
+        let slot = tokio::select! {
             () = stop.cancelled() => break,
-            place = Place::take(&crowd, peer.ip(), &leave) => Rc::new(place),
+            slot = Slot::take(&open, peer.ip(), &evict) => Rc::new(slot),
         };
         let tls = tls.as_ref().map(|source| source());
         let (handler, stop) = (handler.clone(), stop.clone());
         connections.spawn_local(async move {
             tokio::select! {
-                // Who has no place any more begins nothing.
+                // An evicted connection must not start another request.
                 biased;
-                () = leave.cancelled() => tracing::debug!(%peer, "connection closed for a newcomer"),
-                () = attend(stream, peer, tls, limits, handler, stop, place) => {}
+                () = evict.cancelled() => tracing::debug!(%peer, "evicted idle connection"),
+                () = handle_connection(stream, peer, tls, limits, handler, stop, slot) => {}
             }
         });
-        // Before the next one takes a place, those who have one are heard.
+        // Let the open connections make progress before the next one can evict them.
         tokio::task::yield_now().await;
     }
     drop(listener);
     let all_ended = async { while connections.join_next().await.is_some() {} };
-    // Connections were told to end after their current request; a peer that does not read is cut.
+    // Connections close after their current request. The timeout drops peers that do not read.
     let _cut = tokio::time::timeout(Duration::from_secs(1), all_ended).await;
 }
 
 /// All connections of one server.
-struct Crowd {
-    places: RefCell<Places<CancellationToken>>,
-    /// Somebody's answer is done, or somebody is gone.
-    eased: Notify,
+struct Connections {
+    slots: RefCell<Slots<CancellationToken>>,
+    /// Notified when a handler finishes or a connection closes.
+    changed: Notify,
 }
 
-/// One connection's place, given back when it is dropped.
-struct Place {
-    crowd: Rc<Crowd>,
+/// The slot of one connection, released on drop.
+struct Slot {
+    open: Rc<Connections>,
     number: u64,
 }
 
-/// While it lives, the request is with the handler.
-struct InWork<'a> {
-    place: &'a Place,
+/// Marks a slot as busy while the handler runs.
+struct Busy<'a> {
+    slot: &'a Slot,
 }
 
-impl Place {
-    /// As soon as there is one, if need be because another one is told to leave; `leave` is by what this one will be.
-    async fn take(crowd: &Rc<Crowd>, peer: IpAddr, leave: &CancellationToken) -> Self {
+impl Slot {
+    /// Waits for a slot, evicting another connection if necessary. `evict` is canceled when this
+    /// connection is evicted in turn.
+    async fn take(open: &Rc<Connections>, peer: IpAddr, evict: &CancellationToken) -> Self {
         loop {
-            let taken = crowd.places.borrow_mut().take(peer, leave.clone());
-            if let Some((number, leaves)) = taken {
-                leaves.iter().for_each(CancellationToken::cancel);
-                return Self { crowd: Rc::clone(crowd), number };
+            let taken = open.slots.borrow_mut().take(peer, evict.clone());
+            if let Some((number, evicted)) = taken {
+                evicted.iter().for_each(CancellationToken::cancel);
+                return Self { open: Rc::clone(open), number };
             }
-            crowd.eased.notified().await;
+            open.changed.notified().await;
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        self.crowd.places.borrow_mut().free(self.number);
-        self.crowd.eased.notify_one();
+        self.open.slots.borrow_mut().free(self.number);
+        self.open.changed.notify_one();
     }
 }
 
-impl<'a> InWork<'a> {
-    fn of(place: &'a Place) -> Self {
-        place.crowd.places.borrow_mut().set_in_work(place.number, true);
-        Self { place }
+impl<'a> Busy<'a> {
+    fn of(slot: &'a Slot) -> Self {
+        slot.open.slots.borrow_mut().set_busy(slot.number, true);
+        Self { slot }
     }
 }
 
-impl Drop for InWork<'_> {
+impl Drop for Busy<'_> {
     fn drop(&mut self) {
-        self.place.crowd.places.borrow_mut().set_in_work(self.place.number, false);
-        self.place.crowd.eased.notify_one();
+        self.slot.open.slots.borrow_mut().set_busy(self.slot.number, false);
+        self.slot.open.changed.notify_one();
     }
 }
 
 async fn accept(listener: &TcpListener, limits: Limits) -> (TcpStream, SocketAddr) {
-    let mut told = false;
+    let mut notified = false;
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
-                let _small_answers_leave_at_once = stream.set_nodelay(true);
-                // Also of a peer that closes its window (TCP_USER_TIMEOUT, milliseconds).
+                let _ = stream.set_nodelay(true);
+                // TCP_USER_TIMEOUT is in milliseconds. It also covers a peer with a zero window.
                 let limit = u32::try_from(limits.read.as_millis()).unwrap_or(u32::MAX);
                 if let Err(error) = setsockopt(&stream, sockopt::TcpUserTimeout, &limit) {
-                    tracing::debug!(%error, "socket option not set");
+                    tracing::debug!(%error, "cannot set socket option");
                 }
                 return (stream, peer);
             }
             Err(error) => {
-                // Out of descriptors or a peer that was gone already: neither may end the server, nor fill the log.
-                if !std::mem::replace(&mut told, true) {
-                    tracing::warn!(%error, "cannot accept connections; tried again ten times a second");
+                // File descriptors ran out, or the peer is already gone. Keep serving and log once.
+                if !std::mem::replace(&mut notified, true) {
+                    tracing::warn!(%error, "cannot accept connections; retrying every 100ms");
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
@@ -214,43 +218,43 @@ async fn accept(listener: &TcpListener, limits: Limits) -> (TcpStream, SocketAdd
     }
 }
 
-async fn attend<H, F>(
+async fn handle_connection<H, F>(
     stream: TcpStream,
     peer: SocketAddr,
     tls: Option<Arc<rustls::ServerConfig>>,
     limits: Limits,
     handler: H,
     stop: CancellationToken,
-    place: Rc<Place>,
+    slot: Rc<Slot>,
 ) where
     H: Fn(Request) -> F + Clone + 'static,
     F: Future<Output = Response> + 'static,
 {
     let Some(configuration) = tls else {
-        return converse(stream, peer, limits, handler, stop, place).await;
+        return serve_http(stream, peer, limits, handler, stop, slot).await;
     };
     let handshake = TlsAcceptor::from(configuration).accept(stream);
     match tokio::time::timeout(limits.read, handshake).await {
-        Ok(Ok(stream)) => converse(stream, peer, limits, handler, stop, place).await,
+        Ok(Ok(stream)) => serve_http(stream, peer, limits, handler, stop, slot).await,
         Ok(Err(error)) => tracing::debug!(%peer, %error, "TLS handshake failed"),
         Err(_elapsed) => tracing::debug!(%peer, "TLS handshake timed out"),
     }
 }
 
-async fn converse<S, H, F>(
+async fn serve_http<S, H, F>(
     stream: S,
     peer: SocketAddr,
     limits: Limits,
     handler: H,
     stop: CancellationToken,
-    place: Rc<Place>,
+    slot: Rc<Slot>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + 'static,
     H: Fn(Request) -> F + Clone + 'static,
     F: Future<Output = Response> + 'static,
 {
     let service =
-        service_fn(move |request| answer(request, peer, limits, handler.clone(), Rc::clone(&place)));
+        service_fn(move |request| handle_request(request, peer, limits, handler.clone(), Rc::clone(&slot)));
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(limits.read).max_buf_size(16 * 1024).keep_alive(true);
     let connection = server.serve_connection(TokioIo::new(stream), service);
@@ -263,16 +267,16 @@ async fn converse<S, H, F>(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%peer, %error, "connection ended");
+        tracing::debug!(%peer, %error, "connection failed");
     }
 }
 
-async fn answer<H, F>(
+async fn handle_request<H, F>(
     request: http::Request<Incoming>,
     peer: SocketAddr,
     limits: Limits,
     handler: H,
-    place: Rc<Place>,
+    slot: Rc<Slot>,
 ) -> Result<Response, Infallible>
 where
     H: Fn(Request) -> F,
@@ -283,14 +287,14 @@ where
         Ok(Ok(Some(body))) => body,
         Ok(Ok(None)) => {
             let error = format!("the body is longer than {} bytes", limits.body_bytes);
-            return Ok(refuse(StatusCode::PAYLOAD_TOO_LARGE, &error, "send no more than that"));
+            return Ok(reject(StatusCode::PAYLOAD_TOO_LARGE, &error, "send a smaller body"));
         }
         Ok(Err(_broken)) => {
-            return Ok(refuse(StatusCode::BAD_REQUEST, "the body broke off", "send all of it"));
+            return Ok(reject(StatusCode::BAD_REQUEST, "the body is incomplete", "send the whole body"));
         }
         Err(_elapsed) => {
-            let remedy = format!("send all of it within {:?}", limits.read);
-            return Ok(refuse(StatusCode::REQUEST_TIMEOUT, "the body came too slowly", &remedy));
+            let remedy = format!("send the whole body within {:?}", limits.read);
+            return Ok(reject(StatusCode::REQUEST_TIMEOUT, "timed out reading the body", &remedy));
         }
     };
     let request = Request {
@@ -301,16 +305,16 @@ where
         body,
         peer,
     };
-    let _in_work = InWork::of(&place);
+    let _busy = Busy::of(&slot);
     Ok(handler(request).await)
 }
 
-/// Refuses a body, in the form in which the certificate-authority refuses (`certificates::Refusal`): of our servers it alone takes
-/// any. After a body that was not read to its end the connection cannot be used again.
-fn refuse(status: StatusCode, error: &str, remedy: &str) -> Response {
-    // The words are ours: none needs an escape.
-    let refusal = format!(r#"{{"error":"{error}","remedy":"{remedy}"}}"#);
-    let mut response = respond(status, "application/json", refusal);
+/// Rejects a body in the error format of the certificate authority, the only server that accepts
+/// bodies. Closes the connection, because the rest of the body is unread.
+fn reject(status: StatusCode, error: &str, remedy: &str) -> Response {
+    // The texts are fixed in this file and need no JSON escaping.
+    let body = format!(r#"{{"error":"{error}","remedy":"{remedy}"}}"#);
+    let mut response = respond(status, "application/json", body);
     response.headers_mut().insert(header::CONNECTION, header::HeaderValue::from_static("close"));
     response
 }

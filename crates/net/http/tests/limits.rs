@@ -1,5 +1,5 @@
-//! What a peer may cost: long bodies, silence and crowds are bounded, and others are served meanwhile.
-#![allow(clippy::unwrap_used, reason = "test code: a broken expectation is a failed test")]
+//! Large bodies, slow peers and connection floods are bounded and do not block other clients.
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -19,8 +19,8 @@ use tokio_util::sync::CancellationToken;
 
 const LIMITS: Limits = Limits { body_bytes: 16, read: Duration::from_millis(200), connections: 4 };
 
-/// Runs `client` against a server that answers with the length of the body.
-async fn against_a_server(client: impl AsyncFnOnce(SocketAddr)) {
+/// Runs `client` against a server that responds with the length of the body.
+async fn with_length_server(client: impl AsyncFnOnce(SocketAddr)) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let stop = CancellationToken::new();
@@ -46,8 +46,8 @@ async fn exchange(address: SocketAddr, request: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn a_body_up_to_the_limit_is_read_and_a_longer_one_is_answered_413() {
-    against_a_server(async |address| {
+async fn a_body_over_the_limit_gets_413() {
+    with_length_server(async |address| {
         let whole =
             b"POST / HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 16\r\n\r\n0123456789abcdef";
         let answer = exchange(address, whole).await;
@@ -60,18 +60,18 @@ async fn a_body_up_to_the_limit_is_read_and_a_longer_one_is_answered_413() {
 }
 
 #[tokio::test]
-async fn a_silent_peer_is_cut_and_a_slow_body_is_answered_408() {
-    against_a_server(async |address| {
-        let silent = exchange(address, b"GET / HTTP/1.1\r\nhost").await;
-        assert!(!silent.contains(" 200 "), "{silent}");
+async fn slow_headers_are_disconnected_and_a_slow_body_gets_408() {
+    with_length_server(async |address| {
+        let stalled = exchange(address, b"GET / HTTP/1.1\r\nhost").await;
+        assert!(!stalled.contains(" 200 "), "{stalled}");
         let slow = exchange(address, b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 16\r\n\r\n0123").await;
         assert!(slow.starts_with("HTTP/1.1 408") && slow.contains(r#""remedy":"send "#), "{slow}");
     })
     .await;
 }
 
-/// A server of another size, whose handler answers `/held` only when it is told to and `/long` at great length.
-async fn against_a_crowded_server(
+/// Runs `client` against a server that blocks `/held` until released and sends 64 MiB for `/long`.
+async fn with_server(
     limits: Limits,
     tls: Option<TlsSource>,
     client: impl AsyncFnOnce(SocketAddr, Rc<Notify>, Rc<Notify>),
@@ -79,13 +79,13 @@ async fn against_a_crowded_server(
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (stop, begun, release) = (CancellationToken::new(), Rc::new(Notify::new()), Rc::new(Notify::new()));
-    let (told, awaited) = (Rc::clone(&begun), Rc::clone(&release));
+    let (notified, awaited) = (Rc::clone(&begun), Rc::clone(&release));
     let handler = move |request: net_http::Request| {
-        let (told, awaited) = (Rc::clone(&told), Rc::clone(&awaited));
+        let (notified, awaited) = (Rc::clone(&notified), Rc::clone(&awaited));
         async move {
             match request.path.as_str() {
                 "/held" => {
-                    told.notify_one();
+                    notified.notify_one();
                     awaited.notified().await;
                     respond(StatusCode::OK, "text/plain", "held")
                 }
@@ -104,13 +104,13 @@ async fn against_a_crowded_server(
         .await;
 }
 
-/// More than the buffers of a socket hold; tells when nobody needs it any more.
+/// A body larger than the socket buffers. It notifies when it is dropped.
 struct Long {
     content: Vec<u8>,
 }
 
 thread_local! {
-    static LONG_ONES_ENDED: Rc<Notify> = Rc::new(Notify::new());
+    static LONG_BODY_DROPPED: Rc<Notify> = Rc::new(Notify::new());
 }
 
 impl Long {
@@ -127,38 +127,38 @@ impl AsRef<[u8]> for Long {
 
 impl Drop for Long {
     fn drop(&mut self) {
-        LONG_ONES_ENDED.with(|ended| ended.notify_one());
+        LONG_BODY_DROPPED.with(|ended| ended.notify_one());
     }
 }
 
-/// Connections from an address of this machine that never finish their requests.
-async fn silent(from: &str, address: SocketAddr, count: usize) -> Vec<TcpStream> {
-    let mut crowd = Vec::new();
+/// Opens connections from a local address that never finish their requests.
+async fn stalled(from: &str, address: SocketAddr, count: usize) -> Vec<TcpStream> {
+    let mut open = Vec::new();
     for _ in 0..count {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(format!("{from}:0").parse().unwrap()).unwrap();
         let mut stream = socket.connect(address).await.unwrap();
         stream.write_all(b"GET / HTTP/1.1\r\nhost").await.unwrap();
-        crowd.push(stream);
+        open.push(stream);
     }
-    crowd
+    open
 }
 
 const LIVEZ: &[u8] = b"GET /livez HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
-/// So patient that only a place that was given up lets anybody in.
-const PATIENT: Limits = Limits { body_bytes: 16, read: Duration::from_secs(60), connections: 64 };
+/// The timeout is so long that only an eviction can admit a new connection.
+const LONG_TIMEOUT: Limits = Limits { body_bytes: 16, read: Duration::from_secs(60), connections: 64 };
 
-async fn answered_at_once(address: SocketAddr, request: &[u8]) -> String {
+async fn exchange_promptly(address: SocketAddr, request: &[u8]) -> String {
     tokio::time::timeout(Duration::from_secs(20), exchange(address, request)).await.unwrap()
 }
 
 #[tokio::test]
-async fn a_crowd_that_holds_every_place_keeps_nobody_out_wherever_it_is() {
+async fn a_flood_that_holds_every_slot_does_not_block_new_clients() {
     for from in ["127.0.0.2", "127.0.0.1"] {
-        against_a_crowded_server(PATIENT, None, async |address, _, _| {
-            let _crowd = silent(from, address, PATIENT.connections).await;
+        with_server(LONG_TIMEOUT, None, async |address, _, _| {
+            let _flood = stalled(from, address, LONG_TIMEOUT.connections).await;
             for _ in 0..3 {
-                let answer = answered_at_once(address, LIVEZ).await;
+                let answer = exchange_promptly(address, LIVEZ).await;
                 assert!(answer.ends_with("at once"), "{from}: {answer}");
             }
         })
@@ -167,11 +167,11 @@ async fn a_crowd_that_holds_every_place_keeps_nobody_out_wherever_it_is() {
 }
 
 #[tokio::test]
-async fn a_crowd_elsewhere_costs_nobody_an_open_connection() {
-    against_a_crowded_server(PATIENT, None, async |address, _, _| {
+async fn a_flood_from_another_address_does_not_evict_a_connection() {
+    with_server(LONG_TIMEOUT, None, async |address, _, _| {
         let mut kept = TcpStream::connect(address).await.unwrap();
         for _ in 0..2 {
-            let _crowd = silent("127.0.0.2", address, PATIENT.connections * 2).await;
+            let _flood = stalled("127.0.0.2", address, LONG_TIMEOUT.connections * 2).await;
             kept.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
             let mut answer = Vec::new();
             while !answer.ends_with(b"at once") {
@@ -183,31 +183,31 @@ async fn a_crowd_elsewhere_costs_nobody_an_open_connection() {
     .await;
 }
 
-/// Over TLS a newcomer waits for a while before its request is with the handler.
+/// Also covers TLS, where a new connection is idle during its handshake.
 #[tokio::test]
-async fn an_answer_that_is_being_made_is_given_before_another_begins_whoever_comes_meanwhile() {
-    let one = Limits { connections: 1, ..PATIENT };
+async fn a_busy_connection_finishes_before_the_next_one_starts() {
+    let one = Limits { connections: 1, ..LONG_TIMEOUT };
     let (tls, trusted) = own_certificate();
     for (scheme, tls) in [("http", None), ("https", Some(tls))] {
         let ask = async |address: SocketAddr, path: &str| {
-            // One each: another's connection may be closed for a newcomer.
+            // One client per request, because a pooled connection may be evicted.
             let client = net_tls::http_client(trusted.path(), None, Duration::from_secs(20)).unwrap();
             let answer = client.get(format!("{scheme}://{address}{path}")).send().await.unwrap();
             answer.text().await.unwrap()
         };
-        against_a_crowded_server(one, tls.clone(), async |address, begun, release| {
+        with_server(one, tls.clone(), async |address, begun, release| {
             let meanwhile = async {
                 begun.notified().await;
-                let _silent = TcpStream::connect(address).await.unwrap();
+                let _stalled = TcpStream::connect(address).await.unwrap();
                 let release_both = async {
-                    // Time enough for a request that is taken up at once.
-                    let elsewhere = against_a_crowded_server(PATIENT, tls.clone(), async |other, _, _| {
+                    // Give a wrongly admitted request enough time to reach the handler.
+                    let elsewhere = with_server(LONG_TIMEOUT, tls.clone(), async |other, _, _| {
                         for _ in 0..3 {
                             assert_eq!(ask(other, "/livez").await, "at once");
                         }
                     });
                     tokio::select! {
-                        () = begun.notified() => panic!("two at once by {scheme}"),
+                        () = begun.notified() => panic!("two concurrent requests over {scheme}"),
                         () = elsewhere => release.notify_one(),
                     }
                     begun.notified().await;
@@ -222,7 +222,7 @@ async fn an_answer_that_is_being_made_is_given_before_another_begins_whoever_com
     }
 }
 
-/// And a file for those who are to trust it.
+/// Returns a self-signed server certificate and a trust bundle for it.
 fn own_certificate() -> (TlsSource, tempfile::NamedTempFile) {
     net_tls::install_provider();
     let key = KeyPair::generate().unwrap();
@@ -230,20 +230,20 @@ fn own_certificate() -> (TlsSource, tempfile::NamedTempFile) {
     let certificate = names.self_signed(&key).unwrap().pem();
     let mut trusted = tempfile::NamedTempFile::new().unwrap();
     trusted.write_all(certificate.as_bytes()).unwrap();
-    let shown = net_tls::server_configuration(certificate.as_bytes(), key.serialize_pem().as_bytes());
-    let shown = Arc::new(shown.unwrap());
-    (Rc::new(move || Arc::clone(&shown)), trusted)
+    let server_config = net_tls::server_configuration(certificate.as_bytes(), key.serialize_pem().as_bytes());
+    let server_config = Arc::new(server_config.unwrap());
+    (Rc::new(move || Arc::clone(&server_config)), trusted)
 }
 
 #[tokio::test]
-async fn a_peer_that_does_not_take_its_answer_is_cut() {
-    let hasty = Limits { read: Duration::from_millis(200), ..PATIENT };
-    against_a_crowded_server(hasty, None, async |address, _, _| {
-        let ended = LONG_ONES_ENDED.with(Rc::clone);
+async fn a_peer_that_does_not_read_is_disconnected() {
+    let short_timeout = Limits { read: Duration::from_millis(200), ..LONG_TIMEOUT };
+    with_server(short_timeout, None, async |address, _, _| {
+        let ended = LONG_BODY_DROPPED.with(Rc::clone);
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(b"GET /long HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
         tokio::time::timeout(Duration::from_secs(20), ended.notified()).await.unwrap();
-        // It was not the client who ended it.
+        // The client still holds the connection, so the server closed it.
         let _held_until_now = stream;
     })
     .await;

@@ -1,5 +1,4 @@
-//! How a Pod reaches the API that hosts it: its address, its token, its namespace.
-//! Refuses kubeconfigs; a token file is read anew by the client, since kubelet replaces it.
+//! Connects to the management cluster with the Pod's ServiceAccount credentials.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,19 +9,18 @@ use net_tls::bearer_client;
 
 use crate::ManagementError;
 
-/// Set by kubelet in every container.
+// The kubelet sets these variables in every container.
 const HOST: &str = "KUBERNETES_SERVICE_HOST";
-/// Set by kubelet in every container.
 const PORT: &str = "KUBERNETES_SERVICE_PORT";
 
-/// Flags of a process that reads or writes objects of the management cluster.
+/// The flags for access to the management cluster.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Management cluster")]
 pub struct ManagementArguments {
-    /// The management cluster's API server [default: what kubelet tells every container]
+    /// URL of the management cluster's API server [default: from the Pod's environment]
     #[arg(long, env = "PILOTHOUSE_MANAGEMENT_API_SERVER", value_name = "URL")]
     pub management_api_server: Option<String>,
-    /// Directory with the Pod's credentials for it: token, ca.crt, namespace
+    /// Directory with the Pod's ServiceAccount credentials: token, ca.crt and namespace
     #[arg(
         long,
         env = "PILOTHOUSE_MANAGEMENT_CREDENTIALS",
@@ -32,7 +30,7 @@ pub struct ManagementArguments {
     pub management_credentials: PathBuf,
 }
 
-/// The API, seen from one namespace. Cloning is cheap, and clones share their connections.
+/// A client for one namespace of the management cluster. Clones are cheap and share connections.
 #[derive(Clone)]
 pub struct ManagementApi {
     access: Arc<Access>,
@@ -43,17 +41,17 @@ pub struct ManagementApi {
 struct Access {
     authority: PathBuf,
     token: PathBuf,
-    made: Mutex<Made>,
+    cached: Mutex<Cached>,
 }
 
-struct Made {
+struct Cached {
     client: kube::Client,
-    /// Another one when kubelet has replaced the file.
+    /// The identity of the CA bundle that the client was built with.
     from: Option<FileIdentity>,
 }
 
 impl ManagementArguments {
-    /// Makes a client; asks nobody yet.
+    /// Creates a client without sending a request.
     pub fn connect(&self) -> Result<ManagementApi, ManagementError> {
         let server = self
             .management_api_server
@@ -64,42 +62,44 @@ impl ManagementArguments {
         let namespace = read_namespace(&file("namespace"))?;
         let (authority, token) = (file("ca.crt"), file("token"));
         let from = FileIdentity::of(&authority);
-        let made = Mutex::new(Made { client: bearer_client(&server, &authority, &token)?, from });
-        Ok(ManagementApi { access: Arc::new(Access { authority, token, made }), namespace, server })
+        let cached = Mutex::new(Cached { client: bearer_client(&server, &authority, &token)?, from });
+        Ok(ManagementApi { access: Arc::new(Access { authority, token, cached }), namespace, server })
     }
 }
 
 impl ManagementApi {
-    /// The namespace that the Pod runs in.
+    /// Returns the Pod's namespace.
     #[must_use]
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
 
-    /// The API server's URL, for people.
+    /// Returns the API server's URL, for use in messages.
     #[must_use]
     pub fn server(&self) -> &str {
         &self.server
     }
 
-    /// The client itself, for calls that are not about single objects. Ask for it anew for each call: it is another one
-    /// after the cluster's CA was replaced, which the process may well outlive.
+    /// Returns the underlying client. Call this for every request, because the client is rebuilt
+    /// when the management cluster's CA bundle changes.
     #[must_use]
     pub fn client(&self) -> kube::Client {
         let access = &self.access;
-        // A panic in between can only leave the old client there, which is good.
-        let mut made = access.made.lock().unwrap_or_else(PoisonError::into_inner);
+        // A panic under the lock leaves the old client in place, which is still valid.
+        let mut cached = access.cached.lock().unwrap_or_else(PoisonError::into_inner);
         let now = FileIdentity::of(&access.authority);
-        if now.is_some() && now != made.from {
+        if now.is_some() && now != cached.from {
             match bearer_client(&self.server, &access.authority, &access.token) {
-                Ok(client) => *made = Made { client, from: now },
-                Err(error) => tracing::debug!(%error, "going on with the management cluster's last CA"),
+                Ok(client) => *cached = Cached { client, from: now },
+                Err(error) => {
+                    tracing::debug!(%error, "cannot load the management cluster's new CA bundle; keeping the old one");
+                }
             }
         }
-        made.client.clone()
+        cached.client.clone()
     }
 
-    /// The objects of one kind in the own namespace.
+    /// Returns the API for one kind of object in the Pod's namespace.
     #[must_use]
     pub fn objects<K>(&self) -> kube::Api<K>
     where
@@ -126,7 +126,7 @@ fn read_namespace(path: &Path) -> Result<String, ManagementError> {
     if namespace.is_empty() { Err(read(std::io::ErrorKind::InvalidData.into())) } else { Ok(namespace) }
 }
 
-/// The host is an address, or a name where the provider sets one (Gardener, AKS).
+/// `host` is an IP address, or a DNS name with some providers (Gardener, AKS).
 fn from_environment(host: &str, port: &str) -> Option<String> {
     let port: u16 = port.parse().ok()?;
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_of_both_families_and_names_make_a_url() {
+    fn builds_a_url_from_ipv4_ipv6_or_a_name() {
         assert_eq!(from_environment("10.96.0.1", "443").unwrap(), "https://10.96.0.1:443");
         assert_eq!(from_environment("fd00::1", "443").unwrap(), "https://[fd00::1]:443");
         assert_eq!(from_environment("api.example.com", "443").unwrap(), "https://api.example.com:443");
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_without_credentials_is_told_where_they_should_be() {
+    fn missing_credentials_error_names_the_directory() {
         let directory = tempfile::tempdir().unwrap();
         let arguments = ManagementArguments {
             management_api_server: Some("https://10.96.0.1:443".into()),

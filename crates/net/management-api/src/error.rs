@@ -1,98 +1,98 @@
-//! What can go wrong between a Pod and the API that hosts it, naming the object and the remedy.
-//! Refuses to tell temporary from lasting trouble by guess: the API's own status code is kept.
+//! Errors from the management cluster's API.
 
 use std::path::PathBuf;
 
 use net_tls::TlsError;
 
-/// Why the management API could not be asked, or refused.
+/// A request to the management cluster could not be sent, or was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum ManagementError {
-    /// Neither flag nor environment names a server.
-    #[error("no management API server is known outside a Pod; name one with --management-api-server")]
+    /// Neither the flag nor the environment names an API server.
+    #[error("cannot find the management cluster's API server outside a Pod; set --management-api-server")]
     NoServer,
-    /// The credentials' directory is not complete.
+    /// The credentials directory is incomplete.
     #[error(
-        "cannot read the Pod's namespace from {}; mount a projected volume with token, ca.crt and namespace there, or name it with --management-credentials",
+        "cannot read the Pod's namespace from {}; mount a projected volume with token, ca.crt and namespace there, or set --management-credentials",
         path.display()
     )]
     Namespace {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system's error.
         #[source]
         source: std::io::Error,
     },
-    /// No client can be made.
+    /// The client cannot be created.
     #[error(transparent)]
     Client(#[from] TlsError),
-    /// The API did not do what it was asked.
+    /// The request failed.
     #[error("cannot {action} {object}")]
     Call {
-        /// "read", "create", "replace".
+        /// The verb, such as "read", "create" or "replace".
         action: &'static str,
-        /// Kind, namespace and name.
+        /// The object's kind, namespace and name.
         object: String,
-        /// What the client says.
+        /// The Kubernetes client's error.
         #[source]
         source: Box<kube::Error>,
     },
-    /// The API did not answer at all.
+    /// The API server did not respond in time.
     #[error("cannot {action} {object}: no answer within {limit:?}")]
-    Silent {
-        /// "read", "create", "replace".
+    Timeout {
+        /// The verb, such as "read", "create" or "replace".
         action: &'static str,
-        /// Kind, namespace and name.
+        /// The object's kind, namespace and name.
         object: String,
-        /// How long was waited.
+        /// The timeout that expired.
         limit: std::time::Duration,
     },
 }
 
 impl ManagementError {
-    /// Whether a right is missing: 403.
+    /// Returns whether an RBAC permission is missing (403).
     #[must_use]
     pub fn is_forbidden(&self) -> bool {
         self.code() == Some(403)
     }
 
-    /// Whether somebody else has changed or made the object: 409.
+    /// Returns whether another client has changed or created the object (409).
     #[must_use]
     pub fn is_conflict(&self) -> bool {
         self.code() == Some(409)
     }
 
-    /// Whether the credentials count for nothing: 401, as after the end of their `ServiceAccount` or Pod.
+    /// Returns whether the token is invalid (401), as after deletion of its ServiceAccount or Pod.
     #[must_use]
     pub fn is_unauthorized(&self) -> bool {
         self.code() == Some(401)
     }
 
-    /// Whether there is no such object: 404.
+    /// Returns whether the object does not exist (404).
     #[must_use]
     pub fn is_not_found(&self) -> bool {
         self.code() == Some(404)
     }
 
-    /// Whether it may be asked again later: 429, as when a disruption budget is used up.
+    /// Returns whether the request can be retried later (429), as with an exhausted disruption
+    /// budget.
     #[must_use]
     pub fn is_too_many_requests(&self) -> bool {
         self.code() == Some(429)
     }
 
-    /// What the API said, in few words for somebody who waits: its own sentence, or why there was no answer.
+    /// Returns a short text for status reports: the API server's message, or the connection error.
     #[must_use]
-    pub fn told(&self) -> String {
+    pub fn summary(&self) -> String {
         match self {
             Self::Call { source, .. } => match source.as_ref() {
                 kube::Error::Api(status) => {
                     let causes = status.details.iter().flat_map(|details| &details.causes);
-                    let told = causes.filter(|cause| !status.message.contains(&cause.message));
-                    told.fold(format!("{} {}", status.code, status.message), |told, cause| {
-                        format!("{told} {}", cause.message)
+                    let causes = causes.filter(|cause| !status.message.contains(&cause.message));
+                    causes.fold(format!("{} {}", status.code, status.message), |text, cause| {
+                        format!("{text} {}", cause.message)
                     })
                 }
-                // kube's own text repeats the text of its cause.
+                // kube's message only repeats its cause.
                 kube::Error::Service(cause) => base_telemetry::error_chain(cause.as_ref()),
                 other => base_telemetry::error_chain(other),
             },

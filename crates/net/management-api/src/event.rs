@@ -1,5 +1,4 @@
-//! Telling people of a Pod something as an Event of it, where they look first: `kubectl describe pod`, `kubectl get events`.
-//! Refuses to repeat itself: what was told of the same Pod in the same words is told again only once it has been forgotten.
+//! Warning Events for a Pod, shown by `kubectl describe pod` and `kubectl get events`.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -8,23 +7,24 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ObjectMeta, PostParams};
 
-use crate::object::within;
+use crate::object::with_timeout;
 use crate::{Creation, ManagementApi, ManagementError};
 
-/// The API takes 1024 bytes (`NoteLengthLimit` of its validation); a character has at most four.
-const LONGEST_MESSAGE: usize = 1024 / 4;
+/// The API accepts 1024 bytes (`NoteLengthLimit`), and a character has at most four.
+const MAX_MESSAGE_CHARS: usize = 1024 / 4;
 
-/// A Pod, as an Event names it.
+/// The Pod that an Event refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PodReference {
-    /// Its name.
+    /// The Pod's name.
     pub name: String,
-    /// Its UID: another Pod of the same name has another.
+    /// The Pod's UID.
     pub uid: String,
 }
 
-/// Writes a warning about `pod`: `reason` is one word for programs, `message` a sentence for people, `by` who tells it.
-pub async fn warn_of_pod(
+/// Creates a warning Event for `pod`. `by` is the reporting component, and `reason` is one
+/// CamelCase word. An identical Event is not created again until the previous one expires.
+pub async fn create_warning_event(
     api: &ManagementApi,
     pod: &PodReference,
     by: &str,
@@ -34,9 +34,10 @@ pub async fn warn_of_pod(
     let event = warning(api.namespace(), pod, by, reason, message, Timestamp::now());
     let name = event.metadata.name.clone().unwrap_or_default();
     let objects = api.objects::<Event>();
-    match within::<Event, _>("create", api, &name, objects.create(&PostParams::default(), &event)).await {
+    match with_timeout::<Event, _>("create", api, &name, objects.create(&PostParams::default(), &event)).await
+    {
         Ok(_) => Ok(Creation::Created),
-        Err(error) if error.is_conflict() => Ok(Creation::AlreadyThere),
+        Err(error) if error.is_conflict() => Ok(Creation::AlreadyExists),
         Err(error) => Err(error),
     }
 }
@@ -49,12 +50,12 @@ fn warning(
     message: &str,
     now: Timestamp,
 ) -> Event {
-    let message: String = message.chars().take(LONGEST_MESSAGE).collect();
+    let message: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
     let mut hash = DefaultHasher::new();
     (&pod.uid, reason, &message).hash(&mut hash);
     Event {
         metadata: ObjectMeta {
-            // As Kubernetes' own: the object's name and sixteen digits, which here stand for what is told.
+            // Kubernetes names Events `<object>.<16 hex digits>`. A content hash deduplicates them.
             name: Some(format!("{}.{:016x}", pod.name, hash.finish())),
             namespace: Some(namespace.to_owned()),
             ..ObjectMeta::default()
@@ -82,23 +83,23 @@ fn warning(
 mod tests {
     use super::*;
 
-    fn told(uid: &str, message: &str) -> Event {
+    fn event_for(uid: &str, message: &str) -> Event {
         let pod = PodReference { name: "demo-kube-apiserver-7d9f-x".into(), uid: uid.into() };
         warning("tenants", &pod, "apiserver-supervisor", "Refused", message, Timestamp::UNIX_EPOCH)
     }
 
     #[test]
-    fn the_same_words_about_the_same_pod_are_one_event() {
+    fn identical_warnings_share_one_event_name() {
         let name = |event: Event| event.metadata.name.unwrap();
-        assert_eq!(name(told("1", "no")), name(told("1", "no")));
-        assert_ne!(name(told("1", "no")), name(told("1", "still no")));
-        assert_ne!(name(told("1", "no")), name(told("2", "no")));
-        assert!(name(told("1", "no")).starts_with("demo-kube-apiserver-7d9f-x."));
+        assert_eq!(name(event_for("1", "no")), name(event_for("1", "no")));
+        assert_ne!(name(event_for("1", "no")), name(event_for("1", "still no")));
+        assert_ne!(name(event_for("1", "no")), name(event_for("2", "no")));
+        assert!(name(event_for("1", "no")).starts_with("demo-kube-apiserver-7d9f-x."));
     }
 
     #[test]
-    fn the_pod_is_named_and_the_message_is_not_longer_than_the_api_takes() {
-        let event = told("1", &"ä".repeat(5000));
+    fn the_event_refers_to_the_pod_and_truncates_the_message() {
+        let event = event_for("1", &"ä".repeat(5000));
         assert!(event.message.unwrap().len() <= 1024);
         assert_eq!(event.involved_object.uid.as_deref(), Some("1"));
         assert_eq!(event.type_.as_deref(), Some("Warning"));

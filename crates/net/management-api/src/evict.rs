@@ -1,5 +1,4 @@
-//! Evicting one named Pod, so that disruption budgets count.
-//! Refuses to evict whatever has taken the Pod's place meanwhile.
+//! Pod eviction, which respects disruption budgets.
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::Eviction;
@@ -7,24 +6,25 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, 
 use kube::api::PostParams;
 use kube::core::Status;
 
-use crate::object::within;
+use crate::object::with_timeout;
 use crate::{ManagementApi, ManagementError};
 
-/// What became of an eviction.
+/// The result of an eviction request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Evicted {
     /// The Pod is being deleted.
     Yes,
-    /// A budget does not allow it now: the API's own sentences.
+    /// A disruption budget blocks the eviction. Contains the API server's message.
     NotNow(String),
-    /// There is no such Pod any more.
+    /// The Pod no longer exists.
     Gone,
 }
 
-/// Asks for the eviction of the Pod `name` if it still has this `uid`.
+/// Evicts the Pod `name` if it still has this `uid`.
 pub async fn evict(api: &ManagementApi, name: &str, uid: &str) -> Result<Evicted, ManagementError> {
     let pods = api.objects::<Pod>();
-    // kube's own call names the options as the API does not, and so loses the precondition (kube 5.0, `delete_options`).
+    // kube 5.0's `evict` serializes `delete_options` under the wrong name and loses the
+    // precondition.
     let eviction = Eviction {
         metadata: ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() },
         delete_options: Some(DeleteOptions {
@@ -33,11 +33,11 @@ pub async fn evict(api: &ManagementApi, name: &str, uid: &str) -> Result<Evicted
         }),
     };
     let parameters = PostParams::default();
-    let asked = pods.create_subresource::<_, Status>("eviction", name, &parameters, &eviction);
-    match within::<Pod, _>("evict", api, name, asked).await {
+    let request = pods.create_subresource::<_, Status>("eviction", name, &parameters, &eviction);
+    match with_timeout::<Pod, _>("evict", api, name, request).await {
         Ok(_) => Ok(Evicted::Yes),
-        Err(error) if error.is_too_many_requests() => Ok(Evicted::NotNow(error.told())),
-        // 409: the precondition.
+        Err(error) if error.is_too_many_requests() => Ok(Evicted::NotNow(error.summary())),
+        // 409 means that the UID precondition failed.
         Err(error) if error.is_not_found() || error.is_conflict() => Ok(Evicted::Gone),
         Err(error) => Err(error),
     }

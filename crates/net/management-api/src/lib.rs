@@ -1,6 +1,7 @@
-//! The management cluster's API as a Pod of one release uses it: single objects of its own namespace, by name.
-//! Refuses lists over the namespace but of Pods by their labels, forced writes and any object that its caller does not
-//! name, but for Events of a Pod.
+//! A client for the management cluster, the Kubernetes cluster that hosts the control plane.
+//!
+//! It accesses objects by name in the Pod's own namespace, so that RBAC rules can be restricted to
+//! those names. The only exceptions are listing Pods and creating Events.
 
 mod access;
 mod error;
@@ -12,7 +13,7 @@ mod service;
 
 pub use access::{ManagementApi, ManagementArguments};
 pub use error::ManagementError;
-pub use event::{PodReference, warn_of_pod};
+pub use event::{PodReference, create_warning_event};
 pub use evict::{Evicted, evict};
 pub use follow::{Followed, follow};
 pub use object::{Creation, Object, create_only, find, pods, replace};

@@ -1,6 +1,7 @@
-//! Reading, making and replacing one named object. Making is a server-side apply without force: whoever comes second
-//! with other contents gets a conflict, and the right to do it can be bound to the name, which a POST's cannot.
-//! Refuses force, patches of what others own, and deletes.
+//! Reads, creates and replaces named objects.
+//!
+//! Creation uses server-side apply without force. A second creator with different content gets a
+//! conflict. Unlike a POST, an apply can be restricted to one name by RBAC.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -15,19 +16,19 @@ use serde::de::DeserializeOwned;
 
 use crate::{ManagementApi, ManagementError};
 
-/// An API server answers a call about one object in milliseconds; a dead one never.
-const CALL_LIMIT: Duration = Duration::from_secs(5);
+/// A healthy API server answers a request for one object in milliseconds.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether there was an object before.
+/// The result of creating an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Creation {
-    /// It is exactly what was asked for, made by us now or before.
+    /// The object has the requested content. This caller created it, now or earlier.
     Created,
-    /// Somebody else made it, with other contents.
-    AlreadyThere,
+    /// Another client already created the object with different content.
+    AlreadyExists,
 }
 
-/// What these functions can handle: any namespaced kind of k8s-openapi.
+/// Any namespaced k8s-openapi type.
 pub trait Object:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + Serialize + DeserializeOwned
 {
@@ -42,21 +43,23 @@ impl<K> Object for K where
 {
 }
 
-/// The object, if it exists.
+/// Returns the object, or `None` if it does not exist.
 pub async fn find<K: Object>(api: &ManagementApi, name: &str) -> Result<Option<K>, ManagementError> {
     let objects = api.objects::<K>();
-    within::<K, _>("read", api, name, objects.get_opt(name)).await
+    with_timeout::<K, _>("read", api, name, objects.get_opt(name)).await
 }
 
-/// The Pods with these labels. The one list: who is there cannot be asked by name.
+/// Lists the Pods that match the label selector.
 pub async fn pods(api: &ManagementApi, labels: &str) -> Result<Vec<Pod>, ManagementError> {
     let (pods, parameters) = (api.objects::<Pod>(), ListParams::default().labels(labels));
-    within::<Pod, _>("list", api, labels, pods.list(&parameters)).await.map(|list| list.items)
+    with_timeout::<Pod, _>("list", api, labels, pods.list(&parameters)).await.map(|list| list.items)
 }
 
-/// Makes `object` unless there is one with other contents. `creator` must differ from process to process (the Pod's
-/// UID): two creators with the same name would overwrite each other. `object` must set `apiVersion` and `kind`, which
-/// k8s-openapi's types do when serialised.
+/// Creates `object` unless it already exists with different content.
+///
+/// `creator` is the field manager and must be unique per process, such as the Pod's UID. Two
+/// creators with the same name would overwrite each other. `object` must serialize `apiVersion` and
+/// `kind`, as the k8s-openapi types do.
 pub async fn create_only<K: Object>(
     api: &ManagementApi,
     creator: &str,
@@ -66,34 +69,34 @@ pub async fn create_only<K: Object>(
     let parameters = PatchParams::apply(creator);
     let objects = api.objects::<K>();
     let patch = Patch::Apply(object);
-    match within::<K, _>("create", api, &name, objects.patch(&name, &parameters, &patch)).await {
+    match with_timeout::<K, _>("create", api, &name, objects.patch(&name, &parameters, &patch)).await {
         Ok(_) => Ok(Creation::Created),
-        Err(error) if error.is_conflict() => Ok(Creation::AlreadyThere),
+        Err(error) if error.is_conflict() => Ok(Creation::AlreadyExists),
         Err(error) => Err(error),
     }
 }
 
-/// Replaces what was read: `object` carries the resource version that was seen, and a conflict (see
-/// [`ManagementError::is_conflict`]) means that somebody was faster.
+/// Replaces an object at the resource version in `object`. Fails with a
+/// [conflict](ManagementError::is_conflict) if another client has changed it since.
 pub async fn replace<K: Object>(api: &ManagementApi, object: &K) -> Result<K, ManagementError> {
     let name = object.meta().name.clone().unwrap_or_default();
     let objects = api.objects::<K>();
-    within::<K, _>("replace", api, &name, objects.replace(&name, &PostParams::default(), object)).await
+    with_timeout::<K, _>("replace", api, &name, objects.replace(&name, &PostParams::default(), object)).await
 }
 
-pub(crate) async fn within<K: Object, T>(
+pub(crate) async fn with_timeout<K: Object, T>(
     action: &'static str,
     api: &ManagementApi,
     name: &str,
     call: impl Future<Output = kube::Result<T>>,
 ) -> Result<T, ManagementError> {
     let object = || format!("{} {}/{name} of {}", K::kind(&()), api.namespace(), api.server());
-    match tokio::time::timeout(CALL_LIMIT, call).await {
+    match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
         Ok(answer) => answer.map_err(|source| ManagementError::Call {
             action,
             object: object(),
             source: Box::new(source),
         }),
-        Err(_late) => Err(ManagementError::Silent { action, object: object(), limit: CALL_LIMIT }),
+        Err(_late) => Err(ManagementError::Timeout { action, object: object(), limit: REQUEST_TIMEOUT }),
     }
 }

@@ -1,13 +1,14 @@
-//! What a Service says about its load balancer. Pure.
-//! Refuses what is left in the status of one that is of another type now.
+//! Reads the load balancer status of a Service. No I/O.
 
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
 
-/// Where its load balancer is reached; empty while it has none.
+/// Returns the Service's load balancer addresses. Ignores the stale status of a Service whose type
+/// is no longer `LoadBalancer`.
 #[must_use]
 pub fn load_balancer(service: &Service) -> &[LoadBalancerIngress] {
-    let is_one = service.spec.as_ref().and_then(|spec| spec.type_.as_deref()) == Some("LoadBalancer");
-    let status = service.status.as_ref().filter(|_| is_one);
+    let is_load_balancer =
+        service.spec.as_ref().and_then(|spec| spec.type_.as_deref()) == Some("LoadBalancer");
+    let status = service.status.as_ref().filter(|_| is_load_balancer);
     status.and_then(|status| status.load_balancer.as_ref()?.ingress.as_deref()).unwrap_or_default()
 }
 
@@ -16,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_a_load_balancer_once_is_not_believed() {
+    fn stale_load_balancer_status_is_ignored() {
         let reached = |type_: Option<&str>| {
             let service = serde_json::json!({
                 "spec": { "type": type_ }, "status": { "loadBalancer": { "ingress": [{ "ip": "203.0.113.9" }] } }

@@ -1,5 +1,4 @@
-//! Looks up replicas that have a name each, all names at once.
-//! Refuses to let one that has no address, or about which nobody answers, keep the front from the others.
+//! Resolves the DNS names of backends concurrently. A failed lookup does not affect the others.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -9,42 +8,44 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-/// For one name. Well below what the front waits for all of them, or it would not learn those that were found.
-const LOOK_UP_LIMIT: Duration = Duration::from_secs(1);
+/// The timeout for one name. It is well below the proxy's timeout for all names, so that the
+/// successful lookups are not discarded.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a look for replicas found.
+/// The result of resolving backends.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found<B> {
-    /// Where each of them is.
+pub struct Resolved<B> {
+    /// The resolved backends with their addresses.
     pub replicas: Vec<(SocketAddr, B)>,
-    /// Those about which no name server answered: they may be where they were.
+    /// The backends whose lookup timed out. The proxy keeps their previous addresses.
     pub unanswered: Vec<B>,
 }
 
-/// Looks each of them up and gives what was found in the same order; an error only if that is nothing.
-pub async fn look_up_each<B, L>(look_ups: impl IntoIterator<Item = (B, L)>) -> Result<Found<B>, String>
+/// Runs all lookups and returns the results in the same order. Fails only if a lookup failed and no
+/// address was found. The error is a status text.
+pub async fn resolve_all<B, L>(lookups: impl IntoIterator<Item = (B, L)>) -> Result<Resolved<B>, String>
 where
     B: Clone + Debug,
     L: Future<Output = Result<Vec<SocketAddr>, String>>,
 {
-    let limited = async |(backend, look_up)| (backend, timeout(LOOK_UP_LIMIT, look_up).await);
+    let limited = async |(backend, lookup)| (backend, timeout(LOOKUP_TIMEOUT, lookup).await);
     let (mut replicas, mut unanswered, mut missing) = (Vec::new(), Vec::new(), None);
-    for (backend, looked_up) in join_all(look_ups.into_iter().map(limited)).await {
-        let why = match looked_up {
+    for (backend, result) in join_all(lookups.into_iter().map(limited)).await {
+        let why = match result {
             Ok(Ok(addresses)) => {
                 replicas.extend(addresses.into_iter().map(|address| (address, backend.clone())));
                 continue;
             }
             Ok(Err(why)) => why,
-            Err(_late) => {
+            Err(_elapsed) => {
                 unanswered.push(backend.clone());
-                format!("no name server answered within {LOOK_UP_LIMIT:?}")
+                format!("no name server answered within {LOOKUP_TIMEOUT:?}")
             }
         };
-        tracing::debug!(?backend, why, "a replica was not found");
+        tracing::debug!(?backend, reason = why, "cannot resolve backend");
         missing = Some(why);
     }
-    missing.filter(|_| replicas.is_empty()).map_or(Ok(Found { replicas, unanswered }), Err)
+    missing.filter(|_| replicas.is_empty()).map_or(Ok(Resolved { replicas, unanswered }), Err)
 }
 
 #[cfg(test)]
@@ -54,10 +55,10 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::watching::ANSWER_LIMIT;
+    use crate::monitor::PROBE_TIMEOUT;
 
-    /// Answers after so many milliseconds; never, if there are none.
-    async fn look_up(after: Option<u64>) -> Result<Vec<SocketAddr>, String> {
+    /// Resolves after the given milliseconds, or never.
+    async fn lookup(after: Option<u64>) -> Result<Vec<SocketAddr>, String> {
         match after {
             Some(after) => sleep(Duration::from_millis(after)).await,
             None => pending().await,
@@ -65,22 +66,22 @@ mod tests {
         Ok(vec![SocketAddr::from(([10, 0, 0, 1], 1))])
     }
 
-    /// Which of the replicas 1, 2, … the front finds, and about which nobody answered.
+    /// Returns the numbers (from 1) of the resolved backends and of those that timed out.
     async fn found(answers: &[Option<u64>]) -> Result<[Vec<usize>; 2], String> {
-        let look_ups = (1..).zip(answers.iter().copied().map(look_up));
+        let lookups = (1..).zip(answers.iter().copied().map(lookup));
         let found =
-            timeout(ANSWER_LIMIT, look_up_each(look_ups)).await.expect("before the front gives up")?;
+            timeout(PROBE_TIMEOUT, resolve_all(lookups)).await.expect("before the proxy's timeout")?;
         Ok([found.replicas.into_iter().map(|(_, replica)| replica).collect(), found.unanswered])
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_name_about_which_nobody_answers_keeps_nobody_from_the_others() {
+    async fn a_lookup_that_times_out_does_not_block_the_others() {
         assert_eq!(found(&[None, Some(0)]).await, Ok([vec![2], vec![1]]));
         assert_eq!(found(&[Some(900), None, Some(0), Some(800)]).await, Ok([vec![1, 3, 4], vec![2]]));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn when_nobody_answers_at_all_that_is_said() {
+    async fn fails_when_all_lookups_time_out() {
         assert_eq!(found(&[None, None]).await, Err("no name server answered within 1s".to_owned()));
     }
 }

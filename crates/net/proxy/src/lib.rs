@@ -1,17 +1,15 @@
-//! New connections go to replicas that serve, and open ones leave a replica that is lost or ends, without looking inside.
-//! `roster` decides and is pure; `addresses` looks names up, `watching` asks, `front_watch` tells others, `front` accepts and
-//! copies, `refusals` tells who ends, `descriptors` how many connections there may be. Refuses to know what is fronted.
+#![doc = include_str!("../README.md")]
 
 mod addresses;
 mod descriptors;
-mod front;
-mod front_watch;
-mod refusals;
-mod roster;
-mod watching;
+mod failures;
+mod forward;
+mod monitor;
+mod pool;
+mod watch_handle;
 
-pub use addresses::{Found, look_up_each};
-pub use front::serve;
-pub use front_watch::FrontWatch;
-pub use roster::{Answer, Best, CutAfter, View};
-pub use watching::{Backends, Front};
+pub use addresses::{Resolved, resolve_all};
+pub use forward::serve;
+pub use monitor::{Backends, Proxy};
+pub use pool::{BackendState, DisconnectAfter, Preference, Routing};
+pub use watch_handle::ProxyWatch;

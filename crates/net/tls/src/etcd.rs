@@ -1,5 +1,4 @@
-//! The etcd client with the timeouts that a supervisor needs.
-//! Refuses to retry: a look that fails is repeated by whoever waits.
+//! etcd clients with mutual TLS and short timeouts. They do not retry.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,27 +7,27 @@ use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
 
 use crate::files::{TlsError, TlsFiles};
 
-/// The longest that a request takes whose caller does not say how long it may.
-const REQUEST_LIMIT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connects to `endpoints` (https URLs) with the identity in `files`. Each request ends after 5 s at the latest,
-/// connecting after 2 s; a connection without an answer to a ping for 5 s is given up.
+/// Connects to `endpoints` (HTTPS URLs) with the identity in `files`.
+///
+/// The timeouts are 2s to connect, 5s per request and 5s for a keepalive ping.
 pub async fn etcd_client(endpoints: &[String], files: &TlsFiles) -> Result<Client, TlsError> {
-    connect(endpoints, tls(files)?, Some(REQUEST_LIMIT)).await
+    connect(endpoints, tls(files)?, Some(REQUEST_TIMEOUT)).await
 }
 
-/// The same for whoever ends each request himself: some take minutes.
-pub async fn patient_etcd_client(endpoints: &[String], files: &TlsFiles) -> Result<Client, TlsError> {
+/// Like [`etcd_client()`], but without a request timeout, for requests that take minutes.
+pub async fn etcd_client_without_timeout(endpoints: &[String], files: &TlsFiles) -> Result<Client, TlsError> {
     connect(endpoints, tls(files)?, None).await
 }
 
-/// The same for the member at `address`, of several that are called `name`: its certificate is checked for the name.
-pub async fn etcd_client_of_one(
+/// Like [`etcd_client()`], but connects to `address` and verifies the certificate against `name`.
+pub async fn etcd_client_for_address(
     name: &str,
     address: SocketAddr,
     files: &TlsFiles,
 ) -> Result<Client, TlsError> {
-    connect(&[format!("https://{address}")], tls(files)?.domain_name(name), Some(REQUEST_LIMIT)).await
+    connect(&[format!("https://{address}")], tls(files)?.domain_name(name), Some(REQUEST_TIMEOUT)).await
 }
 
 fn tls(files: &TlsFiles) -> Result<TlsOptions, TlsError> {
@@ -41,14 +40,14 @@ fn tls(files: &TlsFiles) -> Result<TlsOptions, TlsError> {
 async fn connect(
     endpoints: &[String],
     tls: TlsOptions,
-    request_limit: Option<Duration>,
+    request_timeout: Option<Duration>,
 ) -> Result<Client, TlsError> {
     let mut options = ConnectOptions::new()
         .with_tls(tls)
         .with_connect_timeout(Duration::from_secs(2))
         .with_keep_alive(Duration::from_secs(5), Duration::from_secs(5))
         .with_keep_alive_while_idle(true);
-    if let Some(limit) = request_limit {
+    if let Some(limit) = request_timeout {
         options = options.with_timeout(limit);
     }
     Client::connect(endpoints, Some(options))

@@ -1,5 +1,4 @@
-//! PEM files on disk and what can be wrong with them.
-//! Refuses to print keys: the material's `Debug` shows lengths only.
+//! The PEM files of a TLS identity, and the errors of this crate.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -7,26 +6,26 @@ use std::path::{Path, PathBuf};
 /// The PEM files of one mutual-TLS identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The bundle by which peers are checked.
+    /// The trust bundle that verifies peers.
     pub authority: PathBuf,
-    /// Our own chain.
+    /// The certificate chain.
     pub certificate: PathBuf,
-    /// Our own key.
+    /// The private key.
     pub key: PathBuf,
 }
 
-/// The contents of [`TlsFiles`].
+/// The contents of [`TlsFiles`]. The `Debug` output omits the key.
 #[derive(Clone)]
 pub struct TlsMaterial {
-    /// The bundle by which peers are checked.
+    /// The trust bundle that verifies peers.
     pub authority_pem: Vec<u8>,
-    /// Our own chain.
+    /// The certificate chain.
     pub certificate_pem: Vec<u8>,
-    /// Our own key.
+    /// The private key.
     pub key_pem: Vec<u8>,
 }
 
-/// Why no client or server can be made of what is there.
+/// A TLS client or server configuration cannot be created.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read.
@@ -34,50 +33,50 @@ pub enum TlsError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system's error.
         #[source]
         source: std::io::Error,
     },
-    /// A file holds no such PEM item.
-    #[error("{origin} holds no valid {wanted}")]
+    /// A file lacks the expected PEM item.
+    #[error("{origin} contains no valid {wanted}")]
     Pem {
-        /// The file, or what the bytes are.
+        /// The file's path, or a description of the data.
         origin: String,
         /// "certificate" or "private key".
         wanted: &'static str,
-        /// What the parser says.
+        /// The parser's error.
         #[source]
         source: rustls_pki_types::pem::Error,
     },
-    /// Certificate, key or bundle do not work together.
+    /// rustls rejects the certificate, the key or the trust bundle.
     #[error("{origin} cannot be used for TLS")]
     Rustls {
-        /// The file, or what the bytes are.
+        /// The file's path, or a description of the data.
         origin: String,
-        /// What rustls says.
+        /// The rustls error.
         #[source]
         source: rustls::Error,
     },
-    /// The HTTP client could not be made.
-    #[error("cannot make an HTTP client")]
+    /// The HTTP client could not be created.
+    #[error("cannot create an HTTP client")]
     Http(#[source] reqwest::Error),
-    /// The etcd client could not be made.
+    /// The etcd client could not be created.
     #[cfg(feature = "etcd")]
-    #[error("cannot make an etcd client for {endpoints}")]
+    #[error("cannot create an etcd client for {endpoints}")]
     Etcd {
         /// The endpoints, comma-separated.
         endpoints: String,
-        /// What the client says.
+        /// The etcd client's error.
         #[source]
         source: etcd_client::Error,
     },
-    /// The Kubernetes client could not be made.
+    /// The Kubernetes client could not be created.
     #[cfg(feature = "kubernetes")]
-    #[error("cannot make a Kubernetes client for {server}")]
+    #[error("cannot create a Kubernetes client for {server}")]
     Kubernetes {
         /// The API server's URL.
         server: String,
-        /// What the client says.
+        /// The Kubernetes client's error.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
@@ -93,7 +92,7 @@ impl TlsFiles {
         })
     }
 
-    /// All of them: who keeps a client makes it anew when one is replaced.
+    /// Returns all three paths, for [`CachedClient::or_new`](crate::CachedClient::or_new).
     #[must_use]
     pub fn paths(&self) -> [&Path; 3] {
         [&self.authority, &self.certificate, &self.key]

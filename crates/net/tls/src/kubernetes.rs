@@ -1,15 +1,18 @@
-//! The kube client over mutual TLS, with the timeouts that a supervisor needs.
-//! Refuses kubeconfigs and in-cluster guesses: server and files are arguments.
+//! Kubernetes clients with an explicit server, explicit credentials and short timeouts.
 
 use std::path::Path;
 use std::time::Duration;
 
 use kube::config::{AuthInfo, Config};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
 
-use crate::files::{TlsError, TlsFiles};
+use crate::files::{TlsError, TlsFiles, read};
 
-/// A client of `server` (https URL) with the identity in `files`; its certificate is checked for `server_name` instead of
-/// the URL's host, if there is one. Connecting ends after 2 s, a read after 5 s.
+/// Creates a client for `server` (an HTTPS URL) with the identity in `files`.
+///
+/// If `server_name` is set, the server's certificate is verified against it instead of the URL's
+/// host. The timeouts are 2s to connect and 5s to read.
 pub fn kubernetes_client(
     server: &str,
     server_name: Option<&str>,
@@ -23,8 +26,11 @@ pub fn kubernetes_client(
     client(server, server_name, &files.authority, identity, Some(Duration::from_secs(5)))
 }
 
-/// A client of `server` (https URL) that shows the token in `token`, reading it anew as it is replaced. Connecting ends
-/// after 2 s. Reads are not bounded, since a watch may have nothing to tell for minutes: bound single calls.
+/// Creates a client for `server` (an HTTPS URL) that authenticates with the file `token`, and
+/// rereads the file as it is replaced.
+///
+/// The connect timeout is 2s. There is no read timeout, because a watch can be idle for minutes, so
+/// callers must set a timeout on other requests.
 pub fn bearer_client(server: &str, authority: &Path, token: &Path) -> Result<kube::Client, TlsError> {
     let identity = AuthInfo { token_file: Some(token.display().to_string()), ..AuthInfo::default() };
     client(server, None, authority, identity, None)
@@ -43,24 +49,23 @@ fn client(
     };
     let url: http::Uri = server.parse().map_err(|error| failed(Box::new(error)))?;
     let mut configuration = Config::new(url);
-    configuration.root_cert = Some(
-        rustls_pki_types::pem::PemObject::pem_slice_iter(&crate::files::read(authority)?)
-            .map(|certificate: Result<rustls_pki_types::CertificateDer<'static>, _>| {
-                certificate.map(|certificate| certificate.to_vec())
-            })
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|source| TlsError::Pem {
-                origin: authority.display().to_string(),
-                wanted: "certificate",
-                source,
-            })?,
-    );
+    // An empty bundle is accepted. It trusts no server, and is enough for a plain HTTP URL.
+    let bundle = crate::files::read(authority)?;
+    let roots = CertificateDer::pem_slice_iter(&read(authority)?)
+        .map(|certificate| certificate.map(|certificate| certificate.to_vec()))
+        .collect::<Result<_, _>>()
+        .map_err(|source| TlsError::Pem {
+            origin: authority.display().to_string(),
+            wanted: "certificate",
+            source,
+        })?;
+    configuration.root_cert = Some(roots);
     configuration.tls_server_name = server_name.map(str::to_owned);
     configuration.connect_timeout = Some(Duration::from_secs(2));
     configuration.read_timeout = read_timeout;
     configuration.write_timeout = Some(Duration::from_secs(5));
     configuration.auth_info = identity;
-    // Whoever waits repeats by itself, and says what it saw; kube would repeat 429, 503 and 504 in silence.
+    // Callers retry and report each failure. kube would retry 429, 503 and 504 without reporting.
     configuration.default_retry = false;
     kube::Client::try_from(configuration).map_err(|error| failed(Box::new(error)))
 }

@@ -1,20 +1,23 @@
-//! The one way to make a TLS client or server from PEM files, for reqwest, rustls, etcd-client and kube alike.
-//! Refuses to cache by itself: files are read for each client built, and who keeps one does it by [`KeptClient`].
+//! TLS clients and server configurations built from PEM files, for reqwest, rustls, etcd-client
+//! and kube.
+//!
+//! Every constructor reads the files again. Use [`CachedClient`] to reuse a client until they
+//! change.
 
+mod cached;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod files;
-mod kept;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod rustls_configuration;
 
+pub use cached::CachedClient;
 #[cfg(feature = "etcd")]
-pub use etcd::{etcd_client, etcd_client_of_one, patient_etcd_client};
+pub use etcd::{etcd_client, etcd_client_for_address, etcd_client_without_timeout};
 pub use files::{TlsError, TlsFiles, TlsMaterial};
-pub use kept::KeptClient;
 #[cfg(feature = "kubernetes")]
 pub use kubernetes::{bearer_client, kubernetes_client};
 pub use rustls_configuration::{
-    client_configuration, http_client, http_client_of_one, install_provider, server_configuration,
+    client_configuration, http_client, http_client_for_address, install_provider, server_configuration,
 };

@@ -1,5 +1,4 @@
-//! rustls configurations and the reqwest client over them, all with the one installed provider.
-//! Refuses system roots: peers are checked against the given bundle and nothing else.
+//! rustls configurations and reqwest clients. They trust only the given bundle, never system roots.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -11,13 +10,13 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::files::{TlsError, TlsFiles, read};
 
-/// Makes aws-lc-rs the provider of the process; the first act of every `main` that speaks TLS.
+/// Installs aws-lc-rs as the process's crypto provider. Call this in `main` before any use of TLS.
 pub fn install_provider() {
-    // An error means that it is installed already, which is what is wanted.
+    // An error means that a provider is already installed.
     let _already = rustls::crypto::aws_lc_rs::default_provider().install_default();
 }
 
-/// A client that trusts `authority` and, if given an identity, shows it.
+/// Creates a client configuration that trusts `authority` and presents `identity`, if given.
 pub fn client_configuration(authority: &Path, identity: Option<&TlsFiles>) -> Result<ClientConfig, TlsError> {
     let origin = authority.display().to_string();
     let mut roots = RootCertStore::empty();
@@ -36,7 +35,7 @@ pub fn client_configuration(authority: &Path, identity: Option<&TlsFiles>) -> Re
     }
 }
 
-/// A server that shows this certificate and asks clients for none.
+/// Creates a server configuration that does not request client certificates.
 pub fn server_configuration(certificate_pem: &[u8], key_pem: &[u8]) -> Result<ServerConfig, TlsError> {
     let origin = "the serving certificate";
     let chain = certificates(certificate_pem, origin)?;
@@ -49,8 +48,10 @@ pub fn server_configuration(certificate_pem: &[u8], key_pem: &[u8]) -> Result<Se
     Ok(configuration)
 }
 
-/// An HTTPS client that trusts `authority`, shows the identity if there is one, follows no redirect and uses no proxy.
-/// `timeout` bounds a whole request; connecting may take half of it.
+/// Creates an HTTPS client that trusts `authority` and presents `identity`, if given.
+///
+/// The client follows no redirects and uses no proxy. `timeout` applies to a whole request, and
+/// connecting may take half of it.
 pub fn http_client(
     authority: &Path,
     identity: Option<&TlsFiles>,
@@ -59,9 +60,9 @@ pub fn http_client(
     http_client_builder(authority, identity, timeout)?.build().map_err(TlsError::Http)
 }
 
-/// The same, but whoever is asked for by `name` is asked at `address`, of several behind that name: requests and the
-/// server's certificate are about the name. The port of a request is that of its URL.
-pub fn http_client_of_one(
+/// Like [`http_client`], but resolves `name` to `address`, to reach one of several servers behind a
+/// name. The port comes from the request's URL.
+pub fn http_client_for_address(
     authority: &Path,
     identity: Option<&TlsFiles>,
     timeout: Duration,

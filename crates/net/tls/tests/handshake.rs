@@ -1,9 +1,5 @@
-//! A client trusts the bundle it is given and nothing else, and files are read anew for each client.
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "test code: a broken expectation is a failed test"
-)]
+//! A client trusts only the given bundle, and every new client reads the files again.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic")]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,7 +24,7 @@ fn leaf(authority: &Authority) -> (String, String) {
     (params.signed_by(&key, authority).unwrap().pem(), key.serialize_pem())
 }
 
-/// Serves one answer to each connection with a leaf of `authority`; gives the URL.
+/// Starts a server with a certificate from `authority` and returns its URL.
 async fn server(authority: &Authority) -> String {
     let (certificate, key) = leaf(authority);
     let configuration = server_configuration(certificate.as_bytes(), key.as_bytes()).unwrap();
@@ -38,7 +34,7 @@ async fn server(authority: &Authority) -> String {
     tokio::spawn(async move {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
-            // A client that does not trust us ends the handshake, as it should.
+            // A client that does not trust the certificate aborts the handshake.
             let Ok(mut stream) = acceptor.accept(stream).await else { continue };
             let mut request = [0; 1024];
             let _length = stream.read(&mut request).await;
@@ -57,22 +53,22 @@ async fn ask(url: &str, bundle: &Path) -> Result<String, reqwest::Error> {
 }
 
 #[tokio::test]
-async fn the_given_bundle_and_nothing_else_is_trusted() {
+async fn only_the_given_bundle_is_trusted() {
     install_provider();
-    let (ours, foreign) = (authority(), authority());
-    let url = server(&ours).await;
+    let (trusted, foreign) = (authority(), authority());
+    let url = server(&trusted).await;
     let directory = tempfile::tempdir().unwrap();
     let bundle = directory.path().join("bundle.crt");
 
     std::fs::write(&bundle, foreign.pem()).unwrap();
     assert!(ask(&url, &bundle).await.unwrap_err().is_connect());
-    // Read anew for each client, and old and new CA may stand in it together.
-    std::fs::write(&bundle, foreign.pem() + &ours.pem()).unwrap();
+    // A new client reads the bundle again, and a bundle may contain several CAs.
+    std::fs::write(&bundle, foreign.pem() + &trusted.pem()).unwrap();
     assert_eq!(ask(&url, &bundle).await.unwrap(), "ok");
 }
 
 #[test]
-fn what_is_wrong_with_a_file_is_said_with_its_name_and_no_key_is_shown() {
+fn errors_name_the_file_and_debug_output_omits_the_key() {
     install_provider();
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);

@@ -1,48 +1,51 @@
-//! Carries out what the machine decides: spawns, looks, signals, waits and tells the board.
-//! Refuses decisions of its own; every one of them is in the machine.
+//! Executes the state machine's actions: spawns, probes and signals the child, and reports status.
 
 use std::cell::Cell;
+use std::fs::OpenOptions;
+use std::future::{Future, pending};
 use std::hash::{BuildHasher, RandomState};
-use std::path::PathBuf;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::time::Duration;
 
 use base_names::environment;
-use base_process::{Child, ChildEnding, Output, Signal, Signals, Spawn, SpawnError, end_orphans};
+use base_process::{Child, ChildExit, Output, Signal, Signals, Spawn, SpawnError, kill_orphans};
 use base_telemetry::error_chain;
 use base_wait::Progress;
-use net_health::{State, StatusBoard};
+use net_health::{State, StatusRegistry};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::driver_futures::Ongoing;
-use crate::machine::Machine;
-use crate::machine_messages::{Action, Observation, SpawnFailure};
-use crate::{
-    ChildCommand, GoodEndings, Health, HoldEnding, PrepareError, Supervised, Timings, termination_message,
-};
+use crate::exit::{EXIT_CODE_CANNOT_EXECUTE, EXIT_CODE_NOT_FOUND};
+use crate::machine::{Action, Machine, Observation, SpawnFailure};
+use crate::{ChildCommand, CleanExits, Health, PrepareError, Supervised, Timings};
 
-/// How one child's life is driven.
+/// The kubelet reads at most this many bytes of a termination message.
+const MAX_TERMINATION_MESSAGE: usize = 4096;
+
+/// The settings of [`run`].
 #[derive(Debug, Clone)]
 pub struct Configuration {
-    /// What a good end is after a stop.
-    pub good_endings: GoodEndings,
-    /// How long things may take.
+    /// The child exits that count as success after a requested stop.
+    pub clean_exits: CleanExits,
+    /// The timeouts and intervals.
     pub timings: Timings,
-    /// Where the child's output goes.
+    /// The destination of the child's output.
     pub output: Output,
-    /// Where the reason is written when the supervisor ends with another code than 0: kubelet's termination log.
+    /// The kubelet's termination log. The reason for a nonzero exit code is written there.
     pub termination_message: Option<PathBuf>,
-    /// Whether the child may be spawned from another thread than the main one; only for tests, whose threads outlive
-    /// the children they spawn.
+    /// Allows spawning from a thread other than the main thread. For tests, whose threads outlive
+    /// their children.
     pub any_thread: bool,
 }
 
 impl Configuration {
-    /// Default timings, inherited output, no termination message, main thread only.
+    /// Uses the default timings and inherited output, and writes no termination message.
     #[must_use]
-    pub fn new(good_endings: GoodEndings) -> Self {
+    pub fn new(clean_exits: CleanExits) -> Self {
         Self {
-            good_endings,
+            clean_exits,
             timings: Timings::default(),
             output: Output::Inherit,
             termination_message: None,
@@ -51,67 +54,75 @@ impl Configuration {
     }
 }
 
-/// Why the child must be replaced by a new one, for people: "the certificate apiserver-etcd-client was renewed".
+/// Why the child must restart, such as "the certificate apiserver-etcd-client was renewed".
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestartReason(pub String);
 
-/// How it all ended. The child is reaped.
+/// The result of [`run`]. The child has been reaped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExitReport {
     /// The supervisor's exit code.
     pub code: u8,
-    /// Why, for people.
+    /// The reason for the exit.
     pub reason: String,
-    /// How often a child was started after the first.
+    /// The number of child restarts.
     pub restarts: u32,
-    /// How the last child ended, if there was one.
-    pub last_ending: Option<ChildEnding>,
+    /// The exit status of the last child, if one was started.
+    pub last_exit: Option<ChildExit>,
 }
 
-/// Runs one child until a stop was asked for and carried out, or until it cannot be kept running. When this returns,
-/// the child is reaped; when it is dropped, the child gets SIGKILL. Must run on the main thread, in a
-/// `current_thread` runtime: the child's death signal is tied to that thread.
+/// Supervises a child until a requested stop has finished or the child cannot be kept running.
+///
+/// Dropping the future kills the child. This must run on the main thread in a `current_thread`
+/// runtime, because the child's death signal is tied to the spawning thread.
 pub async fn run<S: Supervised>(
     supervised: &S,
     configuration: Configuration,
-    board: &StatusBoard,
+    registry: &StatusRegistry,
     signals: &Signals,
     restarts: mpsc::Receiver<RestartReason>,
 ) -> ExitReport {
-    let teller = Teller { board, state: Cell::new(State::Bootstrapping) };
-    let driver = Driver::new(supervised, &configuration, &teller);
+    let reporter = Reporter { registry, state: Cell::new(State::Bootstrapping) };
+    let driver = Driver::new(supervised, &configuration, &reporter);
     let report = driver.drive(signals, restarts).await;
     if let Some(path) = configuration.termination_message.as_ref().filter(|_| report.code != 0) {
         let message =
             format!("exit code {} after {} restarts: {}\n", report.code, report.restarts, report.reason);
-        if let Err(error) = termination_message::write(path, &message) {
+        if let Err(error) = write_termination_message(path, &message) {
             tracing::warn!(path = %path.display(), %error, "cannot write the termination message");
         }
     }
     report
 }
 
-/// Tells the board; waits inside a component report through it.
-struct Teller<'a> {
-    board: &'a StatusBoard,
+/// Writes in place instead of replacing the file, because the kubelet bind-mounts it.
+fn write_termination_message(path: &Path, message: &str) -> io::Result<()> {
+    let end = message.floor_char_boundary(MAX_TERMINATION_MESSAGE);
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).open(path)?;
+    file.write_all(&message.as_bytes()[..end])
+}
+
+/// Records state changes and the progress of the component's waits in the status registry.
+struct Reporter<'a> {
+    registry: &'a StatusRegistry,
     state: Cell<State>,
 }
 
-impl Teller<'_> {
+impl Reporter<'_> {
     fn enter(&self, state: State, reason: &str) {
         self.state.set(state);
-        self.board.enter(state, reason);
+        self.registry.enter(state, reason);
     }
 }
 
-impl Progress for Teller<'_> {
+impl Progress for Reporter<'_> {
     fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
         match self.state.get() {
-            State::Waiting => self.board.enter(State::Waiting, awaits),
-            state => self.board.enter(state, &format!("SIGTERM is held back, waiting for {awaits}")),
+            State::Waiting => self.registry.enter(State::Waiting, awaits),
+            state => self.registry.enter(state, &format!("delaying SIGTERM, waiting for {awaits}")),
         }
         if let Some(seen) = last_seen {
-            self.board.observed(seen);
+            self.registry.observed(seen);
         }
     }
 }
@@ -119,63 +130,64 @@ impl Progress for Teller<'_> {
 struct Driver<'a, S> {
     supervised: &'a S,
     configuration: &'a Configuration,
-    teller: &'a Teller<'a>,
+    reporter: &'a Reporter<'a>,
     machine: Machine,
     began: Instant,
-    preparing: Ongoing<'a, Result<ChildCommand, PrepareError>>,
+    preparing: OptionalFuture<'a, Result<ChildCommand, PrepareError>>,
     command: Option<ChildCommand>,
     child: Option<Child>,
-    looking: Ongoing<'a, Option<Health>>,
-    last_look: Instant,
-    holding: Ongoing<'a, HoldEnding>,
-    draining: Ongoing<'a, String>,
-    clearing: Ongoing<'a, ()>,
+    probing: OptionalFuture<'a, Option<Health>>,
+    last_probe: Instant,
+    delaying: OptionalFuture<'a, ()>,
+    draining: OptionalFuture<'a, String>,
+    cleanup: OptionalFuture<'a, ()>,
     spawned_before: bool,
     restarts: u32,
-    last_ending: Option<ChildEnding>,
+    last_exit: Option<ChildExit>,
 }
 
 impl<'a, S: Supervised> Driver<'a, S> {
-    fn new(supervised: &'a S, configuration: &'a Configuration, teller: &'a Teller<'a>) -> Self {
+    fn new(supervised: &'a S, configuration: &'a Configuration, reporter: &'a Reporter<'a>) -> Self {
         let seed = RandomState::new().hash_one(std::process::id());
         Self {
             supervised,
             configuration,
-            teller,
-            machine: Machine::new(configuration.timings, configuration.good_endings, seed),
+            reporter,
+            machine: Machine::new(configuration.timings, configuration.clean_exits, seed),
             began: Instant::now(),
-            preparing: Ongoing::default(),
+            preparing: OptionalFuture::default(),
             command: None,
             child: None,
-            looking: Ongoing::default(),
-            last_look: Instant::now(),
-            holding: Ongoing::default(),
-            draining: Ongoing::default(),
-            clearing: Ongoing::default(),
+            probing: OptionalFuture::default(),
+            last_probe: Instant::now(),
+            delaying: OptionalFuture::default(),
+            draining: OptionalFuture::default(),
+            cleanup: OptionalFuture::default(),
             spawned_before: false,
             restarts: 0,
-            last_ending: None,
+            last_exit: None,
         }
     }
 
     async fn drive(mut self, signals: &Signals, mut restarts: mpsc::Receiver<RestartReason>) -> ExitReport {
-        let mut stop_told = signals.stop().is_some();
-        let mut actions = if stop_told { self.observe(Observation::StopAsked) } else { self.machine.begin() };
+        let mut stop_seen = signals.stop().is_some();
+        let mut actions =
+            if stop_seen { self.observe(Observation::StopRequested) } else { self.machine.begin() };
         let mut ready = None;
         loop {
-            if let Some(report) = self.carry_out(actions) {
+            if let Some(report) = self.execute(actions) {
                 return report;
             }
-            // After the actions: entering a state takes the readiness of the former one away.
+            // Report readiness after the actions, because a state change clears it.
             if let Some(ready) = ready.take() {
-                self.tell_readiness(ready);
+                self.report_readiness(ready);
             }
-            let observation = self.next(signals, stop_told, &mut restarts).await;
-            stop_told |= observation == Observation::StopAsked;
+            let observation = self.next(signals, stop_seen, &mut restarts).await;
+            stop_seen |= observation == Observation::StopRequested;
             ready = match &observation {
-                Observation::HealthSeen(health) => Some(health.ready.clone()),
-                Observation::HealthTimedOut => {
-                    Some(Err(format!("no answer within {:?}", self.configuration.timings.look_limit)))
+                Observation::Probed(health) => Some(health.ready.clone()),
+                Observation::ProbeTimedOut => {
+                    Some(Err(format!("no answer within {:?}", self.configuration.timings.probe_timeout)))
                 }
                 _ => None,
             };
@@ -187,26 +199,26 @@ impl<'a, S: Supervised> Driver<'a, S> {
         self.machine.observe(self.began.elapsed(), observation)
     }
 
-    /// What happens next. The order decides when several things have happened: a stop before everything, an ended
-    /// child before a deadline.
+    /// Waits for the next event. If several are ready, a stop request wins, and a child's exit
+    /// comes before a deadline.
     async fn next(
         &mut self,
         signals: &Signals,
-        stop_told: bool,
+        stop_seen: bool,
         restarts: &mut mpsc::Receiver<RestartReason>,
     ) -> Observation {
-        self.plan_look();
+        self.schedule_probe();
         let wakes_at = self.machine.wakes_at().map(|moment| self.began + moment);
         tokio::select! {
             biased;
-            _signal = signals.stop_asked(), if !stop_told => Observation::StopAsked,
-            ending = wait_for(&mut self.child) => {
+            _signal = signals.stop_requested(), if !stop_seen => Observation::StopRequested,
+            exit = wait_for_exit(&mut self.child) => {
                 self.child = None;
-                let was_held_back = self.holding.is_going_on();
-                self.looking.drop_it();
-                self.holding.drop_it();
-                self.draining.drop_it();
-                self.child_ended(ending, was_held_back)
+                let was_delayed = self.delaying.is_pending();
+                self.probing.cancel();
+                self.delaying.cancel();
+                self.draining.cancel();
+                self.child_exited(exit, was_delayed)
             }
             () = sleep_until(wakes_at.unwrap_or(self.began)), if wakes_at.is_some() => Observation::TimePassed,
             prepared = self.preparing.result() => match prepared {
@@ -214,57 +226,54 @@ impl<'a, S: Supervised> Driver<'a, S> {
                     self.command = Some(command);
                     Observation::Prepared
                 }
-                Err(error) => Observation::PrepareRefused(error_chain(&error)),
+                Err(error) => Observation::PrepareFailed(error_chain(&error)),
             },
-            health = self.looking.result() => health.map_or(Observation::HealthTimedOut, Observation::HealthSeen),
-            ending = self.holding.result() => match ending {
-                HoldEnding::Terminate => Observation::HoldReleased,
-                HoldEnding::RestartFirst => Observation::ReleasedForRestart,
-            },
-            why = self.draining.result() => Observation::SenselessToWait(why),
-            () = self.clearing.result() => Observation::Cleared,
-            Some(RestartReason(why)) = restarts.recv() => Observation::RestartAsked(why),
+            health = self.probing.result() => health.map_or(Observation::ProbeTimedOut, Observation::Probed),
+            () = self.delaying.result() => Observation::DelayFinished,
+            why = self.draining.result() => Observation::ShutdownFutile(why),
+            () = self.cleanup.result() => Observation::CleanedUp,
+            Some(RestartReason(why)) = restarts.recv() => Observation::RestartRequested(why),
         }
     }
 
-    /// Returns the report if this was the end.
-    fn carry_out(&mut self, actions: Vec<Action>) -> Option<ExitReport> {
+    /// Returns the report if one of the actions is [`Action::Exit`].
+    fn execute(&mut self, actions: Vec<Action>) -> Option<ExitReport> {
         let mut queue = std::collections::VecDeque::from(actions);
         while let Some(action) = queue.pop_front() {
             match action {
-                Action::Prepare => self.preparing.begin(self.supervised.prepare(self.teller)),
-                Action::AbandonPreparing => self.preparing.drop_it(),
+                Action::Prepare => self.preparing.begin(self.supervised.prepare(self.reporter)),
+                Action::CancelPrepare => self.preparing.cancel(),
                 Action::Spawn => {
                     let outcome = self.spawn();
                     queue.extend(self.observe(outcome));
                 }
-                Action::BeginHold => self.holding.begin(self.supervised.hold_back(self.teller)),
-                Action::AbandonHold => self.holding.drop_it(),
+                Action::BeginDelay => self.delaying.begin(self.supervised.delay_shutdown(self.reporter)),
+                Action::CancelDelay => self.delaying.cancel(),
                 Action::SendTerminate => {
-                    self.holding.drop_it();
-                    self.looking.drop_it();
+                    self.delaying.cancel();
+                    self.probing.cancel();
                     self.send(Signal::SIGTERM);
-                    self.draining.begin(self.supervised.drain_is_senseless());
+                    self.draining.begin(self.supervised.shutdown_is_futile());
                 }
                 Action::SendKill => {
-                    self.holding.drop_it();
-                    self.looking.drop_it();
-                    self.draining.drop_it();
+                    self.delaying.cancel();
+                    self.probing.cancel();
+                    self.draining.cancel();
                     self.send(Signal::SIGKILL);
                 }
-                Action::Clear { ending, stopping } => {
-                    self.clearing.begin(self.supervised.ended(ending, stopping));
+                Action::CleanUp { exit, stopping } => {
+                    self.cleanup.begin(self.supervised.on_exit(exit, stopping));
                 }
-                Action::AbandonClearing => {
-                    tracing::warn!("clearing up after the child took too long; it is left undone");
-                    self.clearing.drop_it();
+                Action::CancelCleanup => {
+                    tracing::warn!("cleanup after the child's exit timed out and was canceled");
+                    self.cleanup.cancel();
                 }
                 Action::FailLiveness(after) => self.fail_liveness(after),
-                Action::RestoreLiveness => self.teller.board.liveness(Ok(())),
-                Action::EnterState(state, reason) => self.teller.enter(state, &reason),
+                Action::RestoreLiveness => self.reporter.registry.liveness(Ok(())),
+                Action::EnterState(state, reason) => self.reporter.enter(state, &reason),
                 Action::Exit { code, reason } => {
-                    let (restarts, last_ending) = (self.restarts, self.last_ending);
-                    return Some(ExitReport { code, reason, restarts, last_ending });
+                    let (restarts, last_exit) = (self.restarts, self.last_exit);
+                    return Some(ExitReport { code, reason, restarts, last_exit });
                 }
             }
         }
@@ -273,8 +282,12 @@ impl<'a, S: Supervised> Driver<'a, S> {
 
     fn spawn(&mut self) -> Observation {
         let Some(command) = self.command.take() else {
-            let reason = "there is nothing to start".to_owned();
-            return Observation::SpawnFailed(SpawnFailure { code: 126, permanent: true, reason });
+            let reason = "no command was prepared".to_owned();
+            return Observation::SpawnFailed(SpawnFailure {
+                code: EXIT_CODE_CANNOT_EXECUTE,
+                permanent: true,
+                reason,
+            });
         };
         let mut spawn = Spawn::new(command.program)
             .arguments(&command.arguments)
@@ -285,16 +298,16 @@ impl<'a, S: Supervised> Driver<'a, S> {
             spawn = spawn.environment(name, value);
         }
         if self.configuration.any_thread {
-            spawn = spawn.from_thread_that_outlives_it();
+            spawn = spawn.allow_any_thread();
         }
         match spawn.start() {
             Ok(child) => {
-                self.teller.board.child(Some(child.pid()));
+                self.reporter.registry.child(Some(child.pid()));
                 if std::mem::replace(&mut self.spawned_before, true) {
-                    self.teller.board.restarted();
+                    self.reporter.registry.restarted();
                     self.restarts += 1;
                 }
-                self.last_look = Instant::now();
+                self.last_probe = Instant::now();
                 self.child = Some(child);
                 Observation::Spawned
             }
@@ -302,87 +315,120 @@ impl<'a, S: Supervised> Driver<'a, S> {
         }
     }
 
-    fn child_ended(&mut self, ending: ChildEnding, was_held_back: bool) -> Observation {
-        self.teller.board.child(None);
-        self.last_ending = Some(ending);
-        match end_orphans() {
+    fn child_exited(&mut self, exit: ChildExit, was_delayed: bool) -> Observation {
+        self.reporter.registry.child(None);
+        self.last_exit = Some(exit);
+        match kill_orphans() {
             Ok(0) => {}
-            Ok(orphans) => tracing::info!(orphans, "killed what the child left behind"),
-            Err(error) => tracing::warn!(%error, "cannot look for what the child left behind"),
+            Ok(orphans) => tracing::info!(orphans, "killed the child's orphaned processes"),
+            Err(error) => tracing::warn!(%error, "cannot list the child's orphaned processes"),
         }
-        if was_held_back && self.supervised.is_missed(ending) {
-            return Observation::NeededChildEnded(ending);
+        if was_delayed && self.supervised.restart_after_crash(exit) {
+            return Observation::CrashedDuringDelay(exit);
         }
-        Observation::ChildEnded(ending)
+        Observation::ChildExited(exit)
     }
 
     fn send(&self, signal: Signal) {
         let Some(child) = &self.child else { return };
-        match child.signal(signal) {
-            // False: it has ended already, which the next observation tells.
-            Ok(_) => {}
-            Err(error) => tracing::error!(pid = child.pid(), %signal, %error, "cannot signal the child"),
+        // A child that has already exited is not an error. The next observation reports its exit.
+        if let Err(error) = child.signal(signal) {
+            tracing::error!(pid = child.pid(), %signal, %error, "cannot signal the child");
         }
     }
 
-    /// So that whoever watches `/livez` may replace what this process cannot: the container, or the machine.
+    /// Fails `/livez`, so that the container or the machine can be replaced.
     fn fail_liveness(&self, after: Duration) {
         let pid = self.child.as_ref().map_or(0, Child::pid);
         let why = format!(
-            "the child (pid {pid}) is still there {} s after SIGKILL: it hangs in the kernel, probably on a disk",
+            "the child (pid {pid}) is still running {}s after SIGKILL: it is stuck in the kernel, probably on disk I/O",
             after.as_secs_f32()
         );
-        tracing::error!(
-            pid,
-            ?after,
-            "the child does not end, not even by SIGKILL; /livez says so from now on"
-        );
-        self.teller.board.liveness(Err(why));
+        tracing::error!(pid, ?after, "the child survived SIGKILL; failing /livez");
+        self.reporter.registry.liveness(Err(why));
     }
 
-    /// Looks begin at the machine's pace, measured from begin to begin; a slow look delays none but the next look.
-    fn plan_look(&mut self) {
-        let Some(every) = self.machine.look_every(self.began.elapsed()) else {
-            self.looking.drop_it();
+    /// Schedules the next probe. The interval runs from start to start, and probes never overlap.
+    fn schedule_probe(&mut self) {
+        let Some(every) = self.machine.probe_interval(self.began.elapsed()) else {
+            self.probing.cancel();
             return;
         };
-        if !self.looking.is_going_on() {
-            let begins = (self.last_look + every).max(Instant::now());
-            self.last_look = begins;
-            let (supervised, limit) = (self.supervised, self.configuration.timings.look_limit);
-            self.looking.begin(async move {
+        if !self.probing.is_pending() {
+            let begins = (self.last_probe + every).max(Instant::now());
+            self.last_probe = begins;
+            let (supervised, limit) = (self.supervised, self.configuration.timings.probe_timeout);
+            self.probing.begin(async move {
                 sleep_until(begins).await;
                 timeout(limit, supervised.health()).await.ok()
             });
         }
     }
 
-    fn tell_readiness(&self, ready: Result<(), String>) {
-        // A child that is being ended by these very actions serves nobody.
-        if self.machine.look_every(self.began.elapsed()).is_some() {
+    fn report_readiness(&self, ready: Result<(), String>) {
+        // Skip the result if the actions just began to terminate the child.
+        if self.machine.probe_interval(self.began.elapsed()).is_some() {
             if let Err(why) = &ready {
-                self.teller.board.observed(why);
+                self.reporter.registry.observed(why);
             }
-            self.teller.board.readiness(ready);
+            self.reporter.registry.readiness(ready);
         }
     }
 }
 
-async fn wait_for(child: &mut Option<Child>) -> ChildEnding {
-    let Some(child) = child else { return std::future::pending().await };
+async fn wait_for_exit(child: &mut Option<Child>) -> ChildExit {
+    let Some(child) = child else { return pending().await };
     match child.wait().await {
-        Ok(ending) => ending,
+        Ok(exit) => exit,
         Err(error) => {
-            tracing::error!(error = error_chain(&error), "treated as a bad ending");
-            ChildEnding::Exited(1)
+            tracing::error!(
+                error = error_chain(&error),
+                "cannot get the child's exit status; assuming exit code 1"
+            );
+            ChildExit::Exited(1)
         }
     }
 }
 
 fn spawn_failure(error: &SpawnError) -> SpawnFailure {
     SpawnFailure {
-        code: if error.is_missing() { 127 } else { 126 },
+        code: if error.is_missing() { EXIT_CODE_NOT_FOUND } else { EXIT_CODE_CANNOT_EXECUTE },
         permanent: error.is_permanent(),
         reason: error_chain(error),
+    }
+}
+
+/// An optional future, so that one `select!` can cover every operation that may be in progress.
+struct OptionalFuture<'a, T>(Option<Pin<Box<dyn Future<Output = T> + 'a>>>);
+
+impl<T> Default for OptionalFuture<'_, T> {
+    fn default() -> Self {
+        Self(None)
+    }
+}
+
+impl<'a, T> OptionalFuture<'a, T> {
+    fn begin(&mut self, future: impl Future<Output = T> + 'a) {
+        self.0 = Some(Box::pin(future));
+    }
+
+    fn cancel(&mut self) {
+        self.0 = None;
+    }
+
+    fn is_pending(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Resolves once with the future's output. Stays pending while there is no future. Cancel-safe.
+    async fn result(&mut self) -> T {
+        match &mut self.0 {
+            Some(future) => {
+                let result = future.await;
+                self.0 = None;
+                result
+            }
+            None => pending().await,
+        }
     }
 }

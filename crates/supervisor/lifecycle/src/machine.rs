@@ -1,158 +1,283 @@
-//! The decisions in one child's life: observations and moments go in, actions come out.
-//! Refuses clocks, processes and chance: moments are arguments, jitter comes from a seed.
+//! The state machine that turns observations into actions. No I/O.
+//!
+//! Times are passed in as durations since the machine started. Jitter comes from a seed.
+
+mod crashes;
+#[cfg(test)]
+mod properties;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
-use base_process::ChildEnding;
+use base_process::ChildExit;
 use net_health::State;
 
-use crate::endings::{EXIT_CODE_REFUSED, describe, exit_code};
-use crate::machine_crashes::Crashes;
-use crate::machine_messages::{Action, Observation, SpawnFailure};
-use crate::machine_phases::{Failing, Phase, Replacement, Then};
-use crate::{GoodEndings, Health, Timings};
+use self::crashes::Crashes;
+use crate::exit::{EXIT_CODE_CONFIG, describe, exit_code};
+use crate::{CleanExits, Health, Timings};
 
-/// A child that takes long to start is looked at more seldom, since it is probably the processor that it waits for.
-const PART_OF_A_START: u32 = 64;
+/// During startup, the probe interval is the elapsed time divided by this. A slow start usually
+/// means a busy CPU, and frequent probes would make it worse.
+const STARTUP_PROBE_DIVISOR: u32 = 64;
 
-/// The state machine of one supervisor's life. All moments are durations since it began, and never go back.
+/// An event that the driver observed. An event that does not fit the current phase is ignored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Observation {
+    /// A stop signal arrived. Repeats are ignored.
+    StopRequested,
+    /// The child's dependencies are ready.
+    Prepared,
+    /// The settings are invalid. The text gives the reason and the remedy.
+    PrepareFailed(String),
+    /// The child was spawned.
+    Spawned,
+    /// The child could not be spawned.
+    SpawnFailed(SpawnFailure),
+    /// A health probe finished.
+    Probed(Health),
+    /// A health probe timed out.
+    ProbeTimedOut,
+    /// The child exited and was reaped.
+    ChildExited(ChildExit),
+    /// The child crashed during the shutdown delay, and the component asked for another.
+    CrashedDuringDelay(ChildExit),
+    /// A restart was requested for this reason.
+    RestartRequested(String),
+    /// The component no longer delays SIGTERM.
+    DelayFinished,
+    /// Waiting for the child to exit is futile for this reason.
+    ShutdownFutile(String),
+    /// The component has finished its cleanup after the child's exit.
+    CleanedUp,
+    /// The time of [`Machine::wakes_at`] was reached.
+    TimePassed,
+}
+
+/// Why a spawn failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SpawnFailure {
+    /// The supervisor's exit code if it gives up.
+    pub(crate) code: u8,
+    /// Whether a retry would fail again.
+    pub(crate) permanent: bool,
+    /// The error message with its causes.
+    pub(crate) reason: String,
+}
+
+/// A command for the driver. Actions are executed in order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Start waiting for the child's dependencies.
+    Prepare,
+    /// Cancel the wait for dependencies.
+    CancelPrepare,
+    /// Spawn the child.
+    Spawn,
+    /// Let the component delay SIGTERM.
+    BeginDelay,
+    /// Cancel the delay and leave the child running.
+    CancelDelay,
+    /// Send SIGTERM, and start checking whether waiting is futile.
+    SendTerminate,
+    /// Send SIGKILL.
+    SendKill,
+    /// Start the component's cleanup. `stopping` means that no child follows because of a stop.
+    CleanUp { exit: ChildExit, stopping: bool },
+    /// Cancel the cleanup after its timeout.
+    CancelCleanup,
+    /// Fail `/livez`, because the child still exists this long after SIGKILL.
+    FailLiveness(Duration),
+    /// Let `/livez` pass again, because the child is gone.
+    RestoreLiveness,
+    /// Report a state and its reason.
+    EnterState(State, String),
+    /// Exit the supervisor. This is always the last action.
+    Exit { code: u8, reason: String },
+}
+
+/// The internal state, which is more detailed than the reported [`State`].
+#[derive(Debug, Clone, PartialEq)]
+enum Phase {
+    /// The machine has not begun.
+    Fresh,
+    /// The component is waiting for the child's dependencies.
+    Preparing,
+    /// The result of the spawn is pending.
+    Spawning,
+    /// The child is running and has not been ready yet.
+    Starting { spawned: Duration, last_alive: Duration },
+    /// The child is running and has been ready at least once.
+    Running { spawned: Duration, failing: Option<Failing> },
+    /// The component is delaying SIGTERM.
+    Delaying { spawned: Duration, was_ready: bool, failing: Option<Failing>, until: Duration },
+    /// SIGTERM was sent.
+    Draining { until: Duration },
+    /// SIGKILL was sent. This phase has no deadline, because a surviving process may still hold a
+    /// lease, a port or a data directory. `fail_liveness_at` is `None` once liveness has failed.
+    Killed { spawned: Duration, fail_liveness_at: Option<Duration> },
+    /// The child was reaped, and the component is cleaning up.
+    CleaningUp { until: Duration, then: Then },
+    /// The machine is waiting for the backoff to elapse.
+    BackingOff { until: Duration },
+    /// The exit code was decided.
+    Finished,
+}
+
+/// A run of consecutive liveness failures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Failing {
+    since: Duration,
+    times: u32,
+}
+
+/// What follows the cleanup.
+#[derive(Debug, Clone, PartialEq)]
+enum Then {
+    Start { not_before: Duration },
+    Exit { code: u8, reason: String },
+}
+
+/// Why a child is being terminated without a stop request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Replacement {
+    /// A requested restart, which is not a crash and has no backoff.
+    Requested(String),
+    /// The child is hung, which counts as a crash.
+    Hung(String),
+}
+
+/// The state machine of one supervisor. The times passed to it must not decrease.
 #[derive(Debug)]
-pub struct Machine {
+pub(crate) struct Machine {
     timings: Timings,
-    good_endings: GoodEndings,
+    clean_exits: CleanExits,
     phase: Phase,
-    stop_asked: bool,
-    /// While the child is replaced within a stop: when the stop's hold ends, which goes on with the next child.
-    hold_goes_on_until: Option<Duration>,
+    stop_requested: bool,
+    /// The deadline of the shutdown delay, kept while a child that crashed during it is restarted.
+    delay_deadline: Option<Duration>,
     replacement: Option<Replacement>,
     crashes: Crashes,
     actions: Vec<Action>,
 }
 
 impl Machine {
-    /// A machine that has done nothing yet. Machines with different seeds pause for different lengths.
-    #[must_use]
-    pub fn new(timings: Timings, good_endings: GoodEndings, jitter_seed: u64) -> Self {
+    /// Creates a machine. The seed determines the jitter of its backoff.
+    pub(crate) fn new(timings: Timings, clean_exits: CleanExits, jitter_seed: u64) -> Self {
         Self {
             timings,
-            good_endings,
+            clean_exits,
             phase: Phase::Fresh,
-            stop_asked: false,
-            hold_goes_on_until: None,
+            stop_requested: false,
+            delay_deadline: None,
             replacement: None,
             crashes: Crashes::new(jitter_seed),
             actions: Vec::new(),
         }
     }
 
-    /// Begins, unless a stop was observed before.
-    pub fn begin(&mut self) -> Vec<Action> {
+    /// Starts preparing the first child, unless a stop was already requested.
+    pub(crate) fn begin(&mut self) -> Vec<Action> {
         if self.phase == Phase::Fresh {
-            self.prepare("what the child needs must be there");
+            self.prepare("checking the child's dependencies");
         }
         std::mem::take(&mut self.actions)
     }
 
-    /// Takes one observation into account.
-    pub fn observe(&mut self, now: Duration, observation: Observation) -> Vec<Action> {
+    /// Processes one observation and returns the actions to execute.
+    pub(crate) fn observe(&mut self, now: Duration, observation: Observation) -> Vec<Action> {
         match observation {
-            Observation::StopAsked => self.stop(now),
+            Observation::StopRequested => self.stop(now),
             Observation::Prepared => self.prepared(),
-            Observation::PrepareRefused(why) => self.prepare_refused(why),
+            Observation::PrepareFailed(why) => self.prepare_failed(why),
             Observation::Spawned => self.spawned(now),
             Observation::SpawnFailed(failure) => self.spawn_failed(now, failure),
-            Observation::HealthSeen(health) => self.looked(now, health),
-            Observation::HealthTimedOut => {
-                let silence = || Err(format!("no answer within {:?}", self.timings.look_limit));
-                self.looked(now, Health { alive: silence(), ready: silence() });
+            Observation::Probed(health) => self.probed(now, health),
+            Observation::ProbeTimedOut => {
+                let timed_out = || Err(format!("no answer within {:?}", self.timings.probe_timeout));
+                self.probed(now, Health { alive: timed_out(), ready: timed_out() });
             }
-            Observation::ChildEnded(ending) => self.ended(now, ending),
-            Observation::NeededChildEnded(ending) => {
-                self.keep_hold();
-                self.ended(now, ending);
+            Observation::ChildExited(exit) => self.exited(now, exit),
+            Observation::CrashedDuringDelay(exit) => {
+                self.keep_delay_deadline();
+                self.exited(now, exit);
             }
-            Observation::RestartAsked(why) => self.restart(now, why),
-            Observation::HoldReleased => self.hold_released(now),
-            Observation::ReleasedForRestart => {
-                self.keep_hold();
-                self.hold_released(now);
-            }
-            Observation::SenselessToWait(why) => self.senseless_to_wait(now, &why),
-            Observation::Cleared => self.cleared(now),
+            Observation::RestartRequested(why) => self.restart(now, why),
+            Observation::DelayFinished => self.delay_finished(now),
+            Observation::ShutdownFutile(why) => self.shutdown_futile(now, &why),
+            Observation::CleanedUp => self.cleaned_up(now),
             Observation::TimePassed => self.time_passed(now),
         }
         std::mem::take(&mut self.actions)
     }
 
-    /// When [`Observation::TimePassed`] is due, if nothing else happens before.
-    #[must_use]
-    pub fn wakes_at(&self) -> Option<Duration> {
+    /// Returns when [`Observation::TimePassed`] is due.
+    pub(crate) fn wakes_at(&self) -> Option<Duration> {
         match &self.phase {
-            Phase::Starting { last_alive, .. } => Some(*last_alive + self.timings.start_limit),
-            Phase::Holding { until, .. }
+            Phase::Starting { last_alive, .. } => Some(*last_alive + self.timings.startup_timeout),
+            Phase::Delaying { until, .. }
             | Phase::Draining { until }
-            | Phase::Clearing { until, .. }
+            | Phase::CleaningUp { until, .. }
             | Phase::BackingOff { until } => Some(*until),
-            Phase::Killed { told_at, .. } => *told_at,
-            Phase::Preparing => self.hold_goes_on_until,
-            Phase::Fresh | Phase::Spawning | Phase::Running { .. } | Phase::Over => None,
+            Phase::Killed { fail_liveness_at, .. } => *fail_liveness_at,
+            Phase::Preparing => self.delay_deadline,
+            Phase::Fresh | Phase::Spawning | Phase::Running { .. } | Phase::Finished => None,
         }
     }
 
-    /// From look to look at the child; none while it is not to be looked at.
-    #[must_use]
-    pub fn look_every(&self, now: Duration) -> Option<Duration> {
-        let Timings { look_starting, look_running, .. } = self.timings;
+    /// Returns the probe interval, or `None` while the child must not be probed.
+    pub(crate) fn probe_interval(&self, now: Duration) -> Option<Duration> {
+        let Timings { startup_probe_interval, probe_interval, .. } = self.timings;
         match self.phase {
             Phase::Starting { spawned, .. } => {
-                let part = now.saturating_sub(spawned) / PART_OF_A_START;
-                Some(part.clamp(look_starting, look_running.max(look_starting)))
+                let part = now.saturating_sub(spawned) / STARTUP_PROBE_DIVISOR;
+                Some(part.clamp(startup_probe_interval, probe_interval.max(startup_probe_interval)))
             }
-            Phase::Running { .. } | Phase::Holding { .. } => Some(self.timings.look_running),
+            Phase::Running { .. } | Phase::Delaying { .. } => Some(self.timings.probe_interval),
             _ => None,
         }
     }
 
     fn stop(&mut self, now: Duration) {
-        if std::mem::replace(&mut self.stop_asked, true) {
+        if std::mem::replace(&mut self.stop_requested, true) {
             return;
         }
         match &mut self.phase {
-            Phase::Fresh => self.exit(0, "asked to stop before the child was started"),
+            Phase::Fresh => self.exit(0, "stop requested before the child started"),
             Phase::Preparing => {
-                self.act(Action::AbandonPreparing);
-                self.exit(0, "asked to stop before the child was started");
+                self.act(Action::CancelPrepare);
+                self.exit(0, "stop requested before the child started");
             }
-            Phase::BackingOff { .. } => self.exit(0, "asked to stop while no child was running"),
-            Phase::Clearing { then, .. } => {
+            Phase::BackingOff { .. } => self.exit(0, "stop requested while no child was running"),
+            Phase::CleaningUp { then, .. } => {
                 if matches!(then, Then::Start { .. }) {
-                    let reason = "asked to stop while no child was running".to_owned();
+                    let reason = "stop requested while no child was running".to_owned();
                     *then = Then::Exit { code: 0, reason: reason.clone() };
                     self.enter(State::Stopped, reason);
                 }
             }
             Phase::Starting { .. } | Phase::Running { .. } => {
-                self.enter(State::Draining, "asked to stop");
-                self.hold(now);
+                self.enter(State::Draining, "stop requested");
+                self.delay_shutdown(now);
             }
-            Phase::Holding { until, .. } => {
-                // What was held back until now could wait; the time that a stop has begins with it.
-                *until = now + self.timings.hold_limit;
-                self.enter(State::Draining, "asked to stop; SIGTERM is held back");
+            Phase::Delaying { until, .. } => {
+                // The delay so far belonged to a restart. The stop gets the full delay.
+                *until = now + self.timings.max_shutdown_delay;
+                self.enter(State::Draining, "stop requested; delaying SIGTERM");
             }
             Phase::Draining { .. } => {
-                self.enter(State::Draining, "asked to stop; the child is draining already");
+                self.enter(State::Draining, "stop requested; the child is already shutting down");
             }
-            Phase::Killed { .. } => self.enter(State::Draining, "asked to stop; the child is being killed"),
-            // Its outcome is about to be known, and answers to the stop.
-            Phase::Spawning | Phase::Over => {}
+            Phase::Killed { .. } => self.enter(State::Draining, "stop requested; the child is being killed"),
+            // The result of the spawn arrives next, and its handler checks `stop_requested`.
+            Phase::Spawning | Phase::Finished => {}
         }
     }
 
     fn prepare(&mut self, why: &str) {
         self.phase = Phase::Preparing;
         self.replacement = None;
-        self.enter(if self.stop_asked { State::Draining } else { State::Waiting }, why);
+        self.enter(if self.stop_requested { State::Draining } else { State::Waiting }, why);
         self.act(Action::Prepare);
     }
 
@@ -163,9 +288,9 @@ impl Machine {
         }
     }
 
-    fn prepare_refused(&mut self, why: String) {
+    fn prepare_failed(&mut self, why: String) {
         if self.phase == Phase::Preparing {
-            self.exit(EXIT_CODE_REFUSED, why);
+            self.exit(EXIT_CODE_CONFIG, why);
         }
     }
 
@@ -173,16 +298,16 @@ impl Machine {
         if self.phase != Phase::Spawning {
             return;
         }
-        if let Some(until) = self.hold_goes_on_until.take() {
-            self.phase = Phase::Holding { spawned: now, was_ready: false, failing: None, until };
-            self.enter(State::Draining, "the child was started once more; SIGTERM is held back");
-            return self.act(Action::BeginHold);
+        if let Some(until) = self.delay_deadline.take() {
+            self.phase = Phase::Delaying { spawned: now, was_ready: false, failing: None, until };
+            self.enter(State::Draining, "the child was restarted; delaying SIGTERM");
+            return self.act(Action::BeginDelay);
         }
         self.phase = Phase::Starting { spawned: now, last_alive: now };
-        self.enter(State::Starting, "the child was started and is not ready yet");
-        if self.stop_asked {
-            self.enter(State::Draining, "asked to stop while the child was being started");
-            self.hold(now);
+        self.enter(State::Starting, "the child has started and is not ready yet");
+        if self.stop_requested {
+            self.enter(State::Draining, "stop requested while the child was being spawned");
+            self.delay_shutdown(now);
         }
     }
 
@@ -190,19 +315,19 @@ impl Machine {
         if self.phase != Phase::Spawning {
             return;
         }
-        if self.stop_asked {
-            self.exit(0, "asked to stop before the child was started");
+        if self.stop_requested {
+            self.exit(0, "stop requested before the child started");
         } else if failure.permanent {
             self.exit(failure.code, failure.reason);
         } else if let Some(pause) = self.crashes.count(now, None, &self.timings) {
-            self.enter(State::Restarting, format!("{}; the next try is in {pause:?}", failure.reason));
+            self.enter(State::Restarting, format!("{}; retrying in {pause:?}", failure.reason));
             self.phase = Phase::BackingOff { until: now + pause };
         } else {
             self.exit(failure.code, self.crashes.describe(&failure.reason, &self.timings));
         }
     }
 
-    fn looked(&mut self, now: Duration, health: Health) {
+    fn probed(&mut self, now: Duration, health: Health) {
         match &mut self.phase {
             Phase::Starting { spawned, last_alive } => {
                 if health.alive.is_ok() {
@@ -214,10 +339,10 @@ impl Machine {
                     self.enter(State::Running, "the child is ready");
                 }
             }
-            // A stop goes on at the hold limit whatever the child does.
-            Phase::Holding { .. } if self.stop_asked => {}
+            // A stop proceeds at the end of its delay, whatever the child's health.
+            Phase::Delaying { .. } if self.stop_requested => {}
             Phase::Running { spawned, failing }
-            | Phase::Holding { spawned, failing, was_ready: true, .. } => {
+            | Phase::Delaying { spawned, failing, was_ready: true, .. } => {
                 let Err(why) = health.alive else {
                     *failing = None;
                     return;
@@ -225,50 +350,53 @@ impl Machine {
                 let failing = failing.get_or_insert(Failing { since: now, times: 0 });
                 failing.times += 1;
                 let (spawned, Failing { since, times }) = (*spawned, *failing);
-                if times >= self.timings.wedge_failures && now >= since + self.timings.wedge_after {
-                    let why = format!("not alive {times} times in {:?}: {why}", now.saturating_sub(since));
-                    self.wedged(now, spawned, why);
+                if times >= self.timings.liveness_failures && now >= since + self.timings.liveness_timeout {
+                    let why =
+                        format!("{times} liveness probes failed in {:?}: {why}", now.saturating_sub(since));
+                    self.hung(now, spawned, why);
                 }
             }
             _ => {}
         }
     }
 
-    fn wedged(&mut self, now: Duration, spawned: Duration, why: String) {
-        self.phase = Phase::Killed { spawned, told_at: Some(now + self.timings.kill_limit) };
-        self.enter(State::Restarting, format!("the child is wedged and is killed: {why}"));
-        self.replacement = Some(Replacement::Wedged(why));
+    fn hung(&mut self, now: Duration, spawned: Duration, why: String) {
+        self.phase = Phase::Killed { spawned, fail_liveness_at: Some(now + self.timings.kill_timeout) };
+        self.enter(State::Restarting, format!("killing the hung child: {why}"));
+        self.replacement = Some(Replacement::Hung(why));
         self.act(Action::SendKill);
     }
 
     fn restart(&mut self, now: Duration, why: String) {
-        // Without a child, or with one that is being replaced, the next child is a new one anyhow.
+        // In every other phase, the next child is a new process anyway.
         if matches!(self.phase, Phase::Starting { .. } | Phase::Running { .. }) {
-            self.enter(State::Restarting, format!("restart asked for: {why}"));
-            self.replacement = Some(Replacement::Asked(why));
-            self.hold(now);
+            self.enter(State::Restarting, format!("restart requested: {why}"));
+            self.replacement = Some(Replacement::Requested(why));
+            self.delay_shutdown(now);
         }
     }
 
-    fn hold(&mut self, now: Duration) {
+    fn delay_shutdown(&mut self, now: Duration) {
         if let Phase::Starting { spawned, .. } | Phase::Running { spawned, .. } = self.phase {
             let was_ready = matches!(self.phase, Phase::Running { .. });
             let failing = if let Phase::Running { failing, .. } = self.phase { failing } else { None };
-            self.phase = Phase::Holding { spawned, was_ready, failing, until: now + self.timings.hold_limit };
-            self.act(Action::BeginHold);
+            self.phase =
+                Phase::Delaying { spawned, was_ready, failing, until: now + self.timings.max_shutdown_delay };
+            self.act(Action::BeginDelay);
         }
     }
 
-    /// A stop does not wait longer than its grace period; a replacement that would do harm can, and whoever wants it asks
-    /// again. Meanwhile the child is looked after as before.
-    fn hold_limit_reached(&mut self, now: Duration) {
-        let Phase::Holding { spawned, was_ready, failing, .. } = self.phase else { return };
-        let (false, Some(Replacement::Asked(why))) = (self.stop_asked, self.replacement.take()) else {
-            return self.hold_released(now);
+    /// A stop proceeds, because its grace period is limited. A restart is postponed until it is
+    /// requested again, and the child is supervised as before.
+    fn delay_expired(&mut self, now: Duration) {
+        let Phase::Delaying { spawned, was_ready, failing, .. } = self.phase else { return };
+        let (false, Some(Replacement::Requested(why))) = (self.stop_requested, self.replacement.take())
+        else {
+            return self.delay_finished(now);
         };
-        let limit = self.timings.hold_limit;
-        let reason = format!("the restart is put off, having been held back for {limit:?}: {why}");
-        self.act(Action::AbandonHold);
+        let delay = self.timings.max_shutdown_delay;
+        let reason = format!("restart postponed after waiting {delay:?}: {why}");
+        self.act(Action::CancelDelay);
         if was_ready {
             self.phase = Phase::Running { spawned, failing };
             self.enter(State::Running, reason);
@@ -278,114 +406,114 @@ impl Machine {
         }
     }
 
-    fn hold_released(&mut self, now: Duration) {
-        if matches!(self.phase, Phase::Holding { .. }) {
-            self.phase = Phase::Draining { until: now + self.timings.drain_budget };
-            let budget = self.timings.drain_budget;
-            self.enter(self.ending_state(), format!("SIGTERM sent; the child has {budget:?} to end"));
+    fn delay_finished(&mut self, now: Duration) {
+        if matches!(self.phase, Phase::Delaying { .. }) {
+            self.phase = Phase::Draining { until: now + self.timings.shutdown_timeout };
+            let timeout = self.timings.shutdown_timeout;
+            self.enter(self.terminating_state(), format!("SIGTERM sent; the child has {timeout:?} to exit"));
             self.act(Action::SendTerminate);
         }
     }
 
-    /// For the next child. The stop gets no more time by it: all of it happens within the hold.
-    fn keep_hold(&mut self) {
-        if let Phase::Holding { until, .. } = self.phase {
-            self.hold_goes_on_until = self.stop_asked.then_some(until);
+    /// Carries the deadline of a stop's delay over to the next child, so the stop takes no longer.
+    fn keep_delay_deadline(&mut self) {
+        if let Phase::Delaying { until, .. } = self.phase {
+            self.delay_deadline = self.stop_requested.then_some(until);
         }
     }
 
-    fn senseless_to_wait(&mut self, now: Duration, why: &str) {
+    fn shutdown_futile(&mut self, now: Duration, why: &str) {
         if matches!(self.phase, Phase::Draining { .. }) {
-            self.kill(now, &format!("further waiting is senseless: {why}"));
+            self.kill(now, &format!("further waiting is futile: {why}"));
         }
     }
 
     fn kill(&mut self, now: Duration, why: &str) {
-        // How long it lived no longer matters: it was asked to end.
-        let told_at = Some(now + self.timings.kill_limit);
-        self.phase = Phase::Killed { spawned: Duration::ZERO, told_at };
-        self.enter(self.ending_state(), format!("SIGKILL sent: {why}"));
+        // The spawn time is irrelevant, because this exit was requested and is not a crash.
+        let fail_liveness_at = Some(now + self.timings.kill_timeout);
+        self.phase = Phase::Killed { spawned: Duration::ZERO, fail_liveness_at };
+        self.enter(self.terminating_state(), format!("SIGKILL sent: {why}"));
         self.act(Action::SendKill);
     }
 
-    fn ended(&mut self, now: Duration, ending: ChildEnding) {
+    fn exited(&mut self, now: Duration, exit: ChildExit) {
         let (spawned, terminate_sent) = match self.phase {
             Phase::Starting { spawned, .. }
             | Phase::Running { spawned, .. }
-            | Phase::Holding { spawned, .. } => (spawned, false),
+            | Phase::Delaying { spawned, .. } => (spawned, false),
             Phase::Draining { .. } => (now, true),
-            Phase::Killed { spawned, told_at } => {
-                if told_at.is_none() {
+            Phase::Killed { spawned, fail_liveness_at } => {
+                if fail_liveness_at.is_none() {
                     self.act(Action::RestoreLiveness);
                 }
                 (spawned, true)
             }
             _ => return,
         };
-        let how = describe(ending);
-        let stopping = self.stop_asked && self.hold_goes_on_until.is_none_or(|until| now >= until);
+        let how = describe(exit);
+        let stopping = self.stop_requested && self.delay_deadline.is_none_or(|until| now >= until);
         let then = if stopping {
-            self.after_stop(ending)
-        } else if self.stop_asked {
-            self.enter(State::Draining, format!("the child ended ({how}) to be started once more"));
+            self.after_stop(exit)
+        } else if self.stop_requested {
+            self.enter(
+                State::Draining,
+                format!("the child exited ({how}) during the shutdown delay; restarting it"),
+            );
             Then::Start { not_before: now }
         } else {
             match self.replacement.take() {
-                Some(Replacement::Asked(why)) if terminate_sent => {
-                    self.enter(State::Restarting, format!("the child ended ({how}) to be replaced: {why}"));
+                Some(Replacement::Requested(why)) if terminate_sent => {
+                    self.enter(State::Restarting, format!("the child exited ({how}) for a restart: {why}"));
                     Then::Start { not_before: now }
                 }
-                Some(Replacement::Wedged(why)) => self.after_crash(
-                    now,
-                    spawned,
-                    ending,
-                    &format!("the child was wedged ({why}) and killed"),
-                ),
-                _ => self.after_crash(now, spawned, ending, &format!("the child ended unasked: {how}")),
+                Some(Replacement::Hung(why)) => {
+                    self.after_crash(now, spawned, exit, &format!("the child hung ({why}) and was killed"))
+                }
+                _ => self.after_crash(now, spawned, exit, &format!("the child exited unexpectedly: {how}")),
             }
         };
-        let until = now + self.timings.clearing_limit;
+        let until = now + self.timings.cleanup_timeout;
         let until = match self.phase {
-            Phase::Draining { until: budget_ends } if stopping => until.max(budget_ends),
+            Phase::Draining { until: deadline } if stopping => until.max(deadline),
             _ => until,
         };
-        self.phase = Phase::Clearing { until, then };
-        self.act(Action::Clear { ending, stopping });
+        self.phase = Phase::CleaningUp { until, then };
+        self.act(Action::CleanUp { exit, stopping });
     }
 
-    fn after_stop(&mut self, ending: ChildEnding) -> Then {
-        let how = describe(ending);
-        let (code, reason) = if self.good_endings.contain(ending) {
-            (0, format!("stopped as asked ({how})"))
+    fn after_stop(&mut self, exit: ChildExit) -> Then {
+        let how = describe(exit);
+        let (code, reason) = if self.clean_exits.contain(exit) {
+            (0, format!("stopped as requested ({how})"))
         } else {
-            (exit_code(ending), format!("asked to stop, but the child ended badly: {how}"))
+            (exit_code(exit), format!("the child did not stop cleanly: {how}"))
         };
         self.enter(State::Stopped, reason.clone());
         Then::Exit { code, reason }
     }
 
-    fn after_crash(&mut self, now: Duration, spawned: Duration, ending: ChildEnding, what: &str) -> Then {
+    fn after_crash(&mut self, now: Duration, spawned: Duration, exit: ChildExit, what: &str) -> Then {
         if let Some(pause) = self.crashes.count(now, Some(now.saturating_sub(spawned)), &self.timings) {
-            self.enter(State::Restarting, format!("{what}; the next start is in {pause:?}"));
+            self.enter(State::Restarting, format!("{what}; restarting in {pause:?}"));
             Then::Start { not_before: now + pause }
         } else {
             let reason = self.crashes.describe(what, &self.timings);
             self.enter(State::Stopped, reason.clone());
-            Then::Exit { code: exit_code(ending), reason }
+            Then::Exit { code: exit_code(exit), reason }
         }
     }
 
-    fn cleared(&mut self, now: Duration) {
-        let Phase::Clearing { then, .. } = &self.phase else { return };
+    fn cleaned_up(&mut self, now: Duration) {
+        let Phase::CleaningUp { then, .. } = &self.phase else { return };
         match then.clone() {
             Then::Exit { code, reason } => {
-                self.phase = Phase::Over;
+                self.phase = Phase::Finished;
                 self.act(Action::Exit { code, reason });
             }
             Then::Start { not_before } if now < not_before => {
                 self.phase = Phase::BackingOff { until: not_before }
             }
-            Then::Start { .. } => self.prepare("what the next child needs must be there"),
+            Then::Start { .. } => self.prepare("checking the child's dependencies"),
         }
     }
 
@@ -396,38 +524,38 @@ impl Machine {
         match &mut self.phase {
             Phase::Starting { spawned, .. } => {
                 let spawned = *spawned;
-                let why = format!("not alive for {:?} in its start", self.timings.start_limit);
-                self.wedged(now, spawned, why);
+                let why = format!("liveness failed for {:?} during startup", self.timings.startup_timeout);
+                self.hung(now, spawned, why);
             }
-            Phase::Holding { .. } => self.hold_limit_reached(now),
+            Phase::Delaying { .. } => self.delay_expired(now),
             Phase::Draining { .. } => {
-                self.kill(now, &format!("not ended within {:?}", self.timings.drain_budget));
+                self.kill(now, &format!("the child did not exit within {:?}", self.timings.shutdown_timeout));
             }
-            Phase::Killed { told_at, .. } => {
-                *told_at = None;
-                self.act(Action::FailLiveness(self.timings.kill_limit));
+            Phase::Killed { fail_liveness_at, .. } => {
+                *fail_liveness_at = None;
+                self.act(Action::FailLiveness(self.timings.kill_timeout));
             }
-            Phase::Clearing { .. } => {
-                self.act(Action::AbandonClearing);
-                self.cleared(now);
+            Phase::CleaningUp { .. } => {
+                self.act(Action::CancelCleanup);
+                self.cleaned_up(now);
             }
-            Phase::BackingOff { .. } => self.prepare("what the next child needs must be there"),
+            Phase::BackingOff { .. } => self.prepare("checking the child's dependencies"),
             Phase::Preparing => {
-                self.act(Action::AbandonPreparing);
-                self.exit(0, "asked to stop; no time was left to start the child once more");
+                self.act(Action::CancelPrepare);
+                self.exit(0, "stop requested; the shutdown delay ended before the child could restart");
             }
             _ => {}
         }
     }
 
-    /// Draining is only what a stop does: others take a draining peer for one that leaves.
-    fn ending_state(&self) -> State {
-        if self.stop_asked { State::Draining } else { State::Restarting }
+    /// Only a stop uses `Draining`, because peers treat a draining instance as leaving.
+    fn terminating_state(&self) -> State {
+        if self.stop_requested { State::Draining } else { State::Restarting }
     }
 
     fn exit(&mut self, code: u8, reason: impl Into<String>) {
         let reason = reason.into();
-        self.phase = Phase::Over;
+        self.phase = Phase::Finished;
         self.enter(State::Stopped, reason.clone());
         self.act(Action::Exit { code, reason });
     }

@@ -1,88 +1,93 @@
-//! The seam between the driver and a component: what must hold first, how to start, how to look, how to leave.
-//! Refuses defaults that hide a decision; each component answers for itself.
+//! The interface between the driver and a component.
 
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base_process::ChildEnding;
+use base_process::ChildExit;
 use base_wait::Progress;
 
-/// What to spawn.
+/// The command that starts the child.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChildCommand {
     /// The upstream binary.
     pub program: PathBuf,
-    /// Its arguments, without its own name. Never a secret: argv is public.
+    /// The arguments without the program name. They must not contain secrets, because argv is
+    /// public.
     pub arguments: Vec<String>,
-    /// Set on top of the inherited environment, `PILOTHOUSE_*` variables removed. Never a secret.
+    /// Variables to add to the inherited environment, from which `PILOTHOUSE_*` and `ETCD_*` are
+    /// removed. They must not contain secrets.
     pub environment: BTreeMap<String, String>,
 }
 
-/// What one look at a running child saw. The texts are for people.
+/// The result of one health probe. The errors are status texts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Health {
-    /// Its own liveness: an error three times in a row and for 30 s means that it is wedged.
+    /// The child's liveness. By default, three failures in a row that span 30s mean that it is
+    /// hung.
     pub alive: Result<(), String>,
-    /// Whether it serves its purpose now.
+    /// The child's readiness.
     pub ready: Result<(), String>,
 }
 
-/// What follows when SIGTERM is held back no longer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HoldEnding {
-    /// What it was held back for: the stop, or the restart.
-    Terminate,
-    /// Another child, also within a stop, whose hold goes on with that one and ends no later.
-    RestartFirst,
-}
-
-/// Why a child will not be started, ever, with these settings; ends the supervisor with exit code 78 (`EX_CONFIG`).
+/// The child cannot start with these settings. The supervisor exits with code 78 (`EX_CONFIG`).
 #[derive(Debug, thiserror::Error)]
 #[error("{what}; {remedy}")]
 pub struct PrepareError {
-    /// What is wrong, naming the thing.
+    /// What is wrong, and with which object.
     pub what: String,
-    /// What the operator can do.
+    /// What the operator should do.
     pub remedy: String,
-    /// The cause, if another error is.
+    /// The underlying error, if any.
     #[source]
     pub source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
-/// A component as the driver sees it. All futures run on the one thread of a `current_thread` runtime and are
-/// dropped when they are no longer wanted: dropping must be safe at every await.
+/// The component-specific behavior of a supervisor.
+///
+/// All futures run on the thread of a `current_thread` runtime. They must be cancel-safe, because
+/// the driver drops them when it no longer needs the result.
 pub trait Supervised {
-    /// Waits for everything that must be true before the child may start, then says what to start.
-    /// Called before the first child and again before every later one. Temporary trouble is waited out inside.
+    /// Waits for the child's dependencies and returns its command. Called before every start.
+    /// Implementations retry temporary failures themselves.
     fn prepare(&self, progress: &dyn Progress) -> impl Future<Output = Result<ChildCommand, PrepareError>>;
 
-    /// Looks at the running child once. The driver limits how long a look may take.
+    /// Probes the running child once. The driver applies the timeout.
     fn health(&self) -> impl Future<Output = Health>;
 
-    /// Whether the running child can be spared for as long as a restart takes, or why not. Whoever wants a restart that
-    /// can wait asks before it; when it begins, [`Supervised::hold_back`] looks once more.
-    fn can_be_spared(&self) -> impl Future<Output = Result<(), String>>;
+    /// Checks that the control plane can do without the child for the duration of a restart, or
+    /// returns the reason why not.
+    ///
+    /// Called before an optional restart is requested. [`Supervised::delay_shutdown`] checks again
+    /// when the restart begins.
+    fn can_restart(&self) -> impl Future<Output = Result<(), String>>;
 
-    /// For how long it leaves the turn to restart to the other replicas while it leads, if it cannot ask them how far they are.
-    fn head_start(&self) -> Duration {
+    /// Returns how long a leader lets the other replicas restart first, if it cannot query their
+    /// progress.
+    fn leader_restart_delay(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Returns when the child may be sent its SIGTERM; immediately for most. `progress` tells what it holds out for.
-    /// Bounded by the driver's hold limit, at which a stop goes on and a restart is put off.
-    fn hold_back(&self, progress: &dyn Progress) -> impl Future<Output = HoldEnding>;
+    /// Resolves when the child may receive SIGTERM, which is immediately for most components.
+    ///
+    /// After [`Timings::max_shutdown_delay`](crate::Timings::max_shutdown_delay), a stop proceeds
+    /// and a restart is postponed.
+    fn delay_shutdown(&self, progress: &dyn Progress) -> impl Future<Output = ()>;
 
-    /// Whether the child that has just ended by itself, while its SIGTERM was held back, must be followed by another one, as by
-    /// [`HoldEnding::RestartFirst`]. That one is started without a pause, so the answer must not be yes for a child that did nothing.
-    fn is_missed(&self, _ending: ChildEnding) -> bool {
+    /// Returns whether to restart a child that crashed while a stop was being delayed.
+    ///
+    /// The kubelet does not restart the containers of a terminating Pod, so etcd needs this for a
+    /// member that is still part of the quorum. The stop keeps its deadline. There is no backoff,
+    /// so return `false` for a child that never served.
+    fn restart_after_crash(&self, _exit: ChildExit) -> bool {
         false
     }
 
-    /// Resolves, with the reason, when further waiting for a draining child has become senseless; else never.
-    fn drain_is_senseless(&self) -> impl Future<Output = String>;
+    /// Resolves with a reason if waiting for the child to exit after SIGTERM becomes futile.
+    fn shutdown_is_futile(&self) -> impl Future<Output = String>;
 
-    /// The child is reaped and will not come back as this process. Leases are cleared and leadership is confirmed here.
-    fn ended(&self, ending: ChildEnding, stopping: bool) -> impl Future<Output = ()>;
+    /// Cleans up after the child was reaped, for example by releasing a leader lease. `stopping`
+    /// means that a stop was requested and no child follows.
+    fn on_exit(&self, exit: ChildExit, stopping: bool) -> impl Future<Output = ()>;
 }

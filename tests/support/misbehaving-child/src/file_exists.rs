@@ -1,11 +1,11 @@
-//! Files by which a test says that the time has come: no test depends on how long anything takes.
+//! Marker files with which tests trigger events, so that no test depends on timing.
 
 use std::path::Path;
 use std::time::Duration;
 
-use base_wait::{Condition, Pace, Progress, Sighting, wait_for};
+use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 
-/// Waits until the file is there.
+/// Waits until `path` exists.
 pub async fn until_exists(path: &Path, progress: &dyn Progress) {
     let pace =
         Pace { first: Duration::from_millis(5), longest: Duration::from_millis(20), ..Pace::default() };
@@ -21,7 +21,7 @@ impl Condition for FileExists<'_> {
         format!("the file {}", self.0.display())
     }
 
-    async fn look(&mut self) -> Sighting<()> {
-        if self.0.exists() { Sighting::Holds(()) } else { Sighting::NotYet("no such file".into()) }
+    async fn check(&mut self) -> CheckResult<()> {
+        if self.0.exists() { CheckResult::Met(()) } else { CheckResult::NotYet("no such file".into()) }
     }
 }

@@ -1,10 +1,9 @@
-//! How tests call the misbehaving child, what it writes down, and how its health is asked for.
-//! Refuses to be part of any product.
+//! The command lines and the health protocol of the misbehaving child and the test supervisor.
 
 mod file_exists;
 mod health;
-mod misbehaviour;
+mod misbehavior;
 
 pub use file_exists::until_exists;
-pub use health::{ask, serve};
-pub use misbehaviour::{Misbehaviour, SupervisorArguments};
+pub use health::{probe, serve};
+pub use misbehavior::{Misbehavior, SupervisorArguments};

@@ -1,5 +1,6 @@
-//! A bare supervisor around the driver, as `component-runtime` makes them, for one misbehaving child.
-//! What it tells: its log on standard error, its status document in a file, its liveness in one beside, its exit code.
+//! A minimal supervisor around the lifecycle driver.
+//!
+//! Tests observe its log on standard error, its status and liveness files, and its exit code.
 
 use std::cell::Cell;
 use std::fs::OpenOptions;
@@ -13,18 +14,18 @@ use base_names::Component;
 use base_process::{InstalledSignals, Signal, Signals};
 use base_wait::{Progress, Silent};
 use clap::Parser;
-use misbehaving_child::{SupervisorArguments, ask, until_exists};
-use net_health::StatusBoard;
+use misbehaving_child::{SupervisorArguments, probe, until_exists};
+use net_health::StatusRegistry;
 use supervisor_lifecycle::{
-    ChildCommand, ChildEnding, Configuration, GoodEndings, Health, HoldEnding, PrepareError, RestartReason,
-    Supervised, Timings,
+    ChildCommand, ChildExit, CleanExits, Configuration, Health, PrepareError, RestartReason, Supervised,
+    Timings,
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{interval, sleep};
 
 #[derive(Debug, Parser)]
-#[command(about = "Supervises one misbehaving child; SIGUSR1 asks for a restart")]
+#[command(about = "Supervise one misbehaving child. SIGUSR1 requests a restart")]
 struct CommandLine {
     #[command(flatten)]
     arguments: SupervisorArguments,
@@ -39,15 +40,15 @@ fn main() -> Result<ExitCode> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let signals = signals.attend()?;
+        let signals = signals.listen()?;
         supervise(command_line, &signals).await
     })
 }
 
 async fn supervise(command_line: CommandLine, signals: &Signals) -> Result<ExitCode> {
     let CommandLine { arguments, child } = command_line;
-    let board = StatusBoard::new("test", Component::Etcd, "0");
-    // A blocking thread that ends after 10 s of idleness: it must not take the child with it.
+    let registry = StatusRegistry::new("test", Component::Etcd, "0");
+    // This blocking thread exits after 10s of idleness, which must not kill the child.
     tokio::task::spawn_blocking(|| ()).await?;
     let (sender, restarts) = mpsc::channel(1);
     let mut restart_signal = signal(SignalKind::user_defined1())?;
@@ -57,25 +58,25 @@ async fn supervise(command_line: CommandLine, signals: &Signals) -> Result<ExitC
         }
     });
     if let Some(path) = arguments.status.clone() {
-        tokio::spawn(write_status(path, board.clone()));
+        tokio::spawn(write_status(path, registry.clone()));
     }
-    let mut configuration = Configuration::new(if arguments.dies_well_by_terminate {
-        GoodEndings::EXIT_ZERO_OR_SIGTERM
+    let mut configuration = Configuration::new(if arguments.sigterm_is_clean {
+        CleanExits::EXIT_ZERO_OR_SIGTERM
     } else {
-        GoodEndings::EXIT_ZERO
+        CleanExits::EXIT_ZERO
     });
     configuration.timings = Timings {
-        drain_budget: Duration::from_millis(arguments.drain_budget),
-        hold_limit: Duration::from_millis(arguments.hold_limit),
-        wedge_after: Duration::from_millis(arguments.wedged_after),
-        start_limit: Duration::from_millis(arguments.start_limit),
-        kill_limit: Duration::from_millis(arguments.kill_limit),
+        shutdown_timeout: Duration::from_millis(arguments.shutdown_timeout),
+        max_shutdown_delay: Duration::from_millis(arguments.max_shutdown_delay),
+        liveness_timeout: Duration::from_millis(arguments.liveness_timeout),
+        startup_timeout: Duration::from_millis(arguments.startup_timeout),
+        kill_timeout: Duration::from_millis(arguments.kill_timeout),
         ..Timings::default()
     };
     configuration.termination_message.clone_from(&arguments.termination_message);
-    let needed = Cell::new(arguments.children_within_stop);
+    let needed = Cell::new(arguments.restarts_during_delay);
     let component = TestComponent { arguments: &arguments, child: &child, needed };
-    let run = supervisor_lifecycle::run(&component, configuration, &board, signals, restarts);
+    let run = supervisor_lifecycle::run(&component, configuration, &registry, signals, restarts);
     let code = match &arguments.dropped_by {
         None => run.await.code,
         Some(path) => tokio::select! {
@@ -89,7 +90,7 @@ async fn supervise(command_line: CommandLine, signals: &Signals) -> Result<ExitC
 struct TestComponent<'a> {
     arguments: &'a SupervisorArguments,
     child: &'a [String],
-    /// What is left of `--children-within-stop`.
+    /// The remainder of `--restarts-during-delay`.
     needed: Cell<u32>,
 }
 
@@ -115,52 +116,51 @@ impl Supervised for TestComponent<'_> {
         let Some(socket) = &self.arguments.child_socket else {
             return Health { alive: Ok(()), ready: Ok(()) };
         };
-        match ask(socket).await {
+        match probe(socket).await {
             Ok(answer) if answer == "ready" => Health { alive: Ok(()), ready: Ok(()) },
             Ok(answer) => Health { alive: Ok(()), ready: Err(answer) },
             Err(error) => Health { alive: Err(error.to_string()), ready: Err(error.to_string()) },
         }
     }
 
-    async fn can_be_spared(&self) -> Result<(), String> {
+    async fn can_restart(&self) -> Result<(), String> {
         Ok(())
     }
 
-    async fn hold_back(&self, progress: &dyn Progress) -> HoldEnding {
+    async fn delay_shutdown(&self, progress: &dyn Progress) {
         if let Some(path) = &self.arguments.released_by {
             until_exists(path, progress).await;
         }
-        if self.needs_another() { HoldEnding::RestartFirst } else { HoldEnding::Terminate }
     }
 
-    fn is_missed(&self, ending: ChildEnding) -> bool {
-        ending == ChildEnding::Signalled(Signal::SIGKILL as i32) && self.needs_another()
+    fn restart_after_crash(&self, exit: ChildExit) -> bool {
+        exit == ChildExit::Signaled(Signal::SIGKILL as i32) && self.needs_another()
     }
 
-    async fn drain_is_senseless(&self) -> String {
-        match self.arguments.senseless_after {
+    async fn shutdown_is_futile(&self) -> String {
+        match self.arguments.futile_after {
             Some(after) => sleep(Duration::from_millis(after)).await,
             None => std::future::pending().await,
         }
-        "there is no sense in it".into()
+        "the test gave up".into()
     }
 
-    async fn ended(&self, ending: ChildEnding, stopping: bool) {
-        if let Some(path) = &self.arguments.ended_record {
-            let line = format!("{ending:?} stopping={stopping}\n");
+    async fn on_exit(&self, exit: ChildExit, stopping: bool) {
+        if let Some(path) = &self.arguments.exit_record {
+            let line = format!("{exit:?} stopping={stopping}\n");
             let file = OpenOptions::new().append(true).create(true).open(path);
             drop(file.and_then(|mut file| file.write_all(line.as_bytes())));
         }
     }
 }
 
-async fn write_status(path: PathBuf, board: StatusBoard) {
+async fn write_status(path: PathBuf, registry: StatusRegistry) {
     let mut ticks = interval(Duration::from_millis(20));
     let unfinished = path.with_extension("unfinished");
     loop {
         ticks.tick().await;
-        let Ok(document) = serde_json::to_vec(&board.document()) else { continue };
-        let liveness = board.alive().err().unwrap_or_default();
+        let Ok(document) = serde_json::to_vec(&registry.document()) else { continue };
+        let liveness = registry.alive().err().unwrap_or_default();
         for (path, content) in [(&path, document), (&path.with_extension("liveness"), liveness.into_bytes())]
         {
             let file = OpenOptions::new().write(true).create(true).truncate(true).open(&unfinished);

@@ -1,22 +1,22 @@
-//! One supervised child in a directory of its own; whatever happens, its processes end with the test.
+//! Runs a test supervisor in a temporary directory. Its processes never outlive the test.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_process::{Child, ChildEnding, Output, ProcessIdentity, Signal, Spawn};
-use base_wait::{Condition, Pace, Sighting, Silent, wait_for};
-use misbehaving_child::{Misbehaviour, SupervisorArguments};
+use base_process::{Child, ChildExit, Output, ProcessIdentity, Signal, Spawn};
+use base_wait::{CheckResult, Condition, Pace, Silent, wait_for};
+use misbehaving_child::{Misbehavior, SupervisorArguments};
 use net_health::{State, StatusDocument};
 use tempfile::TempDir;
 
-/// Wide enough for two busy cores; only a failing test waits so long.
+/// Long enough for two busy cores. Only a failing test waits this long.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
-/// What to run; `start` fills in the paths.
+/// The configuration of one test run.
 pub(crate) struct Run {
     pub(crate) directory: TempDir,
     pub(crate) program: PathBuf,
-    pub(crate) child: Misbehaviour,
+    pub(crate) child: Misbehavior,
     pub(crate) supervisor: SupervisorArguments,
 }
 
@@ -26,14 +26,14 @@ impl Run {
         let path = |name: &str| Some(directory.path().join(name));
         Self {
             program: env!("CARGO_BIN_EXE_misbehaving-child").into(),
-            child: Misbehaviour {
+            child: Misbehavior {
                 record: path("record"),
                 health_socket: path("health"),
-                ..Misbehaviour::default()
+                ..Misbehavior::default()
             },
             supervisor: SupervisorArguments {
                 status: path("status"),
-                ended_record: path("ended"),
+                exit_record: path("exits"),
                 termination_message: path("termination"),
                 child_socket: path("health"),
                 ..SupervisorArguments::short()
@@ -47,11 +47,11 @@ impl Run {
     }
 
     pub(crate) fn start(self) -> Supervised {
-        self.start_below(&[])
+        self.start_with_wrapper(&[])
     }
 
-    /// Starts it by a wrapping command: `unshare …`.
-    pub(crate) fn start_below(self, wrapper: &[&str]) -> Supervised {
+    /// Starts the supervisor through a wrapper command such as `unshare`.
+    pub(crate) fn start_with_wrapper(self, wrapper: &[&str]) -> Supervised {
         let supervisor = env!("CARGO_BIN_EXE_test-supervisor");
         let mut line: Vec<String> = wrapper.iter().map(|&argument| argument.to_owned()).collect();
         line.push(supervisor.to_owned());
@@ -61,10 +61,10 @@ impl Run {
         line.extend(self.child.arguments());
         let process = Spawn::new(&line[0])
             .arguments(&line[1..])
-            .environment("PILOTHOUSE_SOMETHING", "for the supervisor alone")
+            .environment("PILOTHOUSE_SOMETHING", "only for the supervisor")
             .output(Output::Append(self.path("log")))
-            // The thread of the test: it waits for everything that it started.
-            .from_thread_that_outlives_it()
+            // The test's thread outlives the processes that it starts.
+            .allow_any_thread()
             .start()
             .unwrap();
         Supervised { directory: self.directory, process }
@@ -90,12 +90,12 @@ impl Supervised {
         assert!(self.process.signal(signal).unwrap());
     }
 
-    /// What the file holds now; nothing if it is not there.
+    /// Returns the file's content, or an empty string if it does not exist.
     pub(crate) fn read(&self, name: &str) -> String {
         std::fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
-    /// How often the child's record or another file holds this line.
+    /// Counts the occurrences of `line` in a file.
     pub(crate) fn count(&self, name: &str, line: &str) -> usize {
         self.read(name).lines().filter(|found| *found == line).count()
     }
@@ -104,7 +104,7 @@ impl Supervised {
         serde_json::from_str(&self.read("status")).ok()
     }
 
-    /// The child's process as long as it lives.
+    /// Returns the identity of the running child.
     pub(crate) fn child(&self) -> ProcessIdentity {
         let pid = self.status().and_then(|status| status.pid).expect("a child");
         ProcessIdentity::of(pid).unwrap().expect("a living child")
@@ -127,33 +127,34 @@ impl Supervised {
             .await;
     }
 
-    /// Waits until `look` finds something.
-    pub(crate) async fn until<T>(&self, what: &str, look: impl FnMut() -> Option<T>) -> T {
+    /// Waits until `check` returns a value.
+    pub(crate) async fn until<T>(&self, what: &str, check: impl FnMut() -> Option<T>) -> T {
         let pace =
             Pace { first: Duration::from_millis(5), longest: Duration::from_millis(25), ..Pace::default() };
-        let mut condition = Found { what, look };
-        tokio::time::timeout(DEADLINE, wait_for(&mut condition, pace, &Silent))
-            .await
-            .unwrap_or_else(|_| panic!("{what} did not come true within {DEADLINE:?}\n{}", self.account()))
+        let mut condition = Found { what, check };
+        tokio::time::timeout(DEADLINE, wait_for(&mut condition, pace, &Silent)).await.unwrap_or_else(|_| {
+            panic!("{what} did not come true within {DEADLINE:?}\n{}", self.diagnostics())
+        })
     }
 
-    /// The supervisor's own ending.
-    pub(crate) async fn ending(&mut self) -> ChildEnding {
-        let ending = tokio::time::timeout(DEADLINE, self.process.wait()).await;
-        ending
-            .unwrap_or_else(|_| panic!("the supervisor did not end within {DEADLINE:?}\n{}", self.account()))
-            .unwrap()
+    /// Waits for the supervisor to exit.
+    pub(crate) async fn wait(&mut self) -> ChildExit {
+        let exit = tokio::time::timeout(DEADLINE, self.process.wait()).await;
+        exit.unwrap_or_else(|_| {
+            panic!("the supervisor did not exit within {DEADLINE:?}\n{}", self.diagnostics())
+        })
+        .unwrap()
     }
 
-    /// Everything that helps to understand a failure.
-    pub(crate) fn account(&self) -> String {
-        ["status", "record", "ended", "log"].map(|name| format!("--- {name}\n{}\n", self.read(name))).concat()
+    /// Returns the status, the records and the log, for failure messages.
+    pub(crate) fn diagnostics(&self) -> String {
+        ["status", "record", "exits", "log"].map(|name| format!("--- {name}\n{}\n", self.read(name))).concat()
     }
 }
 
 struct Found<'a, F> {
     what: &'a str,
-    look: F,
+    check: F,
 }
 
 impl<T, F: FnMut() -> Option<T>> Condition for Found<'_, F> {
@@ -163,8 +164,8 @@ impl<T, F: FnMut() -> Option<T>> Condition for Found<'_, F> {
         self.what.to_owned()
     }
 
-    async fn look(&mut self) -> Sighting<T> {
-        (self.look)().map_or_else(|| Sighting::NotYet("not yet".into()), Sighting::Holds)
+    async fn check(&mut self) -> CheckResult<T> {
+        (self.check)().map_or_else(|| CheckResult::NotYet("not yet".into()), CheckResult::Met)
     }
 }
 
@@ -172,11 +173,11 @@ pub(crate) fn touch(path: &Path) {
     std::fs::File::create(path).unwrap();
 }
 
-/// Waits until this very process is gone.
+/// Waits until the process has exited.
 pub(crate) async fn until_gone(process: &ProcessIdentity) {
     let Some(handle) = process.open().unwrap() else { return };
-    tokio::time::timeout(DEADLINE, handle.ended())
+    tokio::time::timeout(DEADLINE, handle.exited())
         .await
-        .unwrap_or_else(|_| panic!("{process:?} still lives"))
+        .unwrap_or_else(|_| panic!("{process:?} is still running"))
         .unwrap();
 }

@@ -1,15 +1,13 @@
-//! The driver with real processes: a test supervisor and the misbehaving child.
-//! Refuses sleeps: every wait is for a condition, within a deadline.
+//! Tests the lifecycle driver with real processes. Tests wait for conditions and never sleep.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::panic,
-    reason = "clippy takes only #[test] functions of an integration test for tests"
+    reason = "clippy does not treat the helpers of an integration test as test code"
 )]
 
 mod death_signal;
-mod endings;
-mod first_process;
+mod exit_codes;
 mod harness;
 mod health;
 mod orphans;

@@ -1,11 +1,11 @@
-//! What a child leaves behind does not outlive it.
+//! Orphans do not outlive the child that started them.
 
-use base_process::{ChildEnding, ProcessIdentity, Signal};
+use base_process::{ChildExit, ProcessIdentity, Signal};
 use net_health::State;
 
 use crate::harness::{Run, Supervised, until_gone};
 
-/// The orphan's process, once it has written its pid.
+/// Waits until the orphan has written its PID.
 async fn orphan(supervised: &Supervised) -> ProcessIdentity {
     supervised
         .until("an orphan", || {
@@ -16,7 +16,7 @@ async fn orphan(supervised: &Supervised) -> ProcessIdentity {
 }
 
 #[tokio::test]
-async fn an_orphan_ends_with_the_child_and_is_reaped() {
+async fn an_orphan_is_killed_and_reaped_when_the_child_exits() {
     let mut run = Run::new();
     run.child.orphan = Some(run.path("orphan"));
     let mut supervised = run.start();
@@ -25,8 +25,8 @@ async fn an_orphan_ends_with_the_child_and_is_reaped() {
     assert!(first.is_alive().unwrap());
     supervised.child().open().unwrap().unwrap().signal(Signal::SIGKILL).unwrap();
     until_gone(&first).await;
-    supervised.until_status("the second life", |status| status.restarts == 1).await;
-    // A zombie is a directory below /proc, too.
+    supervised.until_status("the first restart", |status| status.restarts == 1).await;
+    // A zombie still has a directory in /proc.
     supervised
         .until("the orphan reaped", || {
             (!std::path::Path::new(&format!("/proc/{}", first.pid)).exists()).then_some(())
@@ -37,12 +37,12 @@ async fn an_orphan_ends_with_the_child_and_is_reaped() {
         .await;
     let second = orphan(&supervised).await;
     supervised.terminate();
-    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+    assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
     until_gone(&second).await;
 }
 
 #[tokio::test]
-async fn orphans_that_end_by_themselves_leave_no_zombies_and_the_childs_status_is_not_stolen() {
+async fn exited_orphans_are_reaped_without_taking_the_childs_status() {
     let mut run = Run::new();
     run.child.short_orphans = 20;
     run.child.drain_exit_code = 7;
@@ -51,7 +51,7 @@ async fn orphans_that_end_by_themselves_leave_no_zombies_and_the_childs_status_i
     let parent = supervised.process.pid();
     supervised.until("no zombies", || (zombies_of(parent) == 0).then_some(())).await;
     supervised.terminate();
-    assert_eq!(supervised.ending().await, ChildEnding::Exited(7), "{}", supervised.account());
+    assert_eq!(supervised.wait().await, ChildExit::Exited(7), "{}", supervised.diagnostics());
 }
 
 fn zombies_of(parent: u32) -> usize {

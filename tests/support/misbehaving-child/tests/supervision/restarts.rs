@@ -1,6 +1,6 @@
-//! Restarts in place: after a crash, when asked for, and when there is nothing to execute.
+//! Restarts in place, after a crash and on request.
 
-use base_process::{ChildEnding, Signal};
+use base_process::{ChildExit, Signal};
 use net_health::State;
 
 use crate::harness::{Run, touch, until_gone};
@@ -12,22 +12,22 @@ async fn a_killed_child_is_replaced_in_place() {
     let first = supervised.child();
     first.open().unwrap().unwrap().signal(Signal::SIGKILL).unwrap();
     let status = supervised
-        .until_status("the second life", |status| status.state == State::Running && status.restarts == 1)
+        .until_status("the first restart", |status| status.state == State::Running && status.restarts == 1)
         .await;
     assert_ne!(status.pid, Some(first.pid));
     supervised.terminate();
-    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+    assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
 }
 
 #[tokio::test]
-async fn a_restart_that_is_asked_for_drains_the_child_and_is_no_crash() {
+async fn a_requested_restart_drains_the_child_and_is_not_a_crash() {
     let mut run = Run::new();
     run.child.drain = 100;
     let mut supervised = run.start();
-    // More than the five crashes that would end it.
+    // More rounds than the five crashes at which the supervisor exits.
     for round in 1..=7 {
         let status = supervised
-            .until_status("a further life", |status| {
+            .until_status("the next restart", |status| {
                 status.state == State::Running && status.restarts == round - 1
             })
             .await;
@@ -37,36 +37,38 @@ async fn a_restart_that_is_asked_for_drains_the_child_and_is_no_crash() {
         until_gone(&child).await;
     }
     supervised
-        .until_status("the last life", |status| status.state == State::Running && status.restarts == 7)
+        .until_status("the last restart", |status| status.state == State::Running && status.restarts == 7)
         .await;
-    assert_eq!(supervised.count("record", "SIGTERM 1"), 7, "{}", supervised.account());
+    assert_eq!(supervised.count("record", "SIGTERM 1"), 7, "{}", supervised.diagnostics());
     assert_eq!(supervised.count("record", "drained"), 7);
     supervised.terminate();
-    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+    assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
 }
 
 #[tokio::test]
-async fn a_restart_that_is_held_back_to_the_limit_is_put_off_and_can_be_asked_for_again() {
+async fn a_restart_is_postponed_after_the_maximum_delay_and_can_be_requested_again() {
     let mut run = Run::new();
     let released = run.path("released");
     run.supervisor.released_by = Some(released.clone());
-    run.supervisor.hold_limit = 300;
+    run.supervisor.max_shutdown_delay = 300;
     let mut supervised = run.start();
     supervised.until_status("ready", |status| status.ready).await;
     let child = supervised.child();
     supervised.signal(Signal::SIGUSR1);
     let status = supervised
-        .until_status("put off", |status| status.state == State::Running && status.reason.contains("put off"))
+        .until_status("postponed", |status| {
+            status.state == State::Running && status.reason.contains("postponed")
+        })
         .await;
-    assert_eq!((status.pid, status.restarts), (Some(child.pid), 0), "{}", supervised.account());
-    assert_eq!(supervised.count("record", "SIGTERM 1"), 0, "{}", supervised.account());
+    assert_eq!((status.pid, status.restarts), (Some(child.pid), 0), "{}", supervised.diagnostics());
+    assert_eq!(supervised.count("record", "SIGTERM 1"), 0, "{}", supervised.diagnostics());
     supervised.until_status("ready", |status| status.ready).await;
     touch(&released);
     supervised.signal(Signal::SIGUSR1);
-    supervised.until_status("the second life", |status| status.restarts == 1 && status.ready).await;
-    assert_eq!(supervised.count("record", "SIGTERM 1"), 1, "{}", supervised.account());
+    supervised.until_status("the first restart", |status| status.restarts == 1 && status.ready).await;
+    assert_eq!(supervised.count("record", "SIGTERM 1"), 1, "{}", supervised.diagnostics());
     supervised.terminate();
-    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+    assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
 }
 
 #[tokio::test]
@@ -82,7 +84,7 @@ async fn a_stop_during_a_restart_adds_no_second_sigterm() {
     supervised.terminate();
     supervised.until_state(State::Draining).await;
     touch(&drained);
-    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
-    assert_eq!(supervised.count("record", "SIGTERM 2"), 0, "{}", supervised.account());
-    assert_eq!(supervised.read("record").matches("started").count(), 1, "{}", supervised.account());
+    assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
+    assert_eq!(supervised.count("record", "SIGTERM 2"), 0, "{}", supervised.diagnostics());
+    assert_eq!(supervised.read("record").matches("started").count(), 1, "{}", supervised.diagnostics());
 }

@@ -1,25 +1,21 @@
-//! The one place where a process keeps what it tells about itself; cheap to clone, written by whoever knows.
-//! Refuses opinions: it stores, stamps changes of state with the time, and logs each of them once.
+//! The status registry, in which the tasks of a process record its status.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base_names::Component;
 use time::OffsetDateTime;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::document::{AuthorityInUse, CertificateStatus, RotationStatus, State, StatusDocument};
 
-/// Readiness older than this is no longer told as truth.
-pub const READINESS_AGE_LIMIT: Duration = Duration::from_secs(2);
+/// A readiness result that is older than this counts as not ready.
+pub const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
 
-/// A shared handle on the process' status document.
+/// A shared handle to the status document of this process. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct StatusBoard {
+pub struct StatusRegistry {
     inner: Arc<Mutex<Inner>>,
-    /// Whether the child ever served its purpose.
-    was_ready: watch::Sender<bool>,
 }
 
 #[derive(Debug)]
@@ -29,8 +25,8 @@ struct Inner {
     alive: Result<(), String>,
 }
 
-impl StatusBoard {
-    /// A board for an instance that has just begun to bootstrap.
+impl StatusRegistry {
+    /// Creates the registry of an instance in the state `Bootstrapping`.
     #[must_use]
     pub fn new(name: &str, component: Component, version: &str) -> Self {
         let document = StatusDocument {
@@ -42,7 +38,7 @@ impl StatusBoard {
             since: OffsetDateTime::now_utc(),
             last_observation: None,
             ready: false,
-            not_ready_because: "just started".to_owned(),
+            not_ready_reason: "just started".to_owned(),
             pid: None,
             supervisor_pid: std::process::id(),
             restarts: 0,
@@ -51,13 +47,16 @@ impl StatusBoard {
             authorities: std::collections::BTreeMap::new(),
             rotations: Vec::new(),
             details: std::collections::BTreeMap::new(),
+            peer: None,
         };
         let inner = Inner { document, ready_at: None, alive: Ok(()) };
-        Self { inner: Arc::new(Mutex::new(inner)), was_ready: watch::Sender::new(false) }
+        Self { inner: Arc::new(Mutex::new(inner)) }
     }
 
-    /// Enters a state for a reason; logs one line, but not for each step of a wait. Leaving Running clears readiness. What was
-    /// seen before belongs to what was waited for then, and is forgotten.
+    /// Sets the state and its reason, and logs the change.
+    ///
+    /// Clears the last observation, which belonged to the previous reason. A change to any state
+    /// but `Running` also clears readiness.
     pub fn enter(&self, state: State, reason: &str) {
         let mut inner = self.lock();
         inner.document.last_observation = None;
@@ -72,67 +71,58 @@ impl StatusBoard {
         reason.clone_into(&mut inner.document.reason);
         if !matches!(state, State::Running) {
             inner.document.ready = false;
-            reason.clone_into(&mut inner.document.not_ready_because);
+            reason.clone_into(&mut inner.document.not_ready_reason);
         }
         drop(inner);
         if from == state && matches!(state, State::Bootstrapping | State::Waiting) {
-            // What is waited for is on /statusz at once; in the log every ten seconds if it takes long.
+            // `/statusz` shows each step of a wait. The wait itself logs every ten seconds.
             tracing::debug!(%state, reason, "reason");
         } else {
             tracing::info!(%from, to = %state, reason, "state");
         }
     }
 
-    /// Records what the present wait last saw.
+    /// Records the latest observation of the current wait or probe.
     pub fn observed(&self, seen: &str) {
         self.lock().document.last_observation = Some(seen.to_owned());
     }
 
-    /// Records a fresh answer to "does the child serve its purpose now"; logs one line when the answer changes.
-    pub fn readiness(&self, answer: Result<(), String>) {
+    /// Records the result of a readiness probe, and logs it if readiness has changed.
+    pub fn readiness(&self, result: Result<(), String>) {
         let mut inner = self.lock();
         inner.ready_at = Some(Instant::now());
-        let ready = answer.is_ok();
-        // Why it was not ready is over. What else was seen is not, such as what a restart waits for that is held back.
-        if ready && inner.document.last_observation.as_ref() == Some(&inner.document.not_ready_because) {
+        let ready = result.is_ok();
+        // Clear the observation only if it was the reason for not being ready. Others still apply,
+        // such as what a delayed restart is waiting for.
+        if ready && inner.document.last_observation.as_ref() == Some(&inner.document.not_ready_reason) {
             inner.document.last_observation = None;
         }
-        let because = answer.err().unwrap_or_default();
+        let reason = result.err().unwrap_or_default();
         let changed = inner.document.ready != ready;
         inner.document.ready = ready;
-        inner.document.not_ready_because.clone_from(&because);
+        inner.document.not_ready_reason.clone_from(&reason);
         drop(inner);
         if changed {
-            tracing::info!(ready, because, "readiness");
-        }
-        if ready {
-            self.was_ready.send_replace(true);
+            tracing::info!(ready, reason, "readiness");
         }
     }
 
-    /// Waits until the child has served its purpose for the first time; it need not do so any more.
-    pub async fn was_ready(&self) {
-        let mut news = self.was_ready.subscribe();
-        // An error would mean that the sender is gone, and we hold it.
-        let _ready = news.wait_for(|ready| *ready).await;
+    /// Records whether the supervisor can still manage its child. An error fails `/livez`.
+    pub fn liveness(&self, result: Result<(), String>) {
+        self.lock().alive = result;
     }
 
-    /// Records whether this process can still heal its child; a process that cannot fails /livez.
-    pub fn liveness(&self, answer: Result<(), String>) {
-        self.lock().alive = answer;
-    }
-
-    /// Records the child's process id, none when it has ended.
+    /// Records the child's process ID, or `None` after it has exited.
     pub fn child(&self, pid: Option<u32>) {
         self.lock().document.pid = pid;
     }
 
-    /// Counts one more start of the child after its first.
+    /// Counts a restart of the child.
     pub fn restarted(&self) {
         self.lock().document.restarts += 1;
     }
 
-    /// Replaces the status of the leaf of the same profile.
+    /// Sets the status of the certificate with the same profile.
     pub fn certificate(&self, status: CertificateStatus) {
         let mut inner = self.lock();
         let certificates = &mut inner.document.certificates;
@@ -142,24 +132,25 @@ impl StatusBoard {
         }
     }
 
-    /// Whether this machine's clock is within the life of a profile's leaf, with the reason if not; of one that is unknown it is.
-    pub fn in_date(&self, profile: &str) -> Result<(), String> {
+    /// Checks that the certificate of `profile` is valid by the local clock. An unknown profile
+    /// passes.
+    pub fn check_validity(&self, profile: &str) -> Result<(), String> {
         let inner = self.lock();
         let leaf = inner.document.certificates.iter().find(|leaf| leaf.profile == profile);
-        leaf.map_or(Ok(()), |leaf| leaf.in_date(OffsetDateTime::now_utc()))
+        leaf.map_or(Ok(()), |leaf| leaf.check_validity(OffsetDateTime::now_utc()))
     }
 
-    /// Records the generation in use of a shared key set.
+    /// Records which generation of a shared key set is in use.
     pub fn key_generation(&self, name: &str, generation: u64) {
         self.lock().document.key_generations.insert(name.to_owned(), generation);
     }
 
-    /// Records what is in use of a CA.
+    /// Records which certificates of a CA are in use.
     pub fn authority(&self, name: &str, in_use: AuthorityInUse) {
         self.lock().document.authorities.insert(name.to_owned(), in_use);
     }
 
-    /// Replaces the status of the rotation of the same set.
+    /// Sets the status of the rotation with the same key set.
     pub fn rotation(&self, status: RotationStatus) {
         let mut inner = self.lock();
         let rotations = &mut inner.document.rotations;
@@ -169,12 +160,12 @@ impl StatusBoard {
         }
     }
 
-    /// Gives another reason for the same state, for people; whoever knows it logs it.
+    /// Changes the reason without changing the state or logging.
     pub fn reason(&self, reason: &str) {
         reason.clone_into(&mut self.lock().document.reason);
     }
 
-    /// Records something that only this component knows; an empty text removes it.
+    /// Sets a component-specific detail. An empty value removes it.
     pub fn detail(&self, name: &str, value: &str) {
         let mut inner = self.lock();
         if value.is_empty() {
@@ -184,26 +175,31 @@ impl StatusBoard {
         }
     }
 
-    /// The document as it is now; readiness that is older than [`READINESS_AGE_LIMIT`] counts as none.
+    /// Replaces the document that other replicas of this component read.
+    pub fn peer(&self, document: serde_json::Value) {
+        self.lock().document.peer = Some(document);
+    }
+
+    /// Returns the current document. Readiness expires after [`MAX_READINESS_AGE`].
     #[must_use]
     pub fn document(&self) -> StatusDocument {
         let inner = self.lock();
         let mut document = inner.document.clone();
-        let fresh = inner.ready_at.is_some_and(|at| at.elapsed() <= READINESS_AGE_LIMIT);
+        let fresh = inner.ready_at.is_some_and(|at| at.elapsed() <= MAX_READINESS_AGE);
         if document.ready && !fresh {
             document.ready = false;
-            document.not_ready_because = format!("no fresh answer within {READINESS_AGE_LIMIT:?}");
+            document.not_ready_reason = format!("no probe result within {MAX_READINESS_AGE:?}");
         }
         document
     }
 
-    /// Whether our own loop can still heal the child, with the reason if not.
+    /// Returns the result that `/livez` reports.
     pub fn alive(&self) -> Result<(), String> {
         self.lock().alive.clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // A panic while the lock is held can only leave a field half-told; telling the rest stays right.
+        // A panic under the lock can leave at most one field stale, so the rest is still usable.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -212,29 +208,29 @@ impl StatusBoard {
 mod tests {
     use super::*;
 
-    fn seen(board: &StatusBoard) -> Option<String> {
-        board.document().last_observation
+    fn seen(registry: &StatusRegistry) -> Option<String> {
+        registry.document().last_observation
     }
 
     #[test]
-    fn what_was_seen_is_told_no_longer_than_it_matters() {
-        let board = StatusBoard::new("kube-apiserver-0", Component::KubeApiserver, "1");
-        board.enter(State::Waiting, "etcd");
-        board.observed("connection refused");
-        assert_eq!(seen(&board).unwrap(), "connection refused");
-        board.enter(State::Waiting, "its port");
-        assert_eq!(seen(&board), None, "that was another wait");
+    fn an_observation_is_cleared_when_it_no_longer_applies() {
+        let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
+        registry.enter(State::Waiting, "etcd");
+        registry.observed("connection refused");
+        assert_eq!(seen(&registry).unwrap(), "connection refused");
+        registry.enter(State::Waiting, "its port");
+        assert_eq!(seen(&registry), None, "the observation belonged to the previous wait");
 
-        board.enter(State::Running, "the child is ready");
-        board.observed("failed check: etcd");
-        board.readiness(Err("failed check: etcd".to_owned()));
-        assert_eq!(seen(&board).unwrap(), "failed check: etcd");
-        board.readiness(Ok(()));
-        assert_eq!(seen(&board), None, "it is ready again");
+        registry.enter(State::Running, "the child is ready");
+        registry.observed("failed check: etcd");
+        registry.readiness(Err("failed check: etcd".to_owned()));
+        assert_eq!(seen(&registry).unwrap(), "failed check: etcd");
+        registry.readiness(Ok(()));
+        assert_eq!(seen(&registry), None, "the child is ready again");
 
-        board.enter(State::Restarting, "SIGTERM is held back, waiting for a quorum");
-        board.observed("2 of 3 members");
-        board.readiness(Ok(()));
-        assert_eq!(seen(&board).unwrap(), "2 of 3 members", "it serves while it waits");
+        registry.enter(State::Restarting, "delaying SIGTERM, waiting for a quorum");
+        registry.observed("2 of 3 members");
+        registry.readiness(Ok(()));
+        assert_eq!(seen(&registry).unwrap(), "2 of 3 members", "the child is ready while the restart waits");
     }
 }

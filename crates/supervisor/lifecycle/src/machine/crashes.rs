@@ -1,26 +1,27 @@
-//! How often the child crashed, how long to pause before the next start, and when it was once too often.
-//! Refuses chance: the jitter comes from a seed, so instances differ and tests repeat.
+//! Crash counting and the backoff between restarts. No I/O.
+//!
+//! The jitter comes from a seed, so that instances differ and tests are repeatable.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::Timings;
 
-/// The crashes that still count.
+/// The recent crashes.
 #[derive(Debug)]
 pub(crate) struct Crashes {
     within_window: VecDeque<Duration>,
-    in_a_row: u32,
+    consecutive: u32,
     jitter: u64,
 }
 
 impl Crashes {
     pub(crate) fn new(jitter_seed: u64) -> Self {
-        Self { within_window: VecDeque::new(), in_a_row: 0, jitter: jitter_seed }
+        Self { within_window: VecDeque::new(), consecutive: 0, jitter: jitter_seed }
     }
 
-    /// Counts a crash of a child that lived so long, none if it never did. Returns the pause before the next start,
-    /// none when there were too many.
+    /// Records a crash and returns the backoff, or `None` after too many crashes. `lived` is how
+    /// long the child ran, or `None` if the spawn failed.
     pub(crate) fn count(
         &mut self,
         now: Duration,
@@ -29,15 +30,15 @@ impl Crashes {
     ) -> Option<Duration> {
         self.within_window.retain(|crash| now.saturating_sub(*crash) < timings.crash_window);
         self.within_window.push_back(now);
-        if self.within_window.len() >= timings.crash_limit {
+        if self.within_window.len() >= timings.max_crashes {
             return None;
         }
         if lived.is_some_and(|lived| lived >= timings.crash_window) {
-            self.in_a_row = 0;
+            self.consecutive = 0;
         }
-        let doubled = 2_u32.saturating_pow(self.in_a_row);
-        self.in_a_row = self.in_a_row.saturating_add(1);
-        let pause = timings.back_off_first.saturating_mul(doubled).min(timings.back_off_longest);
+        let doubled = 2_u32.saturating_pow(self.consecutive);
+        self.consecutive = self.consecutive.saturating_add(1);
+        let pause = timings.initial_backoff.saturating_mul(doubled).min(timings.max_backoff);
         Some(pause + pause.mul_f64(self.next_share() / 2.0))
     }
 
@@ -45,7 +46,7 @@ impl Crashes {
         format!("{} crashes within {:?}; the last: {last}", self.within_window.len(), timings.crash_window)
     }
 
-    /// A share between 0 and 1 (splitmix64).
+    /// Returns a pseudorandom number between 0 and 1 (splitmix64).
     fn next_share(&mut self) -> f64 {
         self.jitter = self.jitter.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.jitter;
@@ -75,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_from_200_ms_and_the_fifth_crash_within_a_minute_is_the_last() {
+    fn backoff_doubles_from_200ms_and_five_crashes_in_a_minute_give_up() {
         let pauses = pauses(&[Duration::from_millis(10); 5]);
         for (pause, least) in pauses[..4].iter().zip([200_u64, 400, 800, 1600]) {
             let (pause, least) = (pause.unwrap(), Duration::from_millis(least));
@@ -85,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_child_that_dies_every_20_s_pauses_5_s_at_last_and_is_never_given_up() {
+    fn a_crash_every_20s_reaches_the_maximum_backoff_and_never_gives_up() {
         let pauses = pauses(&[Duration::from_secs(20); 30]);
         let last = pauses[29].unwrap();
         assert!(last >= Duration::from_secs(5) && last <= Duration::from_millis(7500), "{pauses:?}");
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_life_lets_the_pauses_begin_again() {
+    fn a_long_run_resets_the_backoff() {
         let short = Duration::from_millis(10);
         let pauses = pauses(&[short, short, short, LONG_LIFE]);
         assert!(pauses[3].unwrap() < Duration::from_millis(301), "{pauses:?}");

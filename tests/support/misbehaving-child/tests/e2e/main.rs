@@ -1,6 +1,16 @@
-//! As PID 1 of a fresh process namespace, which is how a supervisor runs in a container.
+//! The supervisor as PID 1 of a new PID namespace, as in a container.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "clippy does not treat the helpers of an integration test as test code"
+)]
 
-use base_process::{ChildEnding, Signal};
+#[path = "../supervision/harness.rs"]
+#[allow(dead_code, reason = "these tests use only a part of the shared harness")]
+mod harness;
+
+use base_process::{ChildExit, Signal};
 use net_health::State;
 use nix::sys::signal::kill;
 use nix::unistd::{Pid, geteuid};
@@ -22,7 +32,7 @@ async fn start(run: Run) -> Supervised {
             "--",
         ]
     };
-    let supervised = run.start_below(namespaces);
+    let supervised = run.start_with_wrapper(namespaces);
     let status = supervised
         .until("a status of PID 1 (this test needs root or user namespaces)", || {
             let log = supervised.read("log");
@@ -34,7 +44,7 @@ async fn start(run: Run) -> Supervised {
     supervised
 }
 
-/// unshare's only child, seen from outside; it cannot be reaped before unshare ends, so its pid is not reused.
+/// Returns the host PID of unshare's only child. It cannot be reused while unshare is running.
 fn first_process(supervised: &Supervised) -> i32 {
     children_of(supervised.process.pid().cast_signed())[0]
 }
@@ -49,13 +59,13 @@ fn children_of(pid: i32) -> Vec<i32> {
 }
 
 #[tokio::test]
-async fn pid_1_gets_sigterm_drains_its_child_and_ends_with_zero() {
+async fn pid_1_forwards_sigterm_and_exits_with_zero() {
     let mut run = Run::new();
     run.child.drain = 300;
     let mut supervised = start(run).await;
     supervised.until_state(State::Running).await;
     terminate_first_process(&supervised);
-    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+    assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
     assert_eq!(supervised.count("record", "SIGTERM 1"), 1);
     assert_eq!(supervised.count("record", "drained"), 1);
 }
@@ -68,7 +78,7 @@ async fn pid_1_passes_the_childs_code_on() {
     let mut supervised = start(run).await;
     supervised.until_state(State::Running).await;
     terminate_first_process(&supervised);
-    assert_eq!(supervised.ending().await, ChildEnding::Exited(9), "{}", supervised.account());
+    assert_eq!(supervised.wait().await, ChildExit::Exited(9), "{}", supervised.diagnostics());
 }
 
 #[tokio::test]
@@ -79,29 +89,29 @@ async fn pid_1_reaps_adopted_orphans_and_keeps_the_living_child() {
     supervised.until_state(State::Running).await;
     let first = first_process(&supervised);
     supervised
-        .until("PID 1 having one child, which is no zombie", || {
+        .until("PID 1 has one child, which is not a zombie", || {
             let [child] = children_of(first)[..] else { return None };
             let stat = std::fs::read_to_string(format!("/proc/{child}/stat")).ok()?;
             (!stat.contains(") Z ")).then_some(())
         })
         .await;
     terminate_first_process(&supervised);
-    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+    assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
 }
 
 #[tokio::test]
-async fn pid_1_kills_an_adopted_orphan_when_the_child_that_left_it_has_ended() {
+async fn pid_1_kills_an_adopted_orphan_after_the_child_exits() {
     let mut run = Run::new();
     run.child.orphan = Some(run.path("orphan"));
     let mut supervised = start(run).await;
     supervised.until_state(State::Running).await;
     let first = first_process(&supervised);
-    let told = |count| move |supervised: &Supervised| supervised.read("orphan").lines().count() == count;
-    supervised.until("an orphan", || told(1)(&supervised).then_some(())).await;
+    let reported = |count| move |supervised: &Supervised| supervised.read("orphan").lines().count() == count;
+    supervised.until("an orphan", || reported(1)(&supervised).then_some(())).await;
     let orphans = children_of(first);
     assert_eq!(orphans.len(), 2, "the child and its orphan: {orphans:?}");
     kill(Pid::from_raw(first), Signal::SIGUSR1).unwrap();
-    supervised.until("a second orphan", || told(2)(&supervised).then_some(())).await;
+    supervised.until("a second orphan", || reported(2)(&supervised).then_some(())).await;
     supervised
         .until("the first orphan gone", || {
             let now = children_of(first);
@@ -109,7 +119,7 @@ async fn pid_1_kills_an_adopted_orphan_when_the_child_that_left_it_has_ended() {
         })
         .await;
     terminate_first_process(&supervised);
-    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+    assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
 }
 
 #[tokio::test]
@@ -119,6 +129,6 @@ async fn pid_1_before_its_child_obeys_sigterm() {
     let mut supervised = start(run).await;
     supervised.until_state(State::Waiting).await;
     terminate_first_process(&supervised);
-    assert_eq!(supervised.ending().await, ChildEnding::Exited(0), "{}", supervised.account());
+    assert_eq!(supervised.wait().await, ChildExit::Exited(0), "{}", supervised.diagnostics());
     assert_eq!(supervised.read("record"), "");
 }

@@ -1,0 +1,254 @@
+//! Computes the [`Routing`] from probe results and elapsed time. No I/O.
+//!
+//! No connection is closed unless another backend is serving, because the probes may be wrong.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// How long to wait for the next leader. An election takes one to two seconds, or twice that after
+/// a split vote.
+const NEXT_LEADER_TIMEOUT: Duration = Duration::from_millis(3500);
+
+/// How long to wait for the leader's own probe result after another backend has shown that a leader
+/// exists. All backends are probed at the same time.
+const LEADER_PROBE_WAIT: Duration = Duration::from_millis(150);
+
+/// How long a leader needs to transfer leadership and exit after its clients' proxies have closed
+/// their connections, which they do at about the same time. etcd's log shows 0.1s. The rest is
+/// margin for busy CPUs.
+const LEADER_TRANSFER_TIME: Duration = Duration::from_millis(600);
+
+/// The result of probing a backend.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackendState {
+    /// The backend is serving.
+    Serving,
+    /// The backend is serving, and the other backends only forward requests to it.
+    Leader,
+    /// The backend responds, but is not serving for the given reason.
+    NotServing(String),
+    /// The backend does not respond. Contains the error.
+    Unresponsive(String),
+}
+
+impl BackendState {
+    fn serves(&self) -> bool {
+        matches!(self, Self::Serving | Self::Leader)
+    }
+}
+
+/// How long a backend may fail before its open connections are closed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DisconnectAfter {
+    /// The timeout for an unresponsive backend.
+    pub unresponsive: Duration,
+    /// The timeout for a backend that is not serving. Use `None` if draining backends report this.
+    pub not_serving: Option<Duration>,
+    /// The idle timeout for connections to a backend that rejects new connections. Use `None` if
+    /// its last requests may take long.
+    pub terminating: Option<Duration>,
+}
+
+/// Where new connections go, and which open connections are closed.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Routing {
+    /// The backends that new connections may use.
+    pub usable: Vec<SocketAddr>,
+    /// The usable backend that new connections should prefer.
+    pub preference: Preference,
+    /// The backends whose open connections are closed.
+    pub lost: Vec<SocketAddr>,
+    /// Whether the usable backends are known to be serving, rather than a last resort. This may be
+    /// the only field that changes when the first backend starts serving, and waiters depend on it.
+    pub serving: bool,
+}
+
+/// The preferred backend for a new connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Preference {
+    /// All usable backends are equal.
+    #[default]
+    Any,
+    /// The current leader.
+    Leader(SocketAddr),
+    /// Wait for the next leader. Followers might forward requests to the leader that is gone.
+    NextLeader,
+}
+
+/// The known backends and their last probe results.
+#[derive(Debug, Clone)]
+pub(crate) struct Pool {
+    disconnect_after: DisconnectAfter,
+    known: BTreeMap<SocketAddr, Option<LastProbe>>,
+    /// Set after the leader was lost, until another is known.
+    leaderless: Option<Leaderless>,
+    /// The start of the current outage of all backends.
+    outage_since: Option<Duration>,
+    /// The end of the last outage that exceeded the `unresponsive` timeout. Probes that started
+    /// earlier cannot mark a backend as lost.
+    counts_from: Duration,
+}
+
+/// The wait for the next leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Leaderless {
+    since: Duration,
+    until: Duration,
+}
+
+impl Leaderless {
+    fn at(now: Duration) -> Self {
+        Self { since: now, until: now + NEXT_LEADER_TIMEOUT }
+    }
+}
+
+/// The last probe result, when that probe started, and since when the results are of this kind.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct LastProbe {
+    state: BackendState,
+    probed_at: Duration,
+    since: Duration,
+}
+
+impl Pool {
+    pub(crate) fn new(disconnect_after: DisconnectAfter) -> Self {
+        Self {
+            disconnect_after,
+            known: BTreeMap::new(),
+            leaderless: None,
+            outage_since: None,
+            counts_from: Duration::ZERO,
+        }
+    }
+
+    /// Replaces the set of backends. Backends that remain keep their state.
+    pub(crate) fn found(&mut self, addresses: impl IntoIterator<Item = SocketAddr>, now: Duration) {
+        let led = self.leader().is_some();
+        let mut before = std::mem::take(&mut self.known);
+        self.known =
+            addresses.into_iter().map(|address| (address, before.remove(&address).flatten())).collect();
+        if led && self.leader().is_none() {
+            self.leaderless = Some(Leaderless::at(now));
+        }
+        self.track_outage(now);
+    }
+
+    fn track_outage(&mut self, now: Duration) {
+        if !self.any_serving() {
+            self.outage_since.get_or_insert(now);
+        } else if let Some(since) = self.outage_since.take()
+            && now.saturating_sub(since) >= self.disconnect_after.unresponsive
+        {
+            self.counts_from = now;
+        }
+    }
+
+    /// Records a probe that started at `probed_at` and finished at `now`. Both are durations since
+    /// a fixed moment. Returns whether the kind of result has changed.
+    ///
+    /// A backend can serve only while there is a leader. A successful probe that started after the
+    /// leader was lost therefore shortens the wait for the next leader: either a new leader is
+    /// about to respond too, or the old one is alive and only closing its connections.
+    pub(crate) fn record_probe(
+        &mut self,
+        address: SocketAddr,
+        state: BackendState,
+        probed_at: Duration,
+        now: Duration,
+    ) -> bool {
+        let led = self.leader().is_some();
+        let Some(entry) = self.known.get_mut(&address) else { return false };
+        let same_kind = entry
+            .as_ref()
+            .is_some_and(|seen| std::mem::discriminant(&seen.state) == std::mem::discriminant(&state));
+        let since = entry.as_ref().filter(|_| same_kind).map_or(probed_at, |seen| seen.since);
+        let serves = state.serves();
+        *entry = Some(LastProbe { state, probed_at, since });
+        if self.leader().is_some() {
+            self.leaderless = None;
+        } else if led {
+            self.leaderless = Some(Leaderless::at(now));
+        } else if let Some(wait) = &mut self.leaderless
+            && serves
+            && probed_at >= wait.since
+        {
+            let transfer_time = self
+                .disconnect_after
+                .terminating
+                .map_or(Duration::ZERO, |quiet| quiet + LEADER_TRANSFER_TIME);
+            wait.until = wait.until.min(now + LEADER_PROBE_WAIT + transfer_time);
+        }
+        self.track_outage(now);
+        !same_kind
+    }
+
+    /// Returns the routing at `now`.
+    pub(crate) fn routing(&self, now: Duration) -> Routing {
+        let of = |wanted: &dyn Fn(Option<&LastProbe>) -> bool| -> Vec<SocketAddr> {
+            self.known.iter().filter(|(_, seen)| wanted(seen.as_ref())).map(|(address, _)| *address).collect()
+        };
+        let preference = self.preference(now);
+        let serving = of(&|seen| seen.is_some_and(|seen| seen.state.serves()));
+        if !serving.is_empty() {
+            let lost = of(&|seen| seen.is_some_and(|seen| self.is_lost(seen, now)));
+            return Routing { usable: serving, preference, lost, serving: true };
+        }
+        let responsive =
+            of(&|seen| !seen.is_some_and(|seen| matches!(seen.state, BackendState::Unresponsive(_))));
+        let usable = if responsive.is_empty() { of(&|_| true) } else { responsive };
+        Routing { usable, preference, lost: Vec::new(), serving: false }
+    }
+
+    fn preference(&self, now: Duration) -> Preference {
+        match self.leader() {
+            Some(leader) => Preference::Leader(leader),
+            None if self.awaits_leader(now) => Preference::NextLeader,
+            None => Preference::Any,
+        }
+    }
+
+    /// Returns whether new connections should wait for the next leader. The wait is bounded,
+    /// because the leader may be unreachable from here.
+    pub(crate) fn awaits_leader(&self, now: Duration) -> bool {
+        self.leaderless.is_some_and(|wait| now < wait.until)
+    }
+
+    fn leader(&self) -> Option<SocketAddr> {
+        let leads =
+            |seen: &Option<LastProbe>| seen.as_ref().is_some_and(|seen| seen.state == BackendState::Leader);
+        self.known.iter().find(|(_, seen)| leads(seen)).map(|(address, _)| *address)
+    }
+
+    fn is_lost(&self, seen: &LastProbe, now: Duration) -> bool {
+        let limit = match &seen.state {
+            BackendState::Serving | BackendState::Leader => None,
+            BackendState::NotServing(_) => self.disconnect_after.not_serving,
+            BackendState::Unresponsive(_) => Some(self.disconnect_after.unresponsive),
+        };
+        seen.probed_at >= self.counts_from
+            && limit.is_some_and(|limit| now.saturating_sub(seen.since) >= limit)
+    }
+
+    pub(crate) fn any_serving(&self) -> bool {
+        self.known.values().flatten().any(|seen| seen.state.serves())
+    }
+
+    /// Describes the state of all backends in one line.
+    pub(crate) fn summary(&self) -> String {
+        let one = |(address, seen): (&SocketAddr, &Option<LastProbe>)| match seen
+            .as_ref()
+            .map(|seen| &seen.state)
+        {
+            None => format!("{address} was not probed yet"),
+            Some(BackendState::Serving) => format!("{address} is serving"),
+            Some(BackendState::Leader) => format!("{address} is the leader"),
+            Some(BackendState::NotServing(why)) => format!("{address} is not serving: {why}"),
+            Some(BackendState::Unresponsive(why)) => format!("{address} is unresponsive: {why}"),
+        };
+        self.known.iter().map(one).collect::<Vec<_>>().join("; ")
+    }
+}
+
+#[cfg(test)]
+mod tests;
