@@ -1,5 +1,4 @@
-//! The command line of `pilothouse` and what it means to the library. Every text here is read by people in `--help`.
-//! Refuses logic: values are parsed, defaults and checks that need more than one flag are the library's.
+//! The command line of `pilothouse`. The doc comments in this file are the text of `--help`.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -11,14 +10,19 @@ use base_telemetry::{LogArguments, LogFormat};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use cli_download::{Download, Mirror, Release};
 use cli_local::{
-    ClusterName, DEFAULT_NAME, Extras, LogRequest, NodeRequest, OrNone, Requested, StatePaths, UpRequest,
+    ClusterName, DEFAULT_NAME, LogRequest, NodeRequest, OrNone, Requested, RunOptions, StatePaths, UpRequest,
+    shell_quote,
 };
-use cli_status::hosted::{Access, ObjectName};
+use cli_status::{Access, ObjectName};
 use ipnet::IpNet;
+use pki_certificates::RotationTarget;
 
-/// A highly available Kubernetes control plane on this machine: real upstream binaries, each under its own supervisor,
-/// with certificates that nobody has to make, healing itself when anything dies.
+/// Run a highly available Kubernetes control plane on this machine
+///
+/// Pilothouse runs the upstream etcd and Kubernetes binaries, issues their certificates and restarts
+/// them when they fail. Start with `pilothouse up --detach`.
 #[derive(Debug, Parser)]
 #[command(name = "pilothouse", version = base_telemetry::VERSION, arg_required_else_help = true, max_term_width = 100)]
 #[command(after_help = EXIT_CODES)]
@@ -28,76 +32,103 @@ pub(crate) struct CommandLine {
 }
 
 const EXIT_CODES: &str = "\
-Exit codes: 0 success, 1 failure, 2 wrong usage, 3 not everything is ready (status),
-130 interrupted (up --detach, down, rotate, node-credentials).";
+Exit codes:
+  0    Success
+  1    Failure
+  2    Invalid usage
+  3    An instance is not ready (status)
+  69   A download host is unreachable (download)
+  130  Interrupted (up --detach, down, download, rotate, node-credentials)";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Action {
-    /// Start a control plane and keep it running, making it if there is none
+    /// Start a control plane, creating it if necessary
     ///
-    /// Runs until interrupted, then stops everything in order. What is chosen at the first `up` (sizes, addresses,
-    /// names, the directory of the binaries) is remembered; extra arguments and lifetimes are not. The word `none` takes
-    /// back --advertise-address, --pod-subnet, --certificate-name and --cloud-controller-manager. The number of etcd
-    /// members and the Service addresses cannot be changed later.
+    /// The first start downloads the official Kubernetes and etcd binaries, unless you set --components.
+    /// Without --detach, the control plane runs until you press Ctrl-C.
+    ///
+    /// Replica counts, network options, the upstream binaries and the cloud controller manager are saved
+    /// for later starts. You cannot change --etcd or --service-subnet later. To clear a saved
+    /// --advertise-address, --pod-subnet, --certificate-name or --cloud-controller-manager, set it to
+    /// `none`.
     Up(Box<UpArguments>),
-    /// Show the state of every component; exits with 3 unless all are ready
+    /// Print shell commands that set KUBECONFIG and PATH
     ///
-    /// Of a control plane on this machine, or with --release of one in a management cluster. There each Pod is asked
-    /// through port-forwarding, and Kubernetes is heard about Pods that cannot answer. That takes the rights to list pods,
-    /// deployments and statefulsets in the namespace, and to get and create pods/portforward; the built-in role `edit` has
-    /// them.
+    /// Run `eval "$(pilothouse env)"` to use kubectl and pilothouse in the current shell.
+    Env(Selection),
+    /// Show the state of every instance
+    ///
+    /// Exits with 3 if any instance is not ready.
+    ///
+    /// Use --release for a control plane that was installed with Helm. This needs permission to list
+    /// pods, deployments and statefulsets, and to get and create pods/portforward. The built-in role
+    /// `edit` has these permissions.
     Status(StatusArguments),
-    /// Print the administrators' kubeconfig
+    /// Print the admin kubeconfig
     Kubeconfig(KubeconfigArguments),
-    /// Print what components wrote
+    /// Print the logs of a component or instance
     Logs(LogsArguments),
-    /// Make the credentials by which a machine joins as a node
+    /// Create the credentials that a node needs to join the cluster
     ///
-    /// Asks the running control plane's certificate-authority for kubelet's and kube-proxy's certificates. The keys are
-    /// made here and never sent. DIR then holds kubelet.kubeconfig, kube-proxy.kubeconfig, kubelet-serving.crt and .key,
-    /// and cluster.crt for kubelet's clientCAFile; the kubeconfigs name files beside them, so DIR can be moved as a
-    /// whole. The certificates are good for a year; the same command renews them.
+    /// The control plane must be running. The output directory gets kubelet.kubeconfig,
+    /// kube-proxy.kubeconfig, their certificates and keys, kubelet-serving.crt, kubelet-serving.key and
+    /// cluster.crt (the kubelet's clientCAFile). Copy the whole directory to the node.
+    ///
+    /// The certificates are valid for one year. Run the command again to renew them.
     NodeCredentials(NodeCredentialsArguments),
-    /// Replace a key that the components share, or all CAs, while everything runs
+    /// Rotate a shared key or all CAs while the control plane runs
     ///
-    /// Returns at once; `status` shows how far it is and for whom it waits. The new key is trusted by everybody before it
-    /// is used, and used by everybody before the old one goes. API servers restart one at a time to take up a
-    /// service-account key, whose predecessor stays trusted for as long as tokens may live; with a new encryption key every
-    /// Secret is written anew before the old key goes. With new CAs every process restarts, one of each kind at a time, and
-    /// whoever is outside must be given the new kubeconfig or bundle within --certificate-authority-overlap of `up`, and new
-    /// certificates within as long again. May be interrupted at any time: it goes on where it was.
+    /// The command starts the rotation and returns. Follow its progress with `pilothouse status`.
+    /// Components restart one replica at a time. An interrupted rotation resumes at the next start.
+    ///
+    /// A CA rotation affects external clients. Give them the new kubeconfig or CA bundle within the
+    /// overlap period (see `up --certificate-authority-overlap`). Then give them new certificates within
+    /// a second period of the same length.
     Rotate(RotateArguments),
-    /// Stop the control plane, API servers before etcd; the data stays
+    /// Stop a control plane and keep its data
     Down(DownArguments),
+    /// Download the Kubernetes and etcd binaries and print their directory
+    ///
+    /// Each file is verified against its published SHA-256 checksum. Files are cached in
+    /// `$PILOTHOUSE_CACHE/downloads`, by default `~/.cache/pilothouse/downloads`. Downloads use the proxy in
+    /// `HTTPS_PROXY`, if it is set.
+    Download(DownloadArguments),
+    /// Print a shell completion script
+    ///
+    /// For bash, run `source <(pilothouse completion bash)`.
+    Completion {
+        /// Shell to print the script for
+        shell: clap_complete::Shell,
+    },
 }
 
 const NAME_VARIABLE: &str = "PILOTHOUSE_NAME";
 
-/// Which control plane is meant.
+// Selects a local control plane.
 #[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Which control plane")]
-pub(crate) struct Which {
+#[command(next_help_heading = "Local control plane")]
+pub(crate) struct Selection {
     /// Name of the control plane
     #[arg(long, env = NAME_VARIABLE, default_value = DEFAULT_NAME, value_name = "NAME")]
     pub(crate) name: ClusterName,
-    /// Directory of all its data [default: ~/.local/state/pilothouse/NAME]
+    /// Directory for the control plane's data [default: ~/.local/state/pilothouse/NAME]
     #[arg(long, env = "PILOTHOUSE_STATE_DIR", value_name = "DIR")]
     state_dir: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct UpArguments {
-    /// Return as soon as everything is ready and keep it running in the background
+    /// Run in the background, and return when the control plane is ready
     #[arg(long)]
     pub(crate) detach: bool,
-    /// With --detach: how long everything may take to become ready
-    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
-    timeout: u64,
-    /// We are the background process of --detach.
+    /// Longest time that --detach waits for readiness
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = positive_duration)]
+    pub(crate) timeout: Duration,
+    /// Marks the background process that --detach starts
     #[arg(long, hide = true)]
     pub(crate) background: bool,
     #[command(flatten)]
-    pub(crate) which: Which,
+    pub(crate) selection: Selection,
     #[command(flatten)]
     sizes: Sizes,
     #[command(flatten)]
@@ -107,42 +138,44 @@ pub(crate) struct UpArguments {
     #[command(flatten)]
     extra: ExtraArguments,
     #[command(flatten)]
+    certificates: Certificates,
+    #[command(flatten)]
     pub(crate) logs: LogArguments,
 }
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Sizes")]
+#[command(next_help_heading = "Replicas")]
 struct Sizes {
-    /// etcd members: 1, 3 or 5 [default: 3]
+    /// Number of etcd members: 1, 3 or 5 [default: 3]
     #[arg(long, value_name = "COUNT")]
     etcd: Option<u32>,
-    /// kube-apiservers, 1 to 8 [default: 2]
+    /// Number of API servers, from 1 to 8 [default: 2]
     #[arg(long, value_name = "COUNT")]
     api_servers: Option<u32>,
-    /// kube-controller-managers, 1 to 4 [default: 2]
+    /// Number of controller managers, from 1 to 4 [default: 2]
     #[arg(long, value_name = "COUNT")]
     controller_managers: Option<u32>,
-    /// kube-schedulers, 1 to 4 [default: 2]
+    /// Number of schedulers, from 1 to 4 [default: 2]
     #[arg(long, value_name = "COUNT")]
     schedulers: Option<u32>,
 }
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Addresses")]
+#[command(next_help_heading = "Network")]
 struct Addresses {
-    /// Port at which clients reach the API servers, on 127.0.0.1 and the advertised address [default: 6443]
-    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    /// Port of the Kubernetes API [default: 6443]
+    #[arg(long, env = "PILOTHOUSE_PORT", value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// Address of this machine for clients elsewhere: served, in the certificates, and what Pods find as `kubernetes`
+    /// Serve the API on this address as well as on 127.0.0.1, so that nodes and Pods can reach it
     #[arg(long, value_name = "IP")]
     advertise_address: Option<OrNone<IpAddr>>,
-    /// Addresses of Services, once for each IP family [default: 10.96.0.0/16]
+    /// Address range for Services, one per IP family [default: 10.96.0.0/16]
     #[arg(long = "service-subnet", value_name = "CIDR", value_delimiter = ',')]
     service_subnets: Vec<IpNet>,
-    /// Addresses of Pods, once for each IP family; without it nodes get no Pod ranges
+    /// Address range for Pods, one per IP family. Without it, nodes are not assigned Pod CIDRs
     #[arg(long = "pod-subnet", value_name = "CIDR", value_delimiter = ',')]
     pod_subnets: Vec<OrNone<IpNet>>,
-    /// One more name or address in the API servers' certificates (repeat)
+    /// Extra DNS name or IP address for the API server certificate (repeatable)
     #[arg(long = "certificate-name", value_name = "NAME", value_delimiter = ',')]
     certificate_names: Vec<OrNone<String>>,
 }
@@ -150,189 +183,220 @@ struct Addresses {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Binaries")]
 struct Binaries {
-    /// Directory with etcd, kube-apiserver, kube-controller-manager and kube-scheduler
-    #[arg(long, env = "PILOTHOUSE_COMPONENTS", value_name = "DIR")]
+    #[command(flatten)]
+    download: DownloadArguments,
+    /// Use etcd, kube-apiserver, kube-controller-manager and kube-scheduler from this directory instead
+    /// of downloading them
+    #[arg(long, env = "PILOTHOUSE_COMPONENTS", value_name = "DIR", conflicts_with = "kubernetes")]
     components: Option<PathBuf>,
-    /// Directory with our supervisors [default: where pilothouse itself lies]
+    /// Directory of the Pilothouse supervisor binaries [default: the directory of pilothouse]
     #[arg(long, env = "PILOTHOUSE_SUPERVISORS", value_name = "DIR")]
     supervisors: Option<PathBuf>,
-    /// A cloud controller manager to run, two of it
+    /// Run two replicas of this cloud controller manager binary
     #[arg(long, value_name = "PATH")]
     cloud_controller_manager: Option<OrNone<PathBuf>>,
 }
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Extra arguments")]
+pub(crate) struct DownloadArguments {
+    /// Kubernetes version to download, such as 1.36 or 1.36.3 [default: the newest supported version]
+    ///
+    /// A minor version selects the patch version that Pilothouse is tested with. An existing control
+    /// plane keeps its version unless you pass this flag to `up`.
+    #[arg(long, value_name = "VERSION")]
+    kubernetes: Option<Release>,
+    /// Download from this mirror instead of dl.k8s.io and github.com
+    ///
+    /// The mirror must serve each file under its original host name and path, for example
+    /// URL/dl.k8s.io/release/... and URL/github.com/etcd-io/etcd/releases/download/... The checksums
+    /// also come from the mirror.
+    #[arg(long, env = "PILOTHOUSE_MIRROR", value_name = "URL")]
+    mirror: Option<Mirror>,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Extra arguments (repeatable, not saved)")]
 struct ExtraArguments {
-    /// One more argument for each etcd, such as --etcd-argument=--heartbeat-interval=50 (repeat; so with all of these)
-    #[arg(id = "etcd_argument", long = "etcd-argument", value_name = "ARGUMENT", allow_hyphen_values = true)]
+    /// Extra argument for etcd, such as --etcd-argument=--heartbeat-interval=50
+    #[arg(id = "etcd-argument", long, value_name = "ARGUMENT", allow_hyphen_values = true)]
     etcd: Vec<String>,
-    /// One more argument for each kube-apiserver
-    #[arg(
-        id = "kube_apiserver_argument",
-        long = "kube-apiserver-argument",
-        value_name = "ARGUMENT",
-        allow_hyphen_values = true
-    )]
+    /// Extra argument for kube-apiserver
+    #[arg(id = "kube-apiserver-argument", long, value_name = "ARGUMENT", allow_hyphen_values = true)]
     kube_apiserver: Vec<String>,
-    /// One more argument for each kube-controller-manager
+    /// Extra argument for kube-controller-manager
     #[arg(
-        id = "kube_controller_manager_argument",
-        long = "kube-controller-manager-argument",
+        id = "kube-controller-manager-argument",
+        long,
         value_name = "ARGUMENT",
         allow_hyphen_values = true
     )]
     kube_controller_manager: Vec<String>,
-    /// One more argument for each kube-scheduler
-    #[arg(
-        id = "kube_scheduler_argument",
-        long = "kube-scheduler-argument",
-        value_name = "ARGUMENT",
-        allow_hyphen_values = true
-    )]
+    /// Extra argument for kube-scheduler
+    #[arg(id = "kube-scheduler-argument", long, value_name = "ARGUMENT", allow_hyphen_values = true)]
     kube_scheduler: Vec<String>,
-    /// One more argument for each cloud controller manager
+    /// Extra argument for the cloud controller manager
     #[arg(
-        id = "cloud_controller_manager_argument",
-        long = "cloud-controller-manager-argument",
+        id = "cloud-controller-manager-argument",
+        long,
         value_name = "ARGUMENT",
         allow_hyphen_values = true
     )]
     cloud_controller_manager: Vec<String>,
-    /// Lifetime of the certificates of a profile, such as etcd-server=20m, for tests (repeat)
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Certificates and keys (not saved)")]
+struct Certificates {
+    /// Lifetime of the certificates of one profile, such as etcd-server=20m (repeatable)
     #[arg(long = "lifetime", value_name = "PROFILE=DURATION")]
     lifetimes: Vec<String>,
-    /// How long an old service-account key is trusted after a rotation, at least as long as tokens live [default: 25h]
+    /// How long the old service account key stays trusted after a rotation. Set it to at least the
+    /// longest token lifetime [default: 25h]
     #[arg(long, value_name = "DURATION")]
     service_account_key_overlap: Option<String>,
-    /// How long new CAs are known before they sign, and old ones are trusted afterwards, for clients outside [default: 7d]
+    /// Time that external clients get for each of the two steps of a CA rotation: trusting the new CAs,
+    /// and replacing their certificates [default: 7d]
     #[arg(long, value_name = "DURATION")]
     certificate_authority_overlap: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArguments {
-    /// How to print it
+    /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     pub(crate) output: Output,
-    /// Print it again until interrupted: every second, of a management cluster every two
+    /// Refresh every second, or every two seconds with --release
     #[arg(short, long)]
     pub(crate) watch: bool,
     #[command(flatten)]
-    pub(crate) which: Which,
+    pub(crate) selection: Selection,
     #[command(flatten)]
     hosted: HostedArguments,
 }
 
-/// Which control plane of a management cluster is meant.
 #[derive(Debug, Args)]
-#[command(next_help_heading = "In a management cluster")]
+#[command(next_help_heading = "Control plane installed with Helm")]
 struct HostedArguments {
-    /// Name of the control plane: of its Helm release, or `nameOverride` if that is set
+    /// Name of the Helm release, or its `nameOverride` if that is set
     #[arg(long, value_name = "NAME")]
     release: Option<ObjectName>,
-    /// Its namespace [default: that of the context]
+    /// Namespace of the release [default: the context's namespace]
     #[arg(short, long, value_name = "NAMESPACE", requires = "release")]
     namespace: Option<ObjectName>,
-    /// Kubeconfig of the management cluster [default: $KUBECONFIG, else ~/.kube/config]
+    /// Kubeconfig of the management cluster [default: $KUBECONFIG or ~/.kube/config]
     #[arg(long, value_name = "FILE", requires = "release")]
     kubeconfig: Option<PathBuf>,
-    /// Context of the kubeconfig [default: its current one]
+    /// Kubeconfig context to use [default: the current context]
     #[arg(long, value_name = "CONTEXT", requires = "release")]
     context: Option<String>,
-    /// How long the API server, and then each Pod, may take to answer
-    #[arg(long, value_name = "SECONDS", default_value_t = 5, requires = "release",
-          value_parser = clap::value_parser!(u64).range(1..=600))]
-    timeout: u64,
+    /// Timeout for each request to the management cluster or a Pod
+    #[arg(long, value_name = "DURATION", default_value = "5s", requires = "release", value_parser = positive_duration)]
+    timeout: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum Output {
-    /// One line for each instance
+    /// One line per instance
     #[default]
     Table,
-    /// A list of objects with everything that is known
+    /// One object per instance, with all details
     Json,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct KubeconfigArguments {
-    /// Print where it lies instead
+    /// Print the path of the file instead of its content
     #[arg(long)]
     pub(crate) path: bool,
     #[command(flatten)]
-    pub(crate) which: Which,
+    pub(crate) selection: Selection,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct LogsArguments {
-    /// A component such as etcd, an instance such as etcd-0, or pilothouse
+    /// A component (etcd), an instance (etcd-0), or `pilothouse` for the log of `up` itself
     #[arg(value_name = "COMPONENT|INSTANCE")]
-    of: String,
-    /// Go on as lines come
+    target: String,
+    /// Keep printing new lines
     #[arg(short, long)]
     follow: bool,
-    /// Begin with this many lines of each log [default: all]
+    /// Print only the last COUNT lines of each log [default: all lines]
     #[arg(long, value_name = "COUNT")]
     tail: Option<usize>,
     #[command(flatten)]
-    pub(crate) which: Which,
+    pub(crate) selection: Selection,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct NodeCredentialsArguments {
-    /// Name of the node, a DNS name in lower case
+    /// Name of the node, as a lowercase DNS name
     #[arg(value_name = "NODE")]
     node: String,
-    /// Address of the node, for its serving certificate (repeat)
+    /// IP address of the node, for its serving certificate (repeatable)
     #[arg(long = "address", value_name = "IP", value_delimiter = ',', required = true)]
     addresses: Vec<IpAddr>,
-    /// Directory for the files, made or replaced
+    /// Output directory. Existing credentials in it are replaced
     #[arg(long, value_name = "DIR")]
     output: PathBuf,
-    /// The API server as the node reaches it [default: the advertised address, else 127.0.0.1]
+    /// URL at which the node reaches the API server [default: the advertised address, or 127.0.0.1]
     #[arg(long, value_name = "URL")]
     server: Option<String>,
     #[command(flatten)]
-    pub(crate) which: Which,
+    pub(crate) selection: Selection,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RotateArguments {
-    /// What to replace
+    /// Keys to rotate
     #[arg(value_enum)]
-    pub(crate) what: What,
+    pub(crate) target: Target,
     #[command(flatten)]
-    pub(crate) which: Which,
+    pub(crate) selection: Selection,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum What {
-    /// Signs the tokens of service accounts
+pub(crate) enum Target {
+    /// The key that signs service account tokens. The old key stays trusted until its tokens expire
     ServiceAccountKey,
-    /// Seals Secrets in etcd
+    /// The key that encrypts Secrets in etcd. All Secrets are re-encrypted before the old key is removed
     EncryptionKey,
-    /// All CAs: of the cluster, of etcd and its peers, of the front proxy
+    /// The cluster, etcd, etcd peer and front proxy CAs
     CertificateAuthorities,
+}
+
+impl From<Target> for RotationTarget {
+    fn from(target: Target) -> Self {
+        match target {
+            Target::ServiceAccountKey => Self::ServiceAccount,
+            Target::EncryptionKey => Self::Encryption,
+            Target::CertificateAuthorities => Self::CertificateAuthorities,
+        }
+    }
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct DownArguments {
-    /// Remove the state directory too: all data of the cluster, its certificates and keys
+    /// Also delete the state directory, with all cluster data, certificates and keys
     #[arg(long)]
     pub(crate) purge: bool,
     #[command(flatten)]
-    pub(crate) which: Which,
+    pub(crate) selection: Selection,
+}
+
+fn positive_duration(text: &str) -> Result<Duration> {
+    let duration = humantime::parse_duration(text)?;
+    anyhow::ensure!(!duration.is_zero(), "the duration must be greater than zero");
+    Ok(duration)
 }
 
 impl CommandLine {
-    /// What was typed; ends the process if that cannot be meant.
+    /// Parses the arguments of this process. Exits on a usage error.
     pub(crate) fn read() -> Self {
         let mut command = Self::command();
         let matches = command.get_matches_mut();
-        if let Some(flag) = also_on_this_machine(&matches) {
+        if let Some(flag) = conflicting_local_flag(&matches) {
             let message = format!(
-                "--release names a control plane in a management cluster, {flag} one on this machine: give one of them"
+                "--release selects a control plane in a management cluster and {flag} a local one; use only one of them"
             );
             let status = command.find_subcommand_mut("status");
             status.unwrap_or(&mut Self::command()).error(ErrorKind::ArgumentConflict, message).exit();
@@ -341,9 +405,9 @@ impl CommandLine {
     }
 }
 
-/// The flag by which a control plane on this machine is named beside --release. Variables are no contradiction: they are
-/// set for other commands too.
-fn also_on_this_machine(matches: &ArgMatches) -> Option<&'static str> {
+/// Returns the flag that selects a local control plane although `--release` is given. Environment
+/// variables do not conflict, because they are also set for other commands.
+fn conflicting_local_flag(matches: &ArgMatches) -> Option<&'static str> {
     let (_, status) = matches.subcommand().filter(|(name, _)| *name == "status")?;
     let typed = |id: &str| status.value_source(id) == Some(ValueSource::CommandLine);
     let flags = [("name", "--name"), ("state_dir", "--state-dir")];
@@ -351,7 +415,7 @@ fn also_on_this_machine(matches: &ArgMatches) -> Option<&'static str> {
 }
 
 impl StatusArguments {
-    /// The control plane in a management cluster, if one of those is meant.
+    /// Returns the hosted control plane that `--release` selects.
     pub(crate) fn access(&self) -> Option<Access> {
         let hosted = &self.hosted;
         Some(Access {
@@ -359,52 +423,38 @@ impl StatusArguments {
             namespace: hosted.namespace.clone(),
             kubeconfig: hosted.kubeconfig.clone(),
             context: hosted.context.clone(),
-            limit: Duration::from_secs(hosted.timeout),
+            timeout: hosted.timeout,
         })
     }
 }
 
-impl Which {
-    /// The state directory that is meant, and the flags by which it is meant again.
+impl Selection {
+    /// Returns the selected state directory, with the flags that select it in suggested commands.
     pub(crate) fn paths(&self) -> Result<StatePaths> {
-        // Where the variable is set, leaving the flag away means another one.
-        let goes_without_saying =
-            self.name.as_str() == DEFAULT_NAME && std::env::var_os(NAME_VARIABLE).is_none();
-        let name = if goes_without_saying { String::new() } else { format!(" --name {}", self.name) };
+        // If the variable is set, a command without `--name` could select another control plane.
+        let is_implied = self.name.as_str() == DEFAULT_NAME && std::env::var_os(NAME_VARIABLE).is_none();
+        let name = if is_implied { String::new() } else { format!(" --name {}", self.name) };
         if let Some(directory) = &self.state_dir {
-            let absolute = std::path::absolute(directory);
-            let absolute =
-                absolute.with_context(|| format!("--state-dir {}: no such path", directory.display()))?;
-            let flags = format!("{name} --state-dir {}", absolute.display());
-            return Ok(StatePaths::new(absolute).found_by(flags));
+            let absolute = std::path::absolute(directory)
+                .with_context(|| format!("--state-dir {}: invalid path", directory.display()))?;
+            let flags = format!("{name} --state-dir {}", shell_quote(&absolute));
+            return Ok(StatePaths::new(absolute).with_flags(flags));
         }
         let set = |variable| std::env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
         let state_home = set("XDG_STATE_HOME")
             .or_else(|| set("HOME").map(|home| home.join(".local/state")))
-            .context("neither XDG_STATE_HOME nor HOME is set; give --state-dir")?;
-        Ok(StatePaths::of_name(&state_home, &self.name).found_by(name))
+            .context("neither XDG_STATE_HOME nor HOME is set; use --state-dir")?;
+        Ok(StatePaths::of_name(&state_home, &self.name).with_flags(name))
     }
 }
 
 impl UpArguments {
-    pub(crate) fn timeout(&self) -> Duration {
-        Duration::from_secs(self.timeout)
-    }
-
     pub(crate) fn request(self) -> Result<UpRequest> {
-        let supervisors = match self.binaries.supervisors {
-            Some(directory) => directory,
-            None => std::env::current_exe()
-                .context("cannot tell where pilothouse itself lies; give --supervisors")?
-                .parent()
-                .context("cannot tell where pilothouse itself lies; give --supervisors")?
-                .to_owned(),
-        };
-        let paths = self.which.paths()?;
-        let removal = paths.command("down --purge");
+        let own_directory = || Some(std::env::current_exe().ok()?.parent()?.to_owned());
+        let supervisors = self.binaries.supervisors.or_else(own_directory);
+        let paths = self.selection.paths()?;
         Ok(UpRequest {
-            paths,
-            name: self.which.name,
+            name: self.selection.name,
             requested: Requested {
                 etcd_members: self.sizes.etcd,
                 api_servers: self.sizes.api_servers,
@@ -417,29 +467,37 @@ impl UpArguments {
                 certificate_names: self.addresses.certificate_names,
                 components: self.binaries.components,
                 cloud_controller_manager: self.binaries.cloud_controller_manager,
-                removal,
+                purge_command: paths.command("down --purge"),
             },
-            extras: Extras {
+            options: RunOptions {
                 log_format: match self.logs.log_format {
                     LogFormat::Text => "text".to_owned(),
                     LogFormat::Json => "json".to_owned(),
                 },
                 log_level: self.logs.log_level,
-                lifetimes: self.extra.lifetimes.clone(),
+                lifetimes: self.certificates.lifetimes,
                 service_account_key_overlap: self
-                    .extra
+                    .certificates
                     .service_account_key_overlap
-                    .clone()
                     .unwrap_or_default(),
                 certificate_authority_overlap: self
-                    .extra
+                    .certificates
                     .certificate_authority_overlap
-                    .clone()
                     .unwrap_or_default(),
                 arguments: self.extra.by_component(),
             },
-            supervisors,
+            supervisors: supervisors.context("cannot locate the pilothouse binary; set --supervisors")?,
+            kubernetes: self.binaries.download.kubernetes,
+            mirror: self.binaries.download.mirror,
+            paths,
         })
+    }
+}
+
+impl DownloadArguments {
+    pub(crate) fn download(self) -> Result<Download> {
+        let release = self.kubernetes.unwrap_or_default();
+        Ok(Download { release, mirror: self.mirror, cache: cli_download::cache_directory()? })
     }
 }
 
@@ -471,6 +529,6 @@ impl NodeCredentialsArguments {
 
 impl LogsArguments {
     pub(crate) fn request(&self) -> LogRequest {
-        LogRequest { of: self.of.clone(), follow: self.follow, tail: self.tail }
+        LogRequest { target: self.target.clone(), follow: self.follow, tail: self.tail }
     }
 }

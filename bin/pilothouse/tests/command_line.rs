@@ -1,27 +1,31 @@
-//! What people see: the help of every command as a snapshot, exit codes, and messages for bad input.
-#![expect(clippy::unwrap_used, reason = "a test that cannot make its inputs has failed")]
+//! Tests the help texts, exit codes and error messages of the `pilothouse` command.
+#![expect(clippy::unwrap_used, reason = "a failed test setup fails the test")]
 
 use std::path::Path;
 
 use assert_cmd::Command;
+use cli_local::{FORMAT_VERSION, Manifest, PortBlock, Requested, StateDirectory, StatePaths};
 use tempfile::TempDir;
 
 fn pilothouse(arguments: &[&str]) -> Command {
     let mut command = Command::cargo_bin("pilothouse").unwrap();
     command.args(arguments);
-    for variable in ["NAME", "STATE_DIR", "COMPONENTS", "SUPERVISORS", "LOG_FORMAT", "LOG_LEVEL"] {
+    for variable in ["NAME", "STATE_DIR", "PORT", "COMPONENTS", "SUPERVISORS", "LOG_FORMAT", "LOG_LEVEL"] {
         command.env_remove(format!("PILOTHOUSE_{variable}"));
     }
+    // A download must never reach the internet or the user's cache. Nothing listens on port 1.
+    command.env("PILOTHOUSE_MIRROR", "http://127.0.0.1:1").env("PILOTHOUSE_CACHE", "/dev/null/cache");
     command.env_remove("COLUMNS").env_remove("KUBECONFIG");
     command
 }
 
 fn help(command: &[&str]) -> String {
-    let output = pilothouse(command).arg("--help").assert().code(0).get_output().stdout.clone();
-    String::from_utf8(output).unwrap()
+    let mut command = pilothouse(command);
+    let output = command.env_remove("PILOTHOUSE_MIRROR").arg("--help").assert().code(0).get_output().clone();
+    String::from_utf8(output.stdout).unwrap()
 }
 
-fn refusal(arguments: &[&str], code: i32) -> String {
+fn rejection(arguments: &[&str], code: i32) -> String {
     let output = pilothouse(arguments).assert().code(code).get_output().stderr.clone();
     String::from_utf8(output).unwrap()
 }
@@ -31,61 +35,106 @@ fn text(path: &Path) -> &str {
 }
 
 #[test]
-fn help_of_pilothouse() {
-    insta::assert_snapshot!(help(&[]));
+fn help_texts() {
+    insta::assert_snapshot!("help_of_pilothouse", help(&[]));
+    for command in [
+        "up",
+        "env",
+        "status",
+        "kubeconfig",
+        "logs",
+        "node-credentials",
+        "rotate",
+        "down",
+        "download",
+        "completion",
+    ] {
+        insta::assert_snapshot!(format!("help_of_{}", command.replace('-', "_")), help(&[command]));
+    }
 }
 
 #[test]
-fn help_of_up() {
-    insta::assert_snapshot!(help(&["up"]));
+fn completions_include_the_subcommands() {
+    for shell in ["bash", "zsh", "fish"] {
+        let output = pilothouse(&["completion", shell]).assert().code(0).get_output().stdout.clone();
+        assert!(String::from_utf8(output).unwrap().contains("node-credentials"), "{shell}");
+    }
 }
 
 #[test]
-fn help_of_status() {
-    insta::assert_snapshot!(help(&["status"]));
+fn an_unreachable_mirror_has_its_own_exit_code_and_leaves_no_state() {
+    let home = TempDir::new().unwrap();
+    let state = home.path().join("state");
+    let up = ["up", "--detach", "--state-dir", text(&state)];
+    for (arguments, code) in [(&["download"][..], 69), (&up, 1)] {
+        let result =
+            pilothouse(arguments).env("PILOTHOUSE_CACHE", home.path()).assert().code(code).stdout("");
+        let message = String::from_utf8_lossy(&result.get_output().stderr);
+        assert!(message.contains("cannot reach http://127.0.0.1:1/"), "{message}");
+    }
+    assert!(!state.exists());
+    assert!(rejection(&["download"], 1).contains("download cache"));
+}
+
+/// Creates the state directory of a stopped control plane.
+fn create_control_plane(state: &Path, name: &str, components: &Path) {
+    let requested = Requested { components: Some(components.to_owned()), ..Requested::default() };
+    let manifest = Manifest {
+        format_version: FORMAT_VERSION,
+        name: name.parse().unwrap(),
+        port_block: PortBlock::candidates(name).next().unwrap(),
+        settings: requested.resolve(None).unwrap(),
+    };
+    let paths = StatePaths::new(state.to_owned());
+    StateDirectory::open_or_create(paths, &manifest.name).unwrap().record(manifest).unwrap();
 }
 
 #[test]
-fn help_of_kubeconfig() {
-    insta::assert_snapshot!(help(&["kubeconfig"]));
+fn an_existing_control_plane_downloads_only_on_request() {
+    let home = TempDir::new().unwrap();
+    let state = home.path().join("state");
+    create_control_plane(&state, "local", Path::new("/stored"));
+    let up = ["up", "--state-dir", text(&state)];
+    assert!(rejection(&up, 1).contains("cannot find /stored/etcd"));
+    assert!(rejection(&[&up[..], &["--kubernetes", "1.37"]].concat(), 1).contains("download cache"));
 }
 
 #[test]
-fn help_of_logs() {
-    insta::assert_snapshot!(help(&["logs"]));
+fn the_output_of_env_works_in_a_shell() {
+    let home = TempDir::new().unwrap();
+    let (state, components) = (home.path().join("it's a $state"), home.path().join("my `binaries`"));
+    create_control_plane(&state, "other", &components);
+    let env = pilothouse(&["env", "--name", "other", "--state-dir", text(&state)]).assert().code(0);
+    let exports = String::from_utf8_lossy(&env.get_output().stdout);
+    let script = format!("{exports}printf '%s\\n' \"$KUBECONFIG\" \"${{PATH#*:}}\"; command -v pilothouse");
+    let expected = format!(
+        "{}/kubeconfig\n{}:/rest\n{}\n",
+        text(&state),
+        text(&components),
+        env!("CARGO_BIN_EXE_pilothouse")
+    );
+    Command::new("/bin/sh").env("PATH", "/rest").args(["-c", &script]).assert().code(0).stdout(expected);
 }
 
 #[test]
-fn help_of_node_credentials() {
-    insta::assert_snapshot!(help(&["node-credentials"]));
-}
-
-#[test]
-fn help_of_rotate() {
-    insta::assert_snapshot!(help(&["rotate"]));
-}
-
-#[test]
-fn help_of_down() {
-    insta::assert_snapshot!(help(&["down"]));
-}
-
-#[test]
-fn wrong_usage_is_told_with_code_2_and_leaves_no_trace() {
+fn invalid_usage_exits_with_2_before_any_download_or_file() {
     let home = TempDir::new().unwrap();
     let state = home.path().join("state");
     let with = |more: &[&str]| {
-        let mut arguments = vec!["up", "--state-dir", text(&state), "--components", "/nowhere"];
+        let mut arguments = vec!["up", "--state-dir", text(&state)];
         arguments.extend(more);
-        refusal(&arguments, 2)
+        rejection(&arguments, 2)
     };
-    assert!(with(&["--etcd", "2"]).contains("give 1, 3 or 5"));
-    assert!(with(&["--name", "Not_A_Name"]).contains("at most 40 lower-case letters"));
+    assert!(with(&["--etcd", "2"]).contains("use 1, 3 or 5"));
+    assert!(with(&["--name", "Not_A_Name"]).contains("at most 40 lowercase letters"));
     assert!(with(&["--advertise-address", "127.0.0.1"]).contains("--advertise-address 127.0.0.1"));
     assert!(with(&["--service-subnet", "10.0.0.0/16", "--pod-subnet", "10.0.0.0/8"]).contains("overlap"));
     assert!(with(&["--no-such-flag"]).contains("--no-such-flag"));
-    assert!(with(&["--etcd", "2", "--detach"]).contains("give 1, 3 or 5"));
-    assert!(refusal(&["up", "--state-dir", text(&state)], 2).contains("--components"));
+    assert!(with(&["--etcd", "2", "--detach"]).contains("use 1, 3 or 5"));
+    assert!(with(&["--etcd", "2", "--components", "/nowhere"]).contains("use 1, 3 or 5"));
+    assert!(with(&["--kubernetes", "1.30"]).contains("unsupported Kubernetes version"));
+    assert!(with(&["--kubernetes", "1.37", "--components", "/nowhere"]).contains("--components"));
+    assert!(with(&["--timeout", "600"]).contains("--timeout"));
     assert!(!state.exists());
 }
 
@@ -93,34 +142,34 @@ fn wrong_usage_is_told_with_code_2_and_leaves_no_trace() {
 fn a_missing_component_is_named() {
     let home = TempDir::new().unwrap();
     let state = home.path().join("state");
-    let message = refusal(&["up", "--state-dir", text(&state), "--components", text(home.path())], 1);
+    let message = rejection(&["up", "--state-dir", text(&state), "--components", text(home.path())], 1);
     assert!(message.contains("etcd; --components needs"), "{message}");
     assert!(!state.exists());
 }
 
 #[test]
-fn what_does_not_exist_cannot_be_shown() {
+fn a_missing_control_plane_is_reported() {
     let home = TempDir::new().unwrap();
     let state = home.path().join("state");
-    for command in [&["status"][..], &["kubeconfig"], &["logs", "etcd"]] {
+    for command in [&["status"][..], &["kubeconfig"], &["env"], &["logs", "etcd"]] {
         let mut arguments = command.to_vec();
         arguments.extend(["--state-dir", text(&state)]);
-        let message = refusal(&arguments, 1);
+        let message = rejection(&arguments, 1);
         assert!(message.contains("there is no control plane local"), "{message}");
     }
     pilothouse(&["down", "--purge", "--state-dir", text(&state)]).assert().code(0);
     assert!(!state.exists());
 
     let arguments = ["status", "--name", "local", "--state-dir", text(&state)];
-    let told = pilothouse(&arguments).env("PILOTHOUSE_NAME", "other").assert().code(1).get_output().clone();
-    let told = String::from_utf8(told.stderr).unwrap();
+    let result = pilothouse(&arguments).env("PILOTHOUSE_NAME", "other").assert().code(1);
+    let message = String::from_utf8_lossy(&result.get_output().stderr);
     assert!(
-        told.contains("`pilothouse up --name local --state-dir "),
-        "a copied command must not mean other: {told}"
+        message.contains("`pilothouse up --name local --state-dir "),
+        "the suggested command would select another control plane: {message}"
     );
 }
 
-/// `status --release demo` with a kubeconfig of an API server that nobody runs.
+/// Builds the arguments of `status --release demo` with this kubeconfig.
 fn hosted_status<'a>(kubeconfig: &'a str, more: &[&'a str]) -> Vec<&'a str> {
     let mut arguments = vec!["status", "--release", "demo", "--kubeconfig", kubeconfig];
     arguments.extend(more);
@@ -128,23 +177,23 @@ fn hosted_status<'a>(kubeconfig: &'a str, more: &[&'a str]) -> Vec<&'a str> {
 }
 
 #[test]
-fn a_control_plane_is_on_this_machine_or_in_a_management_cluster() {
+fn local_and_hosted_flags_conflict() {
     for local in [["--name", "other"], ["--state-dir", "/nowhere"]] {
-        let message = refusal(&hosted_status("/nowhere", &local), 2);
-        assert!(message.contains("--release names a control plane in a management cluster"), "{message}");
+        let message = rejection(&hosted_status("/nowhere", &local), 2);
+        assert!(message.contains("--release selects a control plane in a management cluster"), "{message}");
         assert!(message.contains(local[0]), "{message}");
     }
     for hosted in
-        [["--namespace", "tenant"], ["--context", "far"], ["--kubeconfig", "/nowhere"], ["--timeout", "3"]]
+        [["--namespace", "tenant"], ["--context", "far"], ["--kubeconfig", "/nowhere"], ["--timeout", "3s"]]
     {
-        let message = refusal(&["status", hosted[0], hosted[1]], 2);
+        let message = rejection(&["status", hosted[0], hosted[1]], 2);
         assert!(message.contains("--release"), "{message}");
     }
     for name in ["Demo", "a/b", "a,b=c"] {
-        let message = refusal(&["status", "--release", name], 2);
-        assert!(message.contains("no name of a namespace or release"), "{message}");
+        let message = rejection(&["status", "--release", name], 2);
+        assert!(message.contains("invalid namespace or release name"), "{message}");
     }
-    // A variable is set for other commands too.
+    // An environment variable does not conflict.
     let message = pilothouse(&hosted_status("/nowhere", &[]))
         .env("PILOTHOUSE_NAME", "other")
         .assert()
@@ -156,10 +205,10 @@ fn a_control_plane_is_on_this_machine_or_in_a_management_cluster() {
 }
 
 #[test]
-fn a_management_cluster_that_cannot_be_asked_is_one_sentence() {
+fn an_unreachable_management_cluster_is_reported_in_one_line() {
     let home = TempDir::new().unwrap();
     let kubeconfig = home.path().join("kubeconfig");
-    // Free a moment ago: a connection is refused.
+    // The port is free again after this line, so connections are refused.
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let content = format!(
         r#"{{"current-context": "far",
@@ -167,10 +216,10 @@ fn a_management_cluster_that_cannot_be_asked_is_one_sentence() {
             "contexts": [{{"name": "far", "context": {{"cluster": "far"}}}}]}}"#
     );
     base_fs::write_private(&kubeconfig, content.as_bytes()).unwrap();
-    let message = refusal(&hosted_status(text(&kubeconfig), &[]), 1);
+    let message = rejection(&hosted_status(text(&kubeconfig), &[]), 1);
     assert!(message.contains(&format!("API server http://127.0.0.1:{port}")), "{message}");
     assert_eq!(message.lines().count(), 1, "{message}");
-    let message = refusal(&hosted_status(text(&kubeconfig), &["--context", "near"]), 1);
+    let message = rejection(&hosted_status(text(&kubeconfig), &["--context", "near"]), 1);
     assert!(message.contains("with context near") && message.lines().count() == 1, "{message}");
 }
 
@@ -182,7 +231,7 @@ fn a_foreign_directory_is_neither_used_nor_removed() {
     for command in [&["down", "--purge"][..], &["up", "--components", "/nowhere"]] {
         let mut arguments = command.to_vec();
         arguments.extend(["--state-dir", text(home.path())]);
-        let message = refusal(&arguments, 1);
+        let message = rejection(&arguments, 1);
         assert!(message.contains("not a state directory of pilothouse"), "{message}");
     }
     assert!(album.exists());

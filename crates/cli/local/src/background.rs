@@ -1,12 +1,13 @@
-//! `up --detach`: the same command once more in a session of its own, watched until everything is ready.
-//! Refuses to take a control plane down again: once the daemon runs, only `down` stops it.
+//! Implements `up --detach`: runs `up` again in a new session and waits until it is ready.
+//!
+//! The background process keeps running after a timeout or an interrupt. Only `down` stops it.
 
 use std::ffi::OsString;
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base_process::{ChildEnding, Output, Signal, Spawn, SpawnError, WaitError};
+use base_process::{ChildExit, Output, Spawn, SpawnError, WaitError};
 use net_health::HealthClientError;
 
 use crate::cluster_name::ClusterName;
@@ -16,83 +17,84 @@ use crate::paths::{SELF, StatePaths};
 use crate::pid_file::PidFile;
 use crate::plan::Plan;
 use crate::state_directory::{StateDirectory, StateError, read_manifest};
-use crate::status::gather;
+use crate::status::collect_status;
 
-/// The daemon to be started.
+/// The background process to start.
 #[derive(Debug, Clone)]
 pub struct Daemon {
-    /// Our own binary.
+    /// The `pilothouse` binary.
     pub program: PathBuf,
-    /// Arguments for an `up` in the foreground that writes no block of lines.
+    /// The arguments of a foreground `up` that prints no progress.
     pub arguments: Vec<OsString>,
-    /// The control plane's name.
+    /// The name of the control plane.
     pub name: ClusterName,
-    /// Its state directory.
+    /// The state directory.
     pub paths: StatePaths,
-    /// How long everything may take to become ready.
-    pub limit: Duration,
+    /// The longest wait for all instances to become ready.
+    pub timeout: Duration,
 }
 
-/// Why nothing runs in the background, or is not ready.
+/// The background process did not start, exited, or did not become ready.
 #[derive(Debug, thiserror::Error)]
 pub enum DaemonError {
-    /// The state directory.
+    /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
-    /// A directory in it.
+    /// The log directory cannot be created.
     #[error(transparent)]
     File(#[from] base_fs::FileError),
-    /// It cannot be started.
+    /// The process cannot be started.
     #[error(transparent)]
     Spawn(#[from] SpawnError),
-    /// It ended, and it cannot be told how.
+    /// The exit status of the process cannot be read.
     #[error(transparent)]
     Wait(#[from] WaitError),
-    /// It ended by itself.
-    #[error("{said}")]
-    Ended {
-        /// Its last words, or else the last lines of its log.
-        said: String,
+    /// The process exited with an error.
+    #[error("{message}")]
+    Failed {
+        /// The error message of the process, or else the last lines of its log.
+        message: String,
     },
-    /// Somebody ended it: `down`, or the kernel for want of memory.
-    #[error("the control plane {name} was {how} before everything was ready; `{}` tells more", paths.command(LOGS))]
+    /// The process was stopped from outside, for example by `down` or the OOM killer.
+    #[error("the control plane {name} was {how} before it became ready; see `{}`", paths.command(LOGS))]
     Stopped {
-        /// Which one.
+        /// The name of the control plane.
         name: ClusterName,
-        /// Where it lies.
+        /// The state directory.
         paths: StatePaths,
-        /// Politely or not.
+        /// Whether the process was stopped or killed.
         how: String,
     },
-    /// It did not become ready in time. It goes on.
+    /// The control plane did not become ready in time. It keeps running.
     #[error(
-        "the control plane {name} is not ready after {limit:?}; it goes on in the background: \
-         `{}` tells what it waits for, `{}` what happened, `{}` stops it",
-        paths.command("status"), paths.command(LOGS), paths.command("down")
+        "the control plane {name} is not ready after {} and keeps running in the background; \
+         inspect it with `{}` and `{}`, or stop it with `{}`",
+        humantime::format_duration(*timeout), paths.command("status"), paths.command(LOGS), paths.command("down")
     )]
     NotReady {
-        /// Which one.
+        /// The name of the control plane.
         name: ClusterName,
-        /// Where it lies.
+        /// The state directory.
         paths: StatePaths,
-        /// How long was waited.
-        limit: Duration,
+        /// The time waited.
+        timeout: Duration,
     },
-    /// Status cannot be asked.
+    /// The health client cannot be created.
     #[error(transparent)]
     Status(#[from] HealthClientError),
 }
 
-/// How often the display is brought up to date.
-const LOOK_EVERY: Duration = Duration::from_millis(300);
-/// Lines of the daemon's log that are shown when it ends.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The number of log lines to search for the error when the process exits.
 const TAIL_LINES: usize = 40;
-/// The command that prints the daemon's own log.
+/// The subcommand that prints the log of the background process.
 const LOGS: &str = "logs pilothouse";
 
-/// Starts the daemon and waits until everything is ready. Whoever drops this ends the waiting alone.
+/// Starts the background process and waits until all instances are ready.
+///
+/// Dropping the future leaves the process running.
 pub async fn start_in_background(daemon: &Daemon, display: &mut Display) -> Result<(), DaemonError> {
-    // Taken and given back: a directory that is not ours or that is in use is refused before anything is started.
+    // Reject a foreign or locked directory before starting anything. The lock is released at once.
     drop(StateDirectory::open_or_create(daemon.paths.clone(), &daemon.name)?);
     base_fs::create_private_directory(&daemon.paths.instance(SELF))?;
     let log = daemon.paths.log(SELF);
@@ -103,60 +105,54 @@ pub async fn start_in_background(daemon: &Daemon, display: &mut Display) -> Resu
         .own_session()
         .death_signal(None)
         .start()?;
-    // Dropping a child kills it, and this one is to stay.
+    // Dropping a `Child` kills the process.
     let mut child = ManuallyDrop::new(child);
-    let ready = tokio::time::timeout(daemon.limit, until_ready(child.pid(), daemon, display));
+    let ready = tokio::time::timeout(daemon.timeout, until_ready(child.pid(), daemon, display));
     tokio::select! {
         ready = ready => ready.unwrap_or_else(|_elapsed| {
             let (name, paths) = (daemon.name.clone(), daemon.paths.clone());
-            Err(DaemonError::NotReady { name, paths, limit: daemon.limit })
+            Err(DaemonError::NotReady { name, paths, timeout: daemon.timeout })
         }),
-        ending = child.wait() => {
+        exit = child.wait() => {
             let tail = log_files::tail(&log, begins_at, TAIL_LINES);
-            Err(why_ended(ending?, &tail, daemon))
+            Err(exit_error(exit?, &tail, daemon))
         }
     }
 }
 
 async fn until_ready(pid: u32, daemon: &Daemon, display: &mut Display) -> Result<(), DaemonError> {
     loop {
-        // Until it has written its pid file, all that is there tells of an earlier one.
-        let own = PidFile::read_living(&daemon.paths, SELF).filter(|file| file.process.pid == pid);
+        // Until the process has written its pid file, the directory describes an earlier run.
+        let own = PidFile::read_running(&daemon.paths, SELF).filter(|file| file.process.pid == pid);
         if let Some(own) = own
             && let Ok(manifest) = read_manifest(&daemon.paths, &daemon.name)
         {
             let plan = Plan::recorded(&manifest, &daemon.paths);
-            let statuses = gather(&plan, &daemon.paths).await?;
-            display.show(&statuses.iter().map(Row::of_status).collect::<Vec<_>>());
+            let statuses = collect_status(&plan, &daemon.paths).await?;
+            display.show(statuses.iter().map(Row::starting).collect());
             if own.ready {
-                display.say(&crate::up::announcement(&plan, &daemon.paths, &daemon.name));
+                display.message(&crate::shell::ready_message(&manifest, &daemon.paths));
                 return Ok(());
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn why_ended(ending: ChildEnding, tail: &str, daemon: &Daemon) -> DaemonError {
-    let how = match ending {
-        // It does so only when it was asked to stop.
-        ChildEnding::Exited(0) => "stopped".to_owned(),
-        ChildEnding::Exited(_) => return DaemonError::Ended { said: last_words(tail) },
-        ChildEnding::Signalled(number) => {
-            let signal =
-                Signal::try_from(number).map_or_else(|_| number.to_string(), |signal| signal.to_string());
-            format!("ended by signal {signal}")
-        }
+fn exit_error(exit: ChildExit, tail: &str, daemon: &Daemon) -> DaemonError {
+    let how = match exit {
+        // `up` exits with 0 only after a stop request.
+        ChildExit::Exited(0) => "stopped".to_owned(),
+        ChildExit::Exited(_) => return DaemonError::Failed { message: error_message(tail) },
+        ChildExit::Signaled(number) => format!("killed by signal {}", crate::runner::signal_name(number)),
     };
     DaemonError::Stopped { name: daemon.name.clone(), paths: daemon.paths.clone(), how }
 }
 
-/// The daemon is this command too: what it told to its standard error begins as ours will. Without that, all of it.
-fn last_words(tail: &str) -> String {
-    const BEGINNING: &str = "pilothouse: ";
-    let told =
-        tail.starts_with(BEGINNING).then_some(0).or_else(|| tail.rfind("\npilothouse: ").map(|at| at + 1));
-    told.map_or(tail, |at| &tail[at + BEGINNING.len()..]).to_owned()
+/// Extracts the error that `main` printed from the end of the log, or returns all of `tail`.
+fn error_message(tail: &str) -> String {
+    let message = tail.strip_prefix("pilothouse: ").or_else(|| Some(tail.rsplit_once("\npilothouse: ")?.1));
+    message.unwrap_or(tail).to_owned()
 }
 
 #[cfg(test)]
@@ -164,28 +160,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_log_only_the_error_is_told() {
-        assert_eq!(last_words("pilothouse: no\nbecause"), "no\nbecause");
-        assert_eq!(last_words("INFO a\nINFO b\npilothouse: no\nbecause"), "no\nbecause");
-        assert_eq!(last_words("INFO a\nINFO b"), "INFO a\nINFO b");
+    fn the_error_is_extracted_from_the_log() {
+        assert_eq!(error_message("pilothouse: no\nbecause"), "no\nbecause");
+        assert_eq!(error_message("INFO a\nINFO b\npilothouse: no\nbecause"), "no\nbecause");
+        assert_eq!(error_message("INFO a\nINFO b"), "INFO a\nINFO b");
     }
 
     #[test]
-    fn whoever_was_ended_by_somebody_else_did_not_fail() {
+    fn a_stop_from_outside_is_not_reported_as_a_failure() {
         let daemon = Daemon {
             program: "/pilothouse".into(),
             arguments: Vec::new(),
             name: "other".parse().unwrap(),
-            paths: StatePaths::new("/state".into()).found_by(" --name other".to_owned()),
-            limit: Duration::from_secs(1),
+            paths: StatePaths::new("/state".into()).with_flags(" --name other".to_owned()),
+            timeout: Duration::from_secs(1),
         };
-        let told = |ending| why_ended(ending, "INFO supervisor stopped", &daemon).to_string();
-        let more = "before everything was ready; `pilothouse logs pilothouse --name other` tells more";
-        assert_eq!(told(ChildEnding::Exited(0)), format!("the control plane other was stopped {more}"));
+        let message = |exit| exit_error(exit, "INFO supervisor stopped", &daemon).to_string();
+        let more = "before it became ready; see `pilothouse logs pilothouse --name other`";
+        assert_eq!(message(ChildExit::Exited(0)), format!("the control plane other was stopped {more}"));
         assert_eq!(
-            told(ChildEnding::Signalled(9)),
-            format!("the control plane other was ended by signal SIGKILL {more}")
+            message(ChildExit::Signaled(9)),
+            format!("the control plane other was killed by signal SIGKILL {more}")
         );
-        assert_eq!(told(ChildEnding::Exited(1)), "INFO supervisor stopped");
+        assert_eq!(message(ChildExit::Exited(1)), "INFO supervisor stopped");
     }
 }

@@ -1,5 +1,4 @@
-//! The name of a control plane: a DNS label, short enough for everything that carries it.
-//! Refuses anything else, so that a name is valid wherever it turns up.
+//! The validated name of a control plane. No I/O.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,23 +6,23 @@ use std::str::FromStr;
 use base_names::is_dns_label;
 use serde::{Deserialize, Serialize};
 
-/// A checked name.
+/// The name of a control plane: a DNS label of at most 40 characters.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ClusterName(String);
 
-/// Why a name is refused.
+/// The text is not a valid [`ClusterName`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no name: give at most {LONGEST} lower-case letters, digits and inner hyphens")]
+#[error("invalid name {0:?}: use at most {MAX_LENGTH} lowercase letters, digits and inner hyphens")]
 pub struct NameError(String);
 
-/// The name of the control plane that is meant when none is named.
+/// The name that is used when `--name` is not given.
 pub const DEFAULT_NAME: &str = "local";
-/// Leaves room for a suffix in a label of 63: object names and hostnames are made from it.
-pub(crate) const LONGEST: usize = 40;
+/// Object names and hostnames append a suffix to the name and must fit into 63 characters.
+const MAX_LENGTH: usize = 40;
 
 impl ClusterName {
-    /// The text.
+    /// Returns the name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -34,7 +33,7 @@ impl FromStr for ClusterName {
     type Err = NameError;
 
     fn from_str(text: &str) -> Result<Self, NameError> {
-        if text.len() <= LONGEST && is_dns_label(text) {
+        if text.len() <= MAX_LENGTH && is_dns_label(text) {
             Ok(Self(text.to_owned()))
         } else {
             Err(NameError(text.to_owned()))

@@ -1,5 +1,4 @@
-//! Looks at the binaries before anything is started: there, executable, of a supported and common version.
-//! Refuses to search: upstream's binaries lie in one directory, ours in another, both given.
+//! Checks that all binaries exist, are executable and have supported, matching versions.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -12,65 +11,60 @@ use supervisor_flags::{EtcdVersion, KubernetesVersion, VersionError};
 use crate::plan::Plan;
 use crate::settings::Settings;
 
-/// Why the binaries cannot be used. Each text names the file and the remedy.
+/// A binary cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ComponentError {
-    /// No such file.
-    #[error("there is no {}; {remedy}", path.display())]
+    /// The file does not exist.
+    #[error("cannot find {}; {remedy}", path.display())]
     Missing {
         /// The file.
         path: PathBuf,
-        /// Where it could come from.
+        /// How to obtain the file.
         remedy: &'static str,
     },
-    /// A file that cannot be run.
-    #[error("{} is not executable; make it so with chmod +x, or give the right file", path.display())]
+    /// The file is not executable.
+    #[error("{} is not executable; run chmod +x on it, or use another file", path.display())]
     NotExecutable {
         /// The file.
         path: PathBuf,
     },
-    /// It does not tell its version.
-    #[error("{} does not answer to --version; is it a binary for this machine?", path.display())]
-    Mute {
+    /// Running the binary with `--version` failed.
+    #[error("cannot run {} --version; check that the binary is built for this machine", path.display())]
+    VersionCommand {
         /// The file.
         path: PathBuf,
-        /// What happened instead.
-        #[source]
+        /// The cause.
         source: CaptureError,
     },
-    /// A version that cannot be used.
-    #[error(
-        "{} cannot be used; give --components a directory of supported binaries, `cargo xtask components` builds them",
-        path.display()
-    )]
+    /// The version is unsupported or unreadable.
+    #[error("cannot use {}; {UPSTREAM_REMEDY}", path.display())]
     Version {
         /// The file.
         path: PathBuf,
-        /// What was found and what is wanted.
-        #[source]
+        /// The version found and the supported versions.
         source: VersionError,
     },
-    /// Binaries that do not belong together.
-    #[error("{} is version {found}, but kube-apiserver is {wanted}; use binaries of one minor version", path.display())]
+    /// The Kubernetes binaries have different minor versions.
+    #[error("{} is version {found}, but kube-apiserver is {expected}; use binaries of one minor version", path.display())]
     Mixed {
         /// The file.
         path: PathBuf,
-        /// Its version.
+        /// The version of the file.
         found: KubernetesVersion,
         /// The version of kube-apiserver.
-        wanted: KubernetesVersion,
+        expected: KubernetesVersion,
     },
 }
 
-/// A cold start of a 100 MiB binary from a slow disk.
-const VERSION_LIMIT: Duration = Duration::from_secs(30);
-const UPSTREAM_REMEDY: &str = "--components needs etcd, kube-apiserver, kube-controller-manager and kube-scheduler; \
-                               `cargo xtask components` builds them";
-const CLOUD_REMEDY: &str = "give --cloud-controller-manager the path of its binary, or `none` to run without";
-const SUPERVISOR_REMEDY: &str =
-    "it belongs beside the pilothouse binary; give its directory with --supervisors";
+/// Allows for the cold start of a 100 MiB binary from a slow disk.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
+const UPSTREAM_REMEDY: &str = "--components needs supported versions of etcd, kube-apiserver, \
+    kube-controller-manager and kube-scheduler; download them with `up --kubernetes VERSION`, or build them \
+    with `cargo xtask components`";
+const CLOUD_REMEDY: &str = "set --cloud-controller-manager to the path of the binary, or to `none`";
+const SUPERVISOR_REMEDY: &str = "put it in the same directory as pilothouse, or set --supervisors";
 
-/// Checks upstream's binaries and asks their versions; gives that of kube-apiserver.
+/// Checks the upstream binaries and returns the version of kube-apiserver.
 pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVersion, ComponentError> {
     if let Some(path) = &settings.cloud_controller_manager {
         check_executable(path, CLOUD_REMEDY)?;
@@ -86,18 +80,18 @@ pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVe
         version(&controller_manager, KubernetesVersion::parse),
         version(&scheduler, KubernetesVersion::parse),
     );
-    let wanted = kubernetes?;
+    let expected = kubernetes?;
     for (path, found) in [(controller_manager, controller_manager_version?), (scheduler, scheduler_version?)]
     {
-        if found.minor() != wanted.minor() {
-            return Err(ComponentError::Mixed { path, found, wanted });
+        if found.minor() != expected.minor() {
+            return Err(ComponentError::Mixed { path, found, expected });
         }
     }
     etcd?;
-    Ok(wanted)
+    Ok(expected)
 }
 
-/// Checks that our own binaries are there.
+/// Checks that the Pilothouse binaries of all planned instances exist.
 pub(crate) fn check_supervisors(plan: &Plan) -> Result<(), ComponentError> {
     plan.instances.iter().try_for_each(|instance| check_executable(&instance.program, SUPERVISOR_REMEDY))
 }
@@ -119,11 +113,11 @@ fn check_executable(path: &Path, remedy: &'static str) -> Result<(), ComponentEr
 async fn version<T>(path: &Path, parse: fn(&str) -> Result<T, VersionError>) -> Result<T, ComponentError> {
     let spawn = Spawn::new(path).arguments(["--version"]);
     #[cfg(test)]
-    let spawn = spawn.from_thread_that_outlives_it();
-    // Boxed: it holds the buffers of two pipes, and there are four of it.
-    let captured = Box::pin(base_process::capture(&spawn, VERSION_LIMIT))
+    let spawn = spawn.allow_any_thread();
+    // The future holds two pipe buffers, and four of these futures run at once.
+    let captured = Box::pin(base_process::capture(&spawn, VERSION_TIMEOUT))
         .await
-        .map_err(|source| ComponentError::Mute { path: path.to_owned(), source })?;
+        .map_err(|source| ComponentError::VersionCommand { path: path.to_owned(), source })?;
     parse(&String::from_utf8_lossy(&captured.stdout))
         .map_err(|source| ComponentError::Version { path: path.to_owned(), source })
 }
@@ -137,7 +131,7 @@ mod tests {
     use super::*;
     use crate::settings::Requested;
 
-    /// A directory of scripts that answer `--version` as upstream's binaries do.
+    /// Creates scripts that answer `--version` like the upstream binaries.
     fn fakes(kubernetes: &str, scheduler: &str, etcd: &str) -> (TempDir, Settings) {
         let directory = TempDir::new().unwrap();
         for (name, output) in [
@@ -151,7 +145,7 @@ mod tests {
             fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
         }
         let requested = Requested { components: Some(directory.path().to_owned()), ..Requested::default() };
-        let settings = requested.settle(None).unwrap();
+        let settings = requested.resolve(None).unwrap();
         (directory, settings)
     }
 
@@ -159,13 +153,13 @@ mod tests {
     const ETCD: &str = "etcd Version: 3.7.3";
 
     #[tokio::test]
-    async fn the_version_is_kube_apiservers_and_others_may_be_of_another_patch_release() {
+    async fn patch_versions_may_differ_from_kube_apiserver() {
         let (_directory, settings) = fakes(KUBERNETES, "Kubernetes v1.37.1", ETCD);
         assert_eq!(check_components(&settings).await.unwrap().to_string(), "1.37.2");
     }
 
     #[tokio::test]
-    async fn what_is_missing_not_executable_old_mixed_or_something_else_is_named() {
+    async fn unusable_binaries_are_named() {
         let (directory, settings) = fakes(KUBERNETES, KUBERNETES, ETCD);
         let scheduler = directory.path().join("kube-scheduler");
         fs::set_permissions(&scheduler, fs::Permissions::from_mode(0o644)).unwrap();
@@ -189,10 +183,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_cloud_controller_manager_must_be_there() {
+    async fn a_missing_cloud_controller_manager_is_named() {
         let (_directory, mut settings) = fakes(KUBERNETES, KUBERNETES, ETCD);
         settings.cloud_controller_manager = Some("/nowhere/ccm".into());
         let error = check_components(&settings).await.unwrap_err().to_string();
-        assert!(error.contains("/nowhere/ccm; give --cloud-controller-manager"), "{error}");
+        assert!(error.contains("/nowhere/ccm; set --cloud-controller-manager"), "{error}");
     }
 }

@@ -1,275 +1,394 @@
-//! Shows what every instance is doing: a block of lines that redraws itself on a terminal, a line for each change elsewhere.
-//! Refuses to decide anything by it, and never fails: a closed terminal is no reason to stop a control plane.
+//! Shows the progress of `up` and `down` on stdout, with one line per component.
+//!
+//! A terminal gets lines that update in place. Other output gets a new line when a component changes
+//! state. Details about an instance appear only when the instance fails or is slow.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::time::Duration;
 
+use base_names::Component;
 use cli_status::InstanceStatus;
+use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use net_health::State;
+use tokio::time::Instant;
 
-use self::fold::{Folded, fold};
-use self::writer_thread::WriterThread;
+use crate::plan::Instance;
 use crate::views::{Process, View};
 
-mod fold;
-mod writer_thread;
+/// An instance that takes longer than this to start or stop is reported in detail. A healthy start
+/// takes 5 to 10 seconds. Without a terminal, this is also the shortest time between two reports.
+const SLOW_AFTER: Duration = Duration::from_secs(15);
+/// The interval at which spinners advance and slow instances are detected.
+const TICK: Duration = Duration::from_millis(100);
+/// The number of events that can wait for a blocked stdout. A start has about 100.
+const QUEUE_LENGTH: usize = 256;
+/// The longest wait for queued output when the display is dropped.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One instance as people see it.
+/// The state of an instance, reduced to what the display distinguishes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    NotReady,
+    Ready,
+    /// The supervisor or its child exited and will be restarted.
+    Failed,
+    /// The instance keeps running until `down` reaches its shutdown stage.
+    Queued,
+    Stopping,
+    Stopped,
+}
+
+/// The state of one instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Row {
-    /// The instance.
-    pub name: String,
-    /// What it is doing, in one word.
-    pub state: String,
-    /// Whether it serves its purpose.
-    pub ready: bool,
-    /// Why, and what it last saw.
-    pub detail: String,
-}
-
-/// Where rows go.
-pub struct Display {
-    output: Box<dyn Write>,
-    /// How many lines it has now, if it is a terminal.
-    height: Option<fn() -> usize>,
-    shown: BTreeMap<String, Row>,
-    drawn_lines: usize,
-}
-
-impl Display {
-    /// On standard output, as a redrawn block if that is a terminal.
-    #[must_use]
-    pub fn on_stdout() -> Self {
-        // Whoever shows something also carries the connections of the API servers.
-        let output: Box<dyn Write> = match WriterThread::start(io::stdout()) {
-            Ok(thread) => Box::new(thread),
-            Err(_no_thread_to_be_had) => Box::new(io::stdout()),
-        };
-        Self::new(output, io::stdout().is_terminal().then_some(height_of_stdout))
-    }
-
-    /// Nowhere.
-    #[must_use]
-    pub fn quiet() -> Self {
-        Self::new(Box::new(io::sink()), None)
-    }
-
-    fn new(output: Box<dyn Write>, height: Option<fn() -> usize>) -> Self {
-        Self { output, height, shown: BTreeMap::new(), drawn_lines: 0 }
-    }
-
-    /// Shows what changed.
-    pub fn show(&mut self, rows: &[Row]) {
-        let changed: Vec<&Row> = rows.iter().filter(|row| self.shown.get(&row.name) != Some(*row)).collect();
-        if changed.is_empty() {
-            return;
-        }
-        let (text, drawn_lines) = if let Some(height) = self.height {
-            let block = fold(rows, height());
-            (redrawn(&block, self.drawn_lines), block.lines())
-        } else {
-            (changed.iter().fold(String::new(), |text, row| text + &plain(row) + "\n"), 0)
-        };
-        // What was not taken is shown with the next change.
-        if self.write(&text) {
-            self.drawn_lines = drawn_lines;
-            self.shown.extend(changed.into_iter().map(|row| (row.name.clone(), row.clone())));
-        }
-    }
-
-    /// Says something between the rows; a block that was drawn stays above it.
-    pub fn say(&mut self, line: &str) {
-        self.drawn_lines = 0;
-        self.write(&format!("{line}\n"));
-    }
-
-    /// Whether it was taken. Whoever closed the terminal does not want to read.
-    fn write(&mut self, text: &str) -> bool {
-        self.output.write_all(text.as_bytes()).and_then(|()| self.output.flush()).is_ok()
-    }
+pub(crate) struct Row {
+    name: String,
+    component: Component,
+    phase: Phase,
+    /// The supervisor's state and the reason for it.
+    detail: String,
 }
 
 impl Row {
-    pub(crate) fn of_view(name: &str, view: &View) -> Self {
-        let of_document = |otherwise: &str| match &view.document {
-            Some(document) if view.ready => (document.state.to_string(), "ready".to_owned()),
-            Some(document) => {
-                let seen = document.last_observation.as_deref();
-                (document.state.to_string(), with_observation(&document.reason, seen))
-            }
-            None => (otherwise.to_owned(), "its health endpoints do not answer yet".to_owned()),
+    /// Describes an instance that this process runs.
+    pub(crate) fn from_view(instance: &Instance, view: &View) -> Self {
+        let document = view.document.as_ref();
+        let phase = match view.process {
+            Process::BackingOff { .. } => Phase::Failed,
+            Process::Stopping { .. } => Phase::Stopping,
+            Process::Stopped => Phase::Stopped,
+            _ if view.ready => Phase::Ready,
+            _ if document.is_some_and(|document| document.state == State::Restarting) => Phase::Failed,
+            _ => Phase::NotReady,
         };
-        let (state, detail) = match &view.process {
-            Process::Planned => ("Planned".to_owned(), String::new()),
-            Process::Alive { .. } => of_document("Starting"),
-            Process::Stopping { .. } => of_document("Stopping"),
-            Process::BackingOff { because, .. } => ("Restarting".to_owned(), format!("supervisor {because}")),
-            Process::Ended => ("Stopped".to_owned(), String::new()),
+        let detail = match (&view.process, document) {
+            (Process::BackingOff { reason, .. }, _) => format!("Restarting: supervisor {reason}"),
+            (_, Some(it)) => describe(&it.state.to_string(), &it.reason, it.last_observation.as_deref()),
+            (_, None) => "the health endpoints do not respond".to_owned(),
         };
-        Self { name: name.to_owned(), state, ready: view.ready, detail }
+        Self { name: instance.name.clone(), component: instance.component, phase, detail }
     }
 
-    /// Whether nobody expects anything of it.
-    fn is_at_rest(&self) -> bool {
-        matches!(self.state.as_str(), "Stopped" | "Planned")
+    /// Describes an instance that another process is starting.
+    pub(crate) fn starting(status: &InstanceStatus) -> Self {
+        let supervisor_exited = status.supervisor_pid.is_none() && status.supervisor_restarts > 0;
+        let phase = if status.ready {
+            Phase::Ready
+        } else if supervisor_exited || status.state == State::Restarting.to_string() {
+            Phase::Failed
+        } else {
+            Phase::NotReady
+        };
+        let detail = describe(&status.state, &status.reason, status.last_observation.as_deref());
+        Self { name: status.name.clone(), component: status.component, phase, detail }
     }
 
-    /// The row of an instance that another process runs.
+    /// Describes an instance that another process is stopping.
+    pub(crate) fn stopping(status: &InstanceStatus) -> Self {
+        let phase = match status.supervisor_pid {
+            None => Phase::Stopped,
+            Some(_) if status.ready => Phase::Queued,
+            Some(_) => Phase::Stopping,
+        };
+        Self { phase, ..Self::starting(status) }
+    }
+}
+
+fn describe(state: &str, reason: &str, observation: Option<&str>) -> String {
+    let text = match observation.filter(|seen| !seen.is_empty() && *seen != reason) {
+        Some(seen) => format!("{state}: {reason} (last seen: {seen})"),
+        None => format!("{state}: {reason}"),
+    };
+    // The text comes from other programs and can hold line breaks and terminal escape sequences.
+    text.replace(char::is_control, " ")
+}
+
+enum Event {
+    Rows(Vec<Row>),
+    Message(String),
+}
+
+/// The progress output of a command.
+///
+/// A separate thread writes the output, and write errors are ignored. `pilothouse up` also proxies
+/// the API servers' connections, so a paused (Ctrl-S) or closed terminal must not affect it.
+#[derive(Default)]
+pub struct Display {
+    /// The queue of the thread, and a channel that closes when the thread exits.
+    thread: Option<(SyncSender<Event>, Receiver<()>)>,
+    queued: Vec<Row>,
+}
+
+impl Display {
+    /// Creates a display on stdout.
     #[must_use]
-    pub fn of_status(status: &InstanceStatus) -> Self {
-        let detail = if status.ready {
-            "ready".to_owned()
-        } else {
-            with_observation(&status.reason, status.last_observation.as_deref())
-        };
-        Self { name: status.name.clone(), state: status.state.clone(), ready: status.ready, detail }
+    pub fn on_stdout() -> Self {
+        Self::new(io::stdout(), !ProgressDrawTarget::stdout().is_hidden())
+    }
+
+    /// Creates a display that shows nothing.
+    #[must_use]
+    pub fn quiet() -> Self {
+        Self::default()
+    }
+
+    fn new(output: impl Write + Send + 'static, is_terminal: bool) -> Self {
+        let (events, received) = sync_channel(QUEUE_LENGTH);
+        let (running, exited) = sync_channel(0);
+        let spawned = std::thread::Builder::new().name("display".to_owned()).spawn(move || {
+            let _running = running;
+            Renderer::new(output, is_terminal).run(&received);
+        });
+        Self { thread: spawned.ok().map(|_| (events, exited)), queued: Vec::new() }
+    }
+
+    /// Shows the current state of all instances.
+    pub(crate) fn show(&mut self, rows: Vec<Row>) {
+        // If the queue is full, the next call tries again.
+        if rows != self.queued && self.send(Event::Rows(rows.clone())) {
+            self.queued = rows;
+        }
+    }
+
+    /// Prints a message below the progress shown so far.
+    pub(crate) fn message(&mut self, text: &str) {
+        self.send(Event::Message(text.to_owned()));
+    }
+
+    fn send(&self, event: Event) -> bool {
+        self.thread.as_ref().is_some_and(|(events, _)| events.try_send(event).is_ok())
     }
 }
 
-fn with_observation(reason: &str, seen: Option<&str>) -> String {
-    match seen {
-        Some(seen) if !seen.is_empty() && seen != reason => format!("{reason} (saw: {seen})"),
-        _ => reason.to_owned(),
+impl Drop for Display {
+    fn drop(&mut self) {
+        if let Some((events, exited)) = self.thread.take() {
+            drop(events);
+            // A thread that is still blocked exits with the process.
+            let _ = exited.recv_timeout(FLUSH_TIMEOUT);
+        }
     }
 }
 
-fn plain(row: &Row) -> String {
-    match row.detail.as_str() {
-        "" => format!("{}: {}", row.name, row.state),
-        detail => format!("{}: {}: {}", row.name, row.state, on_one_line(detail)),
+/// An instance's row and the history that decides whether its details are shown.
+struct Tracked {
+    row: Row,
+    /// When the instance last began to start or stop.
+    since: Instant,
+    reported: Option<(Instant, Row)>,
+}
+
+impl Tracked {
+    fn needs_details(&self, now: Instant) -> bool {
+        match self.row.phase {
+            Phase::Failed => true,
+            Phase::NotReady | Phase::Stopping => now - self.since >= SLOW_AFTER,
+            Phase::Ready | Phase::Queued | Phase::Stopped => false,
+        }
+    }
+
+    /// Returns a line with the details if the instance needs one and has not had one recently.
+    fn take_report(&mut self, now: Instant) -> Option<String> {
+        let is_due = self.reported.as_ref().is_none_or(|(at, row)| {
+            let new_failure = self.row.phase == Phase::Failed && row.phase != Phase::Failed;
+            new_failure || (*row != self.row && now - *at >= SLOW_AFTER)
+        });
+        (is_due && self.needs_details(now)).then(|| {
+            self.reported = Some((now, self.row.clone()));
+            format!("{}: {}", self.row.name, self.row.detail)
+        })
     }
 }
 
-/// Somebody else's words may hold ends of lines, and what a terminal obeys.
-fn on_one_line(detail: &str) -> String {
-    detail.replace(char::is_control, " ")
+/// The line of one component.
+#[derive(Default)]
+struct Line {
+    state: &'static str,
+    text: String,
+    bar: Option<ProgressBar>,
 }
 
-/// Wide enough for every instance name and every state.
-const NAME_WIDTH: usize = 28;
-const STATE_WIDTH: usize = 14;
-
-/// Goes back over the lines drawn before and draws all anew. Wrapping is off meanwhile, so that the terminal cuts what
-/// is too long and the number of lines stays known.
-fn redrawn(block: &Folded<'_>, drawn_lines: usize) -> String {
-    let mut text = String::from("\x1b[?7l");
-    if drawn_lines > 0 {
-        // Writing to a String cannot fail.
-        let _infallible = write!(text, "\x1b[{drawn_lines}A");
-    }
-    for row in &block.rows {
-        let mark = if row.ready {
-            READY
-        } else if row.is_at_rest() {
-            " "
-        } else {
-            NOT_READY
-        };
-        let (name, state, detail) = (&row.name, &row.state, on_one_line(&row.detail));
-        let _infallible = writeln!(text, "\x1b[2K{mark} {name:NAME_WIDTH$} {state:STATE_WIDTH$} {detail}");
-    }
-    if let Some(others) = block.others {
-        let mark = if others.not_ready == 0 { READY } else { NOT_READY };
-        let _infallible = writeln!(text, "\x1b[2K{mark} {others}");
-    }
-    // The block drawn before may have had more lines.
-    text + "\x1b[J\x1b[?7h"
+struct Renderer<W> {
+    output: W,
+    /// Present if the output is a terminal.
+    terminal: Option<MultiProgress>,
+    instances: Vec<Tracked>,
+    lines: BTreeMap<Component, Line>,
+    /// Whether the terminal shows lines that update in place. A message makes them permanent.
+    is_live: bool,
 }
 
-const READY: &str = "\x1b[32m✔\x1b[0m";
-const NOT_READY: &str = "\x1b[33m…\x1b[0m";
+impl<W: Write> Renderer<W> {
+    fn new(output: W, is_terminal: bool) -> Self {
+        let terminal = is_terminal.then(|| MultiProgress::with_draw_target(ProgressDrawTarget::stdout()));
+        Self { output, terminal, instances: Vec::new(), lines: BTreeMap::new(), is_live: false }
+    }
 
-/// A terminal that does not tell its height is taken for one that is high enough.
-fn height_of_stdout() -> usize {
-    terminal_size::terminal_size_of(io::stdout()).map_or(usize::MAX, |(_, height)| height.0.into())
+    fn run(mut self, events: &Receiver<Event>) {
+        loop {
+            // Nothing changes with time while all instances are ready.
+            let is_idle = self.instances.iter().all(|tracked| tracked.row.phase == Phase::Ready);
+            match events.recv_timeout(if is_idle { Duration::MAX } else { TICK }) {
+                Ok(Event::Rows(rows)) => self.update(rows, Instant::now()),
+                Ok(Event::Message(text)) => {
+                    self.freeze();
+                    let _ = writeln!(self.output, "{text}");
+                }
+                Err(RecvTimeoutError::Timeout) => self.draw(Instant::now()),
+                Err(RecvTimeoutError::Disconnected) => return self.freeze(),
+            }
+        }
+    }
+
+    fn update(&mut self, rows: Vec<Row>, now: Instant) {
+        for row in rows {
+            let Some(tracked) = self.instances.iter_mut().find(|tracked| tracked.row.name == row.name) else {
+                self.instances.push(Tracked { row, since: now, reported: None });
+                continue;
+            };
+            // An instance that alternates between these two phases is still in the same start.
+            let is_starting = |phase| matches!(phase, Phase::NotReady | Phase::Failed);
+            if tracked.row.phase != row.phase && !(is_starting(tracked.row.phase) && is_starting(row.phase)) {
+                (tracked.since, tracked.reported) = (now, None);
+            }
+            tracked.row = row;
+        }
+        self.is_live = true;
+        self.draw(now);
+    }
+
+    fn draw(&mut self, now: Instant) {
+        for instances in self.instances.chunk_by_mut(|one, next| one.row.component == next.row.component) {
+            let component = instances[0].row.component;
+            let line = self.lines.entry(component).or_default();
+            let previous = line.state;
+            (line.state, line.text) = summarize(instances, previous);
+            if let Some(terminal) = &self.terminal {
+                if let Some(slow) = instances.iter().find(|tracked| tracked.needs_details(now)) {
+                    line.text = format!("{}  {}: {}", line.text, slow.row.name, slow.row.detail);
+                }
+                if self.is_live {
+                    let bar = line.bar.get_or_insert_with(|| terminal.add(ProgressBar::new_spinner()));
+                    let template =
+                        format!("{} {:24} {{wide_msg}}", mark(line.state, "{spinner}"), component.name());
+                    let style = ProgressStyle::with_template(&template);
+                    bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
+                    bar.set_message(line.text.clone());
+                    bar.tick();
+                }
+            } else {
+                if line.state != previous && line.state != "running" {
+                    let _ = writeln!(self.output, "{component}: {}", line.text);
+                }
+                for report in instances.iter_mut().filter_map(|tracked| tracked.take_report(now)) {
+                    let _ = writeln!(self.output, "{report}");
+                }
+            }
+        }
+    }
+
+    /// Replaces the live lines with ordinary text, so that further output appears below them.
+    fn freeze(&mut self) {
+        let Some(terminal) = self.terminal.as_ref().filter(|_| self.is_live) else { return };
+        self.is_live = false;
+        for bar in self.lines.values_mut().filter_map(|line| line.bar.take()) {
+            terminal.remove(&bar);
+        }
+        let _ = terminal.clear();
+        for (component, line) in &self.lines {
+            let _ = writeln!(self.output, "{} {:24} {}", mark(line.state, "…"), component.name(), line.text);
+        }
+    }
+}
+
+/// Returns the state of a component and the text of its line.
+fn summarize(instances: &[Tracked], previous: &str) -> (&'static str, String) {
+    let count = |phase| instances.iter().filter(|tracked| tracked.row.phase == phase).count();
+    let (ready, total) = (count(Phase::Ready), instances.len());
+    let state = if count(Phase::Stopped) == total {
+        "stopped"
+    } else if count(Phase::Stopped) + count(Phase::Stopping) > 0 || previous == "stopping" {
+        "stopping"
+    } else if count(Phase::Queued) > 0 {
+        "running"
+    } else if ready == total {
+        return ("ready", format!("ready ({ready}/{total})"));
+    } else if matches!(previous, "ready" | "not ready") {
+        return ("not ready", format!("not ready ({ready}/{total} ready)"));
+    } else {
+        "starting"
+    };
+    (state, state.to_owned())
+}
+
+fn mark(state: &str, busy: &'static str) -> &'static str {
+    if matches!(state, "ready" | "stopped") { "✔" } else { busy }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
-    use std::rc::Rc;
-
+    use super::Phase::{Failed, NotReady, Queued, Ready, Stopped, Stopping};
     use super::*;
 
-    #[derive(Clone, Default)]
-    struct Recorded(Rc<RefCell<Vec<u8>>>);
-
-    impl Write for Recorded {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.borrow_mut().extend_from_slice(bytes);
-            Ok(bytes.len())
+    /// Renders two etcd members without a terminal. A step is (second, phases, detail).
+    fn rendered(steps: &[(u64, [Phase; 2], &str)]) -> Vec<String> {
+        let (mut renderer, start) = (Renderer::new(Vec::new(), false), Instant::now());
+        for (second, phases, detail) in steps {
+            let rows = phases.iter().zip(0..).map(|(phase, ordinal)| Row {
+                name: Component::Etcd.instance(ordinal),
+                component: Component::Etcd,
+                phase: *phase,
+                detail: (*detail).to_owned(),
+            });
+            renderer.update(rows.collect(), start + Duration::from_secs(*second));
         }
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    fn row(name: &str, state: &str, detail: &str) -> Row {
-        Row { name: name.into(), state: state.into(), ready: detail == "ready", detail: detail.into() }
-    }
-
-    fn shown(height: Option<fn() -> usize>, steps: &[&[Row]]) -> String {
-        let recorded = Recorded::default();
-        let mut display = Display::new(Box::new(recorded.clone()), height);
-        for rows in steps {
-            display.show(rows);
-        }
-        display.say("done");
-        let bytes = recorded.0.borrow().clone();
-        String::from_utf8(bytes).unwrap()
+        String::from_utf8(renderer.output).unwrap().lines().map(str::to_owned).collect()
     }
 
     #[test]
-    fn whoever_does_not_read_holds_up_nobody() {
-        let (reads, writes) = io::pipe().unwrap();
-        let mut display = Display::new(Box::new(WriterThread::start(writes).unwrap()), None);
-        // More than a pipe holds: a write to it would not return.
-        let long = "x".repeat(1024 * 1024);
-        display.show(&[row("etcd-0", "Waiting", &long)]);
-        display.say("done");
-        let read = std::thread::spawn(move || io::read_to_string(reads));
+    fn a_healthy_run_prints_one_line_per_component_and_state() {
+        let lines = rendered(&[
+            (0, [NotReady, NotReady], "Connection refused"),
+            (1, [NotReady, NotReady], "answered 403"),
+            (5, [Ready, NotReady], "answered 500"),
+            (14, [Ready, Ready], ""),
+            (60, [Stopping, Stopping], ""),
+            (61, [Stopped, Stopping], ""),
+            (62, [Stopped, Stopped], ""),
+        ]);
+        assert_eq!(lines, ["etcd: starting", "etcd: ready (2/2)", "etcd: stopping", "etcd: stopped"]);
+        assert_eq!(rendered(&[(0, [Queued, Queued], ""), (20, [Stopped, Stopped], "")]), ["etcd: stopped"]);
+    }
+
+    #[test]
+    fn a_slow_instance_is_reported_when_its_details_change_but_not_often() {
+        let steps = [(0, "a"), (15, "b"), (16, "c"), (30, "d"), (90, "d")];
+        let lines = rendered(&steps.map(|(second, detail)| (second, [Ready, NotReady], detail)));
+        assert_eq!(lines, ["etcd: starting", "etcd-1: b", "etcd-1: d"]);
+    }
+
+    #[test]
+    fn a_failure_is_reported_at_once() {
+        let lines =
+            rendered(&[(0, [Ready, Ready], ""), (1, [Failed, Ready], "crashed"), (2, [Ready, Ready], "")]);
+        assert_eq!(lines[1..], ["etcd: not ready (1/2 ready)", "etcd-0: crashed", "etcd: ready (2/2)"]);
+    }
+
+    #[test]
+    fn details_hold_no_control_characters() {
+        assert_eq!(describe("Waiting", "a\nb", Some("\x1b[31m")), "Waiting: a b (last seen:  [31m)");
+    }
+
+    #[test]
+    fn a_blocked_reader_does_not_block_the_caller() {
+        let (reader, writer) = io::pipe().unwrap();
+        let mut display = Display::new(writer, false);
+        // This is more than a pipe holds, so a direct write would block.
+        display.message(&"x".repeat(1024 * 1024));
+        display.message("done");
+        let read = std::thread::spawn(move || io::read_to_string(reader));
         drop(display);
         assert!(read.join().unwrap().unwrap().ends_with("x\ndone\n"));
-    }
-
-    #[test]
-    fn elsewhere_each_change_is_one_line() {
-        let first =
-            [row("etcd-0", "Waiting", "waits for a majority\n(saw: nobody)"), row("etcd-1", "Planned", "")];
-        let second = [first[0].clone(), row("etcd-1", "Running", "ready")];
-        assert_eq!(
-            shown(None, &[&first, &first, &second]),
-            "etcd-0: Waiting: waits for a majority (saw: nobody)\netcd-1: Planned\netcd-1: Running: ready\ndone\n"
-        );
-    }
-
-    #[test]
-    fn a_terminal_gets_the_same_lines_again() {
-        let first = [row("etcd-0", "Waiting", "a\nb\x1b[31m"), row("etcd-1", "Planned", "")];
-        let second = [row("etcd-0", "Running", "ready"), first[1].clone()];
-        let text = shown(Some(|| 24), &[&first, &second]);
-        assert_eq!(text.matches("\x1b[2A").count(), 1, "{text:?}");
-        assert_eq!(text.lines().count(), 5, "{text:?}");
-        assert!(!text.contains("\x1b[31m"), "{text:?}");
-    }
-
-    #[test]
-    fn a_terminal_that_is_too_small_is_not_scrolled() {
-        let first: Vec<Row> = (0..5).map(|place| row(&format!("etcd-{place}"), "Waiting", "waits")).collect();
-        let mut second = first.clone();
-        second[4] = row("etcd-4", "Running", "ready");
-        let mut third = second.clone();
-        third[..4]
-            .clone_from_slice(&[0, 1, 2, 3].map(|place| row(&format!("etcd-{place}"), "Running", "ready")));
-        let text = shown(Some(|| 4), &[&first, &second, &third]);
-        let blocks: Vec<&str> = text.split("\x1b[?7l").skip(1).collect();
-        let [all, some, none] = blocks[..] else { panic!("{text:?}") };
-        assert_eq!(all.lines().count(), 3 + 1, "{all:?}");
-        assert!(
-            all.contains("etcd-1") && all.contains("3 more not ready") && !all.contains("etcd-2"),
-            "{all:?}"
-        );
-        assert!(some.starts_with("\x1b[3A") && some.contains("2 more not ready, 1 ready"), "{some:?}");
-        assert!(none.starts_with("\x1b[3A\x1b[2K\x1b[32m✔\x1b[0m 5 ready\n\x1b[J"), "{none:?}");
     }
 }

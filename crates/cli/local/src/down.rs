@@ -1,5 +1,6 @@
-//! Stopping a control plane that another process runs, or that a killed one left behind, and removing its data.
-//! Refuses to signal by a remembered number: the holder of the lock is asked, or exactly the recorded process.
+//! Implements `pilothouse down`: stops a control plane and optionally removes its data.
+//!
+//! A process is signaled only if its full identity matches its pid file, because pids are reused.
 
 use std::io;
 use std::time::Duration;
@@ -13,50 +14,48 @@ use crate::display::{Display, Row};
 use crate::leftovers;
 use crate::paths::{SELF, StatePaths};
 use crate::pid_file::PidFile;
-use crate::plan::{Plan, STOP_STAGES};
+use crate::plan::{Plan, SHUTDOWN_STAGES, stop_timeout};
 use crate::state_directory::{StateDirectory, StateError, read_manifest};
-use crate::status::gather;
+use crate::status::collect_status;
 
-/// Why a control plane could not be stopped or removed.
+/// A control plane could not be stopped or removed.
 #[derive(Debug, thiserror::Error)]
 pub enum DownError {
-    /// The state directory.
+    /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
-    /// The lock.
+    /// The lock file cannot be read.
     #[error(transparent)]
     Lock(#[from] FileError),
-    /// The process that runs it cannot be found.
-    #[error("cannot look at the pilothouse that runs the control plane")]
+    /// The process that runs the control plane cannot be inspected.
+    #[error("cannot inspect the pilothouse process that runs the control plane")]
     Identity(#[from] IdentityError),
-    /// It cannot be asked to stop.
-    #[error("cannot ask pilothouse (process id {pid}) to stop; it may belong to another user")]
+    /// The process cannot be signaled.
+    #[error("cannot signal pilothouse (process id {pid}); check whether it belongs to another user")]
     Signal {
-        /// Its process id.
+        /// The process ID.
         pid: u32,
-        /// Why.
-        #[source]
+        /// The cause.
         source: io::Error,
     },
-    /// Somebody holds the lock and did not say who.
+    /// The lock is held by a process that has no matching pid file.
     #[error(
-        "the control plane is run by a process that cannot be found here; if it runs in a container, or on another machine \
-         that shares the directory, stop it there, else end it by hand"
+        "cannot find the process that runs the control plane; if it runs in a container or on another machine \
+         that shares the state directory, stop it there, otherwise kill it manually"
     )]
-    Nameless,
-    /// Status cannot be asked.
+    UnknownHolder,
+    /// The health client cannot be created.
     #[error(transparent)]
     Status(#[from] HealthClientError),
 }
 
-/// How often the display is brought up to date.
-const LOOK_EVERY: Duration = Duration::from_millis(300);
-/// Beyond the patience of all stages together.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Added to the sum of the timeouts of all shutdown stages.
 const MARGIN: Duration = Duration::from_secs(15);
-/// How long a process may hold the lock without having written its pid file: that is its next act, and disks can be slow.
-const NAMELESS_LIMIT: Duration = Duration::from_secs(5);
+/// The longest wait for the lock holder's pid file, which the holder writes right after locking.
+const PID_FILE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Stops the control plane, whoever runs it; with `purge` removes all its data then.
+/// Stops the control plane and any leftover processes. With `purge`, also removes the state directory.
 pub async fn down(
     paths: &StatePaths,
     name: &ClusterName,
@@ -66,11 +65,11 @@ pub async fn down(
     let holder = holder(paths).await?;
     let manifest = match read_manifest(paths, name) {
         Ok(manifest) => Some(manifest),
-        // An `up` that has just begun holds the lock and has written nothing yet.
+        // An `up` that has just started holds the lock but has not written the manifest yet.
         Err(StateError::Absent { .. }) if holder.is_some() => None,
         Err(StateError::Absent { .. }) if purge && paths.root().exists() => None,
         Err(StateError::Absent { .. }) => {
-            display.say(&format!("There is no control plane {name} in {}.", paths.root().display()));
+            display.message(&format!("There is no control plane {name} in {}.", paths.root().display()));
             return Ok(());
         }
         Err(error) => return Err(error.into()),
@@ -78,20 +77,22 @@ pub async fn down(
     let plan = manifest.map(|manifest| Plan::recorded(&manifest, paths));
     let was_running = holder.is_some();
     if let Some(holder) = holder {
-        display
-            .say(&format!("Stopping the control plane {name} (pilothouse has process id {}).", holder.pid()));
+        display.message(&format!(
+            "Stopping the control plane {name} (pilothouse has process id {}).",
+            holder.pid()
+        ));
         stop(&holder, plan.as_ref(), paths, display).await?;
     }
     let left = leftovers::find(paths);
     let any_left = !left.is_empty();
-    leftovers::end(left, paths, |line| display.say(line)).await;
+    leftovers::stop(&left, paths, |line| display.message(line)).await;
     let stopped = if was_running || any_left { "is stopped" } else { "was not running" };
     if purge {
-        // Nothing is created here but perhaps the lock of a first start that did not get far.
+        // This creates at most the lock file, if a first start failed very early.
         StateDirectory::open_or_create(paths.clone(), name)?.remove()?;
-        display.say(&format!("The control plane {name} {stopped} and all its data is removed."));
+        display.message(&format!("The control plane {name} {stopped} and all its data is removed."));
     } else {
-        display.say(&format!(
+        display.message(&format!(
             "The control plane {name} {stopped}; its data is kept in {}.",
             paths.root().display()
         ));
@@ -99,8 +100,8 @@ pub async fn down(
     Ok(())
 }
 
-/// The process that holds the lock, by its pid file. The number in the lock would not do: where the holder runs in a container
-/// or on another machine, it is a stranger's here.
+/// Finds the process that holds the lock through its pid file. The pid in the lock file is not enough:
+/// if the holder runs in a container or on another machine, that pid is an unrelated process here.
 async fn holder(paths: &StatePaths) -> Result<Option<ProcessHandle>, DownError> {
     let lock = paths.lock();
     let named = async {
@@ -111,13 +112,13 @@ async fn holder(paths: &StatePaths) -> Result<Option<ProcessHandle>, DownError> 
             {
                 return Ok(Some(handle));
             }
-            // It has just begun, or is another `pilothouse` that looks and goes.
+            // The holder has just started, or is another command that holds the lock briefly.
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    match tokio::time::timeout(NAMELESS_LIMIT, named).await {
+    match tokio::time::timeout(PID_FILE_TIMEOUT, named).await {
         Ok(found) => found,
-        Err(_elapsed) => Err(DownError::Nameless),
+        Err(_elapsed) => Err(DownError::UnknownHolder),
     }
 }
 
@@ -130,44 +131,26 @@ async fn stop(
     let signal =
         |signal| holder.signal(signal).map_err(|source| DownError::Signal { pid: holder.pid(), source });
     signal(Signal::SIGTERM)?;
-    let limit = STOP_STAGES.iter().map(|stage| stage.patience).sum::<Duration>() + MARGIN;
-    let gone = async {
-        let mut ended = std::pin::pin!(holder.ended());
+    let timeout = SHUTDOWN_STAGES.into_iter().map(stop_timeout).sum::<Duration>() + MARGIN;
+    let wait = async {
+        let (mut exited, mut has_exited) = (std::pin::pin!(holder.exited()), false);
         loop {
             if let Some(plan) = plan {
-                display.show(&rows(plan, paths).await?);
+                display.show(collect_status(plan, paths).await?.iter().map(Row::stopping).collect());
             }
-            tokio::select! {
-                _ = &mut ended => return Ok::<(), DownError>(()),
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+            if has_exited {
+                return Ok(());
             }
+            has_exited = tokio::time::timeout(POLL_INTERVAL, &mut exited).await.is_ok();
         }
     };
-    match tokio::time::timeout(limit, gone).await {
-        Ok(gone) => gone,
-        Err(_elapsed) => {
-            display.say(&format!("pilothouse did not end within {limit:?} and is killed."));
-            signal(Signal::SIGKILL)?;
-            let _gone = tokio::time::timeout(MARGIN, holder.ended()).await;
-            Ok(())
-        }
+    if let Ok(result) = tokio::time::timeout(timeout, wait).await {
+        return result;
     }
-}
-
-async fn rows(plan: &Plan, paths: &StatePaths) -> Result<Vec<Row>, HealthClientError> {
-    let statuses = gather(plan, paths).await?;
-    Ok(statuses
-        .iter()
-        .map(|status| match status.supervisor_pid {
-            Some(_) => Row { ready: false, ..Row::of_status(status) },
-            None => Row {
-                name: status.name.clone(),
-                state: "Stopped".to_owned(),
-                ready: false,
-                detail: String::new(),
-            },
-        })
-        .collect())
+    display.message(&format!("pilothouse did not exit within {timeout:?}; killing it."));
+    signal(Signal::SIGKILL)?;
+    let _ = tokio::time::timeout(MARGIN, holder.exited()).await;
+    Ok(())
 }
 
 #[cfg(test)]
@@ -177,14 +160,14 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_number_in_the_lock_alone_is_nobody() {
+    async fn the_pid_in_the_lock_file_does_not_identify_the_holder() {
         let directory = tempfile::tempdir().unwrap();
         let paths = StatePaths::new(directory.path().to_owned());
         base_fs::create_private_directory(&paths.run()).unwrap();
         assert!(holder(&paths).await.unwrap().is_none());
         let _held = FileLock::acquire(&paths.lock()).unwrap();
-        assert!(matches!(holder(&paths).await, Err(DownError::Nameless)));
-        // As of a container or another machine: the number is the same here, and means somebody else.
+        assert!(matches!(holder(&paths).await, Err(DownError::UnknownHolder)));
+        // A process in a container or on another machine can have the same pid.
         let own = ProcessIdentity::own().unwrap();
         let elsewhere = ProcessIdentity { start_time: own.start_time + 1, ..own.clone() };
         for (process, found) in [(elsewhere, false), (own, true)] {

@@ -1,24 +1,23 @@
-//! Processes that a killed `pilothouse` left behind: found by their pid files and ended in the order of a stop.
-//! Refuses to end anything whose identity is not exactly the recorded one.
+//! Finds the supervisors that a killed `pilothouse` left running, and stops them in shutdown order.
 
 use std::time::Duration;
 
-use base_names::Component;
+use base_names::{Component, ShutdownStage};
 use base_process::{ProcessHandle, Signal};
 
 use crate::paths::StatePaths;
 use crate::pid_file::PidFile;
-use crate::plan::STOP_STAGES;
+use crate::plan::{SHUTDOWN_STAGES, stop_timeout};
 
-/// A process that a pid file tells of and that lives.
+/// A running process that matches a pid file.
 #[derive(Debug)]
 pub(crate) struct Leftover {
     pub(crate) instance: String,
-    component: Option<Component>,
+    stage: ShutdownStage,
     handle: ProcessHandle,
 }
 
-/// Every living process that a pid file tells of, except `pilothouse` itself.
+/// Returns all running processes that match a pid file, except `pilothouse` itself.
 pub(crate) fn find(paths: &StatePaths) -> Vec<Leftover> {
     let Ok(entries) = std::fs::read_dir(paths.run()) else { return Vec::new() };
     entries
@@ -27,55 +26,52 @@ pub(crate) fn find(paths: &StatePaths) -> Vec<Leftover> {
         .filter(|instance| instance != crate::paths::SELF)
         .filter_map(|instance| {
             let handle = PidFile::read(paths, &instance)?.process.open().ok().flatten()?;
-            let component = component_of(&instance);
-            Some(Leftover { instance, component, handle })
+            // Nothing depends on an unknown component, so it stops first.
+            let stage =
+                component_of(&instance).map_or(SHUTDOWN_STAGES[0], |it| it.descriptor().shutdown_stage);
+            Some(Leftover { instance, stage, handle })
         })
         .collect()
 }
 
-/// Ends them stage by stage; `tell` hears of every process that is waited for.
-pub(crate) async fn end(leftovers: Vec<Leftover>, paths: &StatePaths, mut tell: impl FnMut(&str)) {
-    let mut remaining = leftovers;
-    for stage in STOP_STAGES {
-        let (now, later): (Vec<_>, Vec<_>) = remaining.into_iter().partition(|leftover| {
-            // What no component is known for goes first: nothing of ours depends on it.
-            leftover.component.is_none_or(|component| stage.components.contains(&component))
-        });
-        remaining = later;
-        for leftover in &now {
-            tell(&format!(
-                "{}: still running as process {}; it is stopped",
-                leftover.instance,
-                leftover.handle.pid()
-            ));
+/// Stops the processes stage by stage. Calls `report` with a message for each one.
+pub(crate) async fn stop(leftovers: &[Leftover], paths: &StatePaths, mut report: impl FnMut(&str)) {
+    for stage in SHUTDOWN_STAGES {
+        let current = || leftovers.iter().filter(|leftover| leftover.stage == stage);
+        for leftover in current() {
+            report(&format!("{}: stopping leftover process {}", leftover.instance, leftover.handle.pid()));
             signal(leftover, Signal::SIGTERM);
         }
-        for leftover in now {
-            wait_or_kill(&leftover, stage.patience).await;
+        for leftover in current() {
+            wait_or_kill(leftover, stop_timeout(stage)).await;
             PidFile::remove(paths, &leftover.instance);
         }
     }
 }
 
-async fn wait_or_kill(leftover: &Leftover, patience: Duration) {
-    if tokio::time::timeout(patience, leftover.handle.ended()).await.is_ok() {
+async fn wait_or_kill(leftover: &Leftover, timeout: Duration) {
+    if tokio::time::timeout(timeout, leftover.handle.exited()).await.is_ok() {
         return;
     }
-    tracing::warn!(instance = leftover.instance, ?patience, "leftover did not end in time and is killed");
+    tracing::warn!(
+        instance = leftover.instance,
+        ?timeout,
+        "leftover process did not exit in time; killing it"
+    );
     signal(leftover, Signal::SIGKILL);
-    // Only a process in an uninterruptible sleep survives this, and nothing could be done about it.
-    let _gone = tokio::time::timeout(Duration::from_secs(5), leftover.handle.ended()).await;
+    // Only a process in uninterruptible sleep survives SIGKILL, and nothing can stop that one.
+    let _gone = tokio::time::timeout(Duration::from_secs(5), leftover.handle.exited()).await;
 }
 
 fn signal(leftover: &Leftover, signal: Signal) {
     if let Err(error) = leftover.handle.signal(signal) {
-        tracing::error!(instance = leftover.instance, %signal, %error, "signal not sent");
+        tracing::error!(instance = leftover.instance, %signal, %error, "cannot send signal");
     }
 }
 
 fn component_of(instance: &str) -> Option<Component> {
     let (name, _ordinal) = instance.rsplit_once('-')?;
-    Component::ALL.into_iter().find(|component| component.name() == name)
+    Component::from_name(name)
 }
 
 #[cfg(test)]
@@ -86,34 +82,37 @@ mod tests {
     use super::*;
 
     fn sleeper() -> Child {
-        Spawn::new("/bin/sleep").arguments(["600"]).from_thread_that_outlives_it().start().unwrap()
+        Spawn::new("/bin/sleep").arguments(["600"]).allow_any_thread().start().unwrap()
     }
 
-    fn remember(paths: &StatePaths, instance: &str, process: ProcessIdentity) {
+    fn record_process(paths: &StatePaths, instance: &str, process: ProcessIdentity) {
         PidFile { process, restarts: 0, ready: false }.write(paths, instance).unwrap();
     }
 
     #[tokio::test]
-    async fn exactly_the_recorded_processes_are_ended() {
+    async fn only_the_recorded_processes_are_stopped() {
         let state = TempDir::new().unwrap();
         let paths = StatePaths::new(state.path().to_owned());
         base_fs::create_private_directory(&paths.run()).unwrap();
-        let (mut etcd, mut apiserver, stranger) = (sleeper(), sleeper(), sleeper());
-        remember(&paths, "etcd-0", etcd.identity().unwrap());
-        remember(&paths, "kube-apiserver-0", apiserver.identity().unwrap());
-        let mut recycled = stranger.identity().unwrap();
+        let (mut etcd, mut apiserver, unrelated) = (sleeper(), sleeper(), sleeper());
+        record_process(&paths, "etcd-0", etcd.identity().unwrap());
+        record_process(&paths, "kube-apiserver-0", apiserver.identity().unwrap());
+        let mut recycled = unrelated.identity().unwrap();
         recycled.start_time -= 1;
-        remember(&paths, "kube-scheduler-0", recycled);
-        remember(&paths, crate::paths::SELF, ProcessIdentity::own().unwrap());
+        record_process(&paths, "kube-scheduler-0", recycled);
+        record_process(&paths, crate::paths::SELF, ProcessIdentity::own().unwrap());
 
-        let mut told = Vec::new();
-        let ended = end(find(&paths), &paths, |line| told.push(line.to_owned()));
-        tokio::time::timeout(Duration::from_secs(20), ended).await.unwrap();
+        let (mut message, leftovers) = (Vec::new(), find(&paths));
+        let stopped = stop(&leftovers, &paths, |line| message.push(line.to_owned()));
+        tokio::time::timeout(Duration::from_secs(20), stopped).await.unwrap();
         etcd.wait().await.unwrap();
         apiserver.wait().await.unwrap();
-        assert_eq!(told.len(), 2, "{told:?}");
-        assert!(told[0].starts_with("kube-apiserver-0") && told[1].starts_with("etcd-0"), "{told:?}");
-        assert!(stranger.identity().unwrap().is_alive().unwrap());
+        assert_eq!(message.len(), 2, "{message:?}");
+        assert!(
+            message[0].starts_with("kube-apiserver-0") && message[1].starts_with("etcd-0"),
+            "{message:?}"
+        );
+        assert!(unrelated.identity().unwrap().is_alive().unwrap());
         assert!(PidFile::read(&paths, "etcd-0").is_none());
     }
 }

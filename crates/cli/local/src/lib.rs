@@ -1,21 +1,19 @@
-//! What `pilothouse up` does: plan a control plane, keep its processes, probe them, front its API servers, remember it.
-//! Plays kubelet for the supervisors on one machine; refuses to know what goes on inside a component.
+//! Runs a control plane on one machine. This crate implements `pilothouse up` and related commands.
+//!
+//! It takes the place of the kubelet: it starts, probes and restarts the supervisors. It also
+//! proxies the API servers and stores the settings in a state directory.
 
-mod administrator;
+mod admin_kubeconfig;
 mod background;
-mod callers;
+mod caller_tokens;
 mod cluster_name;
 mod command_lines;
 mod components;
 mod display;
 mod down;
-mod keeper;
 mod leftovers;
 mod log_files;
-mod manifest;
 mod node_credentials;
-mod or_none;
-mod own_log;
 mod paths;
 mod pid_file;
 mod plan;
@@ -25,7 +23,9 @@ mod prepare;
 mod probes;
 mod restart_policy;
 mod rotate;
+mod runner;
 mod settings;
+mod shell;
 mod state_directory;
 mod status;
 mod up;
@@ -34,21 +34,19 @@ mod views;
 pub use background::{Daemon, DaemonError, start_in_background};
 pub use cluster_name::{ClusterName, DEFAULT_NAME, NameError};
 pub use components::ComponentError;
-pub use display::{Display, Row};
+pub use display::Display;
 pub use down::{DownError, down};
-pub use log_files::{LogError, LogRequest, print_logs};
-pub use manifest::{FORMAT_VERSION, Manifest};
+pub use log_files::{LogError, LogRequest, log_to_state_directory, print_logs};
 pub use node_credentials::{NodeError, NodeRequest, node_credentials, node_files};
-pub use or_none::OrNone;
-pub use own_log::{OwnLogError, log_to_state_directory};
 pub use paths::{SELF, StatePaths};
 pub use pid_file::PidFile;
-pub use plan::{Blueprint, Extras, Instance, Plan, STOP_STAGES, StopStage};
+pub use plan::{Instance, Plan, RunOptions};
 pub use port_check::PortError;
 pub use ports::{PortBlock, PortUse};
-pub use prepare::{PrepareError, Prepared, UpRequest, check_flags, prepare};
+pub use prepare::{PrepareError, Prepared, UpRequest, prepare, validate_and_download};
 pub use rotate::{RotateError, rotate};
-pub use settings::{Requested, Settings, SettingsError};
-pub use state_directory::{StateDirectory, StateError, neighbours, read_manifest};
-pub use status::gather;
+pub use settings::{OrNone, Requested, Settings, SettingsError};
+pub use shell::{shell_exports, shell_quote};
+pub use state_directory::{FORMAT_VERSION, Manifest, StateDirectory, StateError, read_manifest};
+pub use status::collect_status;
 pub use up::{UpError, up};

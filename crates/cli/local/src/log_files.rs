@@ -1,43 +1,53 @@
-//! The log files of instances: rotated in place when they grow, printed and followed for people.
-//! Refuses to interpret a line.
+//! Rotates, prints and follows the log files of the instances and of `pilothouse` itself.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+use base_telemetry::{LogArguments, TelemetryError};
 
 use crate::paths::{SELF, StatePaths};
 use crate::plan::Plan;
 
-/// A log is rotated beyond this many bytes; one older log is kept.
-const LARGEST: u64 = 10 * 1024 * 1024;
-/// How often is looked.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// How often a followed log is looked at.
-const FOLLOW_EVERY: Duration = Duration::from_millis(200);
+/// A log is rotated when it exceeds this size. One older log is kept.
+const MAX_BYTES: u64 = 10 * 1024 * 1024;
+/// The interval between size checks.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval at which `logs --follow` checks for new lines.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Rotates for ever.
-pub(crate) async fn keep_rotating(plan: &Plan, paths: &StatePaths) {
+/// Sends the log of this process to its file in the state directory. The terminal shows progress.
+pub fn log_to_state_directory(arguments: &LogArguments, paths: &StatePaths) -> Result<(), LogError> {
+    let path = paths.log(SELF);
+    let opened = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
+    Ok(arguments.install_to(opened.map_err(|source| LogError::Unwritable { path, source })?)?)
+}
+
+/// Rotates large logs until the future is dropped.
+pub(crate) async fn rotate_periodically(plan: &Plan, paths: &StatePaths) {
     loop {
         for name in plan.instances.iter().map(|instance| instance.name.as_str()).chain([SELF]) {
-            if let Err(error) = rotate_if_large(&paths.log(name), &paths.rotated_log(name), LARGEST) {
-                tracing::warn!(instance = name, %error, "log not rotated");
+            if let Err(error) = rotate_if_large(&paths.log(name), &paths.rotated_log(name), MAX_BYTES) {
+                tracing::warn!(instance = name, %error, "cannot rotate the log");
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Copies and truncates, since supervisors and children hold the file open and append. What is written between the copy
-/// and the truncation is lost: some lines in ten million bytes, against processes that would have to reopen. Where the disk
-/// is too full for a copy all lines are lost: the log would take what is left of it, and etcd needs that more.
-fn rotate_if_large(log: &Path, rotated: &Path, largest: u64) -> io::Result<()> {
+/// Rotates by copying and truncating, because supervisors and their children keep the file open.
+///
+/// Lines written between the copy and the truncation are lost. If the disk is too full for the copy,
+/// the whole log is discarded, because etcd needs the space more.
+fn rotate_if_large(log: &Path, rotated: &Path, max_bytes: u64) -> io::Result<()> {
     match fs::metadata(log) {
-        Ok(metadata) if metadata.len() > largest => {
+        Ok(metadata) if metadata.len() > max_bytes => {
             let full = match fs::copy(log, rotated) {
                 Ok(_) => None,
                 Err(error) if is_disk_full(&error) => {
-                    // Half of a copy would keep the space.
+                    // A partial copy would still use the space.
                     let _gone = fs::remove_file(rotated);
                     Some(error)
                 }
@@ -45,9 +55,9 @@ fn rotate_if_large(log: &Path, rotated: &Path, largest: u64) -> io::Result<()> {
             };
             OpenOptions::new().write(true).open(log)?.set_len(0)?;
             if let Some(error) = full {
-                // Only now is there space for this line.
+                // The disk has space for this message only after the truncation.
                 let (log, bytes) = (log.display(), metadata.len());
-                tracing::warn!(%log, bytes, %error, "log emptied: the disk is too full to keep its older lines");
+                tracing::warn!(%log, bytes, %error, "discarded the log because the disk is too full to rotate it");
             }
             Ok(())
         }
@@ -61,43 +71,53 @@ fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Which logs to print, and how.
+/// The arguments of `pilothouse logs`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogRequest {
     /// A component, an instance, or `pilothouse`.
-    pub of: String,
-    /// Whether to go on as lines come.
+    pub target: String,
+    /// Whether to keep printing new lines.
     pub follow: bool,
-    /// How many lines of each log to begin with; all without.
+    /// The number of existing lines to print from each log. `None` prints all.
     pub tail: Option<usize>,
 }
 
-/// Why logs cannot be printed.
+/// A log cannot be written or printed.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// Neither component nor instance.
-    #[error("there is no {of} in this control plane; there are {}", known.join(", "))]
+    /// The target is neither a component nor an instance.
+    #[error("there is no {target} in this control plane; choose one of {}", known.join(", "))]
     Unknown {
-        /// What was asked for.
-        of: String,
-        /// What could be.
+        /// The requested target.
+        target: String,
+        /// The valid component names.
         known: Vec<String>,
     },
-    /// A log cannot be read.
+    /// A log file cannot be read.
     #[error("cannot read {}", path.display())]
     Unreadable {
-        /// The log.
+        /// The log file.
         path: PathBuf,
-        /// Why.
-        #[source]
+        /// The cause.
         source: io::Error,
     },
-    /// The lines cannot be written where they were to go, such as to a file on a full disk.
-    #[error("cannot print all of the log")]
+    /// The log file of this process cannot be opened.
+    #[error("cannot write the log {}", path.display())]
+    Unwritable {
+        /// The log file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The log filter is invalid, or logging is already set up.
+    #[error(transparent)]
+    Telemetry(#[from] TelemetryError),
+    /// The output cannot be written, for example because it is a file on a full disk.
+    #[error("cannot print the log")]
     Output(#[source] io::Error),
 }
 
-/// Prints logs, each line with its instance in front when there are several. Ends when `output` is closed.
+/// Prints logs. With several instances, each line has a prefix. Returns when `output` is closed.
 pub async fn print_logs(
     plan: &Plan,
     paths: &StatePaths,
@@ -105,8 +125,8 @@ pub async fn print_logs(
     output: &mut dyn Write,
 ) -> Result<(), LogError> {
     let mut names: Vec<String> =
-        plan.select(&request.of).iter().map(|instance| instance.name.clone()).collect();
-    if request.of == SELF {
+        plan.select(&request.target).iter().map(|instance| instance.name.clone()).collect();
+    if request.target == SELF {
         names.push(SELF.to_owned());
     }
     if names.is_empty() {
@@ -114,7 +134,7 @@ pub async fn print_logs(
             plan.instances.iter().map(|instance| instance.component.name().to_owned()).collect();
         known.dedup();
         known.push(SELF.to_owned());
-        return Err(LogError::Unknown { of: request.of.clone(), known });
+        return Err(LogError::Unknown { target: request.target.clone(), known });
     }
     let several = names.len() > 1;
     let mut logs = Vec::new();
@@ -132,7 +152,7 @@ pub async fn print_logs(
         logs.push(log);
     }
     while request.follow && output.flush().is_ok() {
-        tokio::time::sleep(FOLLOW_EVERY).await;
+        tokio::time::sleep(FOLLOW_INTERVAL).await;
         for log in &mut logs {
             if !log.print_new(output).await? {
                 return Ok(());
@@ -142,7 +162,7 @@ pub async fn print_logs(
     Ok(())
 }
 
-/// The last lines of a file, for error messages; empty when there is none.
+/// Returns the last lines after byte offset `from`, or an empty string if the file is unreadable.
 pub(crate) fn tail(path: &Path, from: u64, lines: usize) -> String {
     let mut text = Vec::new();
     let read = File::open(path).and_then(|mut file| {
@@ -158,7 +178,7 @@ pub(crate) fn tail(path: &Path, from: u64, lines: usize) -> String {
     all[all.len().saturating_sub(lines)..].join("\n")
 }
 
-/// Enough for the last lines of any log.
+/// The most that [`tail`] reads.
 const TAIL_BYTES: u64 = 64 * 1024;
 
 struct Log {
@@ -168,7 +188,7 @@ struct Log {
 }
 
 impl Log {
-    /// Prints the whole lines after the offset; false when nobody reads any more.
+    /// Prints the complete lines after the offset. Returns false if the output is closed.
     async fn print_new(&mut self, output: &mut dyn Write) -> Result<bool, LogError> {
         let Some(mut reader) = self.open()? else { return Ok(true) };
         let mut line = Vec::new();
@@ -185,12 +205,12 @@ impl Log {
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(false),
                 Err(error) => return Err(LogError::Output(error)),
             }
-            // A log can be long, and an interrupt is heard only when somebody else has a turn.
+            // Yield so that an interrupt is handled while a long log is printed.
             tokio::task::yield_now().await;
         }
     }
 
-    /// Skips all but the last `lines` whole lines; gives how many fewer there are.
+    /// Skips to the last `lines` complete lines. Returns how many lines short of that the log is.
     fn skip_to_last(&mut self, lines: usize) -> Result<usize, LogError> {
         let Some(mut reader) = self.open()? else { return Ok(lines) };
         let (mut starts, mut next) = (vec![0_u64], 0);
@@ -204,13 +224,13 @@ impl Log {
             next += length as u64;
             starts.push(next);
         }
-        // The last start is that of the next line, of which a part may be there.
+        // The last entry is the start of the next line, which can be incomplete.
         let whole = starts.len() - 1;
         self.offset = starts[whole.saturating_sub(lines)];
         Ok(lines.saturating_sub(whole))
     }
 
-    /// A reader at the offset; at the beginning if the log was rotated. None while there is no log.
+    /// Opens the log at the offset, or at the start after a rotation. Returns `None` if it is missing.
     fn open(&mut self) -> Result<Option<BufReader<File>>, LogError> {
         let mut file = match File::open(&self.path) {
             Ok(file) => file,

@@ -1,5 +1,6 @@
-//! Credentials for a machine that is to become a node: a caller of its own, keys made here, leaves for it alone.
-//! Refuses to become a member of the control plane: the caller is forgotten as soon as it has its leaves.
+//! Implements `pilothouse node-credentials`: issues the certificates and kubeconfigs of a node.
+//!
+//! The node is enrolled with the certificate authority only while its certificates are issued.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use base_fs::{FileError, replace_directory};
 use base_names::Component;
 use pki_authn::{Caller, RegistryError};
 use pki_certificates::kubeconfig::CredentialPaths;
-use pki_certificates::{Authority, AuthorityClient, LeafName, Profile, RequestError, identities};
+use pki_certificates::{Authority, AuthorityClient, Profile, RequestError, SubjectAltName, identities};
 use time::OffsetDateTime;
 
 use crate::cluster_name::ClusterName;
@@ -18,71 +19,67 @@ use crate::plan::Plan;
 use crate::ports::PortUse;
 use crate::state_directory::{StateError, read_manifest};
 
-/// Three leaves take a second; a token that is forgotten anyway need not live longer.
+/// Issuing three certificates takes about a second, and the token is revoked afterward.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(120);
-/// A trust bundle holds two CAs at most, in bytes.
-const LARGEST_BUNDLE: u64 = 256 * 1024;
+/// A trust bundle holds at most two CAs.
+const MAX_BUNDLE_BYTES: u64 = 256 * 1024;
 
-/// Which machine, and where its credentials go.
+/// The arguments of `pilothouse node-credentials`.
 #[derive(Debug, Clone)]
 pub struct NodeRequest {
-    /// The name under which it will be known, a DNS name in lower case.
+    /// The node's name, a lowercase DNS name.
     pub node: String,
-    /// Its addresses, for its serving certificate.
+    /// The IP addresses for the node's serving certificate.
     pub addresses: Vec<IpAddr>,
-    /// The API server as the node reaches it (https URL); the control plane's advertised address when absent.
+    /// The HTTPS URL at which the node reaches the API server. Defaults to the advertised address.
     pub server: Option<String>,
-    /// A directory that is made, or replaced whole when it holds such credentials.
+    /// The output directory. It is created, or replaced if it holds only node credentials.
     pub output: PathBuf,
 }
 
-/// Why there are no credentials.
+/// Node credentials could not be issued.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// There is no such control plane.
+    /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
-    /// The name means somebody else.
-    #[error("{name:?} is an instance of this control plane: give the node another name")]
+    /// An instance has the same name.
+    #[error("{name:?} is an instance of this control plane; choose another node name")]
     NameTaken {
-        /// What was given.
+        /// The node name.
         name: String,
     },
-    /// The name is none.
-    #[error("{name:?} cannot be a node's name: use lower-case letters, digits, - and .")]
+    /// The name is not a lowercase DNS name.
+    #[error("invalid node name {name:?}: use lowercase letters, digits, - and .")]
     Name {
-        /// What was given.
+        /// The node name.
         name: String,
     },
-    /// The output directory is something else.
-    #[error("{} is there and holds no node credentials: give a directory that is not there yet", path.display())]
+    /// The output path exists and is not a directory of node credentials.
+    #[error("{} exists and holds no node credentials; set --output to a new directory", path.display())]
     OutputTaken {
-        /// The directory.
+        /// The output directory.
         path: PathBuf,
     },
-    /// The output directory holds more, and would be replaced whole.
-    #[error(
-        "{} also holds {other}, which would be lost: move that elsewhere, or give another directory",
-        path.display()
-    )]
+    /// Replacing the output directory would delete another file.
+    #[error("{} also holds {other}, which would be lost; move it, or use another --output", path.display())]
     OutputShared {
-        /// The directory.
+        /// The output directory.
         path: PathBuf,
-        /// What is none of ours.
+        /// The name of the other file.
         other: String,
     },
-    /// The caller cannot be made known.
+    /// The node cannot be enrolled with the certificate authority.
     #[error(transparent)]
     Caller(#[from] RegistryError),
-    /// The certificate-authority gives nothing.
-    #[error("no {profile} certificate for {node}; does the control plane run?")]
+    /// The certificate authority did not issue a certificate.
+    #[error("cannot get the {profile} certificate for {node}; check that the control plane is running")]
     Request {
-        /// For which leaf.
+        /// The profile of the certificate.
         profile: Profile,
-        /// For which node.
+        /// The node name.
         node: String,
-        /// Why.
-        #[source]
+        /// The cause.
         source: RequestError,
     },
     /// A file cannot be read or written.
@@ -90,28 +87,27 @@ pub enum NodeError {
     File(#[from] FileError),
 }
 
-/// The files that are written, all with mode 0600.
+/// The names of the files in the output directory. All have mode 0600.
 pub mod node_files {
-    /// kubelet's kubeconfig; its paths are relative to it.
+    /// The kubelet's kubeconfig. It refers to the other files by relative paths.
     pub const KUBELET_KUBECONFIG: &str = "kubelet.kubeconfig";
-    /// kube-proxy's kubeconfig; its paths are relative to it.
+    /// kube-proxy's kubeconfig. It refers to the other files by relative paths.
     pub const KUBE_PROXY_KUBECONFIG: &str = "kube-proxy.kubeconfig";
-    /// kubelet's client certificate, `system:node:NAME`.
+    /// The kubelet's client certificate, for the user `system:node:NAME`.
     pub const KUBELET_CLIENT_CERTIFICATE: &str = "kubelet-client.crt";
-    /// Its key.
+    /// The key of the kubelet's client certificate.
     pub const KUBELET_CLIENT_KEY: &str = "kubelet-client.key";
-    /// For kubelet's `tlsCertFile`.
+    /// The kubelet's `tlsCertFile`.
     pub const KUBELET_SERVING_CERTIFICATE: &str = "kubelet-serving.crt";
-    /// For kubelet's `tlsPrivateKeyFile`.
+    /// The kubelet's `tlsPrivateKeyFile`.
     pub const KUBELET_SERVING_KEY: &str = "kubelet-serving.key";
     /// kube-proxy's client certificate.
     pub const KUBE_PROXY_CLIENT_CERTIFICATE: &str = "kube-proxy-client.crt";
-    /// Its key.
+    /// The key of kube-proxy's client certificate.
     pub const KUBE_PROXY_CLIENT_KEY: &str = "kube-proxy-client.key";
-    /// The cluster's CA, also for kubelet's `clientCAFile`.
+    /// The cluster CA bundle, which is also the kubelet's `clientCAFile`.
     pub const CLUSTER_AUTHORITY: &str = "cluster.crt";
 
-    /// All of them.
     pub(super) const ALL: [&str; 9] = [
         KUBELET_KUBECONFIG,
         KUBE_PROXY_KUBECONFIG,
@@ -125,7 +121,7 @@ pub mod node_files {
     ];
 }
 
-/// Asks the running control plane's certificate-authority for a node's leaves and writes them.
+/// Requests a node's certificates from the running control plane and writes them to a directory.
 pub async fn node_credentials(
     paths: &StatePaths,
     name: &ClusterName,
@@ -134,18 +130,18 @@ pub async fn node_credentials(
     let manifest = read_manifest(paths, name)?;
     let plan = Plan::recorded(&manifest, paths);
     let caller = caller(&plan, request)?;
-    may_replace(&request.output)?;
+    check_output(&request.output)?;
     let token_file = paths.caller_token(&caller.instance);
-    let known = KnownForNow::new(paths, &caller.instance);
+    let enrollment = TemporaryEnrollment::new(paths, &caller.instance);
     let now = OffsetDateTime::now_utc();
-    pki_authn::enrol(&paths.callers(), &caller, &token_file, now, TOKEN_LIFETIME)?;
+    pki_authn::enroll(&paths.callers(), &caller, &token_file, now, TOKEN_LIFETIME)?;
     let bundle = paths.trust().join(Authority::Cluster.bundle());
     let client = AuthorityClient::new(&authority_url(&plan), &token_file, &bundle);
-    let leaves = leaves(&client, &caller.instance).await;
-    known.end()?;
-    let mut contents = leaves?;
+    let issued = certificates(&client, &caller.instance).await;
+    enrollment.revoke()?;
+    let mut contents = issued?;
     contents
-        .push((node_files::CLUSTER_AUTHORITY.to_owned(), base_fs::read_limited(&bundle, LARGEST_BUNDLE)?));
+        .push((node_files::CLUSTER_AUTHORITY.to_owned(), base_fs::read_limited(&bundle, MAX_BUNDLE_BYTES)?));
     let server = request.server.clone().unwrap_or_else(|| {
         let address = manifest.settings.advertise_address.unwrap_or(crate::plan::LOOPBACK);
         format!("https://{}", std::net::SocketAddr::new(address, manifest.settings.port))
@@ -154,14 +150,14 @@ pub async fn node_credentials(
     Ok(replace_directory(&request.output, &contents)?)
 }
 
-/// A caller that is forgotten with its token when this is dropped, also because somebody did not want to wait.
-struct KnownForNow {
+/// Revokes a caller and removes its token on drop, so that an interrupt also cleans up.
+struct TemporaryEnrollment {
     callers: PathBuf,
     instance: String,
     token_directory: PathBuf,
 }
 
-impl KnownForNow {
+impl TemporaryEnrollment {
     fn new(paths: &StatePaths, instance: &str) -> Self {
         Self {
             callers: paths.callers(),
@@ -170,39 +166,39 @@ impl KnownForNow {
         }
     }
 
-    /// Worthless from here on, whatever came of it.
-    fn end(self) -> Result<(), RegistryError> {
-        pki_authn::forget(&self.callers, &self.instance)
+    /// Revokes the caller and reports a failure, which `drop` cannot do.
+    fn revoke(self) -> Result<(), RegistryError> {
+        pki_authn::unenroll(&self.callers, &self.instance)
     }
 }
 
-impl Drop for KnownForNow {
+impl Drop for TemporaryEnrollment {
     fn drop(&mut self) {
-        let _it_ends_by_itself_in_two_minutes = pki_authn::forget(&self.callers, &self.instance);
-        let _only_a_worthless_token_is_left = std::fs::remove_dir_all(&self.token_directory);
+        // If this fails, the token still expires after `TOKEN_LIFETIME`.
+        let _ = pki_authn::unenroll(&self.callers, &self.instance);
+        let _ = std::fs::remove_dir_all(&self.token_directory);
     }
 }
 
 fn caller(plan: &Plan, request: &NodeRequest) -> Result<Caller, NodeError> {
     let name = request.node.clone();
     match name.parse() {
-        Ok(LeafName::Dns(parsed)) if parsed == name => {}
+        Ok(SubjectAltName::Dns(parsed)) if parsed == name => {}
         _ => return Err(NodeError::Name { name }),
     }
-    // A second caller of this name would take the instance's token away.
+    // Enrolling this name would replace the instance's token.
     if name == SELF || plan.instances.iter().any(|instance| instance.name == name) {
         return Err(NodeError::NameTaken { name });
     }
-    let names = request.addresses.iter().copied().map(LeafName::Ip).collect();
+    let names = request.addresses.iter().copied().map(SubjectAltName::Ip).collect();
     Ok(Caller { component: Component::Node, instance: name, names })
 }
 
-fn may_replace(output: &Path) -> Result<(), NodeError> {
-    let ours = |path: &Path| path.join(node_files::KUBELET_KUBECONFIG).is_file();
-    if output.exists() && !ours(output) {
+fn check_output(output: &Path) -> Result<(), NodeError> {
+    if output.exists() && !output.join(node_files::KUBELET_KUBECONFIG).is_file() {
         return Err(NodeError::OutputTaken { path: output.to_owned() });
     }
-    // Somebody may keep kubelet's own configuration beside its certificates.
+    // A user might store the kubelet's configuration in the same directory.
     let names = std::fs::read_dir(output).into_iter().flatten().flatten().map(|entry| entry.file_name());
     match names
         .map(|name| name.to_string_lossy().into_owned())
@@ -222,7 +218,7 @@ fn authority_url(plan: &Plan) -> String {
     format!("https://{}", authority.unwrap_or_default())
 }
 
-async fn leaves(client: &AuthorityClient, node: &str) -> Result<Vec<(String, Vec<u8>)>, NodeError> {
+async fn certificates(client: &AuthorityClient, node: &str) -> Result<Vec<(String, Vec<u8>)>, NodeError> {
     let mut contents = Vec::new();
     for (profile, certificate, key) in [
         (Profile::NodeClient, node_files::KUBELET_CLIENT_CERTIFICATE, node_files::KUBELET_CLIENT_KEY),
@@ -288,21 +284,11 @@ mod tests {
     }
 
     fn plan() -> Plan {
-        let paths = StatePaths::new("/state".into());
-        let requested =
-            crate::Requested { components: Some("/components".into()), ..crate::Requested::default() };
-        Plan::new(&crate::Blueprint {
-            name: &"local".parse().unwrap(),
-            settings: &requested.settle(None).unwrap(),
-            block: crate::PortBlock::candidates("local").next().unwrap(),
-            paths: &paths,
-            supervisors: Path::new("/supervisors"),
-            extras: &crate::Extras::default(),
-        })
+        Plan::recorded(&crate::Manifest::example(), &StatePaths::new("/state".into()))
     }
 
     #[test]
-    fn nobody_becomes_a_node_under_the_name_of_an_instance() {
+    fn invalid_names_and_instance_names_are_rejected() {
         for taken in ["etcd-0", "kube-apiserver-1", SELF] {
             assert!(matches!(caller(&plan(), &request(taken)), Err(NodeError::NameTaken { .. })), "{taken}");
         }
@@ -315,14 +301,14 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_that_nobody_waits_for_any_more_is_forgotten() {
+    fn an_interrupted_request_revokes_the_caller() {
         let directory = tempfile::tempdir().unwrap();
         let paths = StatePaths::new(directory.path().join("state"));
         let caller = caller(&plan(), &request("node-1")).unwrap();
         let token = paths.caller_token("node-1");
-        let left = KnownForNow::new(&paths, "node-1");
+        let left = TemporaryEnrollment::new(&paths, "node-1");
         let now = OffsetDateTime::now_utc();
-        pki_authn::enrol(&paths.callers(), &caller, &token, now, TOKEN_LIFETIME).unwrap();
+        pki_authn::enroll(&paths.callers(), &caller, &token, now, TOKEN_LIFETIME).unwrap();
         assert!(token.exists());
         drop(left);
         assert_eq!(std::fs::read_dir(paths.callers()).unwrap().count(), 0);
@@ -330,14 +316,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_credentials_is_not_replaced() {
+    fn a_directory_with_other_files_is_not_replaced() {
         let directory = tempfile::tempdir().unwrap();
-        assert!(matches!(may_replace(directory.path()), Err(NodeError::OutputTaken { .. })));
+        assert!(matches!(check_output(directory.path()), Err(NodeError::OutputTaken { .. })));
         base_fs::write_private(&directory.path().join(node_files::KUBELET_KUBECONFIG), b"{}").unwrap();
-        may_replace(directory.path()).unwrap();
-        may_replace(&directory.path().join("absent")).unwrap();
+        check_output(directory.path()).unwrap();
+        check_output(&directory.path().join("absent")).unwrap();
         base_fs::write_private(&directory.path().join("kubelet.yaml"), b"{}").unwrap();
-        let error = may_replace(directory.path()).unwrap_err().to_string();
+        let error = check_output(directory.path()).unwrap_err().to_string();
         assert!(error.contains("also holds kubelet.yaml"), "{error}");
     }
 }

@@ -1,5 +1,4 @@
-//! Where everything lies in a state directory, and which state directory a name means.
-//! Pure. Refuses to create or read anything.
+//! The layout of a state directory. No I/O.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +6,7 @@ use base_names::files;
 
 use crate::cluster_name::ClusterName;
 
-/// The layout of one state directory.
+/// The paths in one state directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StatePaths {
     root: PathBuf,
@@ -15,25 +14,25 @@ pub struct StatePaths {
 }
 
 impl StatePaths {
-    /// The layout below `root`, which should be absolute: supervisors get these paths as arguments.
+    /// Creates the layout under `root`, which should be absolute because supervisors receive the paths.
     #[must_use]
     pub fn new(root: PathBuf) -> Self {
         Self { root, flags: String::new() }
     }
 
-    /// The same, with the flags by which commands find it: with a space in front, empty for the default one.
+    /// Sets the flags that select this control plane, each with a leading space.
     #[must_use]
-    pub fn found_by(self, flags: String) -> Self {
+    pub fn with_flags(self, flags: String) -> Self {
         Self { flags, ..self }
     }
 
-    /// `pilothouse ACTION` about this control plane, for people to type: without its flags `down` would end another one.
+    /// Formats `pilothouse ACTION` for a message, with the flags that select this control plane.
     #[must_use]
     pub fn command(&self, action: &str) -> String {
         format!("pilothouse {action}{}", self.flags)
     }
 
-    /// The directory of a name below the user's state directory.
+    /// Returns the default state directory of a name under `$XDG_STATE_HOME`.
     #[must_use]
     pub fn of_name(state_home: &Path, name: &ClusterName) -> Self {
         Self::new(state_home.join("pilothouse").join(name.as_str()))
@@ -45,67 +44,67 @@ impl StatePaths {
         &self.root
     }
 
-    /// Format version, name, settings and ports.
+    /// The manifest, with the format version, name, settings and ports.
     #[must_use]
     pub fn manifest(&self) -> PathBuf {
         self.root.join(MANIFEST)
     }
 
-    /// What the manifest is called once its control plane is being removed: what else is there belongs to none any more.
+    /// The manifest's path during a purge. Its presence marks all other files for removal.
     pub(crate) fn purged(&self) -> PathBuf {
         self.root.join(PURGED)
     }
 
-    /// Held by the `pilothouse` that runs the control plane.
+    /// The lock file, held by the process that runs the control plane.
     #[must_use]
     pub fn lock(&self) -> PathBuf {
         self.root.join(LOCK)
     }
 
-    /// CA keys; only the certificate-authority reads them.
+    /// The directory of the CA keys. Only the certificate authority reads it.
     #[must_use]
     pub fn authority(&self) -> PathBuf {
         self.root.join("authority")
     }
 
-    /// Trust bundles that the certificate-authority publishes.
+    /// The directory of the trust bundles that the certificate authority publishes.
     #[must_use]
     pub fn trust(&self) -> PathBuf {
         self.root.join(files::TRUST)
     }
 
-    /// Who may ask the certificate-authority.
+    /// The registry of the certificate authority's clients.
     #[must_use]
     pub fn callers(&self) -> PathBuf {
         self.root.join("callers")
     }
 
-    /// What etcd's supervisors must remember together.
+    /// The etcd cluster record, shared by the etcd supervisors.
     #[must_use]
     pub fn cluster_record(&self) -> PathBuf {
         self.root.join("cluster-record.json")
     }
 
-    /// The highest version that all API servers ever ran together.
+    /// The record of the highest version that all API servers have run at the same time.
     #[must_use]
     pub fn version_record(&self) -> PathBuf {
-        self.root.join("version-record.json")
+        self.root.join("version-record")
     }
 
-    /// The numbers of the keys that are wanted; `pilothouse rotate` writes them.
+    /// The desired key numbers, which `pilothouse rotate` writes.
     #[must_use]
     pub fn wanted_keys(&self) -> PathBuf {
         self.root.join("wanted-keys.json")
     }
 
-    /// The administrators' kubeconfig.
+    /// The admin kubeconfig.
     #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
         self.root.join("kubeconfig")
     }
 
-    /// The directories that a first start makes before it can write the manifest.
-    pub(crate) fn made_before_the_manifest(&self) -> [PathBuf; 6] {
+    /// The directories that the first start creates before it writes the manifest.
+    pub(crate) fn initial_directories(&self) -> [PathBuf; 6] {
         [
             self.run(),
             self.authority(),
@@ -116,7 +115,7 @@ impl StatePaths {
         ]
     }
 
-    /// Pid files.
+    /// The directory of the pid files.
     #[must_use]
     pub fn run(&self) -> PathBuf {
         self.root.join("run")
@@ -128,49 +127,49 @@ impl StatePaths {
         self.run().join(format!("{instance}.json"))
     }
 
-    /// Everything that belongs to one instance.
+    /// The directory of one instance.
     #[must_use]
     pub fn instance(&self, instance: &str) -> PathBuf {
         self.root.join(INSTANCES).join(instance)
     }
 
-    /// The token by which an instance proves itself.
+    /// The token with which an instance authenticates to the certificate authority.
     #[must_use]
     pub fn caller_token(&self, instance: &str) -> PathBuf {
         self.instance(instance).join(files::CALLER_TOKEN)
     }
 
-    /// Certificates, keys and rendered configuration of an instance.
+    /// The directory of an instance's certificates, keys and generated configuration.
     #[must_use]
     pub fn runtime(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("runtime")
     }
 
-    /// An etcd member's data.
+    /// The data directory of an etcd member.
     #[must_use]
     pub fn data(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("data")
     }
 
-    /// Why a supervisor gave up, in its own words.
+    /// The file in which a supervisor explains why it exited.
     #[must_use]
     pub fn termination_message(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("termination-message")
     }
 
-    /// Where the replicas of a component agree on who restarts first.
+    /// The directory of the locks that let replicas restart one at a time.
     #[must_use]
     pub fn restart_locks(&self) -> PathBuf {
         self.root.join("restart-locks")
     }
 
-    /// What an instance wrote to its standard output and error.
+    /// The log file with an instance's stdout and stderr.
     #[must_use]
     pub fn log(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("log")
     }
 
-    /// The log before the last rotation.
+    /// The log file from before the last rotation.
     #[must_use]
     pub fn rotated_log(&self, instance: &str) -> PathBuf {
         self.instance(instance).join("log.1")
@@ -179,10 +178,8 @@ impl StatePaths {
 
 /// The instance name under which `pilothouse` itself has a log, a token and a pid file.
 pub const SELF: &str = "pilothouse";
-/// The file by which a state directory is recognised.
+/// The file that identifies a state directory.
 pub(crate) const MANIFEST: &str = "pilothouse.json";
-/// The manifest of a control plane that is being removed.
 pub(crate) const PURGED: &str = "purged.json";
 const INSTANCES: &str = "instances";
-/// The lock file.
 pub(crate) const LOCK: &str = "lock";

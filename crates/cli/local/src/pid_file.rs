@@ -1,8 +1,9 @@
-//! Pid files: which process runs an instance, so that `down`, `status` and a later `up` find what a killed one left.
-//! Refuses to take a stranger with the same pid for ours: start time and boot are part of the identity.
+//! Pid files, through which `down`, `status` and a later `up` find running processes.
+//!
+//! A pid file includes the start time and boot ID, so a reused pid does not match.
 
 use base_fs::FileError;
-use base_process::ProcessIdentity;
+use base_process::{IdentityError, ProcessIdentity};
 use serde::{Deserialize, Serialize};
 
 use crate::paths::StatePaths;
@@ -11,18 +12,18 @@ use crate::paths::StatePaths;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PidFile {
-    /// Which process.
+    /// The identity of the process.
     pub process: ProcessIdentity,
-    /// How often it was started again since `up`.
+    /// The number of restarts since `up` started.
     #[serde(default)]
     pub restarts: u32,
-    /// Of `pilothouse` itself: whether everything was ready once.
+    /// Whether all instances have been ready. Set only in the pid file of `pilothouse` itself.
     #[serde(default)]
     pub ready: bool,
 }
 
-/// A pid file is about 150 bytes.
-const LARGEST: u64 = 4096;
+/// A pid file has about 150 bytes.
+const MAX_BYTES: u64 = 4096;
 
 impl PidFile {
     /// Writes the pid file of an instance.
@@ -31,22 +32,33 @@ impl PidFile {
         base_fs::write_private(&paths.pid_file(instance), &text)
     }
 
-    /// Reads the pid file of an instance. One that is absent or damaged tells of no process.
+    /// Writes the pid file of a process whose identity has just been looked up.
+    pub(crate) fn record(
+        process: Result<ProcessIdentity, IdentityError>,
+        restarts: u32,
+        ready: bool,
+        paths: &StatePaths,
+        instance: &str,
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        Ok(Self { process: process?, restarts, ready }.write(paths, instance)?)
+    }
+
+    /// Reads the pid file of an instance. Returns `None` if it is missing or damaged.
     #[must_use]
     pub fn read(paths: &StatePaths, instance: &str) -> Option<Self> {
-        let bytes = base_fs::read_limited(&paths.pid_file(instance), LARGEST).ok()?;
+        let bytes = base_fs::read_limited(&paths.pid_file(instance), MAX_BYTES).ok()?;
         serde_json::from_slice(&bytes).ok()
     }
 
-    /// Reads it and tells whether that very process lives.
+    /// Reads the pid file of an instance if the recorded process is running.
     #[must_use]
-    pub fn read_living(paths: &StatePaths, instance: &str) -> Option<Self> {
-        Self::read(paths, instance).filter(Self::is_living)
+    pub fn read_running(paths: &StatePaths, instance: &str) -> Option<Self> {
+        Self::read(paths, instance).filter(Self::is_running)
     }
 
-    /// Whether that very process lives.
+    /// Returns whether the recorded process is running.
     #[must_use]
-    pub fn is_living(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.process.is_alive().unwrap_or(false)
     }
 
@@ -55,8 +67,8 @@ impl PidFile {
         if let Err(error) = std::fs::remove_file(paths.pid_file(instance))
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            // It tells of a process that is gone, which the next reader finds out by itself.
-            tracing::debug!(instance, %error, "pid file not removed");
+            // A stale file is harmless, because readers check whether the process is running.
+            tracing::debug!(instance, %error, "cannot remove the pid file");
         }
     }
 }

@@ -1,155 +1,138 @@
-//! From settings to processes: every instance with its name, ports and command line, in the order of their start.
-//! Pure. Refuses to know whether anything of it exists or runs.
+//! Turns settings into a list of instances with their names, ports and command lines. No I/O.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_names::Component;
+use base_names::{Component, ShutdownStage};
 
 use crate::cluster_name::ClusterName;
 use crate::command_lines;
-use crate::manifest::Manifest;
 use crate::paths::StatePaths;
 use crate::ports::{PortBlock, PortUse};
 use crate::settings::Settings;
+use crate::state_directory::Manifest;
 
-/// What is given anew at each `up` and not remembered.
+/// The options of `up` that are not stored in the state directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Extras {
-    /// Arguments for the upstream binaries, beside ours.
+pub struct RunOptions {
+    /// Extra arguments for the upstream binaries.
     pub arguments: Vec<(Component, String)>,
-    /// `PROFILE=DURATION`, passed on to the certificate-authority.
+    /// Certificate lifetimes as `PROFILE=DURATION`, for the certificate authority.
     pub lifetimes: Vec<String>,
-    /// How long an old service-account key stays trusted, passed on to the certificate-authority; empty: its default.
+    /// How long an old service account key stays trusted. Empty selects the default.
     pub service_account_key_overlap: String,
-    /// How long a new CA is known before it signs and an old one is trusted afterwards, passed on likewise.
+    /// How long old and new CAs overlap during a rotation. Empty selects the default.
     pub certificate_authority_overlap: String,
-    /// `text` or `json`, for the logs of all processes.
+    /// The log format of all processes, `text` or `json`.
     pub log_format: String,
-    /// What all processes log: a level or filters.
+    /// The log level or filter of all processes.
     pub log_level: String,
 }
 
-/// What all command lines are made from.
+/// The inputs from which a [`Plan`] is built.
 #[derive(Debug, Clone)]
-pub struct Blueprint<'a> {
-    /// The control plane's name.
-    pub name: &'a ClusterName,
-    /// What it consists of.
-    pub settings: &'a Settings,
-    /// Its ports.
-    pub block: PortBlock,
-    /// Its state directory.
-    pub paths: &'a StatePaths,
-    /// Where our own binaries lie.
-    pub supervisors: &'a Path,
-    /// What is not remembered.
-    pub extras: &'a Extras,
+pub(crate) struct PlanInputs<'a> {
+    pub(crate) name: &'a ClusterName,
+    pub(crate) settings: &'a Settings,
+    pub(crate) block: PortBlock,
+    pub(crate) paths: &'a StatePaths,
+    /// The directory of the Pilothouse binaries.
+    pub(crate) supervisors: &'a Path,
+    pub(crate) options: &'a RunOptions,
 }
 
-/// One process of ours, with or without a child.
+/// One supervisor or service process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance {
-    /// Its name, which is also its hostname.
+    /// The instance's name, which is also its hostname.
     pub name: String,
-    /// What it is.
+    /// The component that it runs.
     pub component: Component,
-    /// Which of its kind, from 0.
+    /// Its index among the replicas of the component, from 0.
     pub ordinal: u32,
-    /// Where it listens, health first; all on loopback.
+    /// Its loopback listeners. The health listener is first.
     pub listeners: Vec<(PortUse, SocketAddr)>,
-    /// The binary.
+    /// The Pilothouse binary to run.
     pub program: PathBuf,
-    /// Its arguments. Nothing secret: argv is public.
+    /// The arguments. They must not hold secrets, because other users can read them.
     pub arguments: Vec<String>,
-    /// An etcd member's data directory.
+    /// The data directory, for an etcd member.
     pub data_directory: Option<PathBuf>,
 }
 
-/// A whole control plane.
+/// The processes and addresses of a control plane.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
-    /// In the order of their start.
+    /// The instances, in startup order.
     pub instances: Vec<Instance>,
-    /// Where the front listens.
-    pub front: Vec<SocketAddr>,
-    /// The API server as clients on this machine reach it.
+    /// The listen addresses of the API server proxy.
+    pub proxy: Vec<SocketAddr>,
+    /// The URL at which local clients reach the API server.
     pub server: String,
 }
 
-/// A group of components that stop together.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StopStage {
-    /// Which components.
-    pub components: &'static [Component],
-    /// How long they get before they are killed; longer than their own budgets, so that normally they decide.
-    pub patience: Duration,
-}
-
-/// The order of an orderly stop: nobody loses what it depends on before it has ended.
-pub const STOP_STAGES: [StopStage; 4] = [
-    StopStage {
-        components: &[
-            Component::ClusterBootstrap,
-            Component::CloudControllerManager,
-            Component::KubeControllerManager,
-            Component::KubeScheduler,
-        ],
-        patience: Duration::from_secs(CONTROLLER_DRAIN_BUDGET + MARGIN),
-    },
-    StopStage {
-        components: &[Component::KubeApiserver],
-        patience: Duration::from_secs(APISERVER_DRAIN_BUDGET + MARGIN),
-    },
-    StopStage {
-        components: &[Component::Etcd],
-        patience: Duration::from_secs(ETCD_HOLD_LIMIT + ETCD_DRAIN_BUDGET + MARGIN),
-    },
-    StopStage { components: &[Component::CertificateAuthority], patience: Duration::from_secs(MARGIN) },
+/// The shutdown stages in order. Each component stops before its dependencies.
+pub(crate) const SHUTDOWN_STAGES: [ShutdownStage; 4] = [
+    ShutdownStage::Controllers,
+    ShutdownStage::ApiServers,
+    ShutdownStage::Etcd,
+    ShutdownStage::CertificateAuthority,
 ];
 
-/// Seconds for a leader-elected child; they end at once or after the 10 s of their own shutdown limit.
-pub(crate) const CONTROLLER_DRAIN_BUDGET: u64 = 15;
-/// Seconds for kube-apiserver: its delay, its watch grace, and requests that need not be waited for on one machine.
-pub(crate) const APISERVER_DRAIN_BUDGET: u64 = 30;
-/// Seconds for etcd: 7 for open streams and 7 for handing leadership over, and some more.
-pub(crate) const ETCD_DRAIN_BUDGET: u64 = 20;
-/// Seconds that an etcd stop may be held back; kubelet's place is taken by us, so minutes help nobody.
-pub(crate) const ETCD_HOLD_LIMIT: u64 = 20;
-/// Seconds that a supervisor gets beyond the budget of its child.
+/// Seconds for a controller to exit. Controllers exit at once or after their own 10-second timeout.
+pub(crate) const CONTROLLER_SHUTDOWN_TIMEOUT: u64 = 15;
+/// Seconds for kube-apiserver to exit. This covers its shutdown delay and watch grace period, but not
+/// the slowest requests, which are not worth waiting for on a local control plane.
+pub(crate) const APISERVER_SHUTDOWN_TIMEOUT: u64 = 30;
+/// Seconds for etcd to exit: 7 for open streams, 7 for the leadership transfer, and a margin.
+pub(crate) const ETCD_SHUTDOWN_TIMEOUT: u64 = 20;
+/// Seconds for which etcd's shutdown may be delayed. It is short because a user is waiting.
+pub(crate) const ETCD_MAX_SHUTDOWN_DELAY: u64 = 20;
+/// Seconds that a supervisor gets in addition to the timeout of its child.
 const MARGIN: u64 = 5;
 
+/// Returns the time after which the supervisors of a stage are killed. It is longer than their own
+/// timeouts, so they normally exit first.
+pub(crate) fn stop_timeout(stage: ShutdownStage) -> Duration {
+    let seconds = match stage {
+        ShutdownStage::Controllers => CONTROLLER_SHUTDOWN_TIMEOUT,
+        ShutdownStage::ApiServers => APISERVER_SHUTDOWN_TIMEOUT,
+        ShutdownStage::Etcd => ETCD_MAX_SHUTDOWN_DELAY + ETCD_SHUTDOWN_TIMEOUT,
+        ShutdownStage::CertificateAuthority => 0,
+    };
+    Duration::from_secs(seconds + MARGIN)
+}
+
 impl Plan {
-    /// Lays out the whole control plane.
-    #[must_use]
-    pub fn new(blueprint: &Blueprint<'_>) -> Self {
-        let settings = blueprint.settings;
+    pub(crate) fn new(inputs: &PlanInputs<'_>) -> Self {
+        let settings = inputs.settings;
         let instances = Component::ALL
             .into_iter()
             .flat_map(|component| (0..count(settings, component)).map(move |ordinal| (component, ordinal)))
-            .map(|(component, ordinal)| instance(blueprint, component, ordinal))
+            .map(|(component, ordinal)| instance(inputs, component, ordinal))
             .collect();
-        let mut front = vec![SocketAddr::new(LOOPBACK, settings.port)];
-        front.extend(settings.advertise_address.map(|address| SocketAddr::new(address, settings.port)));
-        Self { instances, front, server: front_url(settings) }
+        let mut proxy = vec![SocketAddr::new(LOOPBACK, settings.port)];
+        proxy.extend(settings.advertise_address.map(|address| SocketAddr::new(address, settings.port)));
+        Self { instances, proxy, server: proxy_url(settings) }
     }
 
-    /// The plan of a control plane that another `pilothouse` may be running: names and listeners are right, programs and
-    /// arguments are those of an `up` without extras.
+    /// Rebuilds the plan of an existing control plane from its manifest.
+    ///
+    /// Names and listeners are exact. Programs and arguments can differ from those that are running.
     #[must_use]
     pub fn recorded(manifest: &Manifest, paths: &StatePaths) -> Self {
-        Self::new(&Blueprint {
+        Self::new(&PlanInputs {
             name: &manifest.name,
             settings: &manifest.settings,
             block: manifest.port_block,
             paths,
             supervisors: Path::new(""),
-            extras: &Extras::default(),
+            options: &RunOptions::default(),
         })
     }
 
-    /// The instances of a component, or the one of that name; empty if there is none.
+    /// Returns the instances of a component, or the instance with this name.
     #[must_use]
     pub fn select(&self, component_or_instance: &str) -> Vec<&Instance> {
         self.instances
@@ -162,19 +145,19 @@ impl Plan {
 }
 
 impl Instance {
-    /// The address of its health endpoints.
+    /// The address of the health endpoints.
     #[must_use]
     pub fn health(&self) -> SocketAddr {
         self.listener(PortUse::Health)
     }
 
-    /// The base URL of its health endpoints.
+    /// The base URL of the health endpoints.
     #[must_use]
     pub fn health_url(&self) -> String {
         format!("http://{}", self.health())
     }
 
-    /// Where it listens for a use; port 0 if it has no such listener.
+    /// The address of a listener. The port is 0 if the instance has no such listener.
     #[must_use]
     pub fn listener(&self, port_use: PortUse) -> SocketAddr {
         self.listeners
@@ -184,10 +167,10 @@ impl Instance {
     }
 }
 
-/// The address of everything but the front's second listener.
+/// The address of all listeners except the proxy's listener on the advertised address.
 pub(crate) const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-pub(crate) fn front_url(settings: &Settings) -> String {
+pub(crate) fn proxy_url(settings: &Settings) -> String {
     format!("https://{LOOPBACK}:{}", settings.port)
 }
 
@@ -203,24 +186,17 @@ pub(crate) fn count(settings: &Settings, component: Component) -> u32 {
     }
 }
 
-fn instance(blueprint: &Blueprint<'_>, component: Component, ordinal: u32) -> Instance {
-    let uses: &[PortUse] = match component {
-        Component::Etcd => &[PortUse::Health, PortUse::Secure, PortUse::EtcdPeer, PortUse::EtcdHttp],
-        Component::ClusterBootstrap => &[PortUse::Health],
-        _ => &[PortUse::Health, PortUse::Secure],
-    };
-    let listeners = uses
-        .iter()
+fn instance(inputs: &PlanInputs<'_>, component: Component, ordinal: u32) -> Instance {
+    let listeners = PortUse::of(component)
         .map(|port_use| {
-            let port = blueprint.block.port(component, ordinal, *port_use);
-            (*port_use, SocketAddr::new(LOOPBACK, port))
+            (port_use, SocketAddr::new(LOOPBACK, inputs.block.port(component, ordinal, port_use)))
         })
         .collect();
     let name = component.instance(ordinal);
     Instance {
-        program: blueprint.supervisors.join(component.supervisor()),
-        arguments: command_lines::arguments(blueprint, component, ordinal),
-        data_directory: (component == Component::Etcd).then(|| blueprint.paths.data(&name)),
+        program: inputs.supervisors.join(component.supervisor()),
+        arguments: command_lines::arguments(inputs, component, ordinal),
+        data_directory: (component == Component::Etcd).then(|| inputs.paths.data(&name)),
         name,
         component,
         ordinal,

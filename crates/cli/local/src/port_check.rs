@@ -1,5 +1,6 @@
-//! Whether the ports of a plan are free, and who has those that are not.
-//! Refuses to take a port: between this look and a listener's bind somebody else may; then the listener tells.
+//! Checks that the ports of a plan are free, and identifies the process that holds a port.
+//!
+//! Another process can still take a port after the check. The listener then reports the error.
 
 use std::fs;
 use std::io;
@@ -10,50 +11,49 @@ use std::os::unix::net::UnixListener;
 use crate::plan::Plan;
 use crate::ports::PortBlock;
 
-/// Why nobody of ours can listen where the plan says.
+/// A planned address is not available.
 #[derive(Debug, thiserror::Error)]
 pub enum PortError {
-    /// Somebody else listens there.
-    #[error("{address} is wanted for {wanted_by} and taken by {holder}; {remedy}")]
+    /// Another listener has the address.
+    #[error("cannot listen on {address} for {needed_by}: the port is in use by {holder}; {remedy}")]
     Taken {
-        /// The address that is wanted.
+        /// The address.
         address: SocketAddr,
-        /// Who wants it: an instance, or the front.
-        wanted_by: String,
-        /// The process that has it, as far as `/proc` tells.
+        /// The instance that needs the address, or the API server proxy.
+        needed_by: String,
+        /// The process that has the address, if `/proc` shows it.
         holder: String,
-        /// What can be done about it.
+        /// What the user can do.
         remedy: &'static str,
     },
-    /// This machine does not have the address, or this user may not have the port.
-    #[error("cannot listen on {address} for {wanted_by}; {remedy}")]
-    Refused {
-        /// The address that is wanted.
+    /// The machine does not have the address, or the user may not bind the port.
+    #[error("cannot listen on {address} for {needed_by}; {remedy}")]
+    Unavailable {
+        /// The address.
         address: SocketAddr,
-        /// Who wants it.
-        wanted_by: String,
-        /// What can be done about it.
+        /// The instance that needs the address, or the API server proxy.
+        needed_by: String,
+        /// What the user can do.
         remedy: &'static str,
-        /// Why.
-        #[source]
+        /// The cause.
         source: io::Error,
     },
 }
 
-/// Whether all listeners of the plan can have their ports; if not, what is in the way of the first.
+/// Checks that all listeners of the plan can bind their ports.
 pub(crate) fn all_free(plan: &Plan) -> Result<(), PortError> {
-    for address in &plan.front {
-        check(*address, "the API server", FRONT_REMEDY)?;
+    for address in &plan.proxy {
+        check(*address, "the API server", PROXY_REMEDY)?;
     }
     for instance in &plan.instances {
         for (_, address) in &instance.listeners {
-            // Both are free now; the front would be first, and the instance would wait for ever.
-            if plan.front.contains(address) {
+            // The port is free now, but the proxy binds first and the instance would wait forever.
+            if plan.proxy.contains(address) {
                 return Err(PortError::Taken {
                     address: *address,
-                    wanted_by: instance.name.clone(),
-                    holder: "the port for clients".to_owned(),
-                    remedy: "give another --port",
+                    needed_by: instance.name.clone(),
+                    holder: "the API server proxy".to_owned(),
+                    remedy: "use another --port",
                 });
             }
             check(*address, &instance.name, INSTANCE_REMEDY)?;
@@ -62,33 +62,35 @@ pub(crate) fn all_free(plan: &Plan) -> Result<(), PortError> {
     Ok(())
 }
 
-fn check(address: SocketAddr, wanted_by: &str, if_taken: &'static str) -> Result<(), PortError> {
+fn check(address: SocketAddr, needed_by: &str, if_taken: &'static str) -> Result<(), PortError> {
     let Err(source) = TcpListener::bind(address) else { return Ok(()) };
-    let wanted_by = wanted_by.to_owned();
+    let needed_by = needed_by.to_owned();
     let remedy = match source.kind() {
         io::ErrorKind::AddrInUse => {
             let holder = holder(address.port()).unwrap_or_else(|| "another process".to_owned());
-            return Err(PortError::Taken { address, wanted_by, holder, remedy: if_taken });
+            return Err(PortError::Taken { address, needed_by, holder, remedy: if_taken });
         }
-        // As after a move to another network: the address is remembered.
+        // The stored address can disappear when the machine moves to another network.
         io::ErrorKind::AddrNotAvailable => {
-            "give --advertise-address an address that this machine has now, or `none` to serve 127.0.0.1 only"
+            "set --advertise-address to a current address of this machine, or to `none` to serve only 127.0.0.1"
         }
-        io::ErrorKind::PermissionDenied => "give a --port that this user may listen on, such as 6443",
-        _ => "give another --port or --advertise-address",
+        io::ErrorKind::PermissionDenied => "use a --port that this user may listen on, such as 6443",
+        _ => "use another --port or --advertise-address",
     };
-    Err(PortError::Refused { address, wanted_by, remedy, source })
+    Err(PortError::Unavailable { address, needed_by, remedy, source })
 }
 
-/// Keeps a block for this process until it ends: two that choose at the same moment choose different ones. It is an
-/// abstract Unix socket, which belongs to the network namespace as ports do and vanishes with the process.
+/// Reserves a block of ports, so that concurrent starts choose different blocks.
+///
+/// The reservation is an abstract Unix socket. Like a port, it belongs to the network namespace and
+/// is released when the process exits.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     _socket: UnixListener,
 }
 
 impl Reservation {
-    /// Reserves a block; none if somebody else has it.
+    /// Reserves a block. Returns `None` if it is already reserved.
     pub(crate) fn take(block: PortBlock) -> Option<Self> {
         let name = format!("pilothouse-port-block-{}", block.ports().next()?);
         let address = std::os::unix::net::SocketAddr::from_abstract_name(name).ok()?;
@@ -96,22 +98,23 @@ impl Reservation {
     }
 }
 
-/// The first wholly free block of those that no neighbour has, and that nobody else is choosing now.
-pub(crate) fn free_block(name: &str, neighbours: &[PortBlock]) -> Option<(PortBlock, Reservation)> {
+/// Reserves the first block that is completely free and does not belong to a sibling control plane.
+pub(crate) fn free_block(name: &str, sibling_manifests: &[PortBlock]) -> Option<(PortBlock, Reservation)> {
     PortBlock::candidates(name)
-        .filter(|block| !neighbours.iter().any(|neighbour| neighbour.overlaps(*block)))
+        .filter(|block| !sibling_manifests.iter().any(|sibling| sibling.overlaps(*block)))
         .filter_map(|block| Reservation::take(block).map(|reservation| (block, reservation)))
         .find(|(block, _)| block.ports().all(|port| is_free(SocketAddr::new(crate::plan::LOOPBACK, port))))
 }
 
-const FRONT_REMEDY: &str = "end that process, or give another --port";
-const INSTANCE_REMEDY: &str = "end that process: the ports of a control plane were chosen when it was made";
+const PROXY_REMEDY: &str = "stop that process, or use another --port";
+const INSTANCE_REMEDY: &str =
+    "stop that process, because the ports of an existing control plane cannot change";
 
 fn is_free(address: SocketAddr) -> bool {
     TcpListener::bind(address).is_ok()
 }
 
-/// Who listens on a port, as far as we may look.
+/// Describes the process that listens on a port, if this user may inspect it.
 fn holder(port: u16) -> Option<String> {
     let inodes: Vec<String> = ["/proc/net/tcp", "/proc/net/tcp6"]
         .into_iter()
@@ -133,8 +136,8 @@ fn holder(port: u16) -> Option<String> {
     })
 }
 
-/// The inodes of the sockets that listen on a port, from `/proc/net/tcp`: column 2 is the local address in hexadecimal
-/// digits, column 4 the state (0A: listening), column 10 the inode.
+/// Finds the inodes of the sockets that listen on a port in `/proc/net/tcp`. Column 2 is the local
+/// address in hexadecimal, column 4 is the state (0A means listening), and column 10 is the inode.
 fn listening_inodes(table: &str, port: u16) -> Vec<String> {
     let suffix = format!(":{port:04X}");
     table
@@ -149,12 +152,9 @@ fn listening_inodes(table: &str, port: u16) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::paths::StatePaths;
-    use crate::plan::{Blueprint, Extras, LOOPBACK};
-    use crate::settings::Requested;
+    use crate::plan::LOOPBACK;
 
     #[test]
     fn the_holder_of_a_port_is_named() {
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_with_a_taken_port_and_a_neighbours_block_are_passed_over() {
+    fn blocks_with_a_used_port_and_blocks_of_siblings_are_skipped() {
         let blocks: Vec<PortBlock> = PortBlock::candidates("port-check-test").collect();
         let last_port = blocks[0].ports().last().unwrap();
         let _held = TcpListener::bind((LOOPBACK, last_port));
@@ -177,47 +177,42 @@ mod tests {
     }
 
     #[test]
-    fn two_that_choose_at_the_same_moment_choose_different_blocks() {
+    fn concurrent_starts_choose_different_blocks() {
         let (first, reservation) = free_block("port-reservation-test", &[]).unwrap();
         let (second, _reservation) = free_block("port-reservation-test", &[]).unwrap();
         assert_ne!(first, second);
         drop(reservation);
-        assert!(Reservation::take(first).is_some(), "it is free again once nobody has it");
+        assert!(Reservation::take(first).is_some(), "the block is still reserved");
     }
 
     #[test]
     fn the_message_names_port_instance_holder_and_remedy() {
         let listener = TcpListener::bind((LOOPBACK, 0)).unwrap();
         let address = listener.local_addr().unwrap();
-        let told = check(address, "the API server", FRONT_REMEDY).unwrap_err().to_string();
-        assert!(told.starts_with(&format!("{address} is wanted for the API server and taken by ")), "{told}");
-        assert!(told.ends_with("; end that process, or give another --port"), "{told}");
+        let message = check(address, "the API server", PROXY_REMEDY).unwrap_err().to_string();
+        let start = format!("cannot listen on {address} for the API server: the port is in use by ");
+        assert!(message.starts_with(&start), "{message}");
+        assert!(message.ends_with("; stop that process, or use another --port"), "{message}");
     }
 
     #[test]
-    fn a_port_for_clients_that_an_instance_has_is_refused() {
-        let settings = Requested { components: Some("/components".into()), ..Requested::default() };
-        let mut plan = Plan::new(&Blueprint {
-            name: &"local".parse().unwrap(),
-            settings: &settings.settle(None).unwrap(),
-            block: free_block("own-port-test", &[]).unwrap().0,
-            paths: &StatePaths::new("/state".into()),
-            supervisors: Path::new("/supervisors"),
-            extras: &Extras::default(),
-        });
-        plan.front = vec![plan.instances[0].health()];
-        let told = all_free(&plan).unwrap_err().to_string();
+    fn a_proxy_port_that_collides_with_an_instance_is_rejected() {
+        let (port_block, _reservation) = free_block("own-port-test", &[]).unwrap();
+        let manifest = crate::Manifest { port_block, ..crate::Manifest::example() };
+        let mut plan = Plan::recorded(&manifest, &StatePaths::new("/state".into()));
+        plan.proxy = vec![plan.instances[0].health()];
+        let message = all_free(&plan).unwrap_err().to_string();
         assert!(
-            told.contains("wanted for certificate-authority-0 and taken by the port for clients"),
-            "{told}"
+            message.contains("for certificate-authority-0: the port is in use by the API server proxy"),
+            "{message}"
         );
     }
 
     #[test]
-    fn an_address_that_this_machine_does_not_have_is_not_called_taken() {
-        // For documentation alone (RFC 5737): no machine has it.
-        let error = check("192.0.2.7:6443".parse().unwrap(), "the API server", FRONT_REMEDY).unwrap_err();
-        assert!(matches!(error, PortError::Refused { .. }), "{error}");
-        assert!(error.to_string().contains("give --advertise-address an address"), "{error}");
+    fn an_address_that_the_machine_lacks_is_not_reported_as_in_use() {
+        // RFC 5737 reserves this address for documentation.
+        let error = check("192.0.2.7:6443".parse().unwrap(), "the API server", PROXY_REMEDY).unwrap_err();
+        assert!(matches!(error, PortError::Unavailable { .. }), "{error}");
+        assert!(error.to_string().contains("set --advertise-address to a current address"), "{error}");
     }
 }

@@ -1,25 +1,41 @@
-//! One block of consecutive ports for each control plane, and the fixed place of every listener in it.
-//! Pure: whether a port is free is asked of the caller. Refuses to move a block that was once recorded.
+//! Assigns each control plane a block of consecutive ports, and each listener a port in it. No I/O.
 
 use base_names::Component;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::{MOST_API_SERVERS, MOST_CONTROLLERS};
+use crate::settings::max_replicas;
 
-/// What a port is for.
+/// The number of ports in a block. The current components use 108 of them.
+pub(crate) const BLOCK_SIZE: u16 = 200;
+/// The blocks lie above the common service ports and below the node ports, which start at 30000.
+pub(crate) const LOWEST: u16 = 20_000;
+pub(crate) const HIGHEST: u16 = 29_999;
+const BLOCKS: u16 = (HIGHEST - LOWEST + 1) / BLOCK_SIZE;
+/// Every instance reserves one port for each [`PortUse`], whether it listens there or not.
+const PORTS_PER_INSTANCE: u32 = 4;
+
+/// The purpose of a port. The value is the port's offset among the ports of an instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum PortUse {
-    /// Our health endpoints.
+    /// The supervisor's health endpoints.
     Health,
-    /// TLS: the component's own endpoint.
+    /// The component's main TLS endpoint.
     Secure,
-    /// etcd, peers.
+    /// etcd's peer endpoint.
     EtcdPeer,
-    /// etcd, HTTP health and metrics.
+    /// etcd's HTTP endpoint for health and metrics.
     EtcdHttp,
 }
 
-/// The ports of one control plane: 64 consecutive ones from `first`. The front's port is not among them.
+impl PortUse {
+    /// The listeners of a component: the health endpoints, then the ports of its descriptor.
+    pub(crate) fn of(component: Component) -> impl Iterator<Item = Self> {
+        let all = [Self::Health, Self::Secure, Self::EtcdPeer, Self::EtcdHttp];
+        all.into_iter().take(1 + component.descriptor().ports.len())
+    }
+}
+
+/// The consecutive ports of one control plane. The API server proxy has a separate port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PortBlock {
@@ -27,61 +43,38 @@ pub struct PortBlock {
 }
 
 impl PortBlock {
-    /// Every block there can be, the one a name prefers first.
+    /// Returns all blocks, starting with the one that a control plane of this name prefers.
     pub fn candidates(name: &str) -> impl Iterator<Item = Self> {
-        // FNV-1a: a name prefers the same block on every machine and with every compiler.
+        // FNV-1a gives the same result on every machine and with every compiler.
         let hash = name.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
         });
         let preferred = (hash % u64::from(BLOCKS)) as u16;
-        (0..BLOCKS).map(move |step| Self { first: LOWEST + (preferred + step) % BLOCKS * SIZE })
+        (0..BLOCKS).map(move |step| Self { first: LOWEST + (preferred + step) % BLOCKS * BLOCK_SIZE })
     }
 
-    /// Every port of the block.
+    /// Returns all ports of the block.
     pub fn ports(self) -> impl Iterator<Item = u16> {
-        self.first..self.first + SIZE
+        self.first..self.first + BLOCK_SIZE
     }
 
-    /// Whether two blocks share a port.
+    /// Returns whether two blocks share a port.
     #[must_use]
     pub fn overlaps(self, other: Self) -> bool {
-        self.first.abs_diff(other.first) < SIZE
+        self.first.abs_diff(other.first) < BLOCK_SIZE
     }
 
-    /// The port of an instance for a use. Ordinals stay below the numbers that settings allow.
+    /// Returns a port of an instance. `ordinal` must be below the component's maximum replica count.
+    ///
+    /// Components are laid out in the order of [`Component::ALL`]. etcd stores its peer URLs in its
+    /// data, so inserting a component before etcd requires a new state directory format version.
     #[must_use]
     pub fn port(self, component: Component, ordinal: u32, port_use: PortUse) -> u16 {
-        let offset = match component {
-            Component::CertificateAuthority => 0,
-            Component::ClusterBootstrap => 2,
-            Component::Etcd => 4,
-            Component::KubeApiserver => 24,
-            Component::KubeControllerManager => 40,
-            Component::KubeScheduler => 48,
-            Component::CloudControllerManager => 56,
-            // Listens on its own machine; the block's end, which nobody is given.
-            Component::Node => SIZE,
-        };
-        let stride = if component == Component::Etcd { 4 } else { 2 };
-        let place = match port_use {
-            PortUse::Health => 0,
-            PortUse::Secure => 1,
-            PortUse::EtcdPeer => 2,
-            PortUse::EtcdHttp => 3,
-        };
-        self.first + offset + ordinal as u16 * stride + place
+        let earlier = Component::ALL.into_iter().take_while(|other| *other != component);
+        let slot = earlier.map(max_replicas).sum::<u32>() + ordinal;
+        self.first + (slot * PORTS_PER_INSTANCE) as u16 + port_use as u16
     }
 }
-
-/// Ports in a block: 2 + 2 + 5×4 + 8×2 + 3 × 4×2, so every instance that settings allow has its place.
-const SIZE: u16 = 64;
-/// Below the ephemeral range (from 32768) and below node ports (from 30000), above what services usually take.
-const LOWEST: u16 = 20_000;
-const HIGHEST: u16 = 29_999;
-const BLOCKS: u16 = (HIGHEST - LOWEST + 1) / SIZE;
-
-const _EVERY_INSTANCE_FITS: () =
-    assert!(4 + 5 * 4 + MOST_API_SERVERS * 2 + 3 * MOST_CONTROLLERS * 2 == SIZE as u32);
 
 #[cfg(test)]
 mod tests {
@@ -92,29 +85,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_listeners_share_a_port_and_all_lie_in_the_block() {
+    fn every_listener_has_its_own_port_in_the_block() {
         let block = PortBlock::candidates("local").next().unwrap();
         let mut seen = HashSet::new();
-        let most = |component| match component {
-            Component::CertificateAuthority | Component::ClusterBootstrap => 1,
-            Component::Etcd => 5,
-            Component::KubeApiserver => MOST_API_SERVERS,
-            _ => MOST_CONTROLLERS,
-        };
         for component in Component::ALL {
-            let uses: &[PortUse] = match component {
-                Component::Etcd => &[PortUse::Health, PortUse::Secure, PortUse::EtcdPeer, PortUse::EtcdHttp],
-                _ => &[PortUse::Health, PortUse::Secure],
-            };
-            for ordinal in 0..most(component) {
-                for port_use in uses {
-                    let port = block.port(component, ordinal, *port_use);
-                    assert!(block.ports().any(|known| known == port));
+            assert_eq!(PortUse::of(component).count(), 1 + component.descriptor().ports.len(), "{component}");
+            for ordinal in 0..max_replicas(component) {
+                for port_use in PortUse::of(component) {
+                    let port = block.port(component, ordinal, port_use);
+                    assert!(block.ports().any(|known| known == port), "BLOCK_SIZE is too small");
                     assert!(seen.insert(port), "{component} {ordinal} {port_use:?}");
                 }
             }
         }
-        assert_eq!(seen.len(), usize::from(SIZE));
+    }
+
+    #[test]
+    fn the_peer_ports_of_etcd_do_not_move() {
+        let block = PortBlock { first: LOWEST };
+        assert_eq!(
+            [0, 4].map(|member| block.port(Component::Etcd, member, PortUse::EtcdPeer)),
+            [20_006, 20_022]
+        );
     }
 
     proptest! {

@@ -1,84 +1,94 @@
-//! Everything between the flags and the first process: state directory, settings, binaries, leftovers, ports, tokens.
-//! Refuses to start anything. What it finds wrong is an error that names the thing and the remedy.
+//! The steps of `up` before the first supervisor starts: validating flags, downloading and checking
+//! binaries, locking the state directory, stopping leftover processes, choosing ports and issuing tokens.
 
 use std::path::PathBuf;
 
 use base_fs::FileError;
 use base_process::ProcessIdentity;
+use cli_download::{Download, DownloadError, Mirror, Release};
 use pki_authn::RegistryError;
-use supervisor_flags::skew::Permission;
-use supervisor_version_record::{VersionRecord, VersionRecordError};
+use supervisor_flags::skew::SkewCheck;
+use supervisor_store::{StoreError, VersionRecord};
 
-use crate::callers;
+use crate::caller_tokens;
 use crate::cluster_name::ClusterName;
 use crate::components::{ComponentError, check_components, check_supervisors};
 use crate::display::Display;
 use crate::leftovers;
-use crate::manifest::{FORMAT_VERSION, Manifest};
-use crate::or_none::OrNone;
 use crate::paths::{SELF, StatePaths};
 use crate::pid_file::PidFile;
-use crate::plan::{Blueprint, Extras, Plan};
+use crate::plan::{Plan, PlanInputs, RunOptions};
 use crate::port_check::{self, PortError, Reservation};
-use crate::ports::PortBlock;
-use crate::settings::{Requested, Settings, SettingsError};
-use crate::state_directory::{StateDirectory, StateError, neighbours, read_manifest};
+use crate::ports::{BLOCK_SIZE, HIGHEST, LOWEST, PortBlock};
+use crate::settings::{OrNone, Requested, Settings, SettingsError};
+use crate::state_directory::{
+    FORMAT_VERSION, Manifest, StateDirectory, StateError, read_manifest, sibling_manifests,
+};
 
-/// What `pilothouse up` was asked to do.
+/// The arguments of `pilothouse up`.
 #[derive(Debug, Clone)]
 pub struct UpRequest {
-    /// The control plane's name.
+    /// The name of the control plane.
     pub name: ClusterName,
-    /// Its state directory.
+    /// The state directory.
     pub paths: StatePaths,
-    /// What was given of what is remembered.
+    /// The flags that are stored in the state directory.
     pub requested: Requested,
-    /// What is not remembered.
-    pub extras: Extras,
-    /// Where our own binaries lie.
+    /// The flags that apply to this run only.
+    pub options: RunOptions,
+    /// The directory of the Pilothouse binaries.
     pub supervisors: PathBuf,
+    /// The release to download and run. If `None`, an existing control plane keeps its binaries and
+    /// a new one gets the default release.
+    pub kubernetes: Option<Release>,
+    /// The mirror to download from.
+    pub mirror: Option<Mirror>,
 }
 
-/// Why a control plane cannot be started.
+/// A control plane cannot be started.
 #[derive(Debug, thiserror::Error)]
 pub enum PrepareError {
-    /// The state directory.
+    /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
-    /// The flags.
+    /// The flags are invalid.
     #[error(transparent)]
     Settings(#[from] SettingsError),
-    /// The binaries.
+    /// The upstream binaries cannot be downloaded.
+    #[error(transparent)]
+    Download(#[from] DownloadError),
+    /// A binary cannot be used.
     #[error(transparent)]
     Component(#[from] ComponentError),
-    /// Their version, after what was run before.
-    #[error("--components {}: {why}", components.display())]
+    /// The version skew policy does not allow this version after the one that ran before.
+    #[error("cannot use the binaries in {}: {reason}", components.display())]
     Version {
-        /// Where they lie.
+        /// The directory of the binaries.
         components: PathBuf,
-        /// What stands against them, and what to do.
-        why: String,
+        /// The violated rule and its remedy.
+        reason: String,
     },
-    /// What was run before cannot be told.
+    /// The version record cannot be read.
     #[error(transparent)]
-    Record(#[from] VersionRecordError),
-    /// A port.
+    Record(#[from] StoreError),
+    /// A port is not available.
     #[error(transparent)]
     Port(#[from] PortError),
-    /// No place for the ports of a new control plane.
+    /// No block of ports is free for a new control plane.
     #[error(
-        "no 64 consecutive ports are free between 20000 and 29999; stop other control planes, or what else listens there"
+        "no block of {BLOCK_SIZE} consecutive ports is free between {LOWEST} and {HIGHEST}; remove unused \
+         control planes, or stop other programs that listen there"
     )]
     NoPorts,
-    /// A caller token.
+    /// A caller token cannot be issued.
     #[error(transparent)]
     Caller(#[from] RegistryError),
-    /// A file below the state directory.
+    /// A file in the state directory cannot be written.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
-/// Ready to be started.
+/// A control plane that is ready to start. It holds the lock on the state directory.
 #[derive(Debug)]
 pub struct Prepared {
     pub(crate) directory: StateDirectory,
@@ -87,41 +97,37 @@ pub struct Prepared {
     pub(crate) ports: Option<Reservation>,
 }
 
-/// Judges the flags alone, for whoever gives them to another process: a mistake in them leaves no trace on disk.
-pub fn check_flags(request: &UpRequest) -> Result<(), PrepareError> {
-    let recorded = recorded(request)?;
-    request.requested.clone().settle(recorded.as_ref().map(|manifest| &manifest.settings))?;
-    Ok(())
+/// Validates the flags and downloads the binaries if necessary, without touching the state directory.
+///
+/// `up --detach` calls this first, so that errors and download progress reach the terminal.
+pub async fn validate_and_download(request: &UpRequest) -> Result<(), PrepareError> {
+    resolve_settings(request, recorded(request)?.as_ref()).await.map(drop)
 }
 
-/// Prepares; says on `display` what it has to wait for.
+/// Prepares a control plane for [`up`](crate::up). Reports leftover processes on `display`.
 pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepared, PrepareError> {
-    // Here too flags and binaries come before the first file.
+    // Invalid flags or binaries must not leave a state directory behind.
     let recorded = recorded(&request)?;
-    let mut requested = request.requested;
-    requested.components = requested.components.map(absolute);
-    requested.cloud_controller_manager =
-        requested.cloud_controller_manager.map(|given| OrNone(given.0.map(absolute)));
-    let mut settings = judge(&requested, recorded.as_ref(), &request.paths).await?;
+    let mut settings = checked_settings(&request, recorded.as_ref()).await?;
 
-    let mut directory = StateDirectory::open_or_create(request.paths, &request.name)?;
+    let mut directory = StateDirectory::open_or_create(request.paths.clone(), &request.name)?;
     if directory.manifest() != recorded.as_ref() {
-        // Another command ran and ended between that look and the lock, and what it left counts.
-        settings = judge(&requested, directory.manifest(), directory.paths()).await?;
+        // Another command changed the manifest before this one took the lock.
+        settings = checked_settings(&request, directory.manifest()).await?;
     }
-    let paths = directory.paths().clone();
+    let paths = request.paths;
     create_directories(&paths)?;
     write_own_pid_file(&paths, false);
-    leftovers::end(leftovers::find(&paths), &paths, |line| display.say(line)).await;
+    leftovers::stop(&leftovers::find(&paths), &paths, |line| display.message(line)).await;
 
     let (manifest, ports) = manifest(&directory, request.name, settings)?;
-    let plan = Plan::new(&Blueprint {
+    let plan = Plan::new(&PlanInputs {
         name: &manifest.name,
         settings: &manifest.settings,
         block: manifest.port_block,
         paths: &paths,
         supervisors: &absolute(request.supervisors),
-        extras: &request.extras,
+        options: &request.options,
     });
     check_supervisors(&plan)?;
     port_check::all_free(&plan)?;
@@ -129,7 +135,7 @@ pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepar
     for instance in &plan.instances {
         base_fs::create_private_directory(&paths.instance(&instance.name))?;
     }
-    callers::enrol_all(&plan, &paths)?;
+    caller_tokens::enroll_all(&plan, &paths)?;
     Ok(Prepared { directory, manifest, plan, ports })
 }
 
@@ -141,35 +147,58 @@ fn recorded(request: &UpRequest) -> Result<Option<Manifest>, StateError> {
     }
 }
 
-/// What will run, and that it may run on what is recorded. API servers are judged by the same rule and record again when they
-/// start; here it is told before anything else was done. etcd's supervisors alone know what its data is.
-async fn judge(
-    requested: &Requested,
+/// Merges the flags with the stored settings, validates the result and then downloads missing binaries.
+async fn resolve_settings(
+    request: &UpRequest,
     recorded: Option<&Manifest>,
-    paths: &StatePaths,
 ) -> Result<Settings, PrepareError> {
-    let settings = requested.clone().settle(recorded.map(|manifest| &manifest.settings))?;
+    let mut requested = request.requested.clone();
+    requested.components = requested.components.map(absolute);
+    requested.cloud_controller_manager =
+        requested.cloud_controller_manager.map(|given| OrNone(given.0.map(absolute)));
+    // An existing control plane changes its version only on request.
+    if requested.components.is_some() || (recorded.is_some() && request.kubernetes.is_none()) {
+        return Ok(requested.resolve(recorded.map(|manifest| &manifest.settings))?);
+    }
+    let download = Download {
+        release: request.kubernetes.unwrap_or_default(),
+        mirror: request.mirror.clone(),
+        cache: cli_download::cache_directory()?,
+    };
+    requested.components = Some(download.directory());
+    let settings = requested.resolve(recorded.map(|manifest| &manifest.settings))?;
+    Box::pin(download.run()).await?;
+    Ok(settings)
+}
+
+/// Resolves the settings and checks the binaries against the version skew policy.
+///
+/// The API server supervisors repeat this check. Doing it here reports the error before anything
+/// starts. Only the etcd supervisors can check etcd's version against its data.
+async fn checked_settings(
+    request: &UpRequest,
+    recorded: Option<&Manifest>,
+) -> Result<Settings, PrepareError> {
+    let settings = resolve_settings(request, recorded).await?;
     let version = check_components(&settings).await?;
-    let ran = match recorded {
-        Some(_) => VersionRecord::file(paths.version_record()).read().await?,
-        // What may lie there is left from one that is being removed.
+    let previous = match recorded {
+        Some(_) => VersionRecord::file(request.paths.version_record()).read().await?,
+        // A record without a manifest is left over from an interrupted purge.
         None => None,
     };
-    match supervisor_flags::skew::api_server(version.into(), ran, &[]) {
-        Permission::Granted => Ok(settings),
-        Permission::Later(why) | Permission::Refused(why) => {
-            Err(PrepareError::Version { components: settings.components, why })
+    match supervisor_flags::skew::api_server(version.into(), previous, &[]) {
+        SkewCheck::Allowed => Ok(settings),
+        SkewCheck::Wait(reason) | SkewCheck::Rejected(reason) => {
+            Err(PrepareError::Version { components: settings.components, reason })
         }
     }
 }
 
-/// Tells other commands which process runs this control plane, and whether everything was ready once.
+/// Records that this process runs the control plane, and whether all instances have been ready.
 pub(crate) fn write_own_pid_file(paths: &StatePaths, ready: bool) {
-    let written = ProcessIdentity::own().map_err(|error| error.to_string()).and_then(|process| {
-        PidFile { process, restarts: 0, ready }.write(paths, SELF).map_err(|error| error.to_string())
-    });
-    if let Err(error) = written {
-        tracing::warn!(error, "no pid file of our own: `pilothouse status` cannot tell that we run");
+    if let Err(error) = PidFile::record(ProcessIdentity::own(), 0, ready, paths, SELF) {
+        let error = base_telemetry::error_chain(error.as_ref());
+        tracing::warn!(error, "cannot write the pid file; `pilothouse status` will not find this process");
     }
 }
 
@@ -179,11 +208,11 @@ fn manifest(
     settings: Settings,
 ) -> Result<(Manifest, Option<Reservation>), PrepareError> {
     let (port_block, ports) = if let Some(known) = directory.manifest() {
-        // If somebody has it, the look at the ports tells who.
+        // If the block is reserved elsewhere, the port check names the process that uses it.
         (known.port_block, Reservation::take(known.port_block))
     } else {
         let taken: Vec<PortBlock> =
-            neighbours(directory.paths()).iter().map(|neighbour| neighbour.port_block).collect();
+            sibling_manifests(directory.paths()).iter().map(|sibling| sibling.port_block).collect();
         let (block, reservation) =
             port_check::free_block(name.as_str(), &taken).ok_or(PrepareError::NoPorts)?;
         (block, Some(reservation))
@@ -192,13 +221,13 @@ fn manifest(
 }
 
 fn create_directories(paths: &StatePaths) -> Result<(), FileError> {
-    for directory in paths.made_before_the_manifest().iter().chain([&paths.instance(SELF)]) {
+    for directory in paths.initial_directories().iter().chain([&paths.instance(SELF)]) {
         base_fs::create_private_directory(directory)?;
     }
     Ok(())
 }
 
-/// Supervisors may be started from another working directory later.
+/// Stored paths must be absolute, because a later `up` can run in another working directory.
 fn absolute(path: PathBuf) -> PathBuf {
     std::path::absolute(&path).unwrap_or(path)
 }
@@ -209,29 +238,28 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
     use std::path::Path;
 
-    use supervisor_flags::Release;
     use tempfile::TempDir;
 
     use super::*;
 
-    /// Upstream's binaries as scripts. `first`, which one of them runs before it tells its version, comes after the manifest
-    /// was read and before the lock is taken.
+    /// Creates scripts that stand in for the upstream binaries. The etcd script runs `first`, which
+    /// happens after `prepare` has read the manifest and before it takes the lock.
     fn components(at: &Path, first: &str) {
         fs::create_dir(at).unwrap();
-        for (name, said) in [
+        for (name, output) in [
             ("etcd", "etcd Version: 3.7.3"),
             ("kube-apiserver", "Kubernetes v1.37.2"),
             ("kube-controller-manager", "Kubernetes v1.37.2"),
             ("kube-scheduler", "Kubernetes v1.37.2"),
         ] {
             let first = if name == "etcd" { first } else { "" };
-            let script = format!("#!/bin/sh\n{first}\necho '{said}'\n");
+            let script = format!("#!/bin/sh\n{first}\necho '{output}'\n");
             base_fs::write_private(&at.join(name), script.as_bytes()).unwrap();
             fs::set_permissions(at.join(name), fs::Permissions::from_mode(0o755)).unwrap();
         }
     }
 
-    /// For a control plane whose state and binaries lie at this place. There are no supervisors.
+    /// Builds a request with its state and binaries under `place`. The supervisors do not exist.
     fn request(place: &Path, etcd_members: u32) -> UpRequest {
         UpRequest {
             name: "local".parse().unwrap(),
@@ -241,8 +269,10 @@ mod tests {
                 components: Some(place.join("components")),
                 ..Requested::default()
             },
-            extras: Extras::default(),
+            options: RunOptions::default(),
             supervisors: "/nowhere".into(),
+            kubernetes: None,
+            mirror: Some("http://127.0.0.1:1".parse().unwrap()),
         }
     }
 
@@ -251,12 +281,12 @@ mod tests {
             format_version: FORMAT_VERSION,
             name: request.name.clone(),
             port_block: PortBlock::candidates("local").next().unwrap(),
-            settings: request.requested.clone().settle(None).unwrap(),
+            settings: request.requested.clone().resolve(None).unwrap(),
         }
     }
 
     #[tokio::test]
-    async fn what_another_start_recorded_meanwhile_counts() {
+    async fn a_manifest_written_by_a_concurrent_start_is_respected() {
         let parent = TempDir::new().unwrap();
         let (recorded, other) = (parent.path().join("recorded"), recorded_by(&request(parent.path(), 1)));
         base_fs::write_private(&recorded, &serde_json::to_vec(&other).unwrap()).unwrap();
@@ -268,28 +298,28 @@ mod tests {
         );
         let error = prepare(request, &mut Display::quiet()).await.unwrap_err();
         assert!(
-            matches!(error, PrepareError::Settings(SettingsError::Unchangeable { flag: "--etcd", .. })),
+            matches!(error, PrepareError::Settings(SettingsError::Immutable { flag: "--etcd", .. })),
             "{error}"
         );
         assert_eq!(fs::read(manifest).unwrap(), fs::read(recorded).unwrap());
     }
 
     #[tokio::test]
-    async fn kubernetes_does_not_go_back_and_etcd_is_for_its_supervisors_to_judge() {
+    async fn kubernetes_downgrades_are_rejected_and_etcd_is_left_to_its_supervisors() {
         let parent = TempDir::new().unwrap();
         components(&parent.path().join("components"), "");
         let request = request(parent.path(), 1);
-        // Earlier versions of `pilothouse` wrote this, and went by it.
+        // A version in the manifest has no effect. Only the version record counts.
         let mut manifest = serde_json::to_value(recorded_by(&request)).unwrap();
         manifest["versions"] = serde_json::json!({ "kubernetes": "1.37.2", "etcd": "3.8.0" });
         base_fs::create_private_directory(request.paths.root()).unwrap();
         base_fs::write_private(&request.paths.manifest(), manifest.to_string().as_bytes()).unwrap();
         let error = prepare(request.clone(), &mut Display::quiet()).await.unwrap_err();
-        assert!(error.to_string().contains("/nowhere/"), "nothing but the supervisors is missing: {error}");
+        assert!(error.to_string().contains("/nowhere/"), "only the supervisors should be missing: {error}");
 
         let record = VersionRecord::file(request.paths.version_record());
-        assert!(record.raise(Release::parse("1.38.0").unwrap()).await.unwrap());
+        assert!(record.raise(supervisor_flags::Release::parse("1.38.0").unwrap()).await.unwrap());
         let error = prepare(request, &mut Display::quiet()).await.unwrap_err().to_string();
-        assert!(error.starts_with("--components ") && error.contains("has run 1.38.0"), "{error}");
+        assert!(error.starts_with("cannot use the binaries in ") && error.contains("1.38.0"), "{error}");
     }
 }

@@ -1,5 +1,4 @@
-//! Asks one supervisor's health endpoints again and again, as kubelet would, and writes the answers to its view.
-//! Refuses to end anything: it returns when liveness has failed for too long.
+//! Probes a supervisor's health endpoints like the kubelet does, and stores the results in its view.
 
 use std::time::Duration;
 
@@ -11,24 +10,23 @@ use crate::plan::Instance;
 use crate::restart_policy::{FAILING_FOR, LivenessPolicy};
 use crate::views::Views;
 
-/// An answer takes milliseconds; more than this is none. The supervisors promise 1 s.
-pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(1);
-/// Pause between looks at an instance that is not ready: somebody may be watching the start.
-const EAGER: Duration = Duration::from_millis(200);
-/// Pause between looks at a ready API server: the front goes by it.
-const FRONTED: Duration = Duration::from_millis(500);
-/// Pause between looks at everything else.
-const CALM: Duration = Duration::from_secs(1);
+/// Supervisors respond within one second, and usually within milliseconds.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval for an instance that is not ready. A user may be waiting for it.
+const NOT_READY_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval for a ready API server. The proxy routes by the result.
+const API_SERVER_INTERVAL: Duration = Duration::from_millis(500);
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Probes until liveness has failed for too long; the text says with what.
-pub(crate) async fn probe_until_wedged(instance: &Instance, client: &HealthClient, views: &Views) -> String {
+/// Probes until liveness has failed for too long, and returns a description of the failure.
+pub(crate) async fn probe_until_hung(instance: &Instance, client: &HealthClient, views: &Views) -> String {
     let base = instance.health_url();
     let mut liveness = LivenessPolicy::default();
     let began = Instant::now();
     loop {
         let alive = client.is_alive(&base).await;
         let ready = alive && client.is_ready(&base).await;
-        // What a ready instance tells beyond that is asked by `status`; here it would cost both sides for nothing.
+        // The status document of an instance that stays ready is not needed, so it is not fetched again.
         let known = views
             .view(&instance.name)
             .is_some_and(|view| view.document.is_some_and(|document| document.ready));
@@ -39,8 +37,8 @@ pub(crate) async fn probe_until_wedged(instance: &Instance, client: &HealthClien
                 view.document = document;
             }
         });
-        if liveness.is_wedged_after(alive, began.elapsed()) {
-            return format!("{base}/livez has not said yes for {FAILING_FOR:?}");
+        if liveness.is_hung_after(alive, began.elapsed()) {
+            return format!("{base}/livez has failed for {FAILING_FOR:?}");
         }
         tokio::time::sleep(pause(instance.component, ready)).await;
     }
@@ -48,8 +46,8 @@ pub(crate) async fn probe_until_wedged(instance: &Instance, client: &HealthClien
 
 fn pause(component: Component, ready: bool) -> Duration {
     match (ready, component) {
-        (false, _) => EAGER,
-        (true, Component::KubeApiserver) => FRONTED,
-        (true, _) => CALM,
+        (false, _) => NOT_READY_INTERVAL,
+        (true, Component::KubeApiserver) => API_SERVER_INTERVAL,
+        (true, _) => DEFAULT_INTERVAL,
     }
 }

@@ -1,171 +1,174 @@
-//! What a control plane consists of: what was asked for, merged with what its state directory remembers, and checked.
-//! Pure. Refuses to look at the machine: whether a port is free or a binary there is found out elsewhere.
+//! Merges the flags of `up` with the stored settings and the defaults, and validates them. No I/O.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::str::FromStr;
 
+use base_names::Component;
 use ipnet::IpNet;
-use pki_certificates::LeafName;
+use pki_certificates::SubjectAltName;
 use serde::{Deserialize, Serialize};
 
-use crate::or_none::OrNone;
+/// The value of a stored flag. The word `none` parses to `None` and clears the stored value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OrNone<T>(pub Option<T>);
 
-/// Flags of `pilothouse up` as given; what is absent comes from the state directory, or else from the defaults.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Requested {
-    /// Number of etcd members.
-    pub etcd_members: Option<u32>,
-    /// Number of API servers.
-    pub api_servers: Option<u32>,
-    /// Number of controller managers.
-    pub controller_managers: Option<u32>,
-    /// Number of schedulers.
-    pub schedulers: Option<u32>,
-    /// Port of the front.
-    pub port: Option<u16>,
-    /// The address that clients outside this machine use.
-    pub advertise_address: Option<OrNone<IpAddr>>,
-    /// Addresses of Services, one range for each IP family.
-    pub service_subnets: Vec<IpNet>,
-    /// Addresses of Pods, one range for each IP family.
-    pub pod_subnets: Vec<OrNone<IpNet>>,
-    /// More names or addresses in the API servers' certificates.
-    pub certificate_names: Vec<OrNone<String>>,
-    /// Directory of the upstream binaries.
-    pub components: Option<PathBuf>,
-    /// A cloud controller manager to run.
-    pub cloud_controller_manager: Option<OrNone<PathBuf>>,
-    /// The command that removes this control plane, told where a flag would change what cannot be changed.
-    pub removal: String,
+impl<T: FromStr> FromStr for OrNone<T> {
+    type Err = T::Err;
+
+    fn from_str(text: &str) -> Result<Self, T::Err> {
+        if text == "none" { Ok(Self(None)) } else { text.parse().map(|value| Self(Some(value))) }
+    }
 }
 
-/// What a control plane consists of; remembered in its state directory.
+/// The stored flags of `pilothouse up` as given. An absent flag keeps its stored or default value.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Requested {
+    /// The number of etcd members.
+    pub etcd_members: Option<u32>,
+    /// The number of API servers.
+    pub api_servers: Option<u32>,
+    /// The number of controller managers.
+    pub controller_managers: Option<u32>,
+    /// The number of schedulers.
+    pub schedulers: Option<u32>,
+    /// The port of the API server proxy.
+    pub port: Option<u16>,
+    /// The address for clients on other machines.
+    pub advertise_address: Option<OrNone<IpAddr>>,
+    /// The Service ranges, one for each IP family.
+    pub service_subnets: Vec<IpNet>,
+    /// The Pod ranges, one for each IP family.
+    pub pod_subnets: Vec<OrNone<IpNet>>,
+    /// Extra DNS names or IP addresses for the API server certificates.
+    pub certificate_names: Vec<OrNone<String>>,
+    /// The directory of the upstream binaries.
+    pub components: Option<PathBuf>,
+    /// The path of a cloud controller manager binary.
+    pub cloud_controller_manager: Option<OrNone<PathBuf>>,
+    /// The command that removes this control plane, for error messages.
+    pub purge_command: String,
+}
+
+/// The validated settings of a control plane, as stored in its manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Settings {
-    /// Number of etcd members: 1, 3 or 5. Never changes.
+    /// The number of etcd members: 1, 3 or 5. Immutable.
     pub etcd_members: u32,
-    /// Number of API servers.
+    /// The number of API servers.
     pub api_servers: u32,
-    /// Number of controller managers.
+    /// The number of controller managers.
     pub controller_managers: u32,
-    /// Number of schedulers.
+    /// The number of schedulers.
     pub schedulers: u32,
-    /// Port of the front.
+    /// The port of the API server proxy.
     pub port: u16,
-    /// The address that clients outside this machine use; also what the `kubernetes` endpoints tell.
+    /// The address for clients on other machines, also published as the `kubernetes` endpoint.
     pub advertise_address: Option<IpAddr>,
-    /// Addresses of Services. Never changes: Services that exist keep their addresses.
+    /// The Service ranges. Immutable, because existing Services keep their addresses.
     pub service_subnets: Vec<IpNet>,
-    /// Addresses of Pods. None: no Pod ranges are allocated to nodes.
+    /// The Pod ranges. If empty, nodes are not allocated Pod CIDRs.
     pub pod_subnets: Vec<IpNet>,
-    /// More names or addresses in the API servers' certificates.
+    /// Extra DNS names or IP addresses for the API server certificates.
     pub certificate_names: Vec<String>,
-    /// Directory of the upstream binaries, absolute.
+    /// The absolute path of the directory of the upstream binaries.
     pub components: PathBuf,
-    /// A cloud controller manager to run.
+    /// The path of a cloud controller manager binary.
     pub cloud_controller_manager: Option<PathBuf>,
 }
 
-/// Why settings are refused. Each text says what to give instead.
+/// A flag has an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
-    /// An even or too large number of etcd members.
-    #[error("--etcd {0}: etcd needs an odd number of members to agree; give 1, 3 or 5")]
+    /// The number of etcd members is even or too large.
+    #[error("--etcd {0}: unsupported number of members; use 1, 3 or 5")]
     EtcdMembers(u32),
-    /// A count outside its range.
-    #[error("{flag} {given}: give a number from 1 to {most}")]
+    /// A replica count is out of range.
+    #[error("{flag} {given}: use a number from 1 to {max}")]
     Count {
         /// The flag.
         flag: &'static str,
-        /// What was given.
+        /// The given count.
         given: u32,
-        /// The largest number.
-        most: u32,
+        /// The largest valid count.
+        max: u32,
     },
-    /// An address that nobody else can reach.
+    /// Other machines cannot reach the address.
     #[error(
-        "--advertise-address {0}: give an address of this machine that clients elsewhere can reach, \
-         or `none` to serve 127.0.0.1 only"
+        "--advertise-address {0}: use an address that other machines can reach, or `none` to serve only 127.0.0.1"
     )]
     AdvertiseAddress(IpAddr),
-    /// Two ranges share addresses.
+    /// A Service range and a Pod range overlap.
     #[error(
-        "{first_flag} {first} and {second_flag} {second} overlap; give ranges that have no address in common"
+        "--service-subnet {service} and --pod-subnet {pod} overlap; use ranges with no address in common"
     )]
     Overlap {
-        /// Where the first was given.
-        first_flag: &'static str,
-        /// The first.
-        first: IpNet,
-        /// Where the second was given.
-        second_flag: &'static str,
-        /// The second.
-        second: IpNet,
+        /// The Service range.
+        service: IpNet,
+        /// The Pod range.
+        pod: IpNet,
     },
-    /// Too many ranges, or two of one family.
-    #[error("{flag} may be given twice at most, once with an IPv4 range and once with an IPv6 range")]
+    /// An IP family has more than one range.
+    #[error("{flag} accepts at most one IPv4 range and one IPv6 range")]
     Families {
         /// The flag.
         flag: &'static str,
     },
-    /// A range that Kubernetes would not take.
-    #[error("{flag} {given}: {because}")]
+    /// Kubernetes would reject the range.
+    #[error("{flag} {given}: {reason}")]
     Subnet {
         /// The flag.
         flag: &'static str,
-        /// What was given.
+        /// The given range.
         given: IpNet,
-        /// Why not, and what to give.
-        because: String,
+        /// The problem and its remedy.
+        reason: String,
     },
-    /// Neither a name nor an address.
+    /// The value is neither a DNS name nor an IP address.
     #[error(
-        "--certificate-name {0:?}: give a DNS name such as api.example.org or an IP address; wildcards are not taken"
+        "--certificate-name {0:?}: use an IP address or a DNS name without wildcards, such as api.example.org"
     )]
     CertificateName(String),
-    /// Nowhere to find upstream's binaries.
-    #[error(
-        "no upstream binaries: give --components DIR with etcd, kube-apiserver, kube-controller-manager and \
-         kube-scheduler in it; `cargo xtask components` builds them, `cargo xtask up` does both"
-    )]
+    /// No directory of upstream binaries is given or stored.
+    #[error("no upstream binaries are selected; set --kubernetes or --components")]
     NoComponents,
-    /// Ranges that do not hold those before them.
+    /// The new Pod ranges do not contain the stored ones.
     #[error(
-        "--pod-subnet {asked}: nodes may have ranges of {recorded}, without which kube-controller-manager does not run; \
-         give ranges that hold them, in their order, or, if no node has one, first `none`"
+        "--pod-subnet {given}: the new ranges must contain {recorded}, in the same order, because nodes may \
+         already use them; if no node does, run once with `--pod-subnet none` first"
     )]
     PodSubnets {
-        /// What was given.
-        asked: String,
-        /// What the state directory says.
+        /// The given ranges.
+        given: String,
+        /// The stored ranges.
         recorded: String,
     },
-    /// What cannot be changed once a control plane exists.
+    /// The setting cannot change after the control plane is created.
     #[error(
-        "{flag} {asked}: this control plane was made with {recorded}, which cannot be changed; \
-         leave the flag away, give another --name, or remove it and all its data first with `{removal}`"
+        "{flag} {given}: this control plane was created with {recorded}, which cannot be changed; \
+         omit the flag, use another --name, or delete the control plane and its data with `{purge_command}`"
     )]
-    Unchangeable {
+    Immutable {
         /// The flag.
         flag: &'static str,
-        /// What was given.
-        asked: String,
-        /// What the state directory says.
+        /// The given value.
+        given: String,
+        /// The stored value.
         recorded: String,
-        /// The command that removes it.
-        removal: String,
+        /// The command that removes the control plane.
+        purge_command: String,
     },
 }
 
 impl Requested {
-    /// Completes what was asked for with what was remembered or else the defaults, and checks it.
-    pub fn settle(self, recorded: Option<&Settings>) -> Result<Settings, SettingsError> {
+    /// Fills absent flags from the stored settings or the defaults, and validates the result.
+    pub fn resolve(self, recorded: Option<&Settings>) -> Result<Settings, SettingsError> {
         if let Some(recorded) = recorded {
-            self.refuse_changes(recorded)?;
+            self.reject_changes(recorded)?;
         }
-        let pick = |asked: Option<u32>, of: fn(&Settings) -> u32, default| {
-            asked.or(recorded.map(of)).unwrap_or(default)
+        let pick = |requested: Option<u32>, of: fn(&Settings) -> u32, default| {
+            requested.or(recorded.map(of)).unwrap_or(default)
         };
         let settings = Settings {
             etcd_members: pick(self.etcd_members, |known| known.etcd_members, 3),
@@ -194,29 +197,24 @@ impl Requested {
         Ok(settings)
     }
 
-    fn refuse_changes(&self, recorded: &Settings) -> Result<(), SettingsError> {
-        if let Some(asked) = self.etcd_members
-            && asked != recorded.etcd_members
-        {
-            return Err(SettingsError::Unchangeable {
-                flag: "--etcd",
-                asked: asked.to_string(),
-                recorded: recorded.etcd_members.to_string(),
-                removal: self.removal.clone(),
-            });
+    fn reject_changes(&self, recorded: &Settings) -> Result<(), SettingsError> {
+        let immutable = |flag, given, recorded| {
+            Err(SettingsError::Immutable { flag, given, recorded, purge_command: self.purge_command.clone() })
+        };
+        if let Some(given) = self.etcd_members.filter(|given| *given != recorded.etcd_members) {
+            return immutable("--etcd", given.to_string(), recorded.etcd_members.to_string());
         }
         if !self.service_subnets.is_empty() && self.service_subnets != recorded.service_subnets {
-            return Err(SettingsError::Unchangeable {
-                flag: "--service-subnet",
-                asked: listed(&self.service_subnets),
-                recorded: listed(&recorded.service_subnets),
-                removal: self.removal.clone(),
-            });
+            return immutable(
+                "--service-subnet",
+                listed(&self.service_subnets),
+                listed(&recorded.service_subnets),
+            );
         }
         let pod_subnets: Vec<IpNet> = self.pod_subnets.iter().filter_map(|given| given.0).collect();
-        if !pod_subnets.is_empty() && !hold(&pod_subnets, &recorded.pod_subnets) {
+        if !pod_subnets.is_empty() && !contains_all(&pod_subnets, &recorded.pod_subnets) {
             return Err(SettingsError::PodSubnets {
-                asked: listed(&pod_subnets),
+                given: listed(&pod_subnets),
                 recorded: listed(&recorded.pod_subnets),
             });
         }
@@ -225,7 +223,7 @@ impl Requested {
 }
 
 impl Settings {
-    /// How many cloud controller managers run: two, so that one can take over, or none.
+    /// The number of cloud controller managers: a leader and a standby, or none.
     #[must_use]
     pub fn cloud_controller_managers(&self) -> u32 {
         if self.cloud_controller_manager.is_some() { 2 } else { 0 }
@@ -235,13 +233,14 @@ impl Settings {
         if ![1, 3, 5].contains(&self.etcd_members) {
             return Err(SettingsError::EtcdMembers(self.etcd_members));
         }
-        for (flag, given, most) in [
-            ("--api-servers", self.api_servers, MOST_API_SERVERS),
-            ("--controller-managers", self.controller_managers, MOST_CONTROLLERS),
-            ("--schedulers", self.schedulers, MOST_CONTROLLERS),
+        for (flag, given, component) in [
+            ("--api-servers", self.api_servers, Component::KubeApiserver),
+            ("--controller-managers", self.controller_managers, Component::KubeControllerManager),
+            ("--schedulers", self.schedulers, Component::KubeScheduler),
         ] {
-            if !(1..=most).contains(&given) {
-                return Err(SettingsError::Count { flag, given, most });
+            let max = max_replicas(component);
+            if !(1..=max).contains(&given) {
+                return Err(SettingsError::Count { flag, given, max });
             }
         }
         if let Some(address) = self.advertise_address
@@ -250,8 +249,8 @@ impl Settings {
             return Err(SettingsError::AdvertiseAddress(address));
         }
         self.check_subnets()?;
-        // The certificate-authority's own rule: what it does not take would end it at every start.
-        match self.certificate_names.iter().find(|name| name.parse::<LeafName>().is_err()) {
+        // The certificate authority applies the same rule and would exit at every start.
+        match self.certificate_names.iter().find(|name| name.parse::<SubjectAltName>().is_err()) {
             Some(name) => Err(SettingsError::CertificateName(name.clone())),
             None => Ok(()),
         }
@@ -271,75 +270,76 @@ impl Settings {
             }
         }
         for service in &self.service_subnets {
-            // kube-apiserver refuses more than 20 bits of Service addresses, in either family.
+            // kube-apiserver rejects more than 20 host bits, in both IP families.
             let bits = subnet_bits(service);
             if bits > 20 {
-                let because =
-                    "Kubernetes takes at most 20 bits of Service addresses; give a longer prefix".to_owned();
-                return Err(SettingsError::Subnet { flag: "--service-subnet", given: *service, because });
+                let reason =
+                    "Kubernetes allows at most 20 bits of Service addresses; use a longer prefix".to_owned();
+                return Err(SettingsError::Subnet { flag: "--service-subnet", given: *service, reason });
             }
             if bits < 3 {
-                let because = "too few addresses for Services; give a shorter prefix".to_owned();
-                return Err(SettingsError::Subnet { flag: "--service-subnet", given: *service, because });
+                let reason = "the range has too few addresses; use a shorter prefix".to_owned();
+                return Err(SettingsError::Subnet { flag: "--service-subnet", given: *service, reason });
             }
             for pod in &self.pod_subnets {
                 if overlap(service, pod) {
-                    return Err(SettingsError::Overlap {
-                        first_flag: "--service-subnet",
-                        first: *service,
-                        second_flag: "--pod-subnet",
-                        second: *pod,
-                    });
+                    return Err(SettingsError::Overlap { service: *service, pod: *pod });
                 }
             }
             if let Some(address) = self.advertise_address
                 && service.contains(&address)
             {
-                let because = format!("it contains --advertise-address {address}; give another range");
-                return Err(SettingsError::Subnet { flag: "--service-subnet", given: *service, because });
+                let reason = format!("the range contains --advertise-address {address}; use another range");
+                return Err(SettingsError::Subnet { flag: "--service-subnet", given: *service, reason });
             }
         }
         Ok(())
     }
 }
 
-/// The largest numbers for which every instance has its place in the block of ports.
-pub(crate) const MOST_API_SERVERS: u32 = 8;
-/// See [`MOST_API_SERVERS`]; the same for each of the leader-elected components.
-pub(crate) const MOST_CONTROLLERS: u32 = 4;
+/// Returns the largest number of replicas of a component. The port block reserves ports for them all.
+pub(crate) fn max_replicas(component: Component) -> u32 {
+    match component {
+        Component::Etcd => 5,
+        Component::KubeApiserver => 8,
+        _ if component.has_child() => 4,
+        _ => 1,
+    }
+}
 
-/// kubeadm's default.
+/// Starts at the same address as kubeadm's default.
 const DEFAULT_SERVICE_SUBNET: IpNet =
     IpNet::V4(ipnet::Ipv4Net::new_assert(std::net::Ipv4Addr::new(10, 96, 0, 0), 16));
 
 fn check_subnet(flag: &'static str, subnet: &IpNet) -> Result<(), SettingsError> {
     if subnet.addr() != subnet.network() {
-        let because = format!("it has bits set after its prefix; give {}", subnet.trunc());
-        return Err(SettingsError::Subnet { flag, given: *subnet, because });
+        let reason = format!("the range has host bits set; use {}", subnet.trunc());
+        return Err(SettingsError::Subnet { flag, given: *subnet, reason });
     }
     if subnet.network().is_loopback() || subnet.network().is_multicast() {
-        let because = "loopback and multicast ranges cannot be used; give a private range".to_owned();
-        return Err(SettingsError::Subnet { flag, given: *subnet, because });
+        let reason = "loopback and multicast ranges are not allowed; use a private range".to_owned();
+        return Err(SettingsError::Subnet { flag, given: *subnet, reason });
     }
     Ok(())
 }
 
-/// What was given, if anything was, or else what is recorded.
-fn one_or<T>(asked: Option<OrNone<T>>, recorded: Option<T>) -> Option<T> {
-    asked.map_or(recorded, |given| given.0)
+/// Returns the given value if the flag is present, and the stored value otherwise.
+fn one_or<T>(requested: Option<OrNone<T>>, recorded: Option<T>) -> Option<T> {
+    requested.map_or(recorded, |given| given.0)
 }
 
-/// See [`one_or`].
-fn all_or<T: Clone>(asked: Vec<OrNone<T>>, recorded: Option<&Vec<T>>) -> Vec<T> {
-    if asked.is_empty() {
+/// Like [`one_or`], for a flag that can be repeated.
+fn all_or<T: Clone>(requested: Vec<OrNone<T>>, recorded: Option<&Vec<T>>) -> Vec<T> {
+    if requested.is_empty() {
         recorded.cloned().unwrap_or_default()
     } else {
-        asked.into_iter().filter_map(|given| given.0).collect()
+        requested.into_iter().filter_map(|given| given.0).collect()
     }
 }
 
-/// Whether each range lies in the new one at its place. kube-controller-manager ends at every start at which a node's does not.
-fn hold(new: &[IpNet], recorded: &[IpNet]) -> bool {
+/// Returns whether each stored range lies within the new range at the same position.
+/// kube-controller-manager exits at startup if a node's range lies outside the cluster's.
+fn contains_all(new: &[IpNet], recorded: &[IpNet]) -> bool {
     recorded.iter().enumerate().all(|(place, known)| new.get(place).is_some_and(|new| new.contains(known)))
 }
 

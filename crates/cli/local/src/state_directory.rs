@@ -1,18 +1,52 @@
-//! A state directory on disk: recognised, created, locked, remembered, and removed whole.
-//! Refuses to touch a directory that is not a control plane's own: no mode is changed and nothing removed in it.
+//! Creates, locks, reads and removes a state directory and its manifest.
+//!
+//! A directory that holds other files is never modified.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use base_fs::{FileError, FileLock};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::cluster_name::ClusterName;
-use crate::manifest::{FORMAT_VERSION, Manifest};
 use crate::paths::{LOCK, MANIFEST, PURGED, StatePaths};
+use crate::plan::Plan;
+use crate::ports::PortBlock;
+use crate::settings::Settings;
 
-/// A state directory that is ours while this value lives.
+/// The version of the state directory layout that this code supports.
+pub const FORMAT_VERSION: u32 = 1;
+
+/// The content of `pilothouse.json`, which identifies a state directory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Manifest {
+    /// The [`FORMAT_VERSION`] with which the directory was created.
+    pub format_version: u32,
+    /// The name of the control plane.
+    pub name: ClusterName,
+    /// The ports of the instances.
+    pub port_block: PortBlock,
+    /// The settings from the last `up`.
+    pub settings: Settings,
+}
+
+#[cfg(test)]
+impl Manifest {
+    /// Returns the manifest of a control plane named `local` with the default settings.
+    pub(crate) fn example() -> Self {
+        let requested = crate::Requested { components: Some("/components".into()), ..Default::default() };
+        Self {
+            format_version: FORMAT_VERSION,
+            name: "local".parse().unwrap(),
+            port_block: PortBlock::candidates("local").next().unwrap(),
+            settings: requested.resolve(None).unwrap(),
+        }
+    }
+}
+
+/// A locked state directory. Dropping it releases the lock.
 #[derive(Debug)]
 pub struct StateDirectory {
     paths: StatePaths,
@@ -20,95 +54,92 @@ pub struct StateDirectory {
     _lock: FileLock,
 }
 
-/// Why a state directory cannot be used. Each text names the directory and the remedy.
+/// A state directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
-    /// No such control plane.
-    #[error("there is no control plane {name} in {}; `{}` makes one", paths.root().display(), paths.command("up"))]
+    /// The control plane does not exist.
+    #[error("there is no control plane {name} in {}; create one with `{}`", paths.root().display(), paths.command("up"))]
     Absent {
-        /// Where it would lie.
+        /// The state directory.
         paths: StatePaths,
-        /// The name asked for.
+        /// The requested name.
         name: ClusterName,
     },
-    /// Somebody else's files.
-    #[error("{} is not empty and not a state directory of pilothouse; give another --state-dir", root.display())]
-    NotOurs {
+    /// The directory holds unrelated files.
+    #[error("{} is not empty and not a state directory of pilothouse; use another --state-dir", root.display())]
+    Foreign {
         /// The directory.
         root: PathBuf,
     },
-    /// A control plane of another name.
-    #[error("{} belongs to the control plane {found}, not {asked}; give --name {found} or another --state-dir", root.display())]
+    /// The directory belongs to a control plane with another name.
+    #[error("{} belongs to the control plane {found}, not {requested}; use --name {found} or another --state-dir", root.display())]
     OtherName {
         /// The directory.
         root: PathBuf,
-        /// Its control plane.
+        /// The name in the manifest.
         found: String,
-        /// The name asked for.
-        asked: ClusterName,
+        /// The requested name.
+        requested: ClusterName,
     },
-    /// Another layout.
+    /// The directory has another format version.
     #[error(
-        "{} has format version {found}, this pilothouse knows {FORMAT_VERSION}; use the pilothouse that made it",
+        "{} has format version {found}, but this pilothouse supports {FORMAT_VERSION}; use the pilothouse that created it",
         root.display()
     )]
     OtherFormat {
         /// The directory.
         root: PathBuf,
-        /// Its version.
+        /// The format version in the manifest.
         found: u32,
     },
-    /// Not what we write.
+    /// The manifest cannot be parsed.
     #[error(
-        "{} is damaged; restore it from a copy, or remove the directory and all data of the control plane with it",
+        "{} is damaged; restore it from a copy, or delete the state directory and lose the control plane's data",
         path.display()
     )]
     Damaged {
-        /// `pilothouse.json`.
+        /// The manifest.
         path: PathBuf,
-        /// Where it does not parse.
-        #[source]
+        /// The parse error.
         source: serde_json::Error,
     },
-    /// Another `pilothouse` has it.
-    #[error("the control plane is already run by {}; `{}` shows it, `{}` stops it",
-        holder.map_or_else(|| "another pilothouse".to_owned(), |pid| format!("pilothouse with process id {pid}")),
+    /// Another process holds the lock.
+    #[error("the control plane is already running{}; inspect it with `{}`, or stop it with `{}`",
+        holder.map_or_else(String::new, |pid| format!(" (pilothouse has process id {pid})")),
         paths.command("status"), paths.command("down"))]
     Running {
-        /// Where it lies.
+        /// The state directory.
         paths: StatePaths,
-        /// Its process id.
+        /// The process ID of the lock holder.
         holder: Option<u32>,
     },
-    /// The disk says no.
-    #[error("the state directory {} cannot be used; make it accessible or give another --state-dir", root.display())]
+    /// A file operation failed.
+    #[error("cannot use the state directory {}; make it accessible or use another --state-dir", root.display())]
     Unusable {
         /// The directory.
         root: PathBuf,
-        /// Why.
-        #[source]
+        /// The cause.
         source: FileError,
     },
-    /// Removal failed half-way; what is left can still be removed.
-    #[error("cannot remove {}; remove it by hand", path.display())]
+    /// A purge failed partway. It can be repeated.
+    #[error("cannot remove {}; remove it manually", path.display())]
     Removal {
-        /// What could not be removed.
+        /// The file or directory that could not be removed.
         path: PathBuf,
-        /// Why.
-        #[source]
+        /// The cause.
         source: io::Error,
     },
 }
 
 impl StateDirectory {
-    /// Locks the state directory of `name`, creating it if it is absent or empty. What an interrupted removal left is removed.
+    /// Locks the state directory, creating it if necessary. Finishes an interrupted purge.
     pub fn open_or_create(paths: StatePaths, name: &ClusterName) -> Result<Self, StateError> {
-        refuse_foreign(&paths)?;
+        reject_foreign(&paths)?;
         let unusable = |source| StateError::Unusable { root: paths.root().to_owned(), source };
         base_fs::create_private_directory(paths.root()).map_err(unusable)?;
         let lock = lock(&paths)?;
         let manifest = match read_manifest(&paths, name) {
-            // Also beside what tells of a removal: then a copy was put back.
+            // A manifest next to a purge marker was restored from a backup, so the data stays.
             Ok(manifest) => Some(manifest),
             Err(StateError::Absent { .. }) => {
                 if paths.purged().exists() {
@@ -121,26 +152,26 @@ impl StateDirectory {
         Ok(Self { paths, manifest, _lock: lock })
     }
 
-    /// Locks a state directory that exists.
+    /// Locks the state directory of an existing control plane.
     pub fn open(paths: StatePaths, name: &ClusterName) -> Result<Self, StateError> {
         let manifest = read_manifest(&paths, name)?;
         let lock = lock(&paths)?;
         Ok(Self { paths, manifest: Some(manifest), _lock: lock })
     }
 
-    /// What was remembered; none in a directory that was just made.
+    /// The manifest, or `None` in a new directory.
     #[must_use]
     pub fn manifest(&self) -> Option<&Manifest> {
         self.manifest.as_ref()
     }
 
-    /// Where everything lies.
+    /// The paths in the directory.
     #[must_use]
     pub fn paths(&self) -> &StatePaths {
         &self.paths
     }
 
-    /// Remembers, replacing what was remembered before, atomically.
+    /// Replaces the manifest atomically.
     pub fn record(&mut self, manifest: Manifest) -> Result<(), StateError> {
         let path = self.paths.manifest();
         let mut text = serde_json::to_vec_pretty(&manifest)
@@ -152,30 +183,30 @@ impl StateDirectory {
         Ok(())
     }
 
-    /// Removes everything. Wherever this is interrupted, what is left is no control plane, and whoever opens the directory next
-    /// removes it.
+    /// Removes the directory. If this is interrupted, the next `open_or_create` finishes the removal.
     pub fn remove(self) -> Result<(), StateError> {
         self.begin_removal()?;
         clear(&self.paths)?;
-        // A mount point stays, and a directory beside which we may not write: empty. So does what somebody begins there just now.
-        let _stays = fs::remove_file(self.paths.lock()).and_then(|()| fs::remove_dir(self.paths.root()));
+        // The empty directory stays if it is a mount point, if its parent is read-only, or if another
+        // `up` has just started in it.
+        let _ = fs::remove_file(self.paths.lock()).and_then(|()| fs::remove_dir(self.paths.root()));
         Ok(())
     }
 
-    /// Before this the control plane is whole, after it there is none.
+    /// Renames the manifest. This one atomic step deletes the control plane.
     fn begin_removal(&self) -> Result<(), StateError> {
         let manifest = self.paths.manifest();
         let renamed = fs::rename(&manifest, self.paths.purged())
             .and_then(|()| fs::File::open(self.paths.root())?.sync_all());
         match renamed {
-            // Of a first start that did not get far.
+            // A first start that failed early has no manifest.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             renamed => renamed.map_err(|source| StateError::Removal { path: manifest, source }),
         }
     }
 }
 
-/// Removes all but the lock; last what tells that the rest is to go.
+/// Removes everything except the lock file. The purge marker is removed last.
 fn clear(paths: &StatePaths) -> Result<(), StateError> {
     let removal = |path: &Path, source| StateError::Removal { path: path.to_owned(), source };
     let entries = fs::read_dir(paths.root()).and_then(Iterator::collect::<io::Result<Vec<_>>>);
@@ -191,14 +222,21 @@ fn clear(paths: &StatePaths) -> Result<(), StateError> {
     Ok(())
 }
 
-/// Reads what a state directory remembers, without locking it.
+impl Plan {
+    /// Reads the manifest and returns [`Plan::recorded`] for it.
+    pub fn load(paths: &StatePaths, name: &ClusterName) -> Result<Self, StateError> {
+        Ok(Self::recorded(&read_manifest(paths, name)?, paths))
+    }
+}
+
+/// Reads the manifest without locking the directory.
 pub fn read_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Manifest, StateError> {
     let root = || paths.root().to_owned();
     let path = paths.manifest();
-    let bytes = match base_fs::read_limited(&path, LARGEST_MANIFEST) {
+    let bytes = match base_fs::read_limited(&path, MAX_MANIFEST_BYTES) {
         Ok(bytes) => bytes,
         Err(error) if error.is_not_found() => {
-            refuse_foreign(paths)?;
+            reject_foreign(paths)?;
             return Err(StateError::Absent { paths: paths.clone(), name: name.clone() });
         }
         Err(source) => return Err(StateError::Unusable { root: root(), source }),
@@ -209,26 +247,25 @@ pub fn read_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Manifest,
         return Err(StateError::OtherFormat { root: root(), found: head.format_version });
     }
     if head.name != name.as_str() {
-        return Err(StateError::OtherName { root: root(), found: head.name, asked: name.clone() });
+        return Err(StateError::OtherName { root: root(), found: head.name, requested: name.clone() });
     }
     serde_json::from_slice(&bytes).map_err(damaged)
 }
 
-/// Every control plane beside this one, as far as their manifests can be read: their ports are not to be taken.
-#[must_use]
-pub fn neighbours(paths: &StatePaths) -> Vec<Manifest> {
+/// Reads the manifests of the other control planes in the same parent directory, to avoid their ports.
+pub(crate) fn sibling_manifests(paths: &StatePaths) -> Vec<Manifest> {
     let Some(parent) = paths.root().parent() else { return Vec::new() };
     let Ok(entries) = fs::read_dir(parent) else { return Vec::new() };
     entries
         .flatten()
         .map(|entry| entry.path())
         .filter(|path| path != paths.root())
-        .filter_map(|path| base_fs::read_limited(&path.join(MANIFEST), LARGEST_MANIFEST).ok())
+        .filter_map(|path| base_fs::read_limited(&path.join(MANIFEST), MAX_MANIFEST_BYTES).ok())
         .filter_map(|bytes| serde_json::from_slice(&bytes).ok())
         .collect()
 }
 
-/// What every format version must tell, so that the others can be refused by name.
+/// The fields that every format version has, so that an unsupported version gets a clear error.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ManifestHead {
@@ -236,8 +273,8 @@ struct ManifestHead {
     name: String,
 }
 
-/// A manifest is about 1 KiB.
-const LARGEST_MANIFEST: u64 = 256 * 1024;
+/// A manifest has about 1 KiB.
+const MAX_MANIFEST_BYTES: u64 = 256 * 1024;
 
 fn lock(paths: &StatePaths) -> Result<FileLock, StateError> {
     FileLock::acquire(&paths.lock()).map_err(|error| match error {
@@ -246,20 +283,20 @@ fn lock(paths: &StatePaths) -> Result<FileLock, StateError> {
     })
 }
 
-/// A directory without a manifest is ours only if it is absent, empty, or was left by a first start that was killed
-/// before it wrote one: then it holds nothing but what such a start makes.
-fn refuse_foreign(paths: &StatePaths) -> Result<(), StateError> {
+/// Rejects a directory without a manifest, unless it is missing, empty, or holds only the files of a
+/// first start that was killed before it wrote the manifest.
+fn reject_foreign(paths: &StatePaths) -> Result<(), StateError> {
     if paths.manifest().exists() || paths.purged().exists() {
         return Ok(());
     }
     let Ok(entries) = fs::read_dir(paths.root()) else { return Ok(()) };
-    let mut ours: Vec<PathBuf> = paths.made_before_the_manifest().to_vec();
-    ours.push(paths.lock());
+    let mut expected: Vec<PathBuf> = paths.initial_directories().to_vec();
+    expected.push(paths.lock());
     let staged = format!(".{MANIFEST}");
     let foreign = entries.flatten().any(|entry| {
-        !ours.contains(&entry.path()) && !entry.file_name().to_string_lossy().starts_with(&staged)
+        !expected.contains(&entry.path()) && !entry.file_name().to_string_lossy().starts_with(&staged)
     });
-    if foreign { Err(StateError::NotOurs { root: paths.root().to_owned() }) } else { Ok(()) }
+    if foreign { Err(StateError::Foreign { root: paths.root().to_owned() }) } else { Ok(()) }
 }
 
 #[cfg(test)]

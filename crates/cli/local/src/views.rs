@@ -1,5 +1,4 @@
-//! What is known at this moment about every instance: written by its keeper and its prober, read by front and display.
-//! Refuses to act on it.
+//! The current state of every instance. Runners and probes write it. The proxy and display read it.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,48 +10,43 @@ use tokio::sync::watch;
 
 use crate::plan::Instance;
 
-/// Where a supervisor's process is in its life.
+/// The lifecycle state of a supervisor process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Process {
     /// Not started yet.
     Planned,
-    /// Running.
     Alive {
-        /// Its process id.
         pid: u32,
     },
-    /// Ended, and starting again soon; the text says how it ended.
+    /// Exited and waiting to be restarted.
     BackingOff {
-        /// How it ended, for people.
-        because: String,
-        /// Whether it said that its settings can never work (`EX_CONFIG`).
-        refused_settings: bool,
+        /// Describes the exit, and completes the phrase "supervisor ...".
+        reason: String,
+        /// Whether the supervisor rejected its configuration.
+        config_rejected: bool,
     },
-    /// Was sent SIGTERM.
+    /// Received SIGTERM.
     Stopping {
-        /// Its process id.
         pid: u32,
     },
-    /// Ended for good.
-    Ended,
+    /// Exited and will not be restarted.
+    Stopped,
 }
 
-/// What is known about one instance.
+/// The state of one instance.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct View {
-    /// The supervisor's process.
     pub(crate) process: Process,
-    /// How often it was started again by us.
     pub(crate) supervisor_restarts: u32,
-    /// Where in its log the present life began, in bytes.
+    /// The byte offset in the log at which the current run began.
     pub(crate) log_begins_at: u64,
-    /// Its last answer to /readyz.
+    /// The last result of `/readyz`.
     pub(crate) ready: bool,
-    /// Its last answer to /statusz.
+    /// The last response from `/statusz`.
     pub(crate) document: Option<StatusDocument>,
 }
 
-/// All instances. Cheap to clone; single-threaded.
+/// A shared, single-threaded handle to the views of all instances.
 #[derive(Debug, Clone)]
 pub(crate) struct Views {
     inner: Rc<Inner>,
@@ -78,12 +72,11 @@ impl Views {
         Self { inner: Rc::new(Inner { views: RefCell::new(views), changes: watch::Sender::new(0) }) }
     }
 
-    /// What is known about an instance.
     pub(crate) fn view(&self, name: &str) -> Option<View> {
         self.inner.views.borrow().get(name).cloned()
     }
 
-    /// Changes what is known; wakes the readers if it really changed.
+    /// Updates a view, and notifies readers if it changed.
     pub(crate) fn change(&self, name: &str, change: impl FnOnce(&mut View)) {
         let mut views = self.inner.views.borrow_mut();
         let Some(view) = views.get_mut(name) else { return };
@@ -96,25 +89,24 @@ impl Views {
         }
     }
 
-    /// Resolves at the next change that the receiver has not seen.
+    /// Subscribes to changes of any view.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.inner.changes.subscribe()
     }
 
-    /// Whether every instance is ready.
     pub(crate) fn all_ready(&self) -> bool {
         self.inner.views.borrow().values().all(|view| view.ready)
     }
 
-    /// The first instance that said that its settings can never work.
-    pub(crate) fn refused_settings(&self) -> Option<String> {
+    /// Returns the first instance that rejected its configuration.
+    pub(crate) fn config_rejected(&self) -> Option<String> {
         let views = self.inner.views.borrow();
         views.iter().find_map(|(name, view)| {
-            matches!(view.process, Process::BackingOff { refused_settings: true, .. }).then(|| name.clone())
+            matches!(view.process, Process::BackingOff { config_rejected: true, .. }).then(|| name.clone())
         })
     }
 
-    /// Which of these servers are ready, in their order.
+    /// Returns the addresses of the ready servers, in the given order.
     pub(crate) fn ready_servers(&self, servers: &[(String, SocketAddr)]) -> Vec<SocketAddr> {
         let views = self.inner.views.borrow();
         servers

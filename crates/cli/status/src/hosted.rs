@@ -1,13 +1,14 @@
-//! What a control plane in a management cluster is doing: every Pod's `/statusz`, asked through port-forwarding, and what
-//! Kubernetes knows of Pods that cannot answer. Acts for a person, with his kubeconfig; refuses to change anything.
+//! Collects the status of a control plane in a management cluster, using the user's kubeconfig.
+//!
+//! Each Pod's `/statusz` is read through port forwarding. Kubernetes objects explain the Pods that do
+//! not respond. All access is read-only.
 
 mod access;
 mod control_plane;
 mod error;
-mod question;
 mod rows;
+mod statusz;
 
 pub use access::{Access, ObjectName, ObjectNameError};
 pub use control_plane::HostedControlPlane;
 pub use error::HostedError;
-pub use rows::{Answer, Observation, rows};

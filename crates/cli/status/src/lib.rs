@@ -1,9 +1,12 @@
-//! What `pilothouse status` tells of each instance, the same for a control plane on this machine and for one in Pods.
-//! Refuses to ask: documents and the present time are arguments.
+//! The output of `pilothouse status`: one row per instance, as a table or as JSON.
+//!
+//! [`HostedControlPlane`] collects the rows of a control plane in a management cluster. The crate
+//! `cli-local` collects those of a local one.
 
-pub mod hosted;
+mod hosted;
 mod row;
 mod table;
 
+pub use hosted::{Access, HostedControlPlane, HostedError, ObjectName, ObjectNameError};
 pub use row::InstanceStatus;
 pub use table::table;

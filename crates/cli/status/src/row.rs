@@ -1,5 +1,4 @@
-//! One instance as a row, and what a supervisor's own document adds to it.
-//! Refuses to judge a document: what the supervisor says of itself is taken as it is, with its alarm before its readiness.
+//! The status of one instance, merged with its supervisor's status document. No I/O.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,60 +8,60 @@ use net_health::{ALARM_DETAIL, AuthorityInUse, CertificateStatus, RotationStatus
 use serde::Serialize;
 use time::OffsetDateTime;
 
-/// One instance as `pilothouse status -o json` tells it.
+/// One instance, as printed by `pilothouse status -o json`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InstanceStatus {
     /// The instance's name, which is also its hostname.
     pub name: String,
-    /// What it runs.
+    /// The component that the instance runs.
     pub component: Component,
-    /// The supervisor's state; `Unresponsive` if it does not answer, `Absent` if it does not run. In a management cluster
-    /// also Kubernetes' own word for why a Pod does not run.
+    /// The supervisor's state, `Unresponsive` or `Absent`. For a Pod that is not running, this can
+    /// also be a Kubernetes reason such as `CrashLoopBackOff`.
     pub state: String,
-    /// Whether it serves its purpose now.
+    /// Whether the instance is ready.
     pub ready: bool,
-    /// Why it is in this state, or why it is not ready.
+    /// The reason for the state, or for not being ready.
     pub reason: String,
-    /// Since when it is in this state.
+    /// When the instance entered the state.
     #[serde(with = "time::serde::rfc3339::option")]
     pub since: Option<OffsetDateTime>,
-    /// What its present wait last saw.
+    /// The last result of the check that the supervisor is waiting for.
     pub last_observation: Option<String>,
-    /// Whether it leads; null where nobody leads.
+    /// Whether the instance is the leader. Null for components without leader election.
     pub leader: Option<bool>,
-    /// The child's process id, in a Pod the one that counts there.
+    /// The child's process ID, in the Pod's PID namespace if there is one.
     pub pid: Option<u32>,
-    /// The supervisor's process id, likewise.
+    /// The supervisor's process ID, in the same namespace.
     pub supervisor_pid: Option<u32>,
-    /// How often the child was started again in its supervisor's life.
+    /// The number of child restarts since the supervisor started.
     pub restarts: u32,
-    /// How often the supervisor was started again since `up`; the restarts of its container in a Pod.
+    /// The number of supervisor restarts since `up`, or the container's restart count.
     pub supervisor_restarts: u32,
-    /// The base URL of its health endpoints; null while a Pod has no address.
+    /// The base URL of the health endpoints. Null while a Pod has no address.
     pub endpoint: Option<String>,
     /// An etcd member's data directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_directory: Option<PathBuf>,
-    /// The node that its Pod is bound to.
+    /// The node that the Pod is bound to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The leaves it holds.
+    /// The instance's certificates.
     pub certificates: Vec<CertificateStatus>,
-    /// Generation in use of each shared key set.
+    /// The generation in use of each shared key set.
     pub key_generations: BTreeMap<String, u64>,
-    /// What is in use of each CA.
+    /// The versions in use of each CA.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub authorities: BTreeMap<String, AuthorityInUse>,
-    /// Rotations of shared keys and CAs, which the certificate-authority tells.
+    /// The rotations of shared keys and CAs. Only the certificate authority reports them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rotations: Vec<RotationStatus>,
-    /// What only this component knows.
+    /// Component-specific details.
     pub details: BTreeMap<String, String>,
 }
 
 impl InstanceStatus {
-    /// A row of which nothing is known but a state and its reason: not ready.
+    /// Creates a row that is not ready and has only a state and a reason.
     #[must_use]
     pub fn new(
         name: impl Into<String>,
@@ -94,16 +93,16 @@ impl InstanceStatus {
         }
     }
 
-    /// The row with what its supervisor says of itself in place of what was known.
+    /// Overwrites the row's fields with those from the supervisor's status document.
     #[must_use]
-    pub fn told_by(self, document: StatusDocument) -> Self {
+    pub fn reported_by(self, document: StatusDocument) -> Self {
         let leader = document.leads();
-        let reason = if document.ready || document.not_ready_because.is_empty() {
+        let reason = if document.ready || document.not_ready_reason.is_empty() {
             document.reason
         } else {
-            document.not_ready_because
+            document.not_ready_reason
         };
-        let told = Self {
+        let reported = Self {
             state: document.state.to_string(),
             ready: document.ready,
             reason,
@@ -120,11 +119,13 @@ impl InstanceStatus {
             details: document.details,
             ..self
         };
-        let alarm = told.details.get(ALARM_DETAIL).map(|alarm| format!("etcd takes no writes: {alarm}"));
+        let alarm = reported.details.get(ALARM_DETAIL).map(|alarm| format!("etcd rejects writes: {alarm}"));
         match alarm {
-            // Readiness asks for reads alone, of etcd and of the API servers. What an earlier wait saw is not why.
-            Some(reason) if told.ready => Self { ready: false, reason, last_observation: None, ..told },
-            _ => told,
+            // Readiness probes check only reads. The observation of an earlier wait is unrelated.
+            Some(reason) if reported.ready => {
+                Self { ready: false, reason, last_observation: None, ..reported }
+            }
+            _ => reported,
         }
     }
 }

@@ -1,43 +1,35 @@
-//! The table of `pilothouse status`. Pure: the present time is an argument.
-//! Refuses to cut what is long: the reason comes last and may be any length.
+//! Formats the table of `pilothouse status`. No I/O.
 
 use std::fmt::Write as _;
+use std::io::Write as _;
 
 use net_health::RESTART_DETAIL;
+use tabwriter::TabWriter;
 use time::OffsetDateTime;
 
 use crate::row::InstanceStatus;
 
-/// NODE is left out where nothing runs in Pods.
+/// The reason comes last because it can be long.
 const HEADINGS: [&str; 9] =
     ["NAME", "STATE", "READY", "LEADER", "RESTARTS", "SINCE", "CERTIFICATE EXPIRES", "NODE", "REASON"];
+/// The index of the column that is omitted if no instance runs in a Pod.
 const NODE: usize = 7;
 
-/// All instances, one line each, columns aligned.
+/// Formats one line per instance, with aligned columns.
 #[must_use]
 pub fn table(statuses: &[InstanceStatus], now: OffsetDateTime) -> String {
     let has_nodes = statuses.iter().any(|status| status.node.is_some());
-    let rows: Vec<[String; 9]> = std::iter::once(HEADINGS.map(str::to_owned))
-        .chain(statuses.iter().map(|status| cells(status, now)))
-        .collect();
-    let mut widths = [0; 9];
-    for row in &rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
+    let rows = statuses.iter().map(|status| cells(status, now));
+    let mut writer = TabWriter::new(Vec::new());
+    for row in std::iter::once(HEADINGS.map(str::to_owned)).chain(rows) {
+        let mut row = row.to_vec();
+        if !has_nodes {
+            row.remove(NODE);
         }
+        // Writing to a Vec cannot fail.
+        let _ = writeln!(writer, "{}", row.join("\t"));
     }
-    let mut text = String::new();
-    for row in &rows {
-        let mut line = String::new();
-        for (column, (width, cell)) in widths.iter().zip(row).enumerate() {
-            if column != NODE || has_nodes {
-                // Writing to a String cannot fail.
-                let _infallible = write!(line, "{cell:width$}  ");
-            }
-        }
-        let _infallible = writeln!(text, "{}", line.trim_end());
-    }
-    text
+    String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
 }
 
 fn cells(status: &InstanceStatus, now: OffsetDateTime) -> [String; 9] {
@@ -58,34 +50,36 @@ fn cells(status: &InstanceStatus, now: OffsetDateTime) -> [String; 9] {
         since,
         expires,
         status.node.clone().unwrap_or_default(),
-        // It may come from whoever answers at a Pod's address, and a terminal obeys control characters.
+        // The text comes from the network and could hold terminal escape sequences.
         reason(status, now).replace(char::is_control, " "),
     ]
 }
 
 fn reason(status: &InstanceStatus, now: OffsetDateTime) -> String {
     let mut reason = match &status.last_observation {
-        Some(seen) if !status.ready && *seen != status.reason => format!("{} (saw: {seen})", status.reason),
+        Some(seen) if !status.ready && *seen != status.reason => {
+            format!("{} (last seen: {seen})", status.reason)
+        }
         _ => status.reason.clone(),
     };
-    if let Some(off) = status.details.get(LEASE_CLEARING).filter(|clearing| clearing.starts_with("off")) {
+    if let Some(off) = status.details.get(LEASE_RELEASE).filter(|clearing| clearing.starts_with("off")) {
         // Writing to a String cannot fail.
-        let _infallible = write!(reason, "; clearing of leases is {off}");
+        let _ = write!(reason, "; lease release is {off}");
     }
     if let Some(waits) = status.details.get(RESTART_DETAIL) {
-        let _infallible = write!(reason, "; a restart is wanted {waits}");
+        let _ = write!(reason, "; restart pending {waits}");
     }
     let mut due = status.certificates.iter().filter(|certificate| certificate.renew_at <= now);
     if let Some((profile, why)) = due.find_map(|leaf| Some((&leaf.profile, leaf.last_failure.as_ref()?))) {
-        let _infallible = write!(reason, "; its certificate {profile} cannot be renewed: {why}");
+        let _ = write!(reason, "; cannot renew certificate {profile}: {why}");
     }
     reason
 }
 
-/// The detail by which a controller's supervisor tells that it leaves leases alone, and why.
-const LEASE_CLEARING: &str = "leaseClearing";
+/// The detail in which a controller's supervisor reports that lease release is off, and why.
+const LEASE_RELEASE: &str = "leaseRelease";
 
-/// The child's restarts, and the supervisor's if there were any.
+/// Formats the child's restart count, and the supervisor's if it is not zero.
 fn restarts(status: &InstanceStatus) -> String {
     match status.supervisor_restarts {
         0 => status.restarts.to_string(),
@@ -93,7 +87,7 @@ fn restarts(status: &InstanceStatus) -> String {
     }
 }
 
-/// A duration in its two largest units, as kubectl shows ages.
+/// Formats a duration with its two largest units, like the ages in kubectl.
 fn rounded(duration: time::Duration) -> String {
     let seconds = duration.whole_seconds().max(0);
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);

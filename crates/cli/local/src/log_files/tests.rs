@@ -1,23 +1,13 @@
-//! Logs of one instance and of several, their last lines, rotation, and lines that are not complete yet.
+//! Tests printing, following and rotating logs.
 
 use tempfile::TempDir;
 
 use super::*;
-use crate::settings::Requested;
-use crate::{Blueprint, Extras, PortBlock};
 
 fn control_plane() -> (TempDir, StatePaths, Plan) {
     let state = TempDir::new().unwrap();
     let paths = StatePaths::new(state.path().to_owned());
-    let requested = Requested { components: Some("/components".into()), ..Requested::default() };
-    let plan = Plan::new(&Blueprint {
-        name: &"local".parse().unwrap(),
-        settings: &requested.settle(None).unwrap(),
-        block: PortBlock::candidates("local").next().unwrap(),
-        paths: &paths,
-        supervisors: Path::new("/supervisors"),
-        extras: &Extras::default(),
-    });
+    let plan = Plan::recorded(&crate::Manifest::example(), &paths);
     for (instance, text) in [("etcd-0", "a\nb\nc\n"), ("etcd-1", "x\ny\nhalf a li"), (SELF, "self\n")] {
         base_fs::create_private_directory(&paths.instance(instance)).unwrap();
         base_fs::write_private(&paths.log(instance), text.as_bytes()).unwrap();
@@ -28,13 +18,13 @@ fn control_plane() -> (TempDir, StatePaths, Plan) {
 async fn printed(of: &str, tail: Option<usize>) -> Result<String, LogError> {
     let (_state, paths, plan) = control_plane();
     let mut output = Vec::new();
-    let request = LogRequest { of: of.into(), follow: false, tail };
+    let request = LogRequest { target: of.into(), follow: false, tail };
     print_logs(&plan, &paths, &request, &mut output).await?;
     Ok(String::from_utf8(output).unwrap())
 }
 
 #[tokio::test]
-async fn one_instance_is_printed_as_it_is_and_several_with_their_names() {
+async fn lines_have_a_prefix_only_for_several_instances() {
     assert_eq!(printed("etcd-0", None).await.unwrap(), "a\nb\nc\n");
     assert_eq!(
         printed("etcd", None).await.unwrap(),
@@ -45,31 +35,31 @@ async fn one_instance_is_printed_as_it_is_and_several_with_their_names() {
 }
 
 #[tokio::test]
-async fn the_last_lines_are_enough_for_some() {
+async fn tail_prints_the_last_complete_lines() {
     assert_eq!(printed("etcd-0", Some(2)).await.unwrap(), "b\nc\n");
     assert_eq!(printed("etcd-0", Some(9)).await.unwrap(), "a\nb\nc\n");
     assert_eq!(printed("etcd-0", Some(0)).await.unwrap(), "");
-    // A line that is not complete yet is none of them.
+    // An incomplete line does not count.
     assert_eq!(printed("etcd-1", Some(1)).await.unwrap(), "y\n");
     assert_eq!(printed("etcd-1", Some(0)).await.unwrap(), "");
 }
 
 #[tokio::test]
-async fn what_was_rotated_away_is_printed_first() {
+async fn the_rotated_log_is_printed_first() {
     let (_state, paths, plan) = control_plane();
     base_fs::write_private(&paths.rotated_log("etcd-0"), b"y\nz\n").unwrap();
     for (tail, expected) in [(None, "y\nz\na\nb\nc\n"), (Some(4), "z\na\nb\nc\n"), (Some(2), "b\nc\n")] {
         let mut output = Vec::new();
-        let request = LogRequest { of: "etcd-0".into(), follow: false, tail };
+        let request = LogRequest { target: "etcd-0".into(), follow: false, tail };
         print_logs(&plan, &paths, &request, &mut output).await.unwrap();
         assert_eq!(String::from_utf8(output).unwrap(), expected, "{tail:?}");
     }
 }
 
 #[tokio::test]
-async fn lines_that_are_lost_are_an_error_and_a_reader_who_has_left_is_none() {
+async fn a_failed_write_is_an_error_but_a_closed_pipe_is_not() {
     let (_state, paths, plan) = control_plane();
-    let request = LogRequest { of: "etcd-0".into(), follow: false, tail: None };
+    let request = LogRequest { target: "etcd-0".into(), follow: false, tail: None };
     let mut full = OpenOptions::new().write(true).open("/dev/full").unwrap();
     let lost = print_logs(&plan, &paths, &request, &mut full).await;
     assert!(matches!(lost, Err(LogError::Output(_))), "{lost:?}");
@@ -79,16 +69,16 @@ async fn lines_that_are_lost_are_an_error_and_a_reader_who_has_left_is_none() {
 }
 
 #[tokio::test]
-async fn whoever_had_enough_of_a_log_need_not_see_its_end() {
+async fn printing_can_be_interrupted() {
     tokio::select! {
         biased;
-        printed = printed("etcd-0", None) => panic!("all of it: {printed:?}"),
+        printed = printed("etcd-0", None) => panic!("printing never yielded: {printed:?}"),
         () = tokio::task::yield_now() => {}
     }
 }
 
 #[tokio::test]
-async fn what_does_not_exist_is_answered_with_what_does() {
+async fn an_unknown_target_lists_the_valid_ones() {
     let error = printed("etdc", None).await.unwrap_err().to_string();
     assert!(error.contains("no etdc") && error.contains("kube-apiserver, "), "{error}");
 }
@@ -113,10 +103,10 @@ async fn a_rotated_log_is_followed_from_its_new_beginning() {
 fn a_log_that_cannot_be_copied_to_a_full_disk_is_emptied() {
     let (_state, paths, _plan) = control_plane();
     let (log, rotated) = (paths.log("etcd-0"), paths.rotated_log("etcd-0"));
-    // Every write to it meets ENOSPC.
+    // Every write to /dev/full fails with ENOSPC.
     std::os::unix::fs::symlink("/dev/full", &rotated).unwrap();
     rotate_if_large(&log, &rotated, 3).unwrap();
-    assert!(rotated.symlink_metadata().is_err(), "half a copy would keep the space");
+    assert!(rotated.symlink_metadata().is_err(), "a partial copy still uses disk space");
     assert_eq!(fs::read(&log).unwrap(), b"");
 }
 
@@ -130,7 +120,7 @@ fn a_log_that_cannot_be_copied_for_another_reason_stays() {
 }
 
 #[test]
-fn the_tail_begins_where_it_is_told() {
+fn tail_starts_at_the_given_offset() {
     let (_state, paths, _plan) = control_plane();
     assert_eq!(tail(&paths.log("etcd-0"), 0, 2), "b\nc");
     assert_eq!(tail(&paths.log("etcd-0"), 4, 2), "c");

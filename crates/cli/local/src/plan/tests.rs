@@ -1,4 +1,4 @@
-//! Which instances a control plane has, that names and ports never collide, and every command line as a snapshot.
+//! Tests the planned instances. The snapshots hold every command line.
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
@@ -8,16 +8,16 @@ use proptest::prelude::*;
 use super::*;
 use crate::settings::Requested;
 
-fn plan(requested: Requested, extras: &Extras) -> Plan {
+fn plan(requested: Requested, options: &RunOptions) -> Plan {
     let name: ClusterName = "local".parse().unwrap();
     let requested = Requested { components: Some("/components".into()), ..requested };
-    Plan::new(&Blueprint {
+    Plan::new(&PlanInputs {
         name: &name,
-        settings: &requested.settle(None).unwrap(),
+        settings: &requested.resolve(None).unwrap(),
         block: PortBlock::candidates("local").next().unwrap(),
         paths: &StatePaths::new("/state".into()),
         supervisors: Path::new("/supervisors"),
-        extras,
+        options,
     })
 }
 
@@ -36,8 +36,8 @@ fn rendered(plan: &Plan) -> String {
 
 #[test]
 fn the_default_control_plane() {
-    let extras = Extras { log_format: "text".into(), ..Extras::default() };
-    let plan = plan(Requested::default(), &extras);
+    let options = RunOptions { log_format: "text".into(), ..RunOptions::default() };
+    let plan = plan(Requested::default(), &options);
     assert_eq!(plan.server, "https://127.0.0.1:6443");
     insta::assert_snapshot!(rendered(&plan));
 }
@@ -56,9 +56,9 @@ fn a_control_plane_with_everything() {
         certificate_names: vec!["api.example.org".parse().unwrap()],
         cloud_controller_manager: Some("/opt/ccm".parse().unwrap()),
         components: None,
-        removal: String::new(),
+        purge_command: String::new(),
     };
-    let extras = Extras {
+    let options = RunOptions {
         arguments: vec![
             (Component::Etcd, "--heartbeat-interval=50".into()),
             (Component::KubeApiserver, "--v=4".into()),
@@ -72,14 +72,14 @@ fn a_control_plane_with_everything() {
         log_format: "json".into(),
         log_level: "debug".into(),
     };
-    let plan = plan(requested, &extras);
-    assert_eq!(plan.front.len(), 2);
+    let plan = plan(requested, &options);
+    assert_eq!(plan.proxy.len(), 2);
     insta::assert_snapshot!(rendered(&plan));
 }
 
 #[test]
 fn a_component_or_an_instance_is_selected() {
-    let plan = plan(Requested::default(), &Extras::default());
+    let plan = plan(Requested::default(), &RunOptions::default());
     assert_eq!(plan.select("etcd").len(), 3);
     assert_eq!(plan.select("etcd-1").len(), 1);
     assert!(plan.select("etcd-3").is_empty());
@@ -87,10 +87,11 @@ fn a_component_or_an_instance_is_selected() {
 
 #[test]
 fn every_component_stops_in_exactly_one_stage_and_etcd_after_the_api_servers() {
-    let order: Vec<Component> =
-        STOP_STAGES.iter().flat_map(|stage| stage.components.iter().copied()).collect();
-    assert_eq!(order.iter().collect::<HashSet<_>>().len(), Component::ALL.len());
-    let place = |component| order.iter().position(|known| *known == component);
+    assert!(SHUTDOWN_STAGES.is_sorted());
+    let place = |component: Component| {
+        SHUTDOWN_STAGES.iter().position(|stage| *stage == component.descriptor().shutdown_stage)
+    };
+    assert!(Component::ALL.into_iter().all(|component| place(component).is_some()));
     assert!(place(Component::KubeControllerManager) < place(Component::KubeApiserver));
     assert!(place(Component::KubeApiserver) < place(Component::Etcd));
     assert!(place(Component::Etcd) < place(Component::CertificateAuthority));
@@ -112,7 +113,7 @@ proptest! {
             cloud_controller_manager: cloud.then(|| "/opt/ccm".parse().unwrap()),
             ..Requested::default()
         };
-        let plan = plan(requested, &Extras::default());
+        let plan = plan(requested, &RunOptions::default());
         let names: HashSet<_> = plan.instances.iter().map(|instance| &instance.name).collect();
         prop_assert_eq!(names.len(), plan.instances.len());
         prop_assert!(names.iter().all(|name| base_names::is_dns_label(name)));

@@ -1,26 +1,17 @@
-//! Every way in which a state directory can be wrong, the words for it, and that nothing of others is touched.
+//! Tests invalid state directories, interrupted purges, and that unrelated files stay untouched.
 
 use std::os::unix::fs::PermissionsExt as _;
 
 use tempfile::TempDir;
 
 use super::*;
-use crate::ports::PortBlock;
-use crate::settings::Requested;
 
 fn name(text: &str) -> ClusterName {
     text.parse().unwrap()
 }
 
 fn manifest(of: &str) -> Manifest {
-    Manifest {
-        format_version: FORMAT_VERSION,
-        name: name(of),
-        port_block: PortBlock::candidates(of).next().unwrap(),
-        settings: Requested { components: Some("/components".into()), ..Requested::default() }
-            .settle(None)
-            .unwrap(),
-    }
+    Manifest { name: name(of), port_block: PortBlock::candidates(of).next().unwrap(), ..Manifest::example() }
 }
 
 fn made(parent: &TempDir, of: &str) -> StatePaths {
@@ -32,7 +23,7 @@ fn made(parent: &TempDir, of: &str) -> StatePaths {
 }
 
 #[test]
-fn what_is_recorded_is_read_again() {
+fn a_recorded_manifest_is_read_back() {
     let parent = TempDir::new().unwrap();
     let paths = made(&parent, "first");
     assert_eq!(read_manifest(&paths, &name("first")).unwrap(), manifest("first"));
@@ -45,26 +36,26 @@ fn what_is_recorded_is_read_again() {
 }
 
 #[test]
-fn a_second_pilothouse_is_told_the_first_ones_process_id() {
+fn a_locked_directory_names_the_holder() {
     let parent = TempDir::new().unwrap();
     let paths = made(&parent, "first");
     let _held = StateDirectory::open(paths.clone(), &name("first")).unwrap();
-    let paths = paths.found_by(" --name first".to_owned());
+    let paths = paths.with_flags(" --name first".to_owned());
     let error = StateDirectory::open_or_create(paths, &name("first")).unwrap_err().to_string();
     assert!(error.contains(&format!("process id {}", std::process::id())), "{error}");
-    assert!(error.ends_with("`pilothouse down --name first` stops it"), "{error}");
+    assert!(error.ends_with("stop it with `pilothouse down --name first`"), "{error}");
 }
 
 #[test]
-fn the_directory_of_another_name_is_refused() {
+fn the_directory_of_another_name_is_rejected() {
     let parent = TempDir::new().unwrap();
     let paths = made(&parent, "first");
     let error = StateDirectory::open_or_create(paths, &name("second")).unwrap_err();
-    assert!(error.to_string().contains("give --name first"), "{error}");
+    assert!(error.to_string().contains("use --name first"), "{error}");
 }
 
 #[test]
-fn other_formats_and_damaged_manifests_are_refused() {
+fn other_formats_and_damaged_manifests_are_rejected() {
     let parent = TempDir::new().unwrap();
     let paths = made(&parent, "first");
     base_fs::write_private(&paths.manifest(), br#"{"formatVersion": 2, "name": "first", "new": true}"#)
@@ -79,7 +70,7 @@ fn other_formats_and_damaged_manifests_are_refused() {
 }
 
 #[test]
-fn somebody_elses_directory_is_left_as_it_is() {
+fn a_foreign_directory_is_not_modified() {
     let parent = TempDir::new().unwrap();
     let root = parent.path().join("photos");
     fs::create_dir(&root).unwrap();
@@ -90,26 +81,26 @@ fn somebody_elses_directory_is_left_as_it_is() {
         StateDirectory::open_or_create(paths.clone(), &name("first")).unwrap_err(),
         StateDirectory::open(paths.clone(), &name("first")).unwrap_err(),
     ] {
-        assert!(matches!(error, StateError::NotOurs { .. }), "{error}");
+        assert!(matches!(error, StateError::Foreign { .. }), "{error}");
     }
     assert_eq!(root.metadata().unwrap().permissions().mode() & 0o777, 0o755);
     assert!(root.join("album").exists());
 }
 
 #[test]
-fn a_first_start_that_was_killed_early_is_taken_up() {
+fn the_directory_of_a_killed_first_start_is_reused() {
     let parent = TempDir::new().unwrap();
     let paths = StatePaths::new(parent.path().join("first"));
     drop(StateDirectory::open_or_create(paths.clone(), &name("first")).unwrap());
     assert!(paths.lock().exists());
-    for directory in paths.made_before_the_manifest() {
+    for directory in paths.initial_directories() {
         base_fs::create_private_directory(&directory).unwrap();
     }
     assert!(StateDirectory::open_or_create(paths, &name("first")).is_ok());
 }
 
 #[test]
-fn an_absent_control_plane_is_called_absent() {
+fn a_missing_control_plane_is_reported() {
     let parent = TempDir::new().unwrap();
     let paths = StatePaths::new(parent.path().join("none"));
     let error = read_manifest(&paths, &name("none")).unwrap_err();
@@ -138,7 +129,7 @@ fn removal_leaves_nothing() {
     assert!(!paths.root().exists());
 }
 
-/// One with data, after so much of its removal: `begin_removal`, and then so many of its entries.
+/// Creates a control plane whose purge was interrupted after removing `gone` entries.
 fn half_removed(parent: &TempDir, gone: usize) -> StatePaths {
     let paths = made(parent, "first");
     base_fs::create_private_directory(&paths.data("etcd-0")).unwrap();
@@ -154,23 +145,23 @@ fn half_removed(parent: &TempDir, gone: usize) -> StatePaths {
 }
 
 #[test]
-fn what_an_interrupted_removal_left_is_no_control_plane_and_goes() {
+fn an_interrupted_purge_is_finished() {
     for gone in 0..=3 {
         let parent = TempDir::new().unwrap();
         let paths = half_removed(&parent, gone);
         let error = read_manifest(&paths, &name("first")).unwrap_err();
         assert!(matches!(error, StateError::Absent { .. }), "{error}");
 
-        // As `up` does, whatever it is asked to make there.
-        let mut anew = StateDirectory::open_or_create(paths.clone(), &name("second")).unwrap();
-        assert_eq!(anew.manifest(), None);
+        // `up` can create any control plane in the directory.
+        let mut reopened = StateDirectory::open_or_create(paths.clone(), &name("second")).unwrap();
+        assert_eq!(reopened.manifest(), None);
         let left: Vec<_> = fs::read_dir(paths.root()).unwrap().map(|entry| entry.unwrap().path()).collect();
         assert_eq!(left, [paths.lock()]);
-        anew.record(manifest("second")).unwrap();
-        drop(anew);
+        reopened.record(manifest("second")).unwrap();
+        drop(reopened);
         assert_eq!(read_manifest(&paths, &name("second")).unwrap(), manifest("second"));
     }
-    // As `down --purge` does.
+    // `down --purge` finishes the removal too.
     let parent = TempDir::new().unwrap();
     let paths = half_removed(&parent, 1);
     StateDirectory::open_or_create(paths.clone(), &name("first")).unwrap().remove().unwrap();
@@ -178,7 +169,7 @@ fn what_an_interrupted_removal_left_is_no_control_plane_and_goes() {
 }
 
 #[test]
-fn a_copy_that_was_put_back_after_an_interrupted_removal_is_kept() {
+fn a_manifest_restored_after_an_interrupted_purge_is_kept() {
     let parent = TempDir::new().unwrap();
     let paths = half_removed(&parent, 3);
     fs::copy(paths.purged(), paths.manifest()).unwrap();
@@ -190,10 +181,10 @@ fn a_copy_that_was_put_back_after_an_interrupted_removal_is_kept() {
 }
 
 #[test]
-fn a_directory_that_cannot_go_itself_is_emptied() {
+fn a_directory_that_cannot_be_removed_is_emptied() {
     let parent = TempDir::new().unwrap();
     made(&parent, "first");
-    // Like a mount point: root may remove any other directory.
+    // The symlink stands in for a mount point. Permissions would not stop root.
     let link = parent.path().join("link");
     std::os::unix::fs::symlink(parent.path().join("first"), &link).unwrap();
     StateDirectory::open(StatePaths::new(link.clone()), &name("first")).unwrap().remove().unwrap();
@@ -201,11 +192,11 @@ fn a_directory_that_cannot_go_itself_is_emptied() {
 }
 
 #[test]
-fn neighbours_are_the_other_control_planes() {
+fn siblings_are_the_other_control_planes() {
     let parent = TempDir::new().unwrap();
     let first = made(&parent, "first");
     made(&parent, "second");
     fs::create_dir(parent.path().join("unrelated")).unwrap();
-    let names: Vec<String> = neighbours(&first).into_iter().map(|found| found.name.into()).collect();
+    let names: Vec<String> = sibling_manifests(&first).into_iter().map(|found| found.name.into()).collect();
     assert_eq!(names, ["second"]);
 }

@@ -1,10 +1,10 @@
-//! Status against fake supervisors: HTTP servers that answer /statusz as real ones do, hang, or are not there.
+//! Tests status collection against fake supervisors that respond, hang or are absent.
 
 use std::time::Duration;
 
 use base_names::Component;
 use base_process::ProcessIdentity;
-use net_health::{CertificateStatus, HealthServer, ReloadBehaviour, State, StatusBoard};
+use net_health::{CertificateStatus, HealthServer, ReloadBehavior, State, StatusRegistry};
 use tempfile::TempDir;
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
@@ -26,42 +26,42 @@ fn instance(component: Component, ordinal: u32, address: std::net::SocketAddr) -
     }
 }
 
-async fn fake_supervisor(board: StatusBoard) -> std::net::SocketAddr {
+async fn fake_supervisor(registry: StatusRegistry) -> std::net::SocketAddr {
     let server = HealthServer::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = server.address();
-    tokio::task::spawn_local(server.serve(board, CancellationToken::new()));
+    tokio::task::spawn_local(server.serve(registry, CancellationToken::new()));
     address
 }
 
-fn leading_etcd() -> StatusBoard {
-    let board = StatusBoard::new("etcd-0", Component::Etcd, "0.1.0");
-    board.enter(State::Running, "serves");
-    board.readiness(Ok(()));
-    board.child(Some(4711));
-    board.detail("leader", "true");
-    board.certificate(CertificateStatus {
+fn leading_etcd() -> StatusRegistry {
+    let registry = StatusRegistry::new("etcd-0", Component::Etcd, "0.1.0");
+    registry.enter(State::Running, "serves");
+    registry.readiness(Ok(()));
+    registry.child(Some(4711));
+    registry.detail("leader", "true");
+    registry.certificate(CertificateStatus {
         profile: "etcd-server".into(),
         not_before: OffsetDateTime::UNIX_EPOCH,
         not_after: OffsetDateTime::UNIX_EPOCH + time::Duration::hours(72),
         renew_at: OffsetDateTime::UNIX_EPOCH + time::Duration::hours(36),
-        reload: ReloadBehaviour::Reloads,
+        reload: ReloadBehavior::Reloads,
         last_failure: None,
     });
-    board
+    registry
 }
 
 #[tokio::test]
-async fn answers_silence_and_absence_are_told_apart_within_the_limit() {
+async fn responding_hung_and_absent_supervisors_are_distinguished_in_time() {
     net_tls::install_provider();
     LocalSet::new()
         .run_until(async {
             let state = TempDir::new().unwrap();
             let paths = StatePaths::new(state.path().to_owned());
             base_fs::create_private_directory(&paths.run()).unwrap();
-            let waiting = StatusBoard::new("kube-apiserver-0", Component::KubeApiserver, "0.1.0");
-            waiting.enter(State::Waiting, "waits for a linearizable read");
+            let waiting = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0.1.0");
+            waiting.enter(State::Waiting, "waiting for a linearizable read");
             waiting.observed("connection refused");
-            // Listens and never answers.
+            // This listener never responds.
             let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let own = ProcessIdentity::own().unwrap();
             let ended = ProcessIdentity { start_time: own.start_time + 1, ..own.clone() };
@@ -71,8 +71,8 @@ async fn answers_silence_and_absence_are_told_apart_within_the_limit() {
                 PidFile { process, restarts, ready: false }.write(&paths, instance).unwrap();
             }
             base_fs::create_private_directory(&paths.instance("kube-scheduler-1")).unwrap();
-            let said = b"exit code 1 after 5 restarts: no kubeconfig\n";
-            base_fs::write_private(&paths.termination_message("kube-scheduler-1"), said).unwrap();
+            let output = b"exit code 1 after 5 restarts: no kubeconfig\n";
+            base_fs::write_private(&paths.termination_message("kube-scheduler-1"), output).unwrap();
             let absent = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
             let foreign = fake_supervisor(leading_etcd()).await;
             let plan = Plan {
@@ -83,11 +83,13 @@ async fn answers_silence_and_absence_are_told_apart_within_the_limit() {
                     instance(Component::KubeScheduler, 0, silent.local_addr().unwrap()),
                     instance(Component::KubeScheduler, 1, absent),
                 ],
-                front: Vec::new(),
+                proxy: Vec::new(),
                 server: String::new(),
             };
-            let statuses =
-                tokio::time::timeout(Duration::from_secs(5), gather(&plan, &paths)).await.unwrap().unwrap();
+            let statuses = tokio::time::timeout(Duration::from_secs(5), collect_status(&plan, &paths))
+                .await
+                .unwrap()
+                .unwrap();
             let states: Vec<_> =
                 statuses.iter().map(|status| (status.state.as_str(), status.ready)).collect();
             assert_eq!(
@@ -132,7 +134,7 @@ async fn answers_silence_and_absence_are_told_apart_within_the_limit() {
 }
 
 #[tokio::test]
-async fn whoever_has_the_ports_of_a_stopped_control_plane_is_not_taken_for_it() {
+async fn another_control_plane_on_the_same_ports_is_ignored() {
     net_tls::install_provider();
     LocalSet::new()
         .run_until(async {
@@ -141,16 +143,16 @@ async fn whoever_has_the_ports_of_a_stopped_control_plane_is_not_taken_for_it() 
             base_fs::create_private_directory(&paths.run()).unwrap();
             let plan = Plan {
                 instances: vec![instance(Component::Etcd, 0, fake_supervisor(leading_etcd()).await)],
-                front: Vec::new(),
+                proxy: Vec::new(),
                 server: String::new(),
             };
-            assert_eq!(gather(&plan, &paths).await.unwrap()[0].state, "Absent");
-            // Left behind by a control plane that was killed.
+            assert_eq!(collect_status(&plan, &paths).await.unwrap()[0].state, "Absent");
+            // A killed control plane leaves its pid files behind.
             let own = ProcessIdentity::own().unwrap();
             let other = ProcessIdentity { pid: own.pid + 1, ..own.clone() };
             for (process, state) in [(other, "Absent"), (own, "Running")] {
                 PidFile { process, restarts: 0, ready: false }.write(&paths, "etcd-0").unwrap();
-                assert_eq!(gather(&plan, &paths).await.unwrap()[0].state, state);
+                assert_eq!(collect_status(&plan, &paths).await.unwrap()[0].state, state);
             }
         })
         .await;

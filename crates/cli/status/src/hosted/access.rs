@@ -1,5 +1,6 @@
-//! Whose control plane is meant, and a client made of a person's kubeconfig.
-//! Refuses to guess: no in-cluster credentials, no proxy from the environment.
+//! Selects a hosted control plane and builds a client from the user's kubeconfig.
+//!
+//! In-cluster credentials and proxy environment variables are not used.
 
 use std::ffi::OsStr;
 use std::fmt;
@@ -11,35 +12,35 @@ use base_names::is_dns_label;
 use kube::Client;
 use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
 
-use crate::hosted::error::{HostedError, Said};
+use crate::hosted::error::{HostedError, KubeMessage};
 
-/// One control plane of a management cluster, and how to reach that cluster.
+/// Identifies a hosted control plane and how to reach its management cluster.
 #[derive(Debug, Clone)]
 pub struct Access {
-    /// Its namespace; without one that of the context.
+    /// The namespace. Defaults to the context's namespace.
     pub namespace: Option<ObjectName>,
-    /// Its name: `app.kubernetes.io/instance` of its Pods.
+    /// The value of the Pods' `app.kubernetes.io/instance` label.
     pub release: ObjectName,
-    /// The management cluster's kubeconfig; without one `$KUBECONFIG`, else `~/.kube/config`.
+    /// The management cluster's kubeconfig. Defaults to `$KUBECONFIG`, then `~/.kube/config`.
     pub kubeconfig: Option<PathBuf>,
-    /// A context of it; without one its current one.
+    /// The kubeconfig context. Defaults to the current context.
     pub context: Option<String>,
-    /// How long the API server, and then each Pod, may take to answer.
-    pub limit: Duration,
+    /// The timeout for each request to the API server or a Pod.
+    pub timeout: Duration,
 }
 
-/// A name that can stand in a URL and in a label selector.
+/// A DNS label, which is safe to use in a URL and in a label selector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObjectName(String);
 
-/// Why a name is none.
+/// The text is not a valid [`ObjectName`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{name}` is no name of a namespace or release: at most 63 lower-case letters, digits and `-`")]
+#[error("invalid namespace or release name `{name}`: use at most 63 lowercase letters, digits and `-`")]
 pub struct ObjectNameError {
     name: String,
 }
 
-/// A client and what it knows of its cluster.
+/// A client and the kubeconfig values that it was built from.
 pub(crate) struct Connection {
     pub(crate) client: Client,
     pub(crate) server: String,
@@ -48,7 +49,7 @@ pub(crate) struct Connection {
 }
 
 impl ObjectName {
-    /// The name as text.
+    /// Returns the name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -74,9 +75,10 @@ impl fmt::Display for ObjectName {
 }
 
 impl Access {
-    /// Reads the kubeconfig; nothing is asked yet, but for a credential plugin that the kubeconfig names.
+    /// Reads the kubeconfig and runs its credential plugin, if any. Sends no request.
     pub(crate) async fn connect(&self) -> Result<Connection, HostedError> {
-        let unusable = |said: String| HostedError::Kubeconfig { origin: self.origin(), source: Said(said) };
+        let unusable =
+            |message: String| HostedError::Kubeconfig { origin: self.origin(), source: KubeMessage(message) };
         let read = match &self.kubeconfig {
             Some(path) => Kubeconfig::read_from(path),
             None => read_listed(&std::env::var_os("KUBECONFIG").unwrap_or_default()),
@@ -96,23 +98,23 @@ impl Access {
             Some(proxy) => {
                 Some(proxy.parse().map_err(|error| unusable(format!("proxy-url {proxy}: {error}")))?)
             }
-            // kube takes HTTPS_PROXY for every server, whatever NO_PROXY says.
+            // kube would use HTTPS_PROXY for every server and ignore NO_PROXY.
             None => None,
         };
-        configuration.connect_timeout = Some(self.limit);
-        // A failure that people wait for is told at once; kube would repeat 429, 503 and 504 in silence.
+        configuration.connect_timeout = Some(self.timeout);
+        // Report failures at once. kube would silently retry 429, 503 and 504.
         configuration.default_retry = false;
         let server = configuration.cluster_url.to_string();
         let namespace = match &self.namespace {
             Some(namespace) => namespace.to_string(),
             None => configuration.default_namespace.clone(),
         };
-        let client = Client::try_from(configuration).map_err(|error| unusable(said(&error)))?;
+        let client = Client::try_from(configuration).map_err(|error| unusable(describe(&error)))?;
         let server = server.trim_end_matches('/').to_owned();
         Ok(Connection { client, server, namespace, context: options.context })
     }
 
-    /// `proxy-url` of the cluster that is meant.
+    /// Returns the `proxy-url` of the selected cluster.
     fn proxy(&self, kubeconfig: &Kubeconfig) -> Option<String> {
         let context = self.context.as_ref().or(kubeconfig.current_context.as_ref())?;
         let context = kubeconfig.contexts.iter().find(|named| &named.name == context)?.context.as_ref()?;
@@ -123,24 +125,25 @@ impl Access {
     fn origin(&self) -> String {
         let file = match &self.kubeconfig {
             Some(path) => format!("the kubeconfig {}", path.display()),
-            None => "the kubeconfig of the environment".to_owned(),
+            None => "the default kubeconfig".to_owned(),
         };
         self.context.as_ref().map_or(file.clone(), |context| format!("{file} with context {context}"))
     }
 }
 
-/// What the files of a list say together. kubectl skips those that are not there, kube refuses the whole list.
+/// Merges a list of kubeconfigs and skips missing files, like kubectl. kube would reject the list.
 fn read_listed(list: &OsStr) -> Result<Kubeconfig, KubeconfigError> {
-    let mut there = std::env::split_paths(list).filter(|path| path.try_exists().unwrap_or(true)).peekable();
-    if there.peek().is_none() {
-        // Names the first that is missing; of an empty list it reads the default file.
+    let mut existing =
+        std::env::split_paths(list).filter(|path| path.try_exists().unwrap_or(true)).peekable();
+    if existing.peek().is_none() {
+        // This names the first missing file, or reads the default file if the list is empty.
         return Kubeconfig::read();
     }
-    there.try_fold(Kubeconfig::default(), |merged, path| merged.merge(Kubeconfig::read_from(path)?))
+    existing.try_fold(Kubeconfig::default(), |merged, path| merged.merge(Kubeconfig::read_from(path)?))
 }
 
-/// What kube says, without repeating itself.
-pub(crate) fn said(error: &kube::Error) -> String {
+/// Formats a kube error without the causes that it would repeat.
+pub(crate) fn describe(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => format!("{} {}", status.code, status.message),
         kube::Error::Service(cause) => base_telemetry::error_chain(cause.as_ref()),

@@ -1,10 +1,8 @@
-//! Looks at one control plane: lists its Pods and workloads, asks every Pod that runs, all at once.
-//! Decides nothing: what was seen becomes rows in `rows`.
+//! Lists the Pods and workloads of a hosted control plane and requests each running Pod's status.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use crate::InstanceStatus;
 use base_names::labels;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
@@ -16,42 +14,45 @@ use time::OffsetDateTime;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::hosted::access::{Access, Connection, said};
-use crate::hosted::error::{HostedError, Said};
-use crate::hosted::question::{Unanswered, ask};
-use crate::hosted::rows::{Answer, Observation, asked_at, rows};
+use crate::InstanceStatus;
+use crate::hosted::access::{Access, Connection, describe};
+use crate::hosted::error::{HostedError, KubeMessage};
+use crate::hosted::rows::{Answer, Observation, rows, status_port};
+use crate::hosted::statusz::{self, FetchError};
 
-/// One control plane in a management cluster.
+/// A control plane in a management cluster.
 pub struct HostedControlPlane {
     access: Access,
     client: Client,
     server: String,
     namespace: String,
-    last_look_failed: bool,
+    last_attempt_failed: bool,
 }
 
 impl HostedControlPlane {
-    /// Reads the kubeconfig; whether the control plane is there is seen by the first [`status`](Self::status).
+    /// Reads the kubeconfig. Only [`status`](Self::status) checks that the control plane exists.
     pub async fn open(access: &Access) -> Result<Self, HostedError> {
         let Connection { client, server, namespace, context } = access.connect().await?;
-        // While this cluster is looked at, another may become the kubeconfig's current one.
+        // Pin the context, because the user can switch the current one during a watch.
         let access = Access { context, ..access.clone() };
-        Ok(Self { access, client, server, namespace, last_look_failed: false })
+        Ok(Self { access, client, server, namespace, last_attempt_failed: false })
     }
 
-    /// A row for each instance that is there or wanted, and for each workload that is being changed. Takes two limits at
-    /// most. After a failure the kubeconfig is read again: credentials run out, and whoever logs in again writes new ones.
+    /// Returns a row for each existing or missing instance and for each workload that is rolling out.
+    ///
+    /// Takes at most twice the timeout. After a failure, the next call rereads the kubeconfig, so it
+    /// picks up renewed credentials.
     pub async fn status(&mut self) -> Result<Vec<InstanceStatus>, HostedError> {
-        if self.last_look_failed {
+        if self.last_attempt_failed {
             let connection = self.access.connect().await?;
             (self.client, self.server) = (connection.client, connection.server);
         }
-        let looked = self.look().await;
-        self.last_look_failed = looked.is_err();
-        looked
+        let result = self.collect().await;
+        self.last_attempt_failed = result.is_err();
+        result
     }
 
-    async fn look(&self) -> Result<Vec<InstanceStatus>, HostedError> {
+    async fn collect(&self) -> Result<Vec<InstanceStatus>, HostedError> {
         let (pods, deployments, stateful_sets) = tokio::try_join!(
             self.list::<Pod>("pods"),
             self.list::<Deployment>("deployments"),
@@ -59,30 +60,29 @@ impl HostedControlPlane {
         )?;
         let answers = self.answers(&pods).await?;
         let rows = rows(Observation { pods, deployments, stateful_sets, answers }, OffsetDateTime::now_utc());
-        if rows.is_empty() { Err(self.nothing().await?) } else { Ok(rows) }
+        if rows.is_empty() { Err(self.not_found().await?) } else { Ok(rows) }
     }
 
     async fn answers(&self, pods: &[Pod]) -> Result<BTreeMap<String, Answer>, HostedError> {
-        let mut questions = JoinSet::new();
+        let mut requests = JoinSet::new();
         for pod in pods {
-            let Some(port) = asked_at(pod) else { continue };
-            let (api, name, limit) = (self.objects::<Pod>(), pod.name_any(), self.access.limit);
-            questions.spawn(async move {
-                let answer = timeout(limit, ask(&api, &name, port)).await;
-                let silent = |_| Err(Unanswered::Because(format!("no answer within {limit:?}")));
-                (name, answer.unwrap_or_else(silent))
+            let Some(port) = status_port(pod) else { continue };
+            let (api, name, request_timeout) = (self.objects::<Pod>(), pod.name_any(), self.access.timeout);
+            requests.spawn(async move {
+                let answer = timeout(request_timeout, statusz::fetch(&api, &name, port)).await;
+                (name, answer.unwrap_or(Err(FetchError::Timeout(request_timeout))))
             });
         }
         let mut answers = BTreeMap::new();
-        while let Some(answered) = questions.join_next().await {
+        while let Some(answered) = requests.join_next().await {
             let Ok((name, answer)) = answered else { continue };
             let answer = match answer {
                 Ok(document) => Ok(Box::new(document)),
-                Err(Unanswered::Because(because)) => Err(because),
-                // kube asks by GET; since 1.35 `create` is demanded as well, as of SPDY's POST.
-                Err(Unanswered::Forbidden) => {
+                // kube uses GET. Since 1.35, the API server also requires `create`, as for SPDY's POST.
+                Err(FetchError::Forbidden) => {
                     return Err(self.forbidden("get and create", "pods/portforward"));
                 }
+                Err(error) => Err(base_telemetry::error_chain(&error)),
             };
             answers.insert(name, answer);
         }
@@ -95,8 +95,8 @@ impl HostedControlPlane {
     {
         let labelled = ListParams::default().labels(&format!("{}={}", labels::INSTANCE, self.access.release));
         let action = || format!("list {resource} in namespace {}", self.namespace);
-        let listed = timeout(self.access.limit, self.objects::<K>().list(&labelled)).await;
-        let listed = listed.map_err(|_elapsed| self.silent(action()))?;
+        let listed = timeout(self.access.timeout, self.objects::<K>().list(&labelled)).await;
+        let listed = listed.map_err(|_elapsed| self.timed_out(action()))?;
         Ok(listed.map_err(|error| self.failed("list", resource, action(), &error))?.items)
     }
 
@@ -107,11 +107,11 @@ impl HostedControlPlane {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// What is wrong when nothing is there: the namespace or the name.
-    async fn nothing(&self) -> Result<HostedError, HostedError> {
+    /// Explains an empty result: either the namespace or the release does not exist.
+    async fn not_found(&self) -> Result<HostedError, HostedError> {
         let namespaces = Api::<Namespace>::all(self.client.clone());
-        let namespace = timeout(self.access.limit, namespaces.get_opt(&self.namespace)).await;
-        // Whoever may not read namespaces may still have named an existing one.
+        let namespace = timeout(self.access.timeout, namespaces.get_opt(&self.namespace)).await;
+        // A user who may not read namespaces can still have named an existing one.
         if matches!(namespace, Ok(Ok(None))) {
             return Ok(HostedError::NoNamespace {
                 namespace: self.namespace.clone(),
@@ -120,22 +120,22 @@ impl HostedControlPlane {
         }
         let labelled = ListParams::default().labels(&format!("{}={}", labels::NAME, labels::CHART));
         let action = || format!("list pods in namespace {}", self.namespace);
-        let listed = timeout(self.access.limit, self.objects::<Pod>().list(&labelled)).await;
-        let listed = listed.map_err(|_elapsed| self.silent(action()))?;
+        let listed = timeout(self.access.timeout, self.objects::<Pod>().list(&labelled)).await;
+        let listed = listed.map_err(|_elapsed| self.timed_out(action()))?;
         let listed = listed.map_err(|error| self.failed("list", "pods", action(), &error))?;
         let mut others: Vec<&String> =
             listed.items.iter().filter_map(|pod| pod.labels().get(labels::INSTANCE)).collect();
         others.sort();
         others.dedup();
-        let there = match others.as_slice() {
-            [] => "none is there: look for it with `helm list --all-namespaces`".to_owned(),
+        let hint = match others.as_slice() {
+            [] => "search for it with `helm list --all-namespaces`".to_owned(),
             others => {
                 let names: Vec<&str> = others.iter().map(|name| name.as_str()).collect();
-                format!("there is {}: name one with --release", names.join(", "))
+                format!("set --release to one of: {}", names.join(", "))
             }
         };
         let (release, namespace) = (self.access.release.to_string(), self.namespace.clone());
-        Ok(HostedError::NoRelease { release, namespace, there })
+        Ok(HostedError::NoRelease { release, namespace, hint })
     }
 
     fn failed(
@@ -150,7 +150,11 @@ impl HostedControlPlane {
             kube::Error::Api(status) if status.code == 401 => {
                 HostedError::Unauthorized { server: self.server.clone() }
             }
-            error => HostedError::Call { action, server: self.server.clone(), source: Said(said(error)) },
+            error => HostedError::Call {
+                action,
+                server: self.server.clone(),
+                source: KubeMessage(describe(error)),
+            },
         }
     }
 
@@ -158,8 +162,8 @@ impl HostedControlPlane {
         HostedError::Forbidden { verb, resource, namespace: self.namespace.clone() }
     }
 
-    fn silent(&self, action: String) -> HostedError {
-        HostedError::Silent { action, server: self.server.clone(), limit: self.access.limit }
+    fn timed_out(&self, action: String) -> HostedError {
+        HostedError::Timeout { action, server: self.server.clone(), timeout: self.access.timeout }
     }
 }
 

@@ -1,98 +1,92 @@
-//! Why a look was not possible at all, with what to do about it.
-//! A Pod that does not answer is no error: it is a row.
+//! The errors that prevent collecting any status. An unresponsive Pod is a row, not an error.
 
 use std::path::PathBuf;
 
-/// What somebody else said, as text: kube's errors repeat their causes in their own text.
+/// A kube error as text. kube's errors repeat their causes in their own message.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Said(pub(crate) String);
+pub struct KubeMessage(pub(crate) String);
 
-/// Why nothing can be told.
+/// The status of a hosted control plane cannot be collected.
 #[derive(Debug, thiserror::Error)]
 pub enum HostedError {
-    /// The file is not there.
+    /// The kubeconfig does not exist.
     #[error(
-        "there is no kubeconfig {}; name the management cluster's with --kubeconfig or the variable KUBECONFIG",
+        "there is no kubeconfig {}; set --kubeconfig or KUBECONFIG to the management cluster's kubeconfig",
         path.display()
     )]
     NoKubeconfig {
-        /// Where it was looked for.
+        /// The missing file.
         path: PathBuf,
     },
-    /// It is there and cannot be used.
-    #[error("cannot use {origin}; name another file with --kubeconfig, or another context with --context")]
+    /// The kubeconfig or context is invalid.
+    #[error("cannot use {origin}; check --kubeconfig and --context")]
     Kubeconfig {
-        /// The file, and the context if one was named.
+        /// The file, and the context if one was given.
         origin: String,
-        /// What is wrong with it.
-        #[source]
-        source: Said,
+        /// The cause.
+        source: KubeMessage,
     },
-    /// The management cluster's API cannot be asked.
+    /// A request to the management cluster failed.
     #[error("cannot {action} at the management cluster's API server {server}")]
     Call {
-        /// Verb and object.
+        /// The verb and the object.
         action: String,
-        /// Its URL.
+        /// The URL of the API server.
         server: String,
-        /// What the client says.
-        #[source]
-        source: Said,
+        /// The cause.
+        source: KubeMessage,
     },
-    /// It does not answer in time.
+    /// A request to the management cluster timed out.
     #[error(
-        "cannot {action}: the management cluster's API server {server} has not answered within {limit:?}; \
-         --timeout allows more"
+        "cannot {action}: the management cluster's API server {server} did not respond within {timeout:?}; \
+         increase --timeout"
     )]
-    Silent {
-        /// Verb and object.
+    Timeout {
+        /// The verb and the object.
         action: String,
-        /// Its URL.
+        /// The URL of the API server.
         server: String,
-        /// How long was waited.
-        limit: std::time::Duration,
+        /// The time waited.
+        timeout: std::time::Duration,
     },
-    /// The credentials count for nothing.
+    /// Authentication failed.
     #[error(
-        "the management cluster's API server {server} does not know who asks; log in again, or name another context \
-         with --context"
+        "the management cluster's API server {server} rejected your credentials; log in again, or use another --context"
     )]
     Unauthorized {
-        /// Its URL.
+        /// The URL of the API server.
         server: String,
     },
-    /// A right is missing.
+    /// An RBAC permission is missing.
     #[error(
-        "you may not {verb} {resource} in namespace {namespace}; ask its administrator for a role with that right, such \
-         as the built-in role `edit`"
+        "you may not {verb} {resource} in namespace {namespace}; ask an administrator for a role with that \
+         permission, such as the built-in role `edit`"
     )]
     Forbidden {
-        /// As in a Role.
+        /// The RBAC verb.
         verb: &'static str,
-        /// As in a Role.
+        /// The RBAC resource.
         resource: &'static str,
-        /// Where.
+        /// The namespace.
         namespace: String,
     },
-    /// There is nothing to tell of.
-    #[error(
-        "there is no namespace {namespace} at {server}; name another with --namespace, or another cluster with --context"
-    )]
+    /// The namespace does not exist.
+    #[error("there is no namespace {namespace} at {server}; check --namespace and --context")]
     NoNamespace {
-        /// The one asked for.
+        /// The requested namespace.
         namespace: String,
-        /// URL of the API server.
+        /// The URL of the API server.
         server: String,
     },
-    /// There is nothing to tell of.
-    #[error("there is no control plane {release} in namespace {namespace}; {there}")]
+    /// The namespace has no such release.
+    #[error("there is no control plane {release} in namespace {namespace}; {hint}")]
     NoRelease {
-        /// The one asked for.
+        /// The requested release.
         release: String,
-        /// Where.
+        /// The namespace.
         namespace: String,
-        /// Which ones there are, and what to do.
-        there: String,
+        /// The existing releases, or how to find them.
+        hint: String,
     },
 }

@@ -1,5 +1,4 @@
-//! What was seen of a control plane as rows: what its Pods say, and what Kubernetes says of those that are silent, missing or
-//! of old settings. Pure: Pods, workloads, answers and the present time are arguments. Refuses to hide what is not ready.
+//! Turns the Pods, workloads and status documents of a hosted control plane into rows. No I/O.
 
 mod container;
 mod pod;
@@ -7,7 +6,6 @@ mod workload;
 
 use std::collections::BTreeMap;
 
-use crate::InstanceStatus;
 use base_names::{Component, labels, ports};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
@@ -15,30 +13,26 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use net_health::StatusDocument;
 use time::OffsetDateTime;
 
-use workload::Workload;
+use self::workload::Workload;
+use crate::InstanceStatus;
 
-/// What a Pod said, or why it said nothing.
-pub type Answer = Result<Box<StatusDocument>, String>;
+/// A Pod's status document, or the text that its row shows instead.
+pub(crate) type Answer = Result<Box<StatusDocument>, String>;
 
-/// All that was seen of one control plane in one look.
+/// The objects that have the release's label, including those from other charts.
 #[derive(Debug, Default)]
-pub struct Observation {
-    /// Pods with its label, also those that are none of ours.
-    pub pods: Vec<Pod>,
-    /// Likewise.
-    pub deployments: Vec<Deployment>,
-    /// Likewise.
-    pub stateful_sets: Vec<StatefulSet>,
-    /// Of the Pods that were asked, by their names.
-    pub answers: BTreeMap<String, Answer>,
+pub(crate) struct Observation {
+    pub(crate) pods: Vec<Pod>,
+    pub(crate) deployments: Vec<Deployment>,
+    pub(crate) stateful_sets: Vec<StatefulSet>,
+    /// The results of the status requests, by Pod name.
+    pub(crate) answers: BTreeMap<String, Answer>,
 }
 
-/// A row for each Pod, for each Pod that is wanted and not there, and for each workload that is being changed; in the order
-/// in which components start.
-#[must_use]
-pub fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
+/// Returns a row for each Pod, each missing Pod and each rollout, in the components' startup order.
+pub(crate) fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
     let Observation { mut pods, deployments, stateful_sets, mut answers } = observation;
-    name_silent_nodes(&pods, &mut answers);
+    flag_unresponsive_nodes(&pods, &mut answers);
     pods.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
     let workloads: Vec<Workload> = deployments
         .iter()
@@ -50,25 +44,26 @@ pub fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus
         let pods: Vec<&Pod> = pods.iter().filter(|pod| component_of_pod(pod) == Some(component)).collect();
         let workloads: Vec<&Workload> =
             workloads.iter().filter(|workload| workload.is_of(component)).collect();
-        let living = pods.iter().filter(|pod| pod::is_alive(pod)).count();
-        let wanted: usize = workloads.iter().map(|workload| workload.wanted()).sum();
+        let alive = pods.iter().filter(|pod| pod::is_alive(pod)).count();
+        let desired: usize = workloads.iter().map(|workload| workload.desired()).sum();
         for pod in &pods {
-            // An evicted Pod stays as a record of itself, which says nothing once it is replaced.
-            if !pod::is_finished(pod) || living < wanted {
+            // An evicted Pod stays in the API, but is irrelevant once it has been replaced.
+            if !pod::is_finished(pod) || alive < desired {
                 let answer = answers.remove(name_of(&pod.metadata));
                 rows.push(pod::row(pod, component, answer, now));
             }
         }
-        // Whoever moves a change on says what it waits for.
+        // The supervisor that drives a rollout reports its progress.
         let mut of_component = rows.iter().filter(|row| row.component == component);
-        let told = of_component.find_map(|row| row.details.get("update").cloned());
-        rows.extend(workloads.iter().flat_map(|workload| workload.rows(&pods, told.as_deref())));
+        let progress = of_component.find_map(|row| row.details.get("update").cloned());
+        rows.extend(workloads.iter().flat_map(|workload| workload.rows(&pods, progress.as_deref())));
     }
     rows
 }
 
-/// Kubernetes takes most of a minute to call a node dead; that all its Pods are silent, and others are not, is seen at once.
-fn name_silent_nodes(pods: &[Pod], answers: &mut BTreeMap<String, Answer>) {
+/// Points out a node whose Pods are all unresponsive while other Pods respond. Kubernetes takes
+/// almost a minute to mark such a node as lost.
+fn flag_unresponsive_nodes(pods: &[Pod], answers: &mut BTreeMap<String, Answer>) {
     let mut by_node: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for pod in pods.iter().filter(|pod| answers.contains_key(name_of(&pod.metadata))) {
         let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
@@ -80,16 +75,16 @@ fn name_silent_nodes(pods: &[Pod], answers: &mut BTreeMap<String, Answer>) {
     for (node, names) in by_node {
         if names.len() > 1 && names.iter().all(|name| answers[*name].is_err()) {
             for name in names {
-                if let Some(Err(because)) = answers.get_mut(name) {
-                    *because = format!("{because}; nor does any other Pod of {node}");
+                if let Some(Err(reason)) = answers.get_mut(name) {
+                    *reason = format!("{reason}; no other Pod on {node} responds either");
                 }
             }
         }
     }
 }
 
-/// The port at which a Pod can be asked: its supervisor runs.
-pub(crate) fn asked_at(pod: &Pod) -> Option<u16> {
+/// Returns the health port of a Pod if its supervisor is running.
+pub(crate) fn status_port(pod: &Pod) -> Option<u16> {
     component_of_pod(pod)?;
     pod::is_running(pod).then(|| health_port(main_container(pod.spec.as_ref()?)?)).flatten()
 }
@@ -98,14 +93,14 @@ fn component_of_pod(pod: &Pod) -> Option<Component> {
     component_of(&pod.metadata, pod.spec.as_ref()?)
 }
 
-/// Other Pods of the same Helm release bear its label too, and may be of somebody else's etcd.
+/// Requires the health port, because a parent chart can have its own etcd with the same labels.
 fn component_of(metadata: &ObjectMeta, spec: &PodSpec) -> Option<Component> {
     main_container(spec)?;
     let label = metadata.labels.as_ref()?.get(labels::COMPONENT)?;
-    Component::ALL.into_iter().find(|component| component.name() == label)
+    Component::from_name(label)
 }
 
-/// The container in which our process runs: it has the health endpoints.
+/// Returns the container of the Pilothouse process, identified by the health port.
 fn main_container(spec: &PodSpec) -> Option<&Container> {
     spec.containers.iter().find(|container| health_port(container).is_some())
 }
@@ -120,8 +115,8 @@ fn name_of(metadata: &ObjectMeta) -> &str {
     metadata.name.as_deref().unwrap_or_default()
 }
 
-/// A time that Kubernetes tells; none outside the years that can be shown.
-fn moment(time: &Time) -> Option<OffsetDateTime> {
+/// Converts a Kubernetes timestamp. Returns `None` if the year is out of range.
+fn timestamp(time: &Time) -> Option<OffsetDateTime> {
     OffsetDateTime::from_unix_timestamp_nanos(time.0.as_nanosecond()).ok()
 }
 

@@ -1,9 +1,9 @@
-//! The table as people see it, on one machine and in Pods.
+//! Tests the table for local and hosted control planes.
 
 use std::collections::BTreeMap;
 
 use base_names::Component;
-use net_health::{CertificateStatus, ReloadBehaviour, State, StatusDocument};
+use net_health::{CertificateStatus, ReloadBehavior, State, StatusDocument};
 
 use super::*;
 
@@ -13,20 +13,21 @@ fn leading_etcd() -> StatusDocument {
         component: Component::Etcd,
         version: "0.1.0".into(),
         state: State::Running,
-        reason: "serves".into(),
+        reason: "serving".into(),
         since: OffsetDateTime::UNIX_EPOCH,
         last_observation: None,
         ready: true,
-        not_ready_because: String::new(),
+        not_ready_reason: String::new(),
         pid: Some(4711),
         supervisor_pid: 4710,
+        peer: None,
         restarts: 0,
         certificates: vec![CertificateStatus {
             profile: "etcd-server".into(),
             not_before: OffsetDateTime::UNIX_EPOCH,
             not_after: OffsetDateTime::UNIX_EPOCH + time::Duration::hours(72),
             renew_at: OffsetDateTime::UNIX_EPOCH + time::Duration::hours(36),
-            reload: ReloadBehaviour::Reloads,
+            reload: ReloadBehavior::Reloads,
             last_failure: None,
         }],
         key_generations: BTreeMap::new(),
@@ -41,7 +42,7 @@ fn rows() -> [InstanceStatus; 3] {
         component: Component::KubeApiserver,
         state: State::Waiting,
         ready: false,
-        not_ready_because: "waits for a linearizable read".into(),
+        not_ready_reason: "waiting for a linearizable read".into(),
         last_observation: Some("connection refused\nby all".into()),
         certificates: Vec::new(),
         details: BTreeMap::new(),
@@ -49,12 +50,12 @@ fn rows() -> [InstanceStatus; 3] {
     };
     let row = |name, component, reason| InstanceStatus::new(name, component, "Absent", reason);
     [
-        row("etcd-0", Component::Etcd, "").told_by(leading_etcd()),
-        row("kube-apiserver-0", Component::KubeApiserver, "").told_by(waiting),
+        row("etcd-0", Component::Etcd, "").reported_by(leading_etcd()),
+        row("kube-apiserver-0", Component::KubeApiserver, "").reported_by(waiting),
         row(
             "kube-controller-manager-0",
             Component::KubeControllerManager,
-            "pilothouse does not run; `pilothouse up` starts it",
+            "the control plane is not running; start it with `pilothouse up`",
         ),
     ]
 }
@@ -78,7 +79,7 @@ fn pods_have_nodes() {
 }
 
 #[test]
-fn a_controller_whose_leases_must_expire_says_so() {
+fn disabled_lease_release_is_shown() {
     let controller = |details: &[(&str, &str)]| StatusDocument {
         component: Component::KubeScheduler,
         reason: "the child runs".into(),
@@ -87,12 +88,12 @@ fn a_controller_whose_leases_must_expire_says_so() {
         ..leading_etcd()
     };
     let row = |name: &str, details: &[(&str, &str)]| {
-        InstanceStatus::new(name, Component::KubeScheduler, "Absent", "").told_by(controller(details))
+        InstanceStatus::new(name, Component::KubeScheduler, "Absent", "").reported_by(controller(details))
     };
-    let off = "off: the hostname is laptop, not kube-scheduler-0: twins may share it";
+    let off = "off: the hostname is laptop, not kube-scheduler-0";
     insta::assert_snapshot!(table(
         &[
-            row("kube-scheduler-0", &[("leaseClearing", off)]),
+            row("kube-scheduler-0", &[("leaseRelease", off)]),
             row("kube-scheduler-1", &[("leader", "false"), ("leaseHolder", "laptop_1")]),
         ],
         now()
@@ -100,38 +101,38 @@ fn a_controller_whose_leases_must_expire_says_so() {
 }
 
 #[test]
-fn a_restart_that_waits_says_so_in_its_row() {
-    let waits = "to take up the trust bundle etcd, waits: no other replica is ready";
+fn a_pending_restart_is_shown() {
+    let waits = "to load the trust bundle etcd: no other replica is ready";
     let mut etcd = leading_etcd();
     etcd.details.insert("restart".to_owned(), waits.to_owned());
-    let row = InstanceStatus::new("etcd-0", Component::Etcd, "Absent", "").told_by(etcd);
+    let row = InstanceStatus::new("etcd-0", Component::Etcd, "Absent", "").reported_by(etcd);
     let table = table(&[row], now());
-    assert!(table.trim_end().ends_with(&format!("; a restart is wanted {waits}")), "{table}");
+    assert!(table.trim_end().ends_with(&format!("; restart pending {waits}")), "{table}");
 }
 
 #[test]
-fn an_etcd_that_takes_no_writes_is_not_ready_whatever_its_readiness_says() {
+fn an_etcd_alarm_overrides_readiness() {
     let mut etcd = leading_etcd();
     etcd.details.insert("alarm".to_owned(), "NOSPACE; the history is being compacted".to_owned());
-    etcd.last_observation = Some("what an earlier wait saw".to_owned());
-    let row = InstanceStatus::new("etcd-0", Component::Etcd, "Absent", "").told_by(etcd);
+    etcd.last_observation = Some("an earlier observation".to_owned());
+    let row = InstanceStatus::new("etcd-0", Component::Etcd, "Absent", "").reported_by(etcd);
     assert!(!row.ready && row.last_observation.is_none(), "{row:?}");
-    assert_eq!(row.reason, "etcd takes no writes: NOSPACE; the history is being compacted");
+    assert_eq!(row.reason, "etcd rejects writes: NOSPACE; the history is being compacted");
 }
 
 #[test]
-fn a_certificate_that_is_due_and_not_renewed_says_so_while_it_is_still_good() {
+fn a_failed_renewal_is_shown_once_the_certificate_is_due() {
     let mut etcd = leading_etcd();
     etcd.certificates[0].last_failure = Some("the certificate-authority does not answer".to_owned());
     let due = etcd.certificates[0].renew_at;
-    let row = InstanceStatus::new("etcd-0", Component::Etcd, "Absent", "").told_by(etcd);
-    let told = "; its certificate etcd-server cannot be renewed: the certificate-authority does not answer";
-    assert!(table(std::slice::from_ref(&row), due).trim_end().ends_with(told));
-    assert!(!table(&[row], due - time::Duration::seconds(1)).contains("renewed"));
+    let row = InstanceStatus::new("etcd-0", Component::Etcd, "Absent", "").reported_by(etcd);
+    let text = "; cannot renew certificate etcd-server: the certificate-authority does not answer";
+    assert!(table(std::slice::from_ref(&row), due).trim_end().ends_with(text));
+    assert!(!table(&[row], due - time::Duration::seconds(1)).contains("renew"));
 }
 
 #[test]
-fn a_terminal_gets_no_orders_from_whoever_answers() {
+fn control_characters_are_removed() {
     let mut row = InstanceStatus::new("etcd-0", Component::Etcd, "Waiting", "waits");
     row.last_observation = Some("\x1b]0;title\x07 refused".into());
     let table = table(&[row], now());

@@ -1,4 +1,4 @@
-//! Kubeconfigs that are missing, broken, or behind a proxy.
+//! Tests kubeconfigs that are missing, broken or use a proxy.
 
 use std::path::Path;
 
@@ -26,17 +26,17 @@ fn access(kubeconfig: &Path) -> Access {
         release: "demo".parse().unwrap(),
         kubeconfig: Some(kubeconfig.to_owned()),
         context: None,
-        limit: Duration::from_secs(1),
+        timeout: Duration::from_secs(1),
     }
 }
 
-async fn refusal(access: &Access) -> String {
+async fn rejection(access: &Access) -> String {
     let Err(error) = access.connect().await else { panic!("{access:?} connects") };
     base_telemetry::error_chain(&error)
 }
 
 #[tokio::test]
-async fn the_context_decides_on_server_namespace_and_proxy() {
+async fn the_context_selects_server_namespace_and_proxy() {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("kubeconfig");
     base_fs::write_private(&path, KUBECONFIG.as_bytes()).unwrap();
@@ -61,7 +61,7 @@ async fn the_context_decides_on_server_namespace_and_proxy() {
     assert_eq!(access.connect().await.unwrap().namespace, "other");
 
     access.context = Some("nowhere".to_owned());
-    let message = refusal(&access).await;
+    let message = rejection(&access).await;
     assert!(message.contains("nowhere") && message.contains("--context"), "{message}");
 }
 
@@ -69,16 +69,16 @@ async fn the_context_decides_on_server_namespace_and_proxy() {
 async fn a_missing_or_broken_kubeconfig_is_named_with_the_remedy() {
     let directory = TempDir::new().unwrap();
     let missing = directory.path().join("missing");
-    let message = refusal(&access(&missing)).await;
+    let message = rejection(&access(&missing)).await;
     assert!(message.starts_with(&format!("there is no kubeconfig {}", missing.display())), "{message}");
     let broken = directory.path().join("broken");
     base_fs::write_private(&broken, "{".as_bytes()).unwrap();
-    let message = refusal(&access(&broken)).await;
+    let message = rejection(&access(&broken)).await;
     assert!(message.contains(&broken.display().to_string()) && message.contains("--kubeconfig"), "{message}");
 }
 
 #[test]
-fn of_a_list_of_kubeconfigs_some_may_be_missing() {
+fn missing_files_in_a_kubeconfig_list_are_skipped() {
     let directory = TempDir::new().unwrap();
     let path = |name: &str| directory.path().join(name);
     base_fs::write_private(&path("first"), br#"{"current-context": "far"}"#).unwrap();
@@ -89,7 +89,7 @@ fn of_a_list_of_kubeconfigs_some_may_be_missing() {
 }
 
 #[test]
-fn a_name_can_be_no_path_and_no_selector() {
+fn names_cannot_inject_paths_or_selectors() {
     for name in ["demo", "a", "0-9"] {
         assert_eq!(name.parse::<ObjectName>().unwrap().as_str(), name);
     }

@@ -1,5 +1,5 @@
-//! What a person is told when the look itself fails: a fake API server that lists, refuses or hangs. It forwards no port;
-//! the tests of the chart look at real Pods.
+//! Tests error messages against a fake API server that lists objects, rejects requests or hangs.
+//! Port forwarding is tested with real Pods in the `hosted` suite.
 
 use std::time::Duration;
 
@@ -14,19 +14,20 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 
 /// A status code and a body.
-type Told = (u16, Value);
+type Reply = (u16, Value);
 
-/// The status code with which it never answers.
+/// A status code that makes the fake server hang.
 const HANGS: u16 = 0;
 
-/// What is seen of `demo` in `tenant` at an API server that answers so, by paths.
-async fn look(answer: fn(&str, &str) -> Told) -> Result<Vec<InstanceStatus>, String> {
-    let looked = beside(answer, async |access| HostedControlPlane::open(&access).await?.status().await);
-    looked.await.map_err(|error| base_telemetry::error_chain(&error))
+/// Collects the status of `demo` in `tenant`. `answer` maps a path and a query to the response.
+async fn collect(answer: fn(&str, &str) -> Reply) -> Result<Vec<InstanceStatus>, String> {
+    let result =
+        with_fake_server(answer, async |access| HostedControlPlane::open(&access).await?.status().await);
+    result.await.map_err(|error| base_telemetry::error_chain(&error))
 }
 
-/// What comes of looking while such an API server runs.
-async fn beside<T>(answer: fn(&str, &str) -> Told, looks: impl AsyncFnOnce(Access) -> T) -> T {
+/// Runs `test` against a fake API server.
+async fn with_fake_server<T>(answer: fn(&str, &str) -> Reply, test: impl AsyncFnOnce(Access) -> T) -> T {
     net_tls::install_provider();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let directory = TempDir::new().unwrap();
@@ -42,7 +43,7 @@ async fn beside<T>(answer: fn(&str, &str) -> Told, looks: impl AsyncFnOnce(Acces
         release: "demo".parse().unwrap(),
         kubeconfig: Some(kubeconfig),
         context: None,
-        limit: Duration::from_millis(500),
+        timeout: Duration::from_millis(500),
     };
     let handler = move |request: Request| async move {
         let (code, body) = answer(&request.path, &request.query.unwrap_or_default());
@@ -53,14 +54,14 @@ async fn beside<T>(answer: fn(&str, &str) -> Told, looks: impl AsyncFnOnce(Acces
     };
     let local = LocalSet::new();
     local.spawn_local(serve(listener, None, Limits::default(), handler, CancellationToken::new()));
-    local.run_until(looks(access)).await
+    local.run_until(test(access)).await
 }
 
-fn list(items: &[Value]) -> Told {
+fn list(items: &[Value]) -> Reply {
     (200, json!({"metadata": {}, "items": items}))
 }
 
-fn refused(code: u16) -> Told {
+fn error_response(code: u16) -> Reply {
     let message = "the fake's sentence";
     let reason = match code {
         401 => "Unauthorized",
@@ -85,68 +86,75 @@ fn pod(release: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_missing_right_is_named_with_verb_and_resource() {
+async fn a_missing_permission_is_named_with_verb_and_resource() {
     let message =
-        look(|path, _| if path.ends_with("/statefulsets") { refused(403) } else { list(&[]) }).await;
+        collect(|path, _| if path.ends_with("/statefulsets") { error_response(403) } else { list(&[]) })
+            .await;
     let message = message.unwrap_err();
     assert!(message.starts_with("you may not list statefulsets in namespace tenant"), "{message}");
     assert!(message.contains("`edit`"), "{message}");
     let message =
-        look(|path, _| if path.ends_with("/portforward") { refused(403) } else { of_pods(path) }).await;
+        collect(|path, _| if path.ends_with("/portforward") { error_response(403) } else { of_pods(path) })
+            .await;
     let message = message.unwrap_err();
     assert!(message.starts_with("you may not get and create pods/portforward"), "{message}");
 }
 
-fn of_pods(path: &str) -> Told {
+fn of_pods(path: &str) -> Reply {
     if path.ends_with("/pods") { list(&[pod("demo")]) } else { list(&[]) }
 }
 
 #[tokio::test]
-async fn a_pod_that_cannot_be_asked_is_a_row_and_no_failure() {
+async fn an_unreachable_pod_is_a_row_and_not_an_error() {
     let rows =
-        look(|path, _| if path.ends_with("/portforward") { refused(500) } else { of_pods(path) }).await;
+        collect(|path, _| if path.ends_with("/portforward") { error_response(500) } else { of_pods(path) })
+            .await;
     let rows = rows.unwrap();
     assert_eq!(rows.len(), 1);
     assert_eq!(rows[0].state, "Unresponsive");
     assert!(rows[0].reason.contains("500"), "{}", rows[0].reason);
     let rows =
-        look(|path, _| if path.ends_with("/portforward") { refused(HANGS) } else { of_pods(path) }).await;
-    assert!(rows.unwrap()[0].reason.ends_with("no answer within 500ms"));
+        collect(|path, _| if path.ends_with("/portforward") { error_response(HANGS) } else { of_pods(path) })
+            .await;
+    assert!(rows.unwrap()[0].reason.ends_with("no response within 500ms"));
 }
 
 #[tokio::test]
-async fn nothing_there_is_told_by_what_is_wrong() {
+async fn an_empty_result_names_the_missing_namespace_or_release() {
     let message =
-        look(|path, _| if path.ends_with("/namespaces/tenant") { refused(404) } else { list(&[]) }).await;
+        collect(|path, _| if path.ends_with("/namespaces/tenant") { error_response(404) } else { list(&[]) })
+            .await;
     let message = message.unwrap_err();
     assert!(message.starts_with("there is no namespace tenant at http://127.0.0.1:"), "{message}");
     let message =
-        look(|path, _| if path.ends_with("/namespaces/tenant") { refused(403) } else { list(&[]) }).await;
+        collect(|path, _| if path.ends_with("/namespaces/tenant") { error_response(403) } else { list(&[]) })
+            .await;
     let message = message.unwrap_err();
     assert!(
-        message.starts_with("there is no control plane demo in namespace tenant; none is there"),
+        message.starts_with("there is no control plane demo in namespace tenant; search for it"),
         "{message}"
     );
     let others =
-        look(|path, query| match (path.ends_with("/pods"), query.contains("hosted-control-plane")) {
+        collect(|path, query| match (path.ends_with("/pods"), query.contains("hosted-control-plane")) {
             (true, true) => list(&[pod("two"), pod("one"), pod("two")]),
             _ => list(&[]),
         });
     let message = others.await.unwrap_err();
-    assert!(message.ends_with("there is one, two: name one with --release"), "{message}");
+    assert!(message.ends_with("set --release to one of: one, two"), "{message}");
 }
 
 #[tokio::test]
 async fn after_a_failure_the_same_context_is_read_again() {
-    let answer = |path: &str, _: &str| if path.starts_with("/anew/") { of_pods(path) } else { refused(401) };
-    let rows = beside(answer, async |access| {
+    let answer =
+        |path: &str, _: &str| if path.starts_with("/new/") { of_pods(path) } else { error_response(401) };
+    let rows = with_fake_server(answer, async |access| {
         let mut hosted = HostedControlPlane::open(&access).await.unwrap();
         assert!(matches!(hosted.status().await, Err(HostedError::Unauthorized { .. })));
         let kubeconfig = access.kubeconfig.unwrap();
         let mut content: Value = serde_json::from_slice(&std::fs::read(&kubeconfig).unwrap()).unwrap();
         content["current-context"] = json!("another");
         let server = &mut content["clusters"][0]["cluster"]["server"];
-        *server = json!(format!("{}/anew", server.as_str().unwrap()));
+        *server = json!(format!("{}/new", server.as_str().unwrap()));
         base_fs::write_private(&kubeconfig, content.to_string().as_bytes()).unwrap();
         hosted.status().await
     });
@@ -154,14 +162,14 @@ async fn after_a_failure_the_same_context_is_read_again() {
 }
 
 #[tokio::test]
-async fn who_is_not_known_and_who_is_not_answered_is_told_so() {
-    let message = look(|_, _| refused(401)).await.unwrap_err();
-    assert!(message.contains("does not know who asks"), "{message}");
-    let message = look(|_, _| refused(503)).await.unwrap_err();
+async fn authentication_failures_server_errors_and_timeouts_are_distinguished() {
+    let message = collect(|_, _| error_response(401)).await.unwrap_err();
+    assert!(message.contains("rejected your credentials"), "{message}");
+    let message = collect(|_, _| error_response(503)).await.unwrap_err();
     assert!(
         message.starts_with("cannot list ") && message.ends_with(": 503 the fake's sentence"),
         "{message}"
     );
-    let message = look(|_, _| refused(HANGS)).await.unwrap_err();
-    assert!(message.contains("has not answered within 500ms; --timeout allows more"), "{message}");
+    let message = collect(|_, _| error_response(HANGS)).await.unwrap_err();
+    assert!(message.contains("did not respond within 500ms; increase --timeout"), "{message}");
 }

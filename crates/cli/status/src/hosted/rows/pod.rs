@@ -1,25 +1,27 @@
-//! One Pod as a row. What its supervisor says comes first; Kubernetes is heard where the supervisor cannot be, and where the
-//! two differ. Refuses to call ready what gets no requests: a Pod that is going, or that its kubelet does not call ready.
+//! Builds the row of one Pod.
+//!
+//! The supervisor's status takes precedence, and the Pod's Kubernetes status fills in when the
+//! supervisor does not respond. A row is ready only if both agree that the Pod is ready.
 
-use crate::InstanceStatus;
 use base_names::Component;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition, PodStatus};
 use time::{Duration, OffsetDateTime};
 
-use super::container::{ending, in_an_init_container, in_its_container};
-use super::{Answer, health_port, main_container, moment, name_of};
+use super::container::{describe_exit, in_an_init_container, in_its_container};
+use super::{Answer, health_port, main_container, name_of, timestamp};
+use crate::InstanceStatus;
 
-/// How long after the end of its grace period a Pod may still be there: kubelets confirm an end within seconds.
-const CONFIRMATION: Duration = Duration::seconds(30);
+/// How long a Pod may outlast its grace period. A kubelet confirms a termination within seconds.
+const DELETION_MARGIN: Duration = Duration::seconds(30);
 
-/// What can be told without the supervisor.
-pub(super) struct Circumstance {
+/// A Pod's state according to Kubernetes.
+pub(super) struct PodState {
     state: String,
     reason: String,
     since: Option<OffsetDateTime>,
 }
 
-impl Circumstance {
+impl PodState {
     pub(super) fn new(
         state: impl Into<String>,
         reason: impl Into<String>,
@@ -29,7 +31,6 @@ impl Circumstance {
     }
 }
 
-/// The row of a Pod.
 pub(super) fn row(
     pod: &Pod,
     component: Component,
@@ -41,7 +42,7 @@ pub(super) fn row(
         Some(Err(failure)) => (None, Some(failure)),
         None => (None, None),
     };
-    let Circumstance { state, reason, since } = circumstance(pod, component, failure, now);
+    let PodState { state, reason, since } = pod_state(pod, component, failure, now);
     let known = InstanceStatus {
         since,
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
@@ -51,126 +52,121 @@ pub(super) fn row(
         ..InstanceStatus::new(name_of(&pod.metadata), component, state, reason)
     };
     let Some(document) = document else { return known };
-    let told = known.told_by(*document);
-    match objection(pod, component, now) {
-        // What an earlier wait saw is not why.
-        Some(objection) if told.ready => {
-            InstanceStatus { ready: false, reason: objection, last_observation: None, ..told }
+    let reported = known.reported_by(*document);
+    match unready_reason(pod, component, now) {
+        // The observation of an earlier wait is unrelated to this reason.
+        Some(unready_reason) if reported.ready => {
+            InstanceStatus { ready: false, reason: unready_reason, last_observation: None, ..reported }
         }
-        _ => told,
+        _ => reported,
     }
 }
 
-/// Whether it is neither finished nor going.
+/// Returns whether the Pod is neither finished nor terminating.
 pub(super) fn is_alive(pod: &Pod) -> bool {
     !is_finished(pod) && pod.metadata.deletion_timestamp.is_none()
 }
 
-/// Whether it has ended for good, as after an eviction.
+/// Returns whether the Pod has finished permanently, for example after an eviction.
 pub(super) fn is_finished(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     matches!(phase, Some("Failed" | "Succeeded"))
 }
 
-/// Whether our process runs, as far as the kubelet has told.
+/// Returns whether the kubelet reports the main container as running.
 pub(super) fn is_running(pod: &Pod) -> bool {
     main_status(pod).is_some_and(|status| status.state.as_ref().is_some_and(|state| state.running.is_some()))
 }
 
-/// Why a Pod that calls itself ready gets no requests.
-fn objection(pod: &Pod, component: Component, now: OffsetDateTime) -> Option<String> {
-    let kubernetes = going(pod, now).or_else(|| on_a_silent_node(pod, component));
-    if let Some(circumstance) = kubernetes {
-        return Some(circumstance.reason);
+/// Explains why a Pod receives no traffic although its supervisor is ready.
+fn unready_reason(pod: &Pod, component: Component, now: OffsetDateTime) -> Option<String> {
+    let kubernetes = terminating(pod, now).or_else(|| on_lost_node(pod, component));
+    if let Some(pod_state) = kubernetes {
+        return Some(pod_state.reason);
     }
     let ready = condition(pod, "Ready");
     if ready.is_some_and(|ready| ready.status == "True") {
         return None;
     }
-    let because = ready.and_then(|ready| ready.message.as_deref()).unwrap_or("it has not looked yet");
-    Some(format!("calls itself ready, but its kubelet does not: {because}"))
+    let reason = ready.and_then(|ready| ready.message.as_deref()).unwrap_or("not probed yet");
+    Some(format!("the supervisor is ready, but the Pod is not: {reason}"))
 }
 
-/// The first thing that explains why nothing answers.
-fn circumstance(
-    pod: &Pod,
-    component: Component,
-    failure: Option<String>,
-    now: OffsetDateTime,
-) -> Circumstance {
-    going(pod, now)
+/// Returns the first applicable explanation for a Pod that does not respond.
+fn pod_state(pod: &Pod, component: Component, failure: Option<String>, now: OffsetDateTime) -> PodState {
+    terminating(pod, now)
         .or_else(|| finished(pod))
-        .or_else(|| unbound(pod))
-        .or_else(|| on_a_silent_node(pod, component))
+        .or_else(|| unscheduled(pod))
+        .or_else(|| on_lost_node(pod, component))
         .or_else(|| in_an_init_container(pod))
         .or_else(|| in_its_container(pod))
         .unwrap_or_else(|| {
-            let failure = failure.unwrap_or_else(|| "they were not asked".to_owned());
+            let failure = failure.unwrap_or_else(|| "no request was sent".to_owned());
             let began = main_status(pod).and_then(|status| status.state.as_ref()?.running.as_ref());
-            let began = began.and_then(|running| running.started_at.as_ref()).and_then(moment);
-            Circumstance::new("Unresponsive", format!("its health endpoints do not answer: {failure}"), began)
+            let began = began.and_then(|running| running.started_at.as_ref()).and_then(timestamp);
+            PodState::new("Unresponsive", format!("its health endpoints do not respond: {failure}"), began)
         })
 }
 
-fn going(pod: &Pod, now: OffsetDateTime) -> Option<Circumstance> {
-    // When it is to be gone at the latest: the end of its grace period.
-    let due = moment(pod.metadata.deletion_timestamp.as_ref()?)?;
+fn terminating(pod: &Pod, now: OffsetDateTime) -> Option<PodState> {
+    // The deletion timestamp is the end of the grace period.
+    let due = timestamp(pod.metadata.deletion_timestamp.as_ref()?)?;
     let grace = Duration::seconds(pod.metadata.deletion_grace_period_seconds.unwrap_or(0));
-    let reason = if now > due + CONFIRMATION {
+    let reason = if now > due + DELETION_MARGIN {
         format!(
-            "should be gone, but {} does not confirm it; if that node is dead, delete the Node object, or taint it \
+            "{} has not confirmed the deletion; if the node is dead, delete the Node object, or taint it \
              node.kubernetes.io/out-of-service",
             node(pod)
         )
-    } else if silent_since(pod).is_some() {
-        format!("is being deleted, and {} does not report any more", node(pod))
+    } else if lost_node_condition(pod).is_some() {
+        format!("is being deleted, and {} has stopped reporting", node(pod))
     } else {
         "is being deleted".to_owned()
     };
-    Some(Circumstance::new("Terminating", reason, Some(due - grace)))
+    Some(PodState::new("Terminating", reason, Some(due - grace)))
 }
 
-fn finished(pod: &Pod) -> Option<Circumstance> {
+fn finished(pod: &Pod) -> Option<PodState> {
     let status = pod.status.as_ref().filter(|_| is_finished(pod))?;
     let terminated = main_status(pod).and_then(|status| status.state.as_ref()?.terminated.as_ref());
-    let told = status.message.clone().or_else(|| terminated.map(ending));
+    let reported = status.message.clone().or_else(|| terminated.map(describe_exit));
     let phase = status.phase.clone().unwrap_or_default();
-    Some(Circumstance::new(
+    Some(PodState::new(
         status.reason.clone().unwrap_or(phase),
-        told.unwrap_or_else(|| "has ended for good".to_owned()),
-        terminated.and_then(|terminated| moment(terminated.finished_at.as_ref()?)),
+        reported.unwrap_or_else(|| "has terminated".to_owned()),
+        terminated.and_then(|terminated| timestamp(terminated.finished_at.as_ref()?)),
     ))
 }
 
-fn unbound(pod: &Pod) -> Option<Circumstance> {
+fn unscheduled(pod: &Pod) -> Option<PodState> {
     if pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some()) {
         return None;
     }
     let scheduled = condition(pod, "PodScheduled");
     let state = scheduled.and_then(|condition| condition.reason.clone());
     let reason = scheduled.and_then(|condition| condition.message.clone());
-    Some(Circumstance::new(
+    Some(PodState::new(
         state.unwrap_or_else(|| "Pending".to_owned()),
-        reason.unwrap_or_else(|| "no scheduler has looked for a node yet".to_owned()),
+        reason.unwrap_or_else(|| "not scheduled yet".to_owned()),
         scheduled.and_then(since),
     ))
 }
 
-fn on_a_silent_node(pod: &Pod, component: Component) -> Option<Circumstance> {
-    let silent = silent_since(pod)?;
-    let what_follows = if component == Component::Etcd {
-        "its volume keeps it there; if that node is dead for good, delete the Node object, or taint it \
+fn on_lost_node(pod: &Pod, component: Component) -> Option<PodState> {
+    let silent = lost_node_condition(pod)?;
+    let consequence = if component == Component::Etcd {
+        "the Pod's volume ties it to that node; if the node is dead, delete the Node object, or taint it \
          node.kubernetes.io/out-of-service"
     } else {
-        "another Pod replaces it soon"
+        "another Pod will replace this one soon"
     };
-    let reason = format!("{} does not report any more; {what_follows}", node(pod));
-    Some(Circumstance::new("NodeLost", reason, since(silent)))
+    let reason = format!("{} has stopped reporting; {consequence}", node(pod));
+    Some(PodState::new("NodeLost", reason, since(silent)))
 }
 
-/// A node that reports no more is known by the mark that Kubernetes leaves: the Pod is not ready any more, without a reason
-/// and although its containers are, as the kubelet would never say.
-fn silent_since(pod: &Pod) -> Option<&PodCondition> {
+/// Detects a lost node by the mark of the node controller: the Pod is not ready, has no reason, and
+/// its containers are ready. A kubelet never reports that combination.
+fn lost_node_condition(pod: &Pod) -> Option<&PodCondition> {
     condition(pod, "ContainersReady").filter(|containers| containers.status == "True")?;
     condition(pod, "Ready").filter(|ready| ready.status != "True" && ready.reason.is_none())
 }
@@ -189,12 +185,12 @@ pub(super) fn condition<'pod>(pod: &'pod Pod, kind: &str) -> Option<&'pod PodCon
 }
 
 pub(super) fn since(condition: &PodCondition) -> Option<OffsetDateTime> {
-    moment(condition.last_transition_time.as_ref()?)
+    timestamp(condition.last_transition_time.as_ref()?)
 }
 
 pub(super) fn node(pod: &Pod) -> String {
     let name = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
-    name.map_or_else(|| "its node".to_owned(), |name| format!("its node {name}"))
+    name.map_or_else(|| "the node".to_owned(), |name| format!("node {name}"))
 }
 
 fn endpoint(pod: &Pod) -> Option<String> {
@@ -207,7 +203,7 @@ fn endpoint(pod: &Pod) -> Option<String> {
     })
 }
 
-/// What an etcd member was told to keep its data in, as its Pod sees it.
+/// Returns an etcd member's data directory inside its container.
 fn data_directory(pod: &Pod) -> Option<&str> {
     let mut arguments = main_container(pod.spec.as_ref()?)?.args.iter().flatten();
     arguments.find_map(|argument| argument.strip_prefix("--data-directory="))

@@ -1,4 +1,4 @@
-//! Nights at which an operator looks, each as the objects that Kubernetes shows then.
+//! Tests the rows for common incidents, each given as the objects that Kubernetes shows.
 
 mod cluster;
 mod pods;

@@ -1,4 +1,4 @@
-//! A release of the chart as its API objects and its Pods' answers, healthy until a test changes it.
+//! A fixture with the API objects and status documents of a release.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::hosted::rows::{Observation, rows};
 
 pub(super) const NOW: OffsetDateTime = datetime!(2026-11-23 02:00:00 UTC);
 
-/// Objects as JSON: what a test changes, it changes where the API has it.
+/// The objects are JSON, so tests change them at the same paths as in the API.
 pub(super) struct Cluster {
     pub(super) pods: BTreeMap<String, Value>,
     pub(super) deployments: Vec<Value>,
@@ -33,7 +33,7 @@ impl Cluster {
         }
     }
 
-    /// 3 etcd, 2 API servers, all ready.
+    /// Three etcd members and two API servers, all ready.
     pub(super) fn healthy() -> Self {
         let mut cluster = Self::empty();
         cluster.stateful_sets.push(workload(Component::Etcd, 3));
@@ -47,13 +47,13 @@ impl Cluster {
         cluster
     }
 
-    /// A Pod that runs, is ready and says so.
+    /// Adds a ready Pod.
     pub(super) fn add(&mut self, name: &str, component: Component) {
         self.pods.insert(name.to_owned(), pod(name, component));
         self.answers.insert(name.to_owned(), Ok(document(name, component)));
     }
 
-    /// A Pod that says nothing, with another `status` and further changes.
+    /// Removes a Pod's status document and replaces its Kubernetes `status`.
     pub(super) fn silence(&mut self, name: &str, status: Value) {
         self.answers.remove(name);
         self.pods.get_mut(name).unwrap()["status"] = status;
@@ -81,7 +81,7 @@ impl Cluster {
         rows(observation, NOW)
     }
 
-    /// The row of this name, which there must be exactly once.
+    /// Returns the only row with this name.
     pub(super) fn row(&self, name: &str) -> InstanceStatus {
         let mut rows: Vec<_> = self.rows().into_iter().filter(|row| row.name == name).collect();
         assert_eq!(rows.len(), 1, "{name}: {rows:?}");
@@ -146,7 +146,7 @@ fn pod(name: &str, component: Component) -> Value {
     })
 }
 
-/// A container's status with its state.
+/// Builds a container status.
 pub(super) fn container(name: &str, state: &Value) -> Value {
     json!({
         "name": name, "image": "", "imageID": "", "ready": state.get("running").is_some(), "restartCount": 0,
@@ -154,20 +154,21 @@ pub(super) fn container(name: &str, state: &Value) -> Value {
     })
 }
 
-/// What a ready supervisor says.
+/// Builds the status document of a ready supervisor.
 pub(super) fn document(name: &str, component: Component) -> StatusDocument {
     StatusDocument {
         name: name.to_owned(),
         component,
         version: "0.1.0".to_owned(),
         state: State::Running,
-        reason: "serves".to_owned(),
+        reason: "serving".to_owned(),
         since: NOW - time::Duration::hours(1),
         last_observation: None,
         ready: true,
-        not_ready_because: String::new(),
+        not_ready_reason: String::new(),
         pid: Some(12),
         supervisor_pid: 1,
+        peer: None,
         restarts: 0,
         certificates: Vec::new(),
         key_generations: BTreeMap::new(),

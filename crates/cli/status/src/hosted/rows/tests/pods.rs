@@ -1,4 +1,4 @@
-//! Pods that answer, Pods that cannot, and Pods whose word and Kubernetes' differ.
+//! Tests the rows of Pods that respond, that do not, and that disagree with Kubernetes.
 
 use base_names::Component;
 use net_health::State;
@@ -12,7 +12,7 @@ const ETCD: &str = "demo-etcd-1";
 const API_SERVER: &str = "demo-kube-apiserver-5c4b-aaaaa";
 
 #[test]
-fn a_healthy_control_plane_has_a_ready_row_for_each_pod_in_the_order_of_starting() {
+fn a_healthy_control_plane_has_a_ready_row_per_pod_in_startup_order() {
     let mut cluster = Cluster::healthy();
     cluster.deployments.push(super::cluster::workload(Component::CertificateAuthority, 1));
     cluster.add("demo-certificate-authority-77-zzzzz", Component::CertificateAuthority);
@@ -38,23 +38,23 @@ fn a_healthy_control_plane_has_a_ready_row_for_each_pod_in_the_order_of_starting
 }
 
 #[test]
-fn what_a_supervisor_waits_for_is_its_reason() {
+fn a_waiting_supervisor_provides_the_reason() {
     let mut cluster = Cluster::healthy();
     let mut waiting = document(API_SERVER, Component::KubeApiserver);
     (waiting.state, waiting.ready) = (State::Waiting, false);
-    waiting.not_ready_because = "waits for a linearizable read".to_owned();
+    waiting.not_ready_reason = "waiting for a linearizable read".to_owned();
     waiting.last_observation = Some("connection refused".to_owned());
     cluster.answers.insert(API_SERVER.to_owned(), Ok(waiting));
     cluster.pods.get_mut(API_SERVER).unwrap()["status"]["containerStatuses"][1]["restartCount"] = json!(3);
     let row = cluster.row(API_SERVER);
     assert_eq!((row.state.as_str(), row.ready), ("Waiting", false));
-    assert_eq!(row.reason, "waits for a linearizable read");
+    assert_eq!(row.reason, "waiting for a linearizable read");
     assert_eq!(row.last_observation.as_deref(), Some("connection refused"));
     assert_eq!(row.supervisor_restarts, 3);
 }
 
 #[test]
-fn pods_of_others_with_the_same_labels_are_no_rows() {
+fn foreign_pods_with_the_same_labels_are_ignored() {
     let mut cluster = Cluster::healthy();
     let mut foreign = cluster.pods[ETCD].clone();
     foreign["metadata"]["name"] = json!("demo-others-etcd-0");
@@ -67,8 +67,8 @@ fn pods_of_others_with_the_same_labels_are_no_rows() {
     assert_eq!(cluster.rows().len(), 5);
 }
 
-/// The state and the reason of a Pod with such a status that nobody could ask.
-fn told(status: Value) -> (String, String) {
+/// Returns the state and reason of a Pod that has this Kubernetes status and does not respond.
+fn state_and_reason(status: Value) -> (String, String) {
     let mut cluster = Cluster::healthy();
     cluster.silence(API_SERVER, status);
     let row = cluster.row(API_SERVER);
@@ -81,7 +81,7 @@ fn with_container(state: &Value) -> Value {
 }
 
 #[test]
-fn a_pod_without_a_node_says_why_none_takes_it() {
+fn an_unschedulable_pod_shows_the_schedulers_message() {
     let mut cluster = Cluster::healthy();
     cluster.silence(
         API_SERVER,
@@ -102,15 +102,15 @@ fn a_pod_without_a_node_says_why_none_takes_it() {
 #[test]
 fn an_image_that_does_not_exist_is_named() {
     let message = "Back-off pulling image \"registry.k8s.io/kube-apiserver:v9\": not found";
-    let (state, reason) = told(with_container(&json!({
+    let (state, reason) = state_and_reason(with_container(&json!({
         "waiting": {"reason": "ImagePullBackOff", "message": message},
     })));
     assert_eq!(state, "ImagePullBackOff");
-    assert_eq!(reason, format!("its container kube-apiserver: {message}"));
+    assert_eq!(reason, format!("container kube-apiserver: {message}"));
 }
 
 #[test]
-fn our_own_image_that_does_not_exist_is_named_before_the_container_that_waits_for_it() {
+fn a_failed_init_container_is_reported_before_the_main_container() {
     let mut status = with_container(&json!({"waiting": {"reason": "PodInitializing"}}));
     status["initContainerStatuses"] = json!([container(
         "install",
@@ -118,11 +118,14 @@ fn our_own_image_that_does_not_exist_is_named_before_the_container_that_waits_fo
             "waiting": {"reason": "ErrImagePull", "message": "not found"},
         })
     )]);
-    assert_eq!(told(status), ("ErrImagePull".to_owned(), "its init container install: not found".to_owned()));
+    assert_eq!(
+        state_and_reason(status),
+        ("ErrImagePull".to_owned(), "init container install: not found".to_owned())
+    );
 }
 
 #[test]
-fn a_crash_loop_says_how_the_last_life_ended_and_not_how_long_the_kubelet_waits() {
+fn a_crash_loop_shows_the_last_exit_instead_of_the_backoff() {
     let mut cluster = Cluster::healthy();
     let mut status = with_container(&json!({
         "waiting": {"reason": "CrashLoopBackOff", "message": "back-off 5m0s restarting failed container"},
@@ -137,39 +140,42 @@ fn a_crash_loop_says_how_the_last_life_ended_and_not_how_long_the_kubelet_waits(
     assert_eq!(row.state, "CrashLoopBackOff");
     assert_eq!(
         row.reason,
-        "its container kube-apiserver ended with code 78: the flag --etcd-servers is the supervisor's"
+        "container kube-apiserver exited with code 78: the flag --etcd-servers is the supervisor's"
     );
     assert_eq!(row.since, Some(datetime!(2026-11-23 01:59:00 UTC)));
     assert_eq!(row.supervisor_restarts, 7);
 }
 
 #[test]
-fn a_kill_for_memory_is_told() {
+fn an_oom_kill_is_reported() {
     let (state, reason) =
-        told(with_container(&json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}})));
+        state_and_reason(with_container(&json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}})));
     assert_eq!(state, "OOMKilled");
-    assert_eq!(reason, "its container kube-apiserver ended with code 137: OOMKilled");
+    assert_eq!(reason, "container kube-apiserver exited with code 137: OOMKilled");
 }
 
 #[test]
-fn a_pod_that_is_being_made_says_what_it_is_at() {
+fn a_pending_pod_shows_its_current_step() {
     let creating = with_container(&json!({"waiting": {"reason": "ContainerCreating"}}));
-    let (state, reason) = told(creating);
+    let (state, reason) = state_and_reason(creating);
     assert_eq!(state, "Pending");
-    assert!(reason.starts_with("its node node-1 prepares its volumes"), "{reason}");
+    assert!(reason.starts_with("node node-1 is preparing volumes"), "{reason}");
     assert!(reason.contains("`kubectl describe pod demo-kube-apiserver-5c4b-aaaaa`"), "{reason}");
     let mut installing = with_container(&json!({"waiting": {"reason": "PodInitializing"}}));
     installing["initContainerStatuses"] = json!([container("install", &json!({"running": {}}))]);
-    assert_eq!(told(installing), ("Pending".to_owned(), "its init container install runs".to_owned()));
-    let (state, reason) = told(json!({"phase": "Pending"}));
+    assert_eq!(
+        state_and_reason(installing),
+        ("Pending".to_owned(), "init container install is running".to_owned())
+    );
+    let (state, reason) = state_and_reason(json!({"phase": "Pending"}));
     assert_eq!(
         (state.as_str(), reason.as_str()),
-        ("Pending", "the kubelet of its node node-1 has not begun with it")
+        ("Pending", "the kubelet on node node-1 has not started the Pod yet")
     );
 }
 
 #[test]
-fn a_sidecar_that_runs_is_no_init_container_that_hinders() {
+fn a_running_sidecar_does_not_count_as_a_pending_init_container() {
     let mut cluster = Cluster::healthy();
     let mut sidecar = container("proxy", &json!({"running": {}}));
     sidecar["started"] = json!(true);
@@ -177,62 +183,62 @@ fn a_sidecar_that_runs_is_no_init_container_that_hinders() {
     cluster.answers.insert(API_SERVER.to_owned(), Err("connection refused".to_owned()));
     let row = cluster.row(API_SERVER);
     assert_eq!(row.state, "Unresponsive");
-    assert_eq!(row.reason, "its health endpoints do not answer: connection refused");
+    assert_eq!(row.reason, "its health endpoints do not respond: connection refused");
     assert_eq!(row.since, Some(datetime!(2026-11-23 01:30:00 UTC)));
 }
 
-/// What the control plane makes of the Pods of a node that reports no more: not ready, everything else as it was.
+/// Marks a Pod as the node controller does on a lost node: not ready, but otherwise unchanged.
 fn lose_node(cluster: &mut Cluster, name: &str) {
     cluster.pods.get_mut(name).unwrap()["status"]["conditions"][1]["status"] = json!("False");
-    cluster.answers.insert(name.to_owned(), Err("no answer within 5s".to_owned()));
+    cluster.answers.insert(name.to_owned(), Err("no response within 5s".to_owned()));
 }
 
 #[test]
-fn a_dead_node_is_told_with_what_follows() {
+fn a_lost_node_is_reported_with_its_consequence() {
     let mut cluster = Cluster::healthy();
     lose_node(&mut cluster, ETCD);
     lose_node(&mut cluster, API_SERVER);
     let etcd = cluster.row(ETCD);
     assert_eq!(etcd.state, "NodeLost");
     assert!(
-        etcd.reason.starts_with("its node node-1 does not report any more; its volume"),
+        etcd.reason.starts_with("node node-1 has stopped reporting; the Pod's volume"),
         "{}",
         etcd.reason
     );
     assert!(etcd.reason.contains("delete the Node object"), "{}", etcd.reason);
     assert_eq!(etcd.since, Some(datetime!(2026-11-23 01:00:00 UTC)));
-    assert!(cluster.row(API_SERVER).reason.ends_with("another Pod replaces it soon"));
+    assert!(cluster.row(API_SERVER).reason.ends_with("another Pod will replace this one soon"));
 }
 
 #[test]
-fn a_node_of_which_no_pod_answers_is_named_before_kubernetes_knows() {
+fn an_unresponsive_node_is_named_before_kubernetes_notices() {
     let mut cluster = Cluster::healthy();
     for name in ["demo-etcd-0", "demo-etcd-2", "demo-kube-apiserver-5c4b-bbbbb"] {
         cluster.pods.get_mut(name).unwrap()["spec"]["nodeName"] = json!("node-2");
     }
     for name in [ETCD, API_SERVER] {
-        cluster.answers.insert(name.to_owned(), Err("no answer within 5s".to_owned()));
+        cluster.answers.insert(name.to_owned(), Err("no response within 5s".to_owned()));
     }
-    cluster.answers.insert("demo-etcd-2".to_owned(), Err("no answer within 5s".to_owned()));
-    let silent = "its health endpoints do not answer: no answer within 5s";
-    assert_eq!(cluster.row(ETCD).reason, format!("{silent}; nor does any other Pod of node-1"));
-    assert_eq!(cluster.row("demo-etcd-2").reason, silent, "others of its node answer");
-    // Whoever hears nobody cannot tell a node from the way there.
+    cluster.answers.insert("demo-etcd-2".to_owned(), Err("no response within 5s".to_owned()));
+    let silent = "its health endpoints do not respond: no response within 5s";
+    assert_eq!(cluster.row(ETCD).reason, format!("{silent}; no other Pod on node-1 responds either"));
+    assert_eq!(cluster.row("demo-etcd-2").reason, silent, "other Pods on its node respond");
+    // If no Pod responds, the cause may be the network path instead of a node.
     for answer in cluster.answers.values_mut() {
-        *answer = Err("no answer within 5s".to_owned());
+        *answer = Err("no response within 5s".to_owned());
     }
     assert_eq!(cluster.row(ETCD).reason, silent);
 }
 
 #[test]
-fn a_pod_that_is_to_leave_a_dead_node_says_both() {
+fn a_terminating_pod_on_a_lost_node_shows_both_facts() {
     let mut cluster = Cluster::healthy();
     lose_node(&mut cluster, API_SERVER);
     cluster.pods.get_mut(API_SERVER).unwrap()["metadata"]["deletionTimestamp"] =
         json!("2026-11-23T02:01:00Z");
     let row = cluster.row(API_SERVER);
     assert_eq!(row.state, "Terminating");
-    assert_eq!(row.reason, "is being deleted, and its node node-1 does not report any more");
+    assert_eq!(row.reason, "is being deleted, and node node-1 has stopped reporting");
 }
 
 #[test]
@@ -241,28 +247,28 @@ fn a_node_that_answers_but_does_not_report_makes_its_pods_unready() {
     cluster.pods.get_mut(ETCD).unwrap()["status"]["conditions"][1]["status"] = json!("False");
     let row = cluster.row(ETCD);
     assert_eq!((row.state.as_str(), row.ready), ("Running", false));
-    assert!(row.reason.contains("does not report any more"), "{}", row.reason);
+    assert!(row.reason.contains("has stopped reporting"), "{}", row.reason);
 }
 
 #[test]
-fn a_ready_supervisor_whose_kubelet_has_not_noticed_gets_no_requests_yet() {
+fn a_ready_supervisor_in_an_unready_pod_is_not_ready() {
     let mut cluster = Cluster::healthy();
     cluster.pods.get_mut(ETCD).unwrap()["status"]["conditions"] = json!([{
         "type": "Ready", "status": "False", "reason": "ContainersNotReady",
         "message": "containers with unready status: [etcd]",
     }]);
     let Some(Ok(document)) = cluster.answers.get_mut(ETCD) else { panic!("it answers") };
-    document.last_observation = Some("what an earlier wait saw".to_owned());
+    document.last_observation = Some("an earlier observation".to_owned());
     let row = cluster.row(ETCD);
     assert!(!row.ready && row.last_observation.is_none());
     assert_eq!(
         row.reason,
-        "calls itself ready, but its kubelet does not: containers with unready status: [etcd]"
+        "the supervisor is ready, but the Pod is not: containers with unready status: [etcd]"
     );
 }
 
 #[test]
-fn a_pod_that_goes_is_not_ready_whatever_it_says() {
+fn a_terminating_pod_is_never_ready() {
     let mut cluster = Cluster::healthy();
     let metadata = &mut cluster.pods.get_mut(ETCD).unwrap()["metadata"];
     metadata["deletionTimestamp"] = json!("2026-11-23T02:01:00Z");
@@ -273,9 +279,9 @@ fn a_pod_that_goes_is_not_ready_whatever_it_says() {
 
     let mut draining = document(ETCD, Component::Etcd);
     (draining.state, draining.ready) = (State::Draining, false);
-    draining.not_ready_because = "holds SIGTERM back: etcd-2 is missing".to_owned();
+    draining.not_ready_reason = "delaying shutdown: etcd-2 is missing".to_owned();
     cluster.answers.insert(ETCD.to_owned(), Ok(draining));
-    assert_eq!(cluster.row(ETCD).reason, "holds SIGTERM back: etcd-2 is missing");
+    assert_eq!(cluster.row(ETCD).reason, "delaying shutdown: etcd-2 is missing");
 
     cluster.answers.remove(ETCD);
     let row = cluster.row(ETCD);
@@ -284,7 +290,7 @@ fn a_pod_that_goes_is_not_ready_whatever_it_says() {
 }
 
 #[test]
-fn an_end_that_nobody_confirms_names_the_remedy() {
+fn an_unconfirmed_deletion_names_the_remedy() {
     let mut cluster = Cluster::healthy();
     cluster.pods.get_mut(ETCD).unwrap()["metadata"]["deletionTimestamp"] = json!("2026-11-23T01:59:00Z");
     cluster.answers.remove(ETCD);
@@ -294,7 +300,7 @@ fn an_end_that_nobody_confirms_names_the_remedy() {
 }
 
 #[test]
-fn an_evicted_pod_is_told_until_it_is_replaced() {
+fn an_evicted_pod_is_shown_until_it_is_replaced() {
     let mut cluster = Cluster::healthy();
     let evicted =
         json!({"phase": "Failed", "reason": "Evicted", "message": "The node was low on resource: memory."});
@@ -309,7 +315,7 @@ fn an_evicted_pod_is_told_until_it_is_replaced() {
 }
 
 #[test]
-fn an_address_of_the_newer_family_is_bracketed() {
+fn an_ipv6_address_is_bracketed() {
     let mut cluster = Cluster::healthy();
     cluster.pods.get_mut(ETCD).unwrap()["status"]["podIP"] = json!("fd00::7");
     assert_eq!(cluster.row(ETCD).endpoint.as_deref(), Some("http://[fd00::7]:8686"));
@@ -339,15 +345,15 @@ fn state() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    /// Whatever Kubernetes shows, there is a row with a state and a reason, and nothing is ready unless all agree.
+    /// Every Pod has a state and a reason, and is ready only if Kubernetes and the supervisor agree.
     #[test]
-    fn every_pod_has_a_row_that_says_something(
+    fn every_pod_has_a_state_and_a_reason(
         phase in prop::sample::select(vec!["Pending", "Running", "Failed", "Succeeded", "Unknown"]),
         ready in word(),
         ready_reason in word(),
         containers_ready in word(),
         bound in any::<bool>(),
-        going in any::<bool>(),
+        terminating in any::<bool>(),
         init in state(),
         main in state(),
         last in state(),
@@ -369,7 +375,7 @@ proptest! {
         if !bound {
             pod["spec"]["nodeName"] = Value::Null;
         }
-        if going {
+        if terminating {
             pod["metadata"]["deletionTimestamp"] = json!("2026-11-23T01:59:50Z");
         }
         if let Some(answers) = answer {
@@ -378,7 +384,7 @@ proptest! {
         }
         let row = cluster.row(ETCD);
         prop_assert!(!row.state.is_empty() && !row.reason.is_empty(), "{row:?}");
-        let agreed = answer == Some(true) && ready.as_deref() == Some("True") && !going;
+        let agreed = answer == Some(true) && ready.as_deref() == Some("True") && !terminating;
         prop_assert_eq!(row.ready, agreed);
         prop_assert!(row.since.is_none_or(|since| since <= NOW));
     }
