@@ -1,5 +1,4 @@
-//! The flags of an etcd member's supervisor, of `recover` and of `snapshot`, and what they become.
-//! Refuses flags of etcd itself: those follow after `--`.
+//! The flags of `run`, `recover` and `snapshot`.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -9,14 +8,18 @@ use base_names::{Component, ports};
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use etcd_driver::record::RecordStore;
 use etcd_driver::{
-    DEFAULT_BUMP_REVISION, DefragmentationPolicy, EtcdConfiguration, EtcdMember, KnownMember, LEAST_CALM,
-    LEAST_SETTLE, MemberSource, MembersOfSet, NEEDS, RecoverCommand, RecoveryRequest, RecoverySource,
-    SaveCommand, Snapshot, USUAL_CALM, USUAL_FREE_BYTES, USUAL_FREE_PERCENT, USUAL_SETTLE,
+    CREDENTIALS, DEFAULT_BUMP_REVISION, EtcdConfiguration, EtcdSupervisor, KnownMember, MemberSource,
+    RecoverCommand, Snapshot, SnapshotCommand, StatefulSetMembers,
+};
+use etcd_planner::recovery::{RecoveryRequest, RecoverySource};
+use etcd_planner::{
+    DEFAULT_MIN_FREE_BYTES, DEFAULT_MIN_FREE_PERCENT, DEFAULT_SETTLE_TIME, DEFAULT_STABLE_PERIOD,
+    DefragmentationPolicy, MIN_SETTLE_TIME, MIN_STABLE_PERIOD,
 };
 use supervisor_lifecycle::Configuration;
-use supervisor_runtime::{Context, FurtherCommand, LastError, Needs, RuntimeError, SupervisedComponent};
+use supervisor_runtime::{Context, Credentials, ExtraCommand, FatalError, RuntimeError, SupervisedComponent};
 
-/// What one member is told, and who the others are.
+/// The etcd-specific flags of `run`.
 #[derive(Debug, Clone, Args)]
 #[command(
     next_help_heading = "etcd member",
@@ -24,16 +27,17 @@ use supervisor_runtime::{Context, FurtherCommand, LastError, Needs, RuntimeError
     group(ArgGroup::new("members_from").required(true).args(["members", "stateful_set"]))
 )]
 pub(crate) struct EtcdArguments {
-    /// The volume: etcd's data, and beside it what the supervisor must know about it
+    /// Volume for etcd's data directory and the supervisor's own files
     #[arg(long, env = "PILOTHOUSE_DATA_DIRECTORY", value_name = "DIR")]
     data_directory: PathBuf,
-    /// File shared by all members' supervisors: who founded the cluster, and which volume each member had
+    /// File that stores the cluster record, which prevents a second bootstrap. All members must share it
     #[arg(long, env = "PILOTHOUSE_CLUSTER_RECORD", value_name = "FILE")]
     cluster_record: Option<PathBuf>,
-    /// The same in a ConfigMap of the management cluster, which is made when the cluster is founded
+    /// Store the cluster record in this ConfigMap of the management cluster instead. It is created at bootstrap
     #[arg(long, env = "PILOTHOUSE_CLUSTER_RECORD_CONFIG_MAP", value_name = "NAME")]
     cluster_record_config_map: Option<String>,
-    /// A member that should exist, this one among them (repeat; several in the variable are separated by `;`)
+    /// A member of the cluster. Repeat for every member, including this one. In the environment variable, separate
+    /// members with `;`
     #[arg(
         long = "member",
         env = "PILOTHOUSE_MEMBER",
@@ -42,13 +46,13 @@ pub(crate) struct EtcdArguments {
         value_parser = member
     )]
     members: Vec<KnownMember>,
-    /// StatefulSet of the management cluster whose Pods the members are, as many as it wants
+    /// Use the Pods of this StatefulSet in the management cluster as the members
     #[arg(long, env = "PILOTHOUSE_STATEFUL_SET", value_name = "NAME", requires = "peer_domain")]
     stateful_set: Option<String>,
-    /// Name of its headless Service: a member is reached at POD.DOMAIN
+    /// DNS name of the StatefulSet's headless Service. Members are reached at POD.DOMAIN
     #[arg(long, env = "PILOTHOUSE_PEER_DOMAIN", value_name = "DOMAIN", requires = "stateful_set")]
     peer_domain: Option<String>,
-    /// Health endpoints of another member's supervisor (repeat)
+    /// Base URL of the health endpoints of another member's supervisor. Repeat for every other member
     #[arg(
         long,
         env = "PILOTHOUSE_PEER_HEALTH",
@@ -58,79 +62,78 @@ pub(crate) struct EtcdArguments {
         value_parser = peer_health
     )]
     peer_health: Vec<(String, String)>,
-    /// Where etcd listens; the ports for peers and clients are those of its URLs
+    /// Address on which etcd listens. The peer and client ports come from this member's URLs
     #[arg(long, env = "PILOTHOUSE_LISTEN_ADDRESS", default_value = "127.0.0.1", value_name = "IP")]
     listen_address: IpAddr,
-    /// Port of etcd's own /livez, /readyz and /metrics, with the same client-certificate check as gRPC
+    /// Port for etcd's own /livez, /readyz and /metrics. Requires a client certificate
     #[arg(long, env = "PILOTHOUSE_HTTP_PORT", default_value_t = ports::ETCD_HTTP, value_name = "PORT")]
     http_port: u16,
-    /// Size of the database at which etcd takes no more writes [default: etcd's own, 2 GiB]
+    /// Database size at which etcd rejects writes [default: etcd's default, 2 GiB]
     #[arg(long, env = "PILOTHOUSE_QUOTA_BACKEND_BYTES", value_name = "BYTES")]
     quota_backend_bytes: Option<u64>,
-    /// Seconds for which all other members must have served before the next one is replaced in an update; API servers find a
-    /// replaced member by DNS meanwhile
+    /// Time for which all other members must be healthy before a rolling update evicts the next Pod. It lets API
+    /// servers find the previous Pod through DNS. At least 8s
     #[arg(
         long,
-        env = "PILOTHOUSE_UPDATE_SETTLE",
-        default_value_t = USUAL_SETTLE.as_secs(),
-        value_parser = clap::value_parser!(u64).range(LEAST_SETTLE.as_secs()..),
-        value_name = "SECONDS"
+        env = "PILOTHOUSE_UPDATE_SETTLE_TIME",
+        default_value_t = DEFAULT_SETTLE_TIME.into(),
+        value_parser = |text: &str| duration_of_at_least(MIN_SETTLE_TIME, text),
+        value_name = "DURATION"
     )]
-    update_settle: u64,
-    /// Whether members' database files are rewritten one after the other, without a hand, once much of them is free; a file
-    /// that reached the quota is rewritten anyway
-    #[arg(long, env = "PILOTHOUSE_DEFRAGMENT", default_value = "by-need", value_name = "WHEN")]
+    update_settle_time: humantime::Duration,
+    /// Whether to defragment members automatically, one at a time. A database that has reached its quota is always
+    /// defragmented
+    #[arg(long, env = "PILOTHOUSE_DEFRAGMENT", default_value = "auto", value_name = "WHEN")]
     defragment: Defragment,
-    /// Percent of a file that must be free; from 80 percent of the quota on 10 are enough
+    /// Minimum reclaimable share of a database that triggers defragmentation. Above 80% of the quota, 10% is enough
     #[arg(
         long,
-        env = "PILOTHOUSE_DEFRAGMENT_FREE_PERCENT",
-        default_value_t = USUAL_FREE_PERCENT,
+        env = "PILOTHOUSE_DEFRAGMENT_MIN_FREE_PERCENT",
+        default_value_t = DEFAULT_MIN_FREE_PERCENT,
         value_parser = clap::value_parser!(u8).range(1..100),
         value_name = "PERCENT"
     )]
-    defragment_free_percent: u8,
-    /// Bytes of a file that must be free, but for one near its quota
+    defragment_min_free_percent: u8,
+    /// Minimum reclaimable space that triggers defragmentation. Ignored near the quota
     #[arg(
         long,
-        env = "PILOTHOUSE_DEFRAGMENT_FREE_BYTES",
-        default_value_t = USUAL_FREE_BYTES,
+        env = "PILOTHOUSE_DEFRAGMENT_MIN_FREE_BYTES",
+        default_value_t = DEFAULT_MIN_FREE_BYTES,
         value_name = "BYTES"
     )]
-    defragment_free_bytes: u64,
-    /// Seconds for which all members must have served before the next file is rewritten
+    defragment_min_free_bytes: u64,
+    /// Time for which all members must be healthy before the next one is defragmented. At least 6s
     #[arg(
         long,
-        env = "PILOTHOUSE_DEFRAGMENT_SETTLE",
-        default_value_t = USUAL_CALM.as_secs(),
-        value_parser = clap::value_parser!(u64).range(LEAST_CALM.as_secs()..),
-        value_name = "SECONDS"
+        env = "PILOTHOUSE_DEFRAGMENT_SETTLE_TIME",
+        default_value_t = DEFAULT_STABLE_PERIOD.into(),
+        value_parser = |text: &str| duration_of_at_least(MIN_STABLE_PERIOD, text),
+        value_name = "DURATION"
     )]
-    defragment_settle: u64,
+    defragment_settle_time: humantime::Duration,
 }
 
-/// When a member's database file is rewritten.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Defragment {
-    ByNeed,
+    Auto,
     Never,
 }
 
 impl SupervisedComponent for EtcdArguments {
     const COMPONENT: Component = Component::Etcd;
     const ABOUT: &'static str =
-        "Founds, joins or rejoins an etcd cluster, runs one member and leaves without a gap";
-    type Supervised = EtcdMember;
+        "Runs one etcd member. Bootstraps or joins the cluster, and protects the quorum during shutdown";
+    type Supervised = EtcdSupervisor;
 
-    fn needs(&self) -> Needs {
-        NEEDS
+    fn credentials(&self) -> Credentials {
+        CREDENTIALS
     }
 
     fn policy(&self) -> Configuration {
         EtcdConfiguration::policy()
     }
 
-    fn supervised(self, context: Context) -> Result<EtcdMember, RuntimeError> {
+    fn supervised(self, context: Context) -> Result<EtcdSupervisor, RuntimeError> {
         let configuration = EtcdConfiguration {
             cluster_record: self.cluster_record(&context)?,
             members: self.member_source(&context)?,
@@ -138,14 +141,14 @@ impl SupervisedComponent for EtcdArguments {
             listen_address: self.listen_address,
             http_port: self.http_port,
             quota_backend_bytes: self.quota_backend_bytes,
-            update_settle: Duration::from_secs(self.update_settle),
-            defragmentation: (self.defragment == Defragment::ByNeed).then(|| DefragmentationPolicy {
-                free_percent: self.defragment_free_percent,
-                free_bytes: self.defragment_free_bytes,
-                calm: Duration::from_secs(self.defragment_settle),
+            update_settle_time: self.update_settle_time.into(),
+            defragmentation: (self.defragment == Defragment::Auto).then(|| DefragmentationPolicy {
+                free_percent: self.defragment_min_free_percent,
+                free_bytes: self.defragment_min_free_bytes,
+                stable_period: self.defragment_settle_time.into(),
             }),
         };
-        EtcdMember::new(configuration, context)
+        EtcdSupervisor::new(configuration, context)
     }
 }
 
@@ -153,7 +156,7 @@ impl EtcdArguments {
     fn cluster_record(&self, context: &Context) -> Result<RecordStore, RuntimeError> {
         Ok(match &self.cluster_record_config_map {
             Some(name) => RecordStore::config_map(context.management.api()?, name),
-            // The command line is wrong without one of both.
+            // clap requires one of the two flags.
             None => RecordStore::file(self.cluster_record.clone().unwrap_or_default()),
         })
     }
@@ -161,7 +164,7 @@ impl EtcdArguments {
     fn member_source(&self, context: &Context) -> Result<MemberSource, RuntimeError> {
         if let Some((name, peer_domain)) = self.stateful_set.clone().zip(self.peer_domain.clone()) {
             let api = context.management.api()?;
-            return Ok(MemberSource::StatefulSet(MembersOfSet { api, name, peer_domain }));
+            return Ok(MemberSource::StatefulSet(StatefulSetMembers { api, name, peer_domain }));
         }
         let with_health = |member: &KnownMember| {
             let health = self.peer_health.iter().find(|(name, _)| *name == member.name);
@@ -173,58 +176,60 @@ impl EtcdArguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EtcdCommand {
-    /// After a majority was lost for good: make one member, or a snapshot, a new cluster; without --yes only say what that
-    /// would cost
+    /// Create a new cluster from one member or a snapshot after a majority is permanently lost
+    ///
+    /// Run this next to the running supervisor of the member that becomes the new cluster. Without --yes, it only
+    /// prints the plan and what may be lost. It is rejected while the cluster has a quorum, or while a member that
+    /// is not named with --lost could still come back.
     Recover(Recover),
-    /// Write all that the member beside has to standard output, for a backup
+    /// Write a snapshot of the local etcd member to stdout
+    ///
+    /// The format is that of `etcdctl snapshot save`. The exit code is 0 only if the snapshot is complete. To back
+    /// up a Pod, run: kubectl exec POD -- /pilothouse/etcd-supervisor snapshot > backup.db
     Snapshot(Save),
 }
 
-/// As `etcdctl snapshot save` does, with the certificate of the running supervisor; from a Pod, whose images have no tar, by
-/// `kubectl exec … -- /pilothouse/etcd-supervisor snapshot > backup.db`. Exit code 0 only if it is whole.
 #[derive(Debug, Args)]
 pub(crate) struct Save {
-    /// Directory of the member's certificates
+    /// Directory with the running supervisor's certificates
     #[arg(long, env = "PILOTHOUSE_RUNTIME_DIRECTORY", default_value = "/run/pilothouse", value_name = "DIR")]
     runtime_directory: PathBuf,
-    /// The member's client URL
+    /// Client URL of the member
     #[arg(long, default_value = "https://127.0.0.1:2379", value_name = "URL")]
     endpoint: String,
 }
 
-/// Run beside the running supervisor of the member that becomes the new cluster. It refuses while a quorum serves, and while
-/// anybody could still come back who was not named as lost.
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
-    /// The volume of that member
+    /// Volume of the member that becomes the new cluster
     #[arg(long, env = "PILOTHOUSE_DATA_DIRECTORY", default_value = "/var/lib/etcd", value_name = "DIR")]
     data_directory: PathBuf,
-    /// A member whose data is gone for good (repeat: every other member that shows no data)
+    /// A member whose data is permanently lost. Repeat for every other member that reports no data
     #[arg(long, value_name = "NAME")]
     lost: Vec<String>,
-    /// A member that has newer or damaged data, which is given up (repeat)
+    /// A member whose data is newer or damaged and should be discarded. Can be repeated
     #[arg(long, value_name = "NAME")]
-    despite_newer: Vec<String>,
-    /// Begin with this snapshot instead of the member's own data; `-` reads it from standard input
+    discard_data: Vec<String>,
+    /// Restore this snapshot instead of the member's own data. Use `-` to read it from stdin
     #[arg(long, value_name = "FILE")]
     snapshot: Option<PathBuf>,
-    /// Begin with nothing: all volumes are gone, and only the cluster record is left
+    /// Start an empty cluster. Use this when all volumes are lost and there is no snapshot
     #[arg(long, conflicts_with = "snapshot")]
-    found_anew: bool,
-    /// So many revisions are skipped, at least as many as may have been given out since; 0 gives numbers out again
+    force_new_empty_cluster: bool,
+    /// Number of revisions to skip. It must cover all writes that are lost, or clients will see revisions reused
     #[arg(long, default_value_t = DEFAULT_BUMP_REVISION, value_name = "COUNT")]
     bump_revision: u64,
-    /// Do it
+    /// Carry out the recovery instead of only printing the plan
     #[arg(long)]
     yes: bool,
 }
 
-impl FurtherCommand for EtcdCommand {
-    async fn carry_out(self) -> Result<u8, LastError> {
+impl ExtraCommand for EtcdCommand {
+    async fn execute(self) -> Result<u8, FatalError> {
         Ok(match self {
-            Self::Recover(recover) => recover.command().carry_out().await,
+            Self::Recover(recover) => recover.command().execute().await,
             Self::Snapshot(Save { runtime_directory, endpoint }) => {
-                SaveCommand { runtime_directory, endpoint }.carry_out().await
+                SnapshotCommand { runtime_directory, endpoint }.execute().await
             }
         })
     }
@@ -232,7 +237,7 @@ impl FurtherCommand for EtcdCommand {
 
 impl Recover {
     fn command(self) -> RecoverCommand {
-        let source = match (&self.snapshot, self.found_anew) {
+        let source = match (&self.snapshot, self.force_new_empty_cluster) {
             (Some(_), _) => RecoverySource::Snapshot,
             (None, true) => RecoverySource::Nothing,
             (None, false) => RecoverySource::OwnData,
@@ -242,7 +247,7 @@ impl Recover {
             .map(|path| if path.as_os_str() == "-" { Snapshot::StandardInput } else { Snapshot::File(path) });
         RecoverCommand {
             data_directory: self.data_directory,
-            request: RecoveryRequest { source, lost: self.lost, despite_newer: self.despite_newer },
+            request: RecoveryRequest { source, lost: self.lost, discard_data: self.discard_data },
             snapshot,
             bump_revision: self.bump_revision,
             confirmed: self.yes,
@@ -250,15 +255,33 @@ impl Recover {
     }
 }
 
-fn member(text: &str) -> Result<KnownMember, String> {
+/// An invalid flag value. clap adds the flag and the value to the message.
+#[derive(Debug, thiserror::Error)]
+enum InvalidValue {
+    #[error("expected {0}")]
+    Format(&'static str),
+    #[error("{url} is not of the form {scheme}://HOST:PORT")]
+    Url { url: String, scheme: &'static str },
+    #[error(transparent)]
+    Duration(#[from] humantime::DurationError),
+    #[error("must be at least {0}")]
+    TooShort(humantime::Duration),
+}
+
+fn duration_of_at_least(minimum: Duration, text: &str) -> Result<humantime::Duration, InvalidValue> {
+    let duration: humantime::Duration = text.parse()?;
+    if *duration < minimum { Err(InvalidValue::TooShort(minimum.into())) } else { Ok(duration) }
+}
+
+fn member(text: &str) -> Result<KnownMember, InvalidValue> {
     let parts = text.split_once('=').and_then(|(name, urls)| Some((name, urls.split_once(',')?)));
     let Some((name, (peer_url, client_url))) = parts else {
-        return Err("write it as NAME=PEER_URL,CLIENT_URL".to_owned());
+        return Err(InvalidValue::Format("NAME=PEER_URL,CLIENT_URL"));
     };
     for url in [peer_url, client_url] {
         let has_port = url.strip_prefix("https://").is_some_and(|rest| rest.contains(':'));
         if !has_port {
-            return Err(format!("{url} is not of the form https://HOST:PORT"));
+            return Err(InvalidValue::Url { url: url.to_owned(), scheme: "https" });
         }
     }
     Ok(KnownMember {
@@ -269,10 +292,10 @@ fn member(text: &str) -> Result<KnownMember, String> {
     })
 }
 
-fn peer_health(text: &str) -> Result<(String, String), String> {
-    let (name, url) = text.split_once('=').ok_or("write it as NAME=URL")?;
+fn peer_health(text: &str) -> Result<(String, String), InvalidValue> {
+    let (name, url) = text.split_once('=').ok_or(InvalidValue::Format("NAME=URL"))?;
     if !url.starts_with("http://") {
-        return Err(format!("{url} is not of the form http://HOST:PORT"));
+        return Err(InvalidValue::Url { url: url.to_owned(), scheme: "http" });
     }
     Ok((name.to_owned(), url.to_owned()))
 }
@@ -282,7 +305,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_and_their_health_are_read() {
+    fn short_and_unitless_durations_are_rejected() {
+        assert_eq!(*duration_of_at_least(MIN_SETTLE_TIME, "8s").unwrap(), Duration::from_secs(8));
+        assert_eq!(
+            duration_of_at_least(MIN_SETTLE_TIME, "7s").unwrap_err().to_string(),
+            "must be at least 8s"
+        );
+        duration_of_at_least(MIN_SETTLE_TIME, "30").unwrap_err();
+    }
+
+    #[test]
+    fn parses_members_and_health_urls() {
         let read = member("etcd-0=https://127.0.0.1:2380,https://127.0.0.1:2379").unwrap();
         assert_eq!((read.name.as_str(), read.client_url.as_str()), ("etcd-0", "https://127.0.0.1:2379"));
         for wrong in

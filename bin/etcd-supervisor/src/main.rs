@@ -1,5 +1,4 @@
-//! Founds, joins or rejoins an etcd cluster, runs one member, cares for the others and leaves without a gap.
-//! Refuses logic: flags are in `args`, everything else is in the rooms.
+//! The supervisor of an etcd member. The flags are in `args` and the logic is in `etcd-driver`.
 
 mod args;
 

@@ -1,4 +1,4 @@
-//! What people read.
+//! Snapshots of `--help`.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 fn help(arguments: &[&str]) -> String {
@@ -8,12 +8,11 @@ fn help(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn help_reads_well() {
-    insta::assert_snapshot!(help(&["--help"]));
-    insta::assert_snapshot!(help(&["recover", "--help"]));
-    insta::assert_snapshot!(help(&["snapshot", "--help"]));
+fn help_matches_the_snapshots() {
+    insta::assert_snapshot!("main", help(&["--help"]));
+    insta::assert_snapshot!("recover", help(&["recover", "--help"]));
+    insta::assert_snapshot!("snapshot", help(&["snapshot", "--help"]));
     let run = help(&["run", "--help"]);
-    // The rest is the same for all supervisors, and in the snapshot of the scheduler's.
-    let own = run.split("\nInstance:").next().unwrap();
-    insta::assert_snapshot!(own);
+    // The remaining flags are common to all supervisors. The scheduler's snapshot covers them.
+    insta::assert_snapshot!("run", run.split("\nInstance:").next().unwrap());
 }

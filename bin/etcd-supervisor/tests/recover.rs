@@ -1,4 +1,4 @@
-//! `etcd-supervisor recover` as people run it, without an etcd.
+//! Tests of `etcd-supervisor recover` that need no etcd.
 #![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used, reason = "a test may panic")]
 
 use std::path::Path;
@@ -18,31 +18,31 @@ fn snapshots(volume: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_signal_ends_it_while_standard_input_brings_nothing_and_nothing_is_left() {
+async fn sigint_interrupts_a_blocked_snapshot_copy_and_removes_it() {
     let volume = tempfile::tempdir().unwrap();
-    // A supervisor that runs holds it.
+    // Pretend that a supervisor is running.
     let _lock = FileLock::acquire(&volume.path().join("lock")).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_etcd-supervisor"));
     command.args(["recover", "--snapshot", "-", "--data-directory"]).arg(volume.path());
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut recovering = command.spawn().unwrap();
-    let begun = async {
+    let copy_started = async {
         while snapshots(volume.path()).is_empty() {
             assert_eq!(recovering.try_wait().unwrap(), None);
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(SOON, begun).await.expect("it reads");
+    timeout(SOON, copy_started).await.expect("the command starts copying");
     kill(Pid::from_raw(recovering.id().cast_signed()), Signal::SIGINT).unwrap();
-    let asked = Instant::now();
+    let signaled = Instant::now();
     let status = loop {
         if let Some(status) = recovering.try_wait().unwrap() {
             break status;
         }
-        if asked.elapsed() > SOON {
+        if signaled.elapsed() > SOON {
             recovering.kill().unwrap();
             recovering.wait().unwrap();
-            panic!("it still runs");
+            panic!("the command is still running after SIGINT");
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     };

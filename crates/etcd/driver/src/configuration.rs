@@ -1,43 +1,43 @@
-//! What one member's supervisor is told, and how patiently its child is supervised.
-//! Refuses flags of etcd: component-flags renders those.
+//! The settings of an etcd supervisor.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::record::RecordStore;
 use etcd_planner::DefragmentationPolicy;
-use net_health::ReloadBehaviour::{NeedsRestart, OwnClient, Reloads};
+use net_health::ReloadBehavior::{NeedsRestart, OwnClient, Reloads};
 use pki_certificates::{Authority, Profile};
-use supervisor_lifecycle::{Configuration, GoodEndings};
-use supervisor_runtime::Needs;
+use supervisor_lifecycle::{CleanExits, Configuration};
+use supervisor_runtime::Credentials;
 
-use crate::MemberSource;
+use crate::cluster::MemberSource;
+use crate::record::RecordStore;
 
 /// Settings of one member.
 #[derive(Debug, Clone)]
 pub struct EtcdConfiguration {
-    /// The volume: etcd's data and what the supervisor writes beside it.
+    /// The volume, which holds etcd's data directory and the supervisor's own files.
     pub data_directory: PathBuf,
     /// The cluster record, shared by all members' supervisors.
     pub cluster_record: RecordStore,
-    /// All members that should exist, this one among them.
+    /// The desired members, including this one.
     pub members: MemberSource,
-    /// Where etcd listens, for everything.
+    /// The address on which etcd listens.
     pub listen_address: IpAddr,
     /// Port of etcd's own HTTP endpoints.
     pub http_port: u16,
-    /// Size of the database at which etcd stops taking writes; none: etcd's default.
+    /// The database size at which etcd rejects writes. `None` selects etcd's default.
     pub quota_backend_bytes: Option<u64>,
-    /// How long the same Pod must stay the right one to be evicted for an update, see
-    /// [`USUAL_SETTLE`](etcd_planner::USUAL_SETTLE).
-    pub update_settle: Duration,
-    /// Which members' database files are rewritten; none: nobody's, before the quota is reached.
+    /// How long a Pod must remain the next one to update before it is evicted. See
+    /// [`DEFAULT_SETTLE_TIME`](etcd_planner::DEFAULT_SETTLE_TIME).
+    pub update_settle_time: Duration,
+    /// When to defragment. With `None`, members are defragmented only once they reach the quota.
     pub defragmentation: Option<DefragmentationPolicy>,
 }
 
-/// Leaves are read anew for each handshake; bundles only at start.
-pub const NEEDS: Needs = Needs {
+/// The certificates that etcd needs. It reloads certificates on each handshake, but reads trust
+/// bundles only at startup.
+pub const CREDENTIALS: Credentials = Credentials {
     leaves: &[
         (Profile::EtcdServer, Reloads),
         (Profile::EtcdPeer, Reloads),
@@ -47,21 +47,22 @@ pub const NEEDS: Needs = Needs {
     bundles: &[(Authority::Etcd, NeedsRestart), (Authority::EtcdPeer, NeedsRestart)],
 };
 
-/// etcd answers nobody before it has read its database, or has got another one whole, which a member that was away for long needs.
-/// Killed before, it would begin again. This is for 8 GiB, the largest that etcd advises, at 5 MiB a second.
-const START_LIMIT: Duration = Duration::from_mins(30);
+/// etcd serves nothing until it has read its database or received a new one from the leader. If it
+/// is killed earlier, it starts over. This allows for 8 GiB, etcd's suggested maximum, at 5 MiB/s.
+const STARTUP_TIMEOUT: Duration = Duration::from_mins(30);
 
 impl EtcdConfiguration {
-    /// How a member is supervised. A Pod's grace period is 120 s: hold back, drain, confirm.
+    /// The default lifecycle settings. The shutdown delay, the shutdown and the final leader check
+    /// fit into the Pod's grace period of 120 s.
     #[must_use]
     pub fn policy() -> Configuration {
-        let mut policy = Configuration::new(GoodEndings::EXIT_ZERO_OR_SIGTERM);
+        let mut policy = Configuration::new(CleanExits::EXIT_ZERO_OR_SIGTERM);
         let timings = &mut policy.timings;
-        timings.hold_limit = Duration::from_secs(85);
-        // At most 7 s for its clients' streams and 7 s for the transfer of leadership.
-        timings.drain_budget = Duration::from_secs(25);
-        timings.wedge_after = Duration::from_secs(10);
-        timings.start_limit = START_LIMIT;
+        timings.max_shutdown_delay = Duration::from_secs(85);
+        // etcd needs up to 7 s to close client streams and 7 s to transfer leadership.
+        timings.shutdown_timeout = Duration::from_secs(25);
+        timings.liveness_timeout = Duration::from_secs(10);
+        timings.startup_timeout = STARTUP_TIMEOUT;
         policy
     }
 }
@@ -71,14 +72,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_database_may_come_from_a_slow_disk() {
-        let mib_a_second = 8 * 1024 / EtcdConfiguration::policy().timings.start_limit.as_secs();
-        assert!(mib_a_second < 5, "{mib_a_second}");
+    fn startup_timeout_covers_the_largest_database_on_a_slow_disk() {
+        let mib_per_second = 8 * 1024 / EtcdConfiguration::policy().timings.startup_timeout.as_secs();
+        assert!(mib_per_second < 5, "{mib_per_second}");
     }
 
-    /// A restart waits for as long as it would break the quorum, which a leaf that runs out would not.
+    /// A restart waits as long as it would break the quorum, and the certificate could expire first.
     #[test]
-    fn no_leaf_of_etcd_needs_a_restart() {
-        assert!(NEEDS.leaves.iter().all(|(_, reload)| *reload != NeedsRestart));
+    fn no_certificate_renewal_needs_a_restart() {
+        assert!(CREDENTIALS.leaves.iter().all(|(_, reload)| *reload != NeedsRestart));
     }
 }

@@ -1,45 +1,36 @@
-//! How an etcd member is supervised: `prepare` carries out the planner of etcd-membership, `health` looks at the member,
-//! tasks beside the child care for learners, space, record, lock, and changes of the StatefulSet; a stop is held back while it
-//! would cost quorum.
-//! Refuses decisions about membership: those are etcd-membership's.
+//! Supervises one etcd member. This crate observes the member and its peers, passes the
+//! observations to `etcd-planner`, and carries out the planner's decisions.
+//!
+//! Each module depends only on modules in the rows below it:
+//!
+//! | Modules | Purpose |
+//! |---|---|
+//! | `supervisor` | The `Supervised` implementation. Starts the background tasks for each etcd process. |
+//! | `rollout` | On the leader: evicts outdated Pods one at a time. |
+//! | `membership` | Bootstraps, joins and leaves the cluster. Promotes and removes members. |
+//! | `recovery`, `defrag`, `health` | Disaster recovery, defragmentation, and probes. |
+//! | `member`, `child` | State that lasts as long as the supervisor, and state of one etcd process. |
+//! | `volume`, `configuration`, `error`, `snapshot`, `status_line` | Files, settings and helpers. |
+//! | `cluster`, `record` | The desired members, clients for them, and the cluster record. |
 
-mod act;
-mod addresses;
-mod aside;
-mod beside;
-mod care;
-mod component;
+mod child;
+mod cluster;
 mod configuration;
-mod crash_note;
-mod glance;
-mod leaving;
-mod liveness;
-mod lost_rights;
-mod members;
-mod new_database;
-mod own_member;
-mod peers;
+mod defrag;
+mod error;
+mod health;
+mod member;
+mod membership;
 pub mod record;
 mod recovery;
-mod save;
-mod set_changes;
+mod rollout;
 mod snapshot;
-mod space;
-mod space_view;
-mod told;
-mod too_few;
-mod update;
-mod version;
+mod status_line;
+mod supervisor;
 mod volume;
-mod volume_lock;
-mod waiting;
 
-pub use component::EtcdMember;
-pub use configuration::{EtcdConfiguration, NEEDS};
-pub use etcd_planner::{
-    DefragmentationPolicy, LEAST_CALM, LEAST_SETTLE, USUAL_CALM, USUAL_FREE_BYTES, USUAL_FREE_PERCENT,
-    USUAL_SETTLE,
-};
-pub use members::{KnownMember, MemberSource, MembersOfSet};
-pub use recovery::{DEFAULT_BUMP_REVISION, RecoverCommand, RecoveryRequest, RecoverySource, Snapshot};
-pub use save::SaveCommand;
+pub use cluster::{KnownMember, MemberSource, StatefulSetMembers};
+pub use configuration::{CREDENTIALS, EtcdConfiguration};
+pub use recovery::{DEFAULT_BUMP_REVISION, RecoverCommand, Snapshot};
+pub use snapshot::SnapshotCommand;
+pub use supervisor::EtcdSupervisor;

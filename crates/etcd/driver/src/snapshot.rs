@@ -1,64 +1,142 @@
-//! Whether a snapshot is whole: etcd appends the SHA-256 of all that comes before.
-//! Refuses what has no such hash: a database that was copied while etcd wrote looks just like it.
+//! `etcd-supervisor snapshot`, and the verification of snapshots.
+//!
+//! The command writes to standard output, because the image has no shell or tar to copy a file out
+//! of the Pod. The format is that of `etcdctl snapshot save`: the database followed by its SHA-256.
 
 use std::fs::File;
-use std::io::{self, Read as _};
-use std::path::Path;
+use std::io::{self, IsTerminal as _, Write};
+use std::path::{Path, PathBuf};
 
+use base_telemetry::{error_chain, print_stderr};
+use etcd_api::{EtcdError, MemberClient};
+use net_tls::TlsError;
+use pki_certificates::{Authority, Profile};
 use sha2::{Digest as _, Sha256};
+use supervisor_runtime::Paths;
+use tokio::io::AsyncWriteExt as _;
 
-const HASH_BYTES: usize = 32;
-/// A database consists of pages; with its hash it has this remainder (`etcdutl`, `hasChecksum`).
+const CHECKSUM_BYTES: usize = 32;
+/// The size of a database is a multiple of this (`hasChecksum` in etcdutl).
 const SECTOR_BYTES: u64 = 512;
-/// As many bytes are read at once.
-const CHUNK_BYTES: usize = 1 << 16;
 
-/// A snapshot that comes in pieces.
+/// The arguments of `snapshot`.
+#[derive(Debug, Clone)]
+pub struct SnapshotCommand {
+    /// The directory with the supervisor's certificates.
+    pub runtime_directory: PathBuf,
+    /// The member's client URL.
+    pub endpoint: String,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SaveError {
+    #[error("standard output is a terminal; redirect it to a file: etcd-supervisor snapshot > backup.db")]
+    Terminal,
+    #[error(
+        "cannot create a client for {endpoint}; pass the supervisor's certificates with --runtime-directory"
+    )]
+    Certificates { endpoint: String, source: TlsError },
+    #[error(transparent)]
+    Etcd(#[from] EtcdError),
+    #[error("{endpoint} sent an invalid snapshot; discard the output")]
+    Invalid { endpoint: String, source: InvalidSnapshot },
+    #[error("cannot write to standard output; discard the output")]
+    Output(#[source] io::Error),
+}
+
+impl SnapshotCommand {
+    /// Runs the command. Returns exit code 0 if a complete snapshot was written, and 1 otherwise.
+    pub async fn execute(self) -> u8 {
+        match Box::pin(self.save()).await {
+            Ok(bytes) => {
+                print_stderr(&format!("etcd-supervisor snapshot: wrote {bytes} bytes, checksum verified"));
+                0
+            }
+            Err(error) => {
+                print_stderr(&format!("etcd-supervisor snapshot: {}", error_chain(&error)));
+                1
+            }
+        }
+    }
+
+    async fn save(self) -> Result<u64, SaveError> {
+        if io::stdout().is_terminal() {
+            return Err(SaveError::Terminal);
+        }
+        let mut stream = self.client().await?.snapshot().await?;
+        let (mut output, mut verifier) = (tokio::io::stdout(), Verifier::default());
+        while let Some(chunk) = stream.next().await? {
+            verifier.update(&chunk);
+            output.write_all(&chunk).await.map_err(SaveError::Output)?;
+        }
+        output.flush().await.map_err(SaveError::Output)?;
+        verifier.finish().map_err(|source| SaveError::Invalid { endpoint: self.endpoint, source })
+    }
+
+    async fn client(&self) -> Result<MemberClient, SaveError> {
+        let files =
+            Paths::new(self.runtime_directory.clone()).tls_files(Profile::EtcdMemberClient, Authority::Etcd);
+        MemberClient::new(&self.endpoint, &files).await.map_err(|error| match error {
+            EtcdError::Client { endpoint, cause } => SaveError::Certificates { endpoint, source: cause },
+            other => SaveError::Etcd(other),
+        })
+    }
+}
+
+/// Why a snapshot fails verification.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum InvalidSnapshot {
+    /// This includes a plain copy of a database, which etcd may have been writing to.
+    #[error("the file is truncated or is not a snapshot: its {0} bytes do not end with a checksum")]
+    Truncated(u64),
+    #[error("the snapshot is damaged: its checksum does not match")]
+    Damaged,
+}
+
+/// Verifies a snapshot that arrives in chunks.
 #[derive(Debug, Default)]
-pub(crate) struct Pieces {
+struct Verifier {
     hash: Sha256,
-    /// What may be the hash at the end; so many bytes at most.
+    /// The last bytes so far, which may turn out to be the checksum.
     tail: Vec<u8>,
     size: u64,
 }
 
-impl Pieces {
-    pub(crate) fn add(&mut self, piece: &[u8]) {
-        self.size += piece.len() as u64;
-        self.tail.extend_from_slice(piece);
-        let content = self.tail.len().saturating_sub(HASH_BYTES);
+impl Verifier {
+    fn update(&mut self, chunk: &[u8]) {
+        self.size += chunk.len() as u64;
+        self.tail.extend_from_slice(chunk);
+        let content = self.tail.len().saturating_sub(CHECKSUM_BYTES);
         self.hash.update(&self.tail[..content]);
         self.tail.drain(..content);
     }
 
-    /// How many bytes it has if it was whole, else what is wrong with it.
-    pub(crate) fn ended(self) -> Result<u64, String> {
+    /// Returns the size of the snapshot in bytes.
+    fn finish(self) -> Result<u64, InvalidSnapshot> {
         let size = self.size;
-        if size <= HASH_BYTES as u64 || size % SECTOR_BYTES != HASH_BYTES as u64 {
-            return Err(format!(
-                "the snapshot of {size} bytes is cut off, or is none: it does not end with its hash"
-            ));
+        if size <= CHECKSUM_BYTES as u64 || size % SECTOR_BYTES != CHECKSUM_BYTES as u64 {
+            return Err(InvalidSnapshot::Truncated(size));
         }
-        if self.hash.finalize().as_slice() == self.tail {
-            Ok(size)
-        } else {
-            Err("the snapshot is damaged: its hash is not that of its content".to_owned())
-        }
+        if self.hash.finalize().as_slice() == self.tail { Ok(size) } else { Err(InvalidSnapshot::Damaged) }
     }
 }
 
-/// The file's size if it is whole, else what is wrong with it. Blocks.
-pub(crate) fn check(path: &Path) -> io::Result<Result<u64, String>> {
-    let mut file = File::open(path)?;
-    let (mut pieces, mut buffer) = (Pieces::default(), vec![0; CHUNK_BYTES]);
-    loop {
-        match file.read(&mut buffer) {
-            Ok(0) => return Ok(pieces.ended()),
-            Ok(count) => pieces.add(&buffer[..count]),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
+impl Write for Verifier {
+    fn write(&mut self, chunk: &[u8]) -> io::Result<usize> {
+        self.update(chunk);
+        Ok(chunk.len())
     }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Verifies a snapshot file and returns its size in bytes. Blocks.
+pub(crate) fn verify_file(path: &Path) -> io::Result<Result<u64, InvalidSnapshot>> {
+    let mut verifier = Verifier::default();
+    io::copy(&mut File::open(path)?, &mut verifier)?;
+    Ok(verifier.finish())
 }
 
 #[cfg(test)]
@@ -67,42 +145,52 @@ mod tests {
 
     use super::*;
 
-    fn whole() -> Vec<u8> {
+    fn valid_snapshot() -> Vec<u8> {
         let content = vec![7; 4096];
-        let hash = Sha256::digest(&content);
-        [content, hash.to_vec()].concat()
+        let checksum = Sha256::digest(&content);
+        [content, checksum.to_vec()].concat()
     }
 
     #[test]
-    fn only_a_whole_snapshot_is_one() {
+    fn damaged_and_truncated_files_are_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("snapshot.db");
-        let put = |bytes: &[u8]| base_fs::write_private(&path, bytes).unwrap();
-        let whole = whole();
-        put(&whole);
-        assert_eq!(check(&path).unwrap(), Ok(4128));
-        let mut damaged = whole.clone();
+        let verify = |bytes: &[u8]| {
+            base_fs::write_private(&path, bytes).unwrap();
+            verify_file(&path).unwrap()
+        };
+        let valid = valid_snapshot();
+        assert_eq!(verify(&valid), Ok(4128));
+        let mut damaged = valid.clone();
         damaged[100] ^= 1;
-        put(&damaged);
-        assert!(check(&path).unwrap().unwrap_err().contains("damaged"));
-        for cut in [&whole[..0], &whole[..32], &whole[..4096], &whole[..4000]] {
-            put(cut);
-            assert!(check(&path).unwrap().unwrap_err().contains("cut off"));
+        assert_eq!(verify(&damaged), Err(InvalidSnapshot::Damaged));
+        for size in [0, 32, 4096, 4000] {
+            assert_eq!(verify(&valid[..size]), Err(InvalidSnapshot::Truncated(size as u64)));
         }
+    }
+
+    #[tokio::test]
+    async fn missing_certificates_error_names_the_path_and_the_flag() {
+        net_tls::install_provider();
+        let endpoint = "https://127.0.0.1:2379".to_owned();
+        let command = SnapshotCommand { runtime_directory: "/nonexistent".into(), endpoint };
+        let Err(error) = command.client().await else { panic!("the certificates do not exist") };
+        let message = error_chain(&error);
+        assert!(message.contains("--runtime-directory") && message.contains("/nonexistent/"), "{message}");
     }
 
     proptest! {
         #[test]
-        fn in_whatever_pieces_it_comes(sizes in prop::collection::vec(0..700_usize, 0..40)) {
-            let whole = whole();
-            let (mut pieces, mut rest) = (Pieces::default(), whole.as_slice());
+        fn chunk_boundaries_do_not_matter(sizes in prop::collection::vec(0..700_usize, 0..40)) {
+            let valid = valid_snapshot();
+            let (mut verifier, mut rest) = (Verifier::default(), valid.as_slice());
             for size in sizes {
-                let (piece, after) = rest.split_at(size.min(rest.len()));
-                pieces.add(piece);
+                let (chunk, after) = rest.split_at(size.min(rest.len()));
+                verifier.update(chunk);
                 rest = after;
             }
-            let cut_off = !rest.is_empty();
-            prop_assert_eq!(pieces.ended().is_err(), cut_off);
+            let truncated = !rest.is_empty();
+            prop_assert_eq!(verifier.finish().is_err(), truncated);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Real supervisors with real etcds on free ports below one temporary directory, and how to look at them from outside.
-//! Everything that was started is killed by its process id when the cluster is dropped.
+//! Runs supervisors and etcd members on free ports in a temporary directory. Dropping the cluster
+//! kills its processes.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -13,7 +13,7 @@ use net_tls::{TlsFiles, etcd_client};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
-use test_harness::free_port;
+use test_harness::{binary, component, free_port};
 use tokio::time::Instant;
 
 use crate::pki::Pki;
@@ -24,14 +24,15 @@ pub(crate) struct Cluster {
     pki: Pki,
     health: HealthClient,
     extra: Vec<String>,
-    /// Of so many members supervisors are told when they start.
-    wanted: usize,
-    /// None: of any size.
+    /// How many members a supervisor is configured with when it starts.
+    desired: usize,
+    /// The size of each volume, or `None` for plain directories.
     volume_mib: Option<u64>,
 }
 
 struct Member {
     name: String,
+    /// Peer, client, HTTP and health port.
     ports: [u16; 4],
     process: Option<Child>,
 }
@@ -47,7 +48,7 @@ impl Member {
 }
 
 impl Cluster {
-    /// Names, ports and certificates; nothing runs yet.
+    /// Assigns names, ports and certificates. Starts nothing.
     pub(crate) fn new(size: usize, extra: &[&str]) -> Self {
         net_tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
@@ -61,7 +62,7 @@ impl Cluster {
             })
             .collect();
         for member in &members {
-            pki.equip(&directory.path().join(&member.name).join("runtime"), &member.name);
+            pki.install_certificates(&directory.path().join(&member.name).join("runtime"), &member.name);
         }
         let health = HealthClient::new(Duration::from_secs(1)).unwrap();
         Self {
@@ -70,24 +71,25 @@ impl Cluster {
             pki,
             health,
             extra: extra.iter().map(ToString::to_string).collect(),
-            wanted: size,
+            desired: size,
             volume_mib: None,
         }
     }
 
-    /// The same with volumes that are small file systems in memory; needs root. Each is seen by one member alone and gone with it.
+    /// Like `new`, but each volume is a tmpfs in the mount namespace of its supervisor. Needs root.
     pub(crate) fn with_small_volumes(size: usize, mib: u64, extra: &[&str]) -> Self {
+        assert!(nix::unistd::geteuid().is_root(), "this test mounts small volumes and must run as root");
         let mut cluster = Self::new(size, extra);
         cluster.volume_mib = Some(mib);
         cluster
     }
 
-    /// As a set that was made smaller: who is started from now on knows of the first members alone.
-    pub(crate) fn want(&mut self, size: usize) {
-        self.wanted = size;
+    /// Simulates a scale-down: supervisors started from now on know only the first `size` members.
+    pub(crate) fn scale_to(&mut self, size: usize) {
+        self.desired = size;
     }
 
-    /// While it is used, as a cloud's volumes can be.
+    /// Enlarges a volume while it is in use, like a cloud volume.
     pub(crate) fn enlarge_volume(&self, member: usize, mib: u64) {
         let supervisor = self.members[member].process.as_ref().unwrap().id();
         let inside = format!("--mount=/proc/{supervisor}/ns/mnt");
@@ -96,9 +98,9 @@ impl Cluster {
         assert!(command.status().unwrap().success());
     }
 
-    /// The first stage of a rotation: all are to trust the CAs that will sign next.
-    pub(crate) fn trust_the_next_authorities(&self) {
-        self.pki.publish_beside(&self.directory.path().join("trust"), &[&Pki::new()]);
+    /// The first stage of a CA rotation: publishes bundles that include the next CAs.
+    pub(crate) fn trust_next_cas(&self) {
+        self.pki.publish_with(&self.directory.path().join("trust"), &[&Pki::new()]);
     }
 
     pub(crate) fn start_all(&mut self) {
@@ -106,8 +108,6 @@ impl Cluster {
     }
 
     pub(crate) fn start(&mut self, member: usize) {
-        let components =
-            PathBuf::from(std::env::var("PILOTHOUSE_COMPONENTS").expect("PILOTHOUSE_COMPONENTS"));
         let me = &self.members[member];
         let home = self.directory.path().join(&me.name);
         let log = std::fs::File::options().create(true).append(true).open(home.join("log")).unwrap();
@@ -129,22 +129,22 @@ impl Cluster {
             .arg("--termination-message-path")
             .arg(home.join("termination-message"))
             .arg("--restart-lock-directory")
-            .arg(self.directory.path().join("turns"))
+            .arg(self.directory.path().join("restart-locks"))
             .args(["--http-port", &me.ports[2].to_string()]);
-        for other in &self.members[..self.wanted] {
+        for other in &self.members[..self.desired] {
             command.args(["--member", &format!("{}={},{}", other.name, other.url(0), other.url(1))]);
             if other.name != me.name {
                 command.args(["--peer-health", &format!("{}={}", other.name, other.health_url())]);
                 command.args(["--replica-health", &other.health_url()]);
             }
         }
-        command.args(&self.extra).arg("--").arg(components.join("etcd"));
+        command.args(&self.extra).arg("--").arg(component("etcd"));
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         self.members[member].process = Some(command.spawn().unwrap());
     }
 
     fn supervisor(&self, member: usize) -> Command {
-        let supervisor = env!("CARGO_BIN_EXE_etcd-supervisor");
+        let supervisor = binary("etcd-supervisor");
         let Some(mib) = self.volume_mib else { return Command::new(supervisor) };
         let volume = self.volume(member);
         std::fs::create_dir_all(&volume).unwrap();
@@ -154,14 +154,14 @@ impl Cluster {
         command
     }
 
-    /// Starts whatever ended, as kubelet and `pilothouse up` do.
-    pub(crate) fn restart_ended(&mut self) {
+    /// Restarts supervisors that have exited, as the kubelet and `pilothouse up` do.
+    pub(crate) fn restart_exited(&mut self) {
         for member in 0..self.members.len() {
-            let ended = self.members[member]
+            let exited = self.members[member]
                 .process
                 .as_mut()
                 .is_some_and(|process| process.try_wait().unwrap().is_some());
-            if ended {
+            if exited {
                 self.start(member);
             }
         }
@@ -172,7 +172,7 @@ impl Cluster {
         kill(Pid::from_raw(process.id().cast_signed()), signal).unwrap();
     }
 
-    /// SIGKILL for the supervisor; its child dies with it.
+    /// Sends SIGKILL to the supervisor. Its child dies with it.
     pub(crate) fn kill_supervisor(&mut self, member: usize) {
         if let Some(mut process) = self.members[member].process.take() {
             process.kill().unwrap();
@@ -186,9 +186,9 @@ impl Cluster {
         }
     }
 
-    /// The exit code of a supervisor that was asked to stop.
-    pub(crate) async fn stopped(&mut self, member: usize, limit: Duration) -> Option<i32> {
-        let deadline = Instant::now() + limit;
+    /// Waits for a supervisor to exit and returns its exit code.
+    pub(crate) async fn stopped(&mut self, member: usize, timeout: Duration) -> Option<i32> {
+        let deadline = Instant::now() + timeout;
         loop {
             if let Some(status) = self.members[member].process.as_mut().unwrap().try_wait().unwrap() {
                 self.members[member].process = None;
@@ -196,7 +196,7 @@ impl Cluster {
             }
             assert!(
                 Instant::now() < deadline,
-                "etcd-{member} does not stop within {limit:?}:\n{}",
+                "etcd-{member} did not stop within {timeout:?}:\n{}",
                 self.log(member)
             );
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -204,12 +204,12 @@ impl Cluster {
     }
 
     pub(crate) async fn signal_child(&self, member: usize, signal: Signal) -> u32 {
-        let pid = self.told(member, |document| document.pid).await;
+        let pid = self.poll_status(member, |document| document.pid).await;
         kill(Pid::from_raw(pid.cast_signed()), signal).unwrap();
         pid
     }
 
-    /// SIGKILL for the child, if there is one at the moment.
+    /// Sends SIGKILL to the child, if one is running.
     pub(crate) async fn kill_child_if_any(&self, member: usize) {
         if let Some(pid) = self.status(member).await.and_then(|document| document.pid) {
             let _gone_already = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
@@ -220,24 +220,24 @@ impl Cluster {
         self.health.status(&self.members[member].health_url()).await.ok()
     }
 
-    /// The id that a member tells once it serves.
+    /// The member ID, which is reported once the member serves.
     pub(crate) async fn member_id(&self, member: usize) -> String {
-        self.told(member, |document| document.details.get("memberId").cloned()).await
+        self.poll_status(member, |document| document.details.get("memberId").cloned()).await
     }
 
-    /// What its status tells, as soon as it does: a busy machine may delay an answer.
-    async fn told<T>(&self, member: usize, what: impl Fn(StatusDocument) -> Option<T>) -> T {
+    /// Polls a member's status until `what` returns a value. A busy machine may delay responses.
+    async fn poll_status<T>(&self, member: usize, what: impl Fn(StatusDocument) -> Option<T>) -> T {
         let deadline = Instant::now() + Duration::from_secs(10);
         loop {
             match self.status(member).await.and_then(&what) {
-                Some(told) => return told,
+                Some(reported) => return reported,
                 None => assert!(Instant::now() < deadline, "{}", self.log(member)),
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
-    /// The statuses of all that answer.
+    /// The statuses of all supervisors that respond.
     pub(crate) async fn statuses(&self) -> Vec<StatusDocument> {
         let mut statuses = Vec::new();
         for member in 0..self.members.len() {
@@ -254,17 +254,17 @@ impl Cluster {
         self.directory.path().join("cluster-record.json")
     }
 
-    /// All that a supervisor and its etcd wrote.
-    pub(crate) fn whole_log(&self, member: usize) -> String {
+    /// The output of a supervisor and its etcd.
+    pub(crate) fn full_log(&self, member: usize) -> String {
         let path = self.directory.path().join(&self.members[member].name).join("log");
         std::fs::read_to_string(path).unwrap_or_default()
     }
 
-    /// What matters at the end of it.
+    /// The end of the log, without etcd's info lines.
     pub(crate) fn log(&self, member: usize) -> String {
-        let text = self.whole_log(member);
-        let ours: Vec<&str> = text.lines().filter(|line| !line.starts_with("{\"level\":\"info\"")).collect();
-        ours[ours.len().saturating_sub(60)..].join("\n")
+        let text = self.full_log(member);
+        let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with("{\"level\":\"info\"")).collect();
+        lines[lines.len().saturating_sub(60)..].join("\n")
     }
 
     pub(crate) fn logs(&self) -> String {
@@ -272,30 +272,29 @@ impl Cluster {
         logs.collect::<Vec<_>>().join("\n")
     }
 
-    /// `etcd-supervisor recover` beside a member, not awaited.
-    pub(crate) fn recovering(&self, member: usize, arguments: &[&str]) -> Child {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_etcd-supervisor"));
+    /// Starts `etcd-supervisor recover` on a member's volume.
+    pub(crate) fn spawn_recover(&self, member: usize, arguments: &[&str]) -> Child {
+        let mut command = Command::new(binary("etcd-supervisor"));
         command.arg("recover").arg("--data-directory").arg(self.volume(member)).args(arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().unwrap()
     }
 
-    /// The same, to its end: exit code and all that it printed.
+    /// Runs `etcd-supervisor recover` and returns its exit code and output.
     pub(crate) async fn recover(&self, member: usize, arguments: &[&str]) -> (i32, String) {
-        ended(self.recovering(member, arguments), Vec::new()).await
+        run_to_exit(self.spawn_recover(member, arguments), Vec::new()).await
     }
 
-    /// Upstream's etcdctl, asking one member; what it wrote.
+    /// Runs etcdctl against one member and asserts that it succeeds.
     pub(crate) async fn etcdctl(&self, member: usize, arguments: &[&str]) {
         let files = self.files();
-        let components = PathBuf::from(std::env::var("PILOTHOUSE_COMPONENTS").unwrap());
-        let mut command = Command::new(components.join("etcdctl"));
+        let mut command = Command::new(component("etcdctl"));
         command.args(["--endpoints", &self.members[member].url(1)]);
         command.arg("--cacert").arg(&files.authority).arg("--cert").arg(&files.certificate);
         command.arg("--key").arg(&files.key).args(arguments);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let (code, printed) = ended(command.spawn().unwrap(), Vec::new()).await;
-        assert_eq!(code, 0, "{printed}");
+        let (code, output) = run_to_exit(command.spawn().unwrap(), Vec::new()).await;
+        assert_eq!(code, 0, "{output}");
     }
 
     pub(crate) fn directory(&self) -> &std::path::Path {
@@ -320,17 +319,17 @@ impl Cluster {
         etcd_client(&[self.members[member].url(1)], &self.files()).await.unwrap()
     }
 
-    /// Waits until all members are ready, and are as many voters as there are members.
-    pub(crate) async fn until_whole(&mut self, limit: Duration) -> Duration {
-        let began = Instant::now();
+    /// Waits until all members are ready voters. Returns how long that took.
+    pub(crate) async fn until_healthy(&mut self, timeout: Duration) -> Duration {
+        let started = Instant::now();
         loop {
             let statuses = self.statuses().await;
             let ready = statuses.iter().filter(|document| document.ready).count();
             let voters = self.voters().await;
             if ready == self.members.len() && voters == Some(self.members.len()) {
-                return began.elapsed();
+                return started.elapsed();
             }
-            self.restart_ended();
+            self.restart_exited();
             let reasons: Vec<String> = statuses
                 .iter()
                 .map(|document| {
@@ -340,13 +339,13 @@ impl Cluster {
                         document.state,
                         document.reason,
                         document.last_observation,
-                        document.not_ready_because
+                        document.not_ready_reason
                     )
                 })
                 .collect();
             assert!(
-                began.elapsed() < limit,
-                "not whole within {limit:?}: {ready} ready, {voters:?} voters\n{}\n{}",
+                started.elapsed() < timeout,
+                "not healthy within {timeout:?}: {ready} ready, {voters:?} voters\n{}\n{}",
                 reasons.join("\n"),
                 self.logs()
             );
@@ -354,18 +353,18 @@ impl Cluster {
         }
     }
 
-    /// How many voters the cluster has, if there are no others and somebody with a quorum answers.
+    /// The number of voters, or `None` if there is a learner or no member has a quorum.
     pub(crate) async fn voters(&self) -> Option<usize> {
         for member in 0..self.members.len() {
             if TcpListener::bind(("127.0.0.1", self.members[member].ports[1])).is_ok() {
                 continue;
             }
             let mut client = self.client_of(member).await;
-            let asked = async {
+            let request = async {
                 client.get("probe", None).await.ok()?;
                 client.member_list().await.ok()
             };
-            if let Ok(Some(list)) = tokio::time::timeout(Duration::from_secs(1), asked).await {
+            if let Ok(Some(list)) = tokio::time::timeout(Duration::from_secs(1), request).await {
                 let voters = list.members().iter().filter(|member| !member.is_learner()).count();
                 return (voters == list.members().len()).then_some(voters);
             }
@@ -373,20 +372,29 @@ impl Cluster {
         None
     }
 
-    /// Waits for something that statuses show.
-    pub(crate) async fn until(&self, what: &str, limit: Duration, holds: impl Fn(&[StatusDocument]) -> bool) {
-        let began = Instant::now();
+    /// Waits until the members' statuses satisfy `holds`.
+    pub(crate) async fn until(
+        &self,
+        what: &str,
+        timeout: Duration,
+        holds: impl Fn(&[StatusDocument]) -> bool,
+    ) {
+        let started = Instant::now();
         loop {
             let statuses = self.statuses().await;
             if holds(&statuses) {
                 return;
             }
-            assert!(began.elapsed() < limit, "not {what} within {limit:?}: {statuses:#?}\n{}", self.logs());
+            assert!(
+                started.elapsed() < timeout,
+                "waited {timeout:?} for {what}: {statuses:#?}\n{}",
+                self.logs()
+            );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
-    /// The cluster ids that members tell; one, if all is well.
+    /// The distinct cluster IDs that the members report. A healthy cluster has one.
     pub(crate) async fn cluster_ids(&self) -> Vec<String> {
         let statuses = self.statuses().await;
         let mut ids: Vec<String> =
@@ -399,7 +407,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // For people who look into a run: keep what it left.
+        // Keeps the logs and volumes for debugging.
         if std::env::var_os("PILOTHOUSE_KEEP").is_some() {
             self.directory.disable_cleanup(true);
             println!("kept in {}", self.directory.path().display());
@@ -413,7 +421,7 @@ impl Drop for Cluster {
     }
 }
 
-/// Writes without pause and remembers what was acknowledged.
+/// Writes continuously and records the acknowledged writes.
 pub(crate) struct Writer {
     task: tokio::task::JoinHandle<BTreeMap<String, String>>,
     stop: tokio::sync::watch::Sender<bool>,
@@ -440,13 +448,13 @@ impl Writer {
         Self { task, stop }
     }
 
-    /// Ends writing and reads everything back; returns how much was acknowledged.
+    /// Stops writing and asserts that no acknowledged write is lost. Returns their number.
     pub(crate) async fn check(self, cluster: &Cluster) -> usize {
         self.stop.send(true).unwrap();
         let acknowledged = self.task.await.unwrap();
         let mut client = cluster.client().await;
-        let answer = client.get("written/", Some(GetOptions::new().with_prefix())).await.unwrap();
-        let stored: BTreeMap<String, String> = answer
+        let response = client.get("written/", Some(GetOptions::new().with_prefix())).await.unwrap();
+        let stored: BTreeMap<String, String> = response
             .kvs()
             .iter()
             .map(|entry| (entry.key_str().unwrap().to_owned(), entry.value_str().unwrap().to_owned()))
@@ -456,22 +464,22 @@ impl Writer {
             .filter(|(key, value)| stored.get(*key) != Some(value))
             .map(|(key, _)| key)
             .collect();
-        assert!(lost.is_empty(), "acknowledged and lost: {lost:?}");
+        assert!(lost.is_empty(), "acknowledged writes were lost: {lost:?}");
         assert!(!acknowledged.is_empty());
         acknowledged.len()
     }
 }
 
-/// Feeds a process and waits for its end.
-pub(crate) async fn ended(mut process: Child, input: Vec<u8>) -> (i32, String) {
+/// Writes `input` to a process, waits for it, and returns its exit code and output.
+pub(crate) async fn run_to_exit(mut process: Child, input: Vec<u8>) -> (i32, String) {
     tokio::task::spawn_blocking(move || {
         if let Some(mut stdin) = process.stdin.take() {
-            // Whoever reads nothing closes the pipe.
+            // The process may close the pipe without reading.
             let _unread = std::io::Write::write_all(&mut stdin, &input);
         }
         let output = process.wait_with_output().unwrap();
-        let printed = [output.stdout, output.stderr].concat();
-        (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&printed).into_owned())
+        let output = [output.stdout, output.stderr].concat();
+        (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&output).into_owned())
     })
     .await
     .unwrap()

@@ -1,17 +1,19 @@
-//! Real supervisors and real etcds: founding, lost data, lost majorities and the way out of them, removed members, frozen members, stops,
-//! restarts for new CAs, databases that are full or mostly free.
+//! The `etcd` suite: real supervisors and etcd members, without Kubernetes. It covers bootstrap, data
+//! loss, recovery, hung members, shutdown, restarts for new CAs, and defragmentation.
+//!
+//! Run it with `cargo xtask test --suite etcd`. One test mounts small volumes and needs root.
 
 #![allow(
     clippy::expect_used,
     clippy::panic,
     clippy::print_stdout,
     clippy::unwrap_used,
-    reason = "test code: a broken expectation is a failed test, and measurements are printed"
+    reason = "tests may panic and print measurements"
 )]
 
 mod harness;
+mod membership;
 mod pki;
 mod recovery;
 mod restarts;
-mod scenarios;
 mod space;

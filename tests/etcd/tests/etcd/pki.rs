@@ -1,10 +1,10 @@
-//! The three CAs that etcd's supervisors need, and leaves put where an earlier life of a supervisor would have left them,
-//! so that no certificate-authority is needed.
+//! Test CAs and certificates. They are placed where a previous supervisor would have left them, so
+//! that the tests need no certificate authority.
 
 use std::path::Path;
 
 use pki_certificates::{
-    Authority, NamingSettings, Profile, Requester, RuntimeDirectory, Usage, leaf_contents,
+    Authority, NamingSettings, Profile, Requester, RuntimeDirectory, Usage, certificate_contents,
 };
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -29,42 +29,42 @@ impl Pki {
         Self { authorities: [Authority::Cluster, Authority::Etcd, Authority::EtcdPeer].map(make).into() }
     }
 
-    /// What a certificate-authority publishes.
+    /// Writes the trust bundles, as the certificate authority does.
     pub(crate) fn publish(&self, directory: &Path) {
-        self.publish_beside(directory, &[]);
+        self.publish_with(directory, &[]);
     }
 
-    /// The same with the CAs that will follow.
-    pub(crate) fn publish_beside(&self, directory: &Path, followers: &[&Self]) {
+    /// Writes trust bundles that also contain the CAs of `next`.
+    pub(crate) fn publish_with(&self, directory: &Path, next: &[&Self]) {
         std::fs::create_dir_all(directory).unwrap();
         for (number, (authority, certificate, _)) in self.authorities.iter().enumerate() {
-            let further = followers.iter().map(|pki| pki.authorities[number].1.as_str());
-            let bundle: String = std::iter::once(certificate.as_str()).chain(further).collect();
-            durable_write(&directory.join(authority.bundle()), &bundle);
+            let next_cas = next.iter().map(|pki| pki.authorities[number].1.as_str());
+            let bundle: String = std::iter::once(certificate.as_str()).chain(next_cas).collect();
+            write_file(&directory.join(authority.bundle()), &bundle);
         }
     }
 
-    /// The leaves and bundles of one instance.
-    pub(crate) fn equip(&self, runtime: &Path, instance: &str) {
+    /// Writes the certificates and trust bundles of one instance.
+    pub(crate) fn install_certificates(&self, runtime: &Path, instance: &str) {
         let directory = RuntimeDirectory::new(runtime);
         directory.create().unwrap();
         for (authority, certificate, _) in &self.authorities {
-            durable_write(&directory.trust(*authority), certificate);
+            write_file(&directory.trust(*authority), certificate);
         }
         for profile in [Profile::EtcdServer, Profile::EtcdPeer, Profile::EtcdMemberClient] {
-            let (certificate, key) = self.leaf(profile, instance);
-            directory.write_leaf(profile, &certificate, &key).unwrap();
+            let (certificate, key) = self.certificate(profile, instance);
+            directory.write_certificate(profile, &certificate, &key).unwrap();
         }
     }
 
-    fn leaf(&self, profile: Profile, instance: &str) -> (String, String) {
+    fn certificate(&self, profile: Profile, instance: &str) -> (String, String) {
         let requester = Requester { instance, names: &[] };
-        let contents = leaf_contents(profile, requester, &NamingSettings::default()).unwrap();
+        let contents = certificate_contents(profile, requester, &NamingSettings::default()).unwrap();
         let names: Vec<String> = contents.names.iter().map(ToString::to_string).collect();
         let mut parameters = CertificateParams::new(names).unwrap();
         parameters.distinguished_name.push(DnType::CommonName, contents.common_name);
-        if let Some(organisation) = contents.organisation {
-            parameters.distinguished_name.push(DnType::OrganizationName, organisation);
+        if let Some(organization) = contents.organization {
+            parameters.distinguished_name.push(DnType::OrganizationName, organization);
         }
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = contents
@@ -85,7 +85,7 @@ impl Pki {
     }
 }
 
-fn durable_write(path: &Path, text: &str) {
+fn write_file(path: &Path, text: &str) {
     use std::io::Write as _;
     std::fs::File::create(path).unwrap().write_all(text.as_bytes()).unwrap();
 }

@@ -1,5 +1,4 @@
-//! The size of databases: a full quota, of history or of objects, without room on the volumes and with it; files of which much
-//! is free, rewritten one member after the other under writes; a rewrite that takes long.
+//! Database space: an exceeded quota, full volumes, alarms, and defragmentation under load.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,46 +19,44 @@ const SOON: Duration = Duration::from_secs(60);
 const MIB: u64 = 1024 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PILOTHOUSE_COMPONENTS"]
-async fn a_full_quota_is_emptied_of_history_and_disarmed() {
+async fn exceeded_quota_is_compacted_and_the_alarm_is_cleared() {
     let mut cluster = Cluster::new(1, &["--quota-backend-bytes", "16777216"]);
     cluster.start_all();
-    cluster.until_whole(SOON).await;
+    cluster.until_healthy(SOON).await;
     let mut client = cluster.client_of(0).await;
     let value = vec![b'x'; 1024 * 1024];
-    let mut refused = false;
+    let mut rejected = false;
     for _ in 0..40 {
-        refused |= client
+        rejected |= client
             .put("same", value.clone(), None)
             .await
             .is_err_and(|error| error.to_string().contains("space"));
     }
-    assert!(refused, "the alarm never came");
+    assert!(rejected, "the NOSPACE alarm was never raised");
     let deadline = Instant::now() + SOON;
     while client.put("after", "alarm", None).await.is_err() {
         assert!(Instant::now() < deadline, "{}", cluster.log(0));
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     cluster
-        .until("no alarm told", Duration::from_secs(15), |all| {
+        .until("the alarm to clear", Duration::from_secs(15), |all| {
             all.iter().all(|it| !it.details.contains_key("alarm"))
         })
         .await;
 }
 
-/// Two files of etcd's log, 64 MB each, a full database, and little more.
+/// Two log segments of 64 MB each, a full database, and a small margin.
 const SMALL_VOLUME_MIB: u64 = 122 + 32 + 22;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PILOTHOUSE_COMPONENTS, and root for small volumes"]
-async fn a_full_quota_on_volumes_without_room_is_told_and_ends_once_there_is_room_and_objects_are_deleted() {
+async fn exceeded_quota_on_full_volumes_is_reported_until_space_is_freed() {
     let mut cluster =
         Cluster::with_small_volumes(3, SMALL_VOLUME_MIB, &["--quota-backend-bytes", "33554432"]);
     cluster.start_all();
-    cluster.until_whole(SOON).await;
+    cluster.until_healthy(SOON).await;
     let mut client = cluster.client_of(0).await;
-    // Of many small ones a file holds little else, if they come together: whenever etcd writes to its file, ten times a second,
-    // the end of what was written before stays behind as free pages.
+    // Small values in large transactions leave few free pages. etcd commits ten times a second, and
+    // each commit frees the last pages of the previous one.
     let value = vec![b'x'; 8 * 1024];
     let (mut stored, filling) = (0, Instant::now());
     loop {
@@ -70,24 +67,26 @@ async fn a_full_quota_on_volumes_without_room_is_told_and_ends_once_there_is_roo
             Err(error) if error.to_string().contains("space") => break,
             Err(error) => println!("a write failed: {error}"),
         }
-        assert!(stored < 50 && filling.elapsed() < SOON, "the alarm never came after {stored} writes");
+        assert!(stored < 50 && filling.elapsed() < SOON, "no NOSPACE alarm after {stored} writes");
     }
-    cluster.until("answers from all", SOON, |all| all.len() == 3).await;
+    cluster.until("all supervisors to respond", SOON, |all| all.len() == 3).await;
     let pids = |all: &[StatusDocument]| all.iter().map(|it| (it.pid, it.restarts)).collect::<Vec<_>>();
     let before = pids(&cluster.statuses().await);
     let alarm = |all: &[StatusDocument]| all.iter().find_map(|it| it.details.get("alarm").cloned());
-    let told = |all: &[StatusDocument], what: &str| {
-        let objects = "the objects themselves fill the quota of 32 MiB of etcd-";
-        alarm(all).is_some_and(|told| told.contains(objects) && told.contains(what))
+    let reported = |all: &[StatusDocument], what: &str| {
+        let objects = "live data fills the 32 MiB quota on etcd-";
+        alarm(all).is_some_and(|reported| reported.contains(objects) && reported.contains(what))
     };
-    let no_room = "its disk has less than 200 MiB free";
-    cluster.until("told what is in the way", SOON, |all| told(all, no_room)).await;
-    cluster.until("ready", SOON, |all| all.len() == 3 && all.iter().all(|it| it.ready)).await;
+    let no_space = "it needs 200 MiB of free disk space";
+    cluster.until("the obstacle to be reported", SOON, |all| reported(all, no_space)).await;
+    cluster
+        .until("all members to be ready", SOON, |all| all.len() == 3 && all.iter().all(|it| it.ready))
+        .await;
     let all = cluster.statuses().await;
     assert_eq!(pids(&all), before, "{}", cluster.logs());
-    let rewritten = |it: &StatusDocument| it.details.contains_key("lastDefragmentation");
-    assert!(!all.iter().any(rewritten), "{all:#?}");
-    // With room alone all would be rewritten for nothing, and whoever deletes after that waits for a minute.
+    let defragmented = |it: &StatusDocument| it.details.contains_key("lastDefragmentation");
+    assert!(!all.iter().any(defragmented), "{all:#?}");
+    // Delete first. With only more space, a futile defragmentation would delay the next by a minute.
     client.delete("distinct/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
     (0..3).for_each(|member| cluster.enlarge_volume(member, 3 * SMALL_VOLUME_MIB));
     let enlarged = Instant::now();
@@ -96,69 +95,73 @@ async fn a_full_quota_on_volumes_without_room_is_told_and_ends_once_there_is_roo
         assert!(enlarged.elapsed() < 3 * SOON, "{:?}\n{}", alarm(&now), cluster.logs());
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    println!("writes {:?} after there was room", enlarged.elapsed());
-    cluster.until("no alarm told", Duration::from_secs(15), |all| alarm(all).is_none()).await;
-    // 90 % of the quota are full.
-    let bytes = |it: &StatusDocument| it.details.get("databaseBytes").and_then(|told| told.parse().ok());
+    println!("writes succeeded {:?} after the volumes were enlarged", enlarged.elapsed());
+    cluster.until("the alarm to clear", Duration::from_secs(15), |all| alarm(all).is_none()).await;
+    // 29 MiB is 90% of the quota, above which a database counts as full.
+    let bytes =
+        |it: &StatusDocument| it.details.get("databaseBytes").and_then(|reported| reported.parse().ok());
     let emptied = |it: &StatusDocument| bytes(it).is_some_and(|bytes: u64| bytes < 29 * MIB);
-    cluster.until("all emptied", SOON, |all| all.len() == 3 && all.iter().all(emptied)).await;
-    cluster.until("no restart", SOON, |all| pids(all) == before).await;
+    cluster.until("all databases to shrink", SOON, |all| all.len() == 3 && all.iter().all(emptied)).await;
+    cluster.until("the original processes", SOON, |all| pids(all) == before).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PILOTHOUSE_COMPONENTS"]
-async fn data_that_differs_is_told_by_one_member_until_the_alarm_is_disarmed() {
+async fn corrupt_alarm_is_reported_by_one_member_until_it_is_disarmed() {
     let mut cluster = Cluster::new(3, &[]);
     cluster.start_all();
-    cluster.until_whole(SOON).await;
+    cluster.until_healthy(SOON).await;
     let mut client = cluster.client_of(0).await;
     let mut damaged = AlarmOptions::new();
     damaged.with_member(u64::from_str_radix(&cluster.member_id(1).await, 16).unwrap());
-    // As etcd's leader does when it finds that out.
+    // Raise the alarm as etcd's leader does when it finds a mismatch.
     client.alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(damaged.clone())).await.unwrap();
     let alarms = |all: &[StatusDocument]| -> Vec<String> {
         all.iter().filter_map(|it| it.details.get("alarm").cloned()).collect()
     };
     cluster
-        .until("told", SOON, |all| {
-            matches!(&alarms(all)[..], [told] if told.starts_with("CORRUPT; the data of etcd-1 is not"))
+        .until("the alarm to be reported", SOON, |all| {
+            matches!(&alarms(all)[..], [reported] if reported.starts_with("CORRUPT; the data of etcd-1 differs"))
         })
         .await;
     client.put("while", "corrupt", None).await.unwrap_err();
     client.alarm(AlarmAction::Deactivate, AlarmType::Corrupt, Some(damaged)).await.unwrap();
-    cluster.until("told no more", SOON, |all| all.len() == 3 && alarms(all).is_empty()).await;
+    cluster.until("the alarm to clear", SOON, |all| all.len() == 3 && alarms(all).is_empty()).await;
     client.put("after", "alarm", None).await.unwrap();
 }
 
-/// A wait that counts.
+/// Shorter waits between writes are not recorded.
 const LONG: Duration = Duration::from_millis(100);
 
-/// What clients of one member saw.
-struct Watched {
+/// The results of a client that writes through one member.
+struct ClientStats {
     waits: Vec<Duration>,
     failed: usize,
     writes: usize,
 }
 
-/// Writes by one member alone, so that what its clients wait for is seen.
-async fn clients_of(cluster: &Cluster, member: usize, stop: watch::Receiver<bool>) -> JoinHandle<Watched> {
+/// Writes through a single member, to measure how long its clients wait.
+async fn write_through(
+    cluster: &Cluster,
+    member: usize,
+    stop: watch::Receiver<bool>,
+) -> JoinHandle<ClientStats> {
     let mut client = cluster.client_of(member).await;
     tokio::spawn(async move {
-        let mut watched = Watched { waits: Vec::new(), failed: 0, writes: 0 };
+        let mut stats = ClientStats { waits: Vec::new(), failed: 0, writes: 0 };
         let mut last = Instant::now();
         while !*stop.borrow() {
-            match client.put(format!("beside/{member}"), "x", None).await {
-                Ok(_) => watched.writes += 1,
+            match client.put(format!("through/{member}"), "x", None).await {
+                Ok(_) => stats.writes += 1,
                 Err(error) => {
-                    println!("a write by etcd-{member} failed: {error}");
-                    watched.failed += 1;
+                    println!("a write through etcd-{member} failed: {error}");
+                    stats.failed += 1;
                 }
             }
-            watched.waits.extend(Some(last.elapsed()).filter(|wait| *wait > LONG));
+            stats.waits.extend(Some(last.elapsed()).filter(|wait| *wait > LONG));
             last = Instant::now();
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        watched
+        stats
     })
 }
 
@@ -167,7 +170,7 @@ async fn database_mib(client: &mut Client) -> Option<u64> {
     Some(u64::try_from(status.db_size()).unwrap() / MIB)
 }
 
-/// Fills every member's database, deletes most of what was written and compacts: the files keep their size.
+/// Fills the databases, deletes most of the data and compacts. The files keep their size.
 async fn fill_and_empty(cluster: &Cluster, kept_mib: u64, mib: u64) {
     let mut client = cluster.client_of(0).await;
     let value = vec![b'x'; 256 * 1024];
@@ -180,34 +183,33 @@ async fn fill_and_empty(cluster: &Cluster, kept_mib: u64, mib: u64) {
     client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
 }
 
-/// How often a leader was late, or somebody stood for election.
+/// Counts late heartbeats and elections in the logs.
 fn stalls(cluster: &Cluster) -> usize {
-    let tells = |line: &&str| {
+    let is_stall = |line: &&str| {
         line.contains("failed to send out heartbeat on time") || line.contains("is starting a new election")
     };
-    (0..3).map(|member| cluster.whole_log(member).lines().filter(tells).count()).sum()
+    (0..3).map(|member| cluster.full_log(member).lines().filter(is_stall).count()).sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PILOTHOUSE_COMPONENTS"]
-async fn files_of_which_much_is_free_are_rewritten_one_after_the_other_under_writes() {
+async fn members_are_defragmented_one_at_a_time_under_load() {
     for _ in 0..3 {
-        if rewritten_under_writes().await {
+        if defragment_under_load().await {
             return;
         }
     }
-    panic!("a leader was lost three times");
+    panic!("all three attempts were disturbed by an election");
 }
 
-/// False: an election that nobody asked for was in the way, as on a machine that stood still.
-async fn rewritten_under_writes() -> bool {
+/// Returns `false` if an unrelated election disturbed the attempt, as after a machine stall.
+async fn defragment_under_load() -> bool {
     let megabytes = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let kept = megabytes("PILOTHOUSE_KEPT_MIB").unwrap_or(16);
     let mib = megabytes("PILOTHOUSE_BALLAST_MIB").unwrap_or(64);
-    let settle = ["--defragment-free-bytes", "33554432", "--defragment-settle", "6"];
+    let settle = ["--defragment-min-free-bytes", "33554432", "--defragment-settle-time", "6s"];
     let mut cluster = Cluster::new(3, &settle);
     cluster.start_all();
-    cluster.until_whole(SOON).await;
+    cluster.until_healthy(SOON).await;
     let leads = |document: &StatusDocument| document.details.get("leader").is_some_and(|it| it == "true");
     cluster.until("one leader", SOON, |all| all.iter().filter(|it| leads(it)).count() == 1).await;
     let leader = cluster.statuses().await.into_iter().find(leads).unwrap().name;
@@ -215,15 +217,15 @@ async fn rewritten_under_writes() -> bool {
     let writer = Writer::start(&cluster).await;
     let (stop, stopped) = watch::channel(false);
     fill_and_empty(&cluster, kept, mib).await;
-    let mut watched = Vec::new();
+    let mut stats = Vec::new();
     for member in 0..3 {
-        watched.push(clients_of(&cluster, member, stopped.clone()).await);
+        stats.push(write_through(&cluster, member, stopped.clone()).await);
     }
     let mut clients = Vec::new();
     for member in 0..3 {
         clients.push(cluster.client_of(member).await);
     }
-    let began = Instant::now();
+    let started = Instant::now();
     let mut order: Vec<(usize, Duration)> = Vec::new();
     let mut full: BTreeMap<usize, u64> = BTreeMap::new();
     while order.len() < 3 {
@@ -232,59 +234,59 @@ async fn rewritten_under_writes() -> bool {
             let most = full.entry(member).or_default();
             *most = now.max(*most);
             if *most >= kept + mib && now < kept + mib / 2 && order.iter().all(|(done, _)| *done != member) {
-                println!("etcd-{member} from {most} to {now} MiB after {:?}", began.elapsed());
-                order.push((member, began.elapsed()));
+                println!("etcd-{member} from {most} to {now} MiB after {:?}", started.elapsed());
+                order.push((member, started.elapsed()));
             }
         }
-        assert!(began.elapsed() < Duration::from_secs(120), "{order:?} of {full:?}\n{}", cluster.logs());
+        assert!(started.elapsed() < Duration::from_secs(120), "{order:?} of {full:?}\n{}", cluster.logs());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     cluster
-        .until("nothing more to do", SOON, |all| {
+        .until("defragmentation to finish", SOON, |all| {
             all.iter().all(|it| !it.details.contains_key("defragmentation"))
         })
         .await;
     stop.send(true).unwrap();
     let mut failed = 0;
-    for (member, watched) in watched.into_iter().enumerate() {
-        let watched = watched.await.unwrap();
+    for (member, stats) in stats.into_iter().enumerate() {
+        let stats = stats.await.unwrap();
         println!(
             "clients of etcd-{member}: {} writes, {} failed, waits above {LONG:?}: {:?}",
-            watched.writes, watched.failed, watched.waits
+            stats.writes, stats.failed, stats.waits
         );
-        failed += watched.failed;
+        failed += stats.failed;
     }
     println!("{} writes", writer.check(&cluster).await);
-    let leads_still = cluster.statuses().await.iter().any(|it| leads(it) && it.name == leader);
-    if (failed > 0 || !leads_still) && stalls(&cluster) > stalls_before {
+    let still_leads = cluster.statuses().await.iter().any(|it| leads(it) && it.name == leader);
+    if (failed > 0 || !still_leads) && stalls(&cluster) > stalls_before {
         return false;
     }
-    assert!(leads_still, "leadership moved");
+    assert!(still_leads, "leadership moved");
     assert_eq!(failed, 0);
     assert_eq!(format!("etcd-{}", order[2].0), leader, "{order:?}");
-    let calm = order.windows(2).map(|two| two[1].1.saturating_sub(two[0].1)).min().unwrap();
-    assert!(calm >= Duration::from_secs(6), "{calm:?} between two");
+    let pause = order.windows(2).map(|two| two[1].1.saturating_sub(two[0].1)).min().unwrap();
+    assert!(pause >= Duration::from_secs(6), "only {pause:?} between two defragmentations");
     let lines = cluster.logs().matches("defragmented\"").count();
-    assert_eq!(lines, 3, "once each:\n{}", cluster.logs());
+    assert_eq!(lines, 3, "each member must be defragmented once:\n{}", cluster.logs());
     assert!(cluster.statuses().await.iter().all(|it| it.restarts == 0));
     true
 }
 
-/// A member that is silent for 10 s is killed, if nobody knows why.
+/// A member that is unresponsive for 10 s without a known reason is killed.
 const KILLED_AFTER: Duration = Duration::from_secs(12);
 
-/// Lets a process run for 5 ms in 200, as on a machine forty times as slow, until told to end. On a busy machine it gets those 5 ms late,
-/// and would get none if only time were counted.
-fn slowed(pid: u32, end: watch::Receiver<bool>) -> JoinHandle<()> {
+/// Lets a process run for 5 ms in every 200 ms until `end` is set, simulating a machine that is 40
+/// times slower. It counts CPU time, because on a busy machine the process is scheduled late.
+fn throttle(pid: u32, end: watch::Receiver<bool>) -> JoinHandle<()> {
     let process = Pid::from_raw(pid.cast_signed());
     tokio::spawn(async move {
         while !*end.borrow() {
             kill(process, Signal::SIGSTOP).unwrap();
             tokio::time::sleep(Duration::from_millis(195)).await;
-            let (before, began) = (time_run(pid), Instant::now());
+            let (before, started) = (cpu_time(pid), Instant::now());
             kill(process, Signal::SIGCONT).unwrap();
-            while time_run(pid) < before + Duration::from_millis(5)
-                && began.elapsed() < Duration::from_millis(100)
+            while cpu_time(pid) < before + Duration::from_millis(5)
+                && started.elapsed() < Duration::from_millis(100)
             {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
@@ -292,17 +294,17 @@ fn slowed(pid: u32, end: watch::Receiver<bool>) -> JoinHandle<()> {
     })
 }
 
-/// For how long all threads of a process together had a processor.
-fn time_run(pid: u32) -> Duration {
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("nobody has killed it");
+/// The total CPU time of all threads of a process.
+fn cpu_time(pid: u32) -> Duration {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("etcd must not be killed");
     let of_thread = |thread: std::io::Result<std::fs::DirEntry>| -> Option<u64> {
-        let told = std::fs::read_to_string(thread.ok()?.path().join("schedstat")).ok()?;
-        told.split(' ').next()?.parse().ok()
+        let reported = std::fs::read_to_string(thread.ok()?.path().join("schedstat")).ok()?;
+        reported.split(' ').next()?.parse().ok()
     };
     Duration::from_nanos(threads.filter_map(of_thread).sum())
 }
 
-/// What rewriting a database costs is the number of its keys.
+/// The duration of a defragmentation depends on the number of keys.
 async fn many_keys(cluster: &Cluster, attempt: usize) {
     let mut client = cluster.client_of(0).await;
     for batch in 0..2800 {
@@ -311,54 +313,53 @@ async fn many_keys(cluster: &Cluster, attempt: usize) {
     }
 }
 
-/// How long a member was silent.
-async fn slowly_rewritten(cluster: &Cluster, member: usize, pid: u32) -> Duration {
+/// Defragments a throttled member and returns how long it was unresponsive.
+async fn defragment_slowly(cluster: &Cluster, member: usize, pid: u32) -> Duration {
     let (end, ended) = watch::channel(false);
-    let slow = slowed(pid, ended);
-    let mut silent = Duration::ZERO;
+    let slow = throttle(pid, ended);
+    let mut unresponsive = Duration::ZERO;
     {
         let mut defragmenting =
             std::pin::pin!(cluster.etcdctl(member, &["defrag", "--command-timeout=120s"]));
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
             tokio::select! {
                 () = &mut defragmenting => break,
                 () = tokio::time::sleep(Duration::from_millis(100)) => {}
             }
             let Some(document) = cluster.status(member).await else { continue };
-            if document.not_ready_because.starts_with("it is being defragmented") {
-                silent = began.elapsed();
+            if document.not_ready_reason.starts_with("it is being defragmented") {
+                unresponsive = started.elapsed();
             }
         }
     }
     end.send(true).unwrap();
     slow.await.unwrap();
-    silent
+    unresponsive
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PILOTHOUSE_COMPONENTS"]
-async fn a_member_that_is_rewritten_for_long_is_not_taken_for_one_that_hangs() {
+async fn slow_defragmentation_is_not_mistaken_for_a_hang() {
     let mut cluster = Cluster::new(3, &[]);
     cluster.start_all();
-    cluster.until_whole(SOON).await;
+    cluster.until_healthy(SOON).await;
     let leads = |document: &StatusDocument| document.details.get("leader").is_some_and(|it| it == "true");
     cluster.until("a leader", SOON, |all| all.iter().any(leads)).await;
     let statuses = cluster.statuses().await;
     let follower = statuses.iter().position(|document| !leads(document)).unwrap();
     let pid = statuses[follower].pid.unwrap();
-    let mut silent = Duration::ZERO;
-    // How long it takes is the machine's to say: a fast one is given more to do.
+    let mut unresponsive = Duration::ZERO;
+    // The duration depends on the machine, so add keys until it is long enough.
     for attempt in 0..4 {
         many_keys(&cluster, attempt).await;
-        silent = slowly_rewritten(&cluster, follower, pid).await;
-        println!("silent for {silent:?}");
-        if silent > KILLED_AFTER {
+        unresponsive = defragment_slowly(&cluster, follower, pid).await;
+        println!("unresponsive for {unresponsive:?}");
+        if unresponsive > KILLED_AFTER {
             break;
         }
     }
-    assert!(silent > KILLED_AFTER, "nobody would have killed it after {silent:?}");
-    cluster.until_whole(SOON).await;
+    assert!(unresponsive > KILLED_AFTER, "{unresponsive:?} is too short to test the liveness timeout");
+    cluster.until_healthy(SOON).await;
     let after = cluster.status(follower).await.unwrap();
     assert_eq!((after.restarts, after.pid), (0, Some(pid)), "{}", cluster.log(follower));
 }

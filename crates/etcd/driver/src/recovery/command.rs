@@ -1,5 +1,5 @@
-//! `etcd-supervisor recover`: leaves a request on the volume of a running supervisor, prints its answer, and waits until a
-//! confirmed one is carried out. Refuses to touch anything else: the supervisor owns the volume.
+//! `etcd-supervisor recover`. It writes a request to the volume of a running supervisor, prints the
+//! response and waits for the result. Only the supervisor changes the data.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -7,34 +7,35 @@ use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::record::random_identifier;
 use base_fs::{FileError, FileLock, copy_private};
 use etcd_planner::recovery::RecoveryRequest;
 use tokio::time::{Instant, sleep};
 
-use super::files::{Answer, Asked, Stand};
+use super::files::{Request, Response, Stage};
+use crate::record::random_identifier;
 use crate::volume::{VolumeError, VolumeFiles};
 
-/// A supervisor looks every second, and asks everybody for at most some seconds; its own data may have to be read.
-const ANSWER_LIMIT: Duration = Duration::from_secs(300);
-/// A large database on a slow disk.
-const WORK_LIMIT: Duration = Duration::from_secs(1200);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// Refused, or not carried out.
-const EXIT_REFUSED: u8 = 1;
+/// The supervisor polls every second and queries the members within seconds, but it may have to
+/// read its own database first.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Allows for a large database on a slow disk.
+const WORK_TIMEOUT: Duration = Duration::from_secs(1200);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The request was rejected, or the recovery failed.
+const EXIT_FAILED: u8 = 1;
 
-/// What the command was told.
+/// The arguments of `recover`.
 #[derive(Debug, Clone)]
 pub struct RecoverCommand {
-    /// The volume of the member that shall be the new cluster.
+    /// The volume of the member that becomes the new cluster.
     pub data_directory: PathBuf,
-    /// What is asked for.
+    /// The source of the data and the members to give up.
     pub request: RecoveryRequest,
     /// Where the snapshot comes from.
     pub snapshot: Option<Snapshot>,
-    /// How many revisions are skipped.
+    /// How many revisions to skip.
     pub bump_revision: u64,
-    /// Whether to do it; else only the plan is told.
+    /// `false` only prints the plan.
     pub confirmed: bool,
 }
 
@@ -43,7 +44,7 @@ pub struct RecoverCommand {
 pub enum Snapshot {
     /// A file.
     File(PathBuf),
-    /// Standard input: a Pod has no other way in.
+    /// Standard input, which is the only way to get a file into a Pod.
     StandardInput,
 }
 
@@ -59,134 +60,132 @@ enum CommandError {
         #[source]
         source: io::Error,
     },
-    #[error("{} is no volume of an etcd-supervisor; name its directory with --data-directory", path.display())]
+    #[error("{} is not the volume of an etcd-supervisor; pass the volume with --data-directory", path.display())]
     NoVolume { path: PathBuf },
     #[error(
-        "no etcd-supervisor runs on {}, or it waits for its certificates still, as its log and /statusz say; it must run, to ask the \
-         other members and carry the recovery out",
+        "no etcd-supervisor is running on {}, or it is still waiting for its certificates (see its log and /statusz); \
+         a recovery needs a running supervisor",
         path.display()
     )]
-    NobodyRuns { path: PathBuf },
+    NoSupervisor { path: PathBuf },
     #[error(
-        "the supervisor did not answer within {ANSWER_LIMIT:?}; nothing was changed; its log or /statusz says what it waits for"
+        "the supervisor did not respond within {RESPONSE_TIMEOUT:?}, and nothing was changed; see its log or /statusz"
     )]
-    NoAnswer,
+    NoResponse,
     #[error(
-        "the recovery is not done after {WORK_LIMIT:?}; it goes on; the supervisor's log and /statusz tell how far it is"
+        "the recovery is still running after {WORK_TIMEOUT:?}; follow it in the supervisor's log or /statusz"
     )]
     NotDone,
-    #[error("the snapshot was not copied to its end")]
-    Ended(#[source] tokio::task::JoinError),
+    #[error("copying the snapshot was interrupted")]
+    Interrupted(#[source] tokio::task::JoinError),
     #[error("cannot write to standard output")]
     Output(#[source] io::Error),
 }
 
 impl RecoverCommand {
-    /// Does it; gives the exit code: 0 when the plan is allowed or was carried out, 1 when not.
-    pub async fn carry_out(self) -> u8 {
-        match self.ask_and_wait().await {
+    /// Runs the command. Returns exit code 0 if the plan is valid or was carried out, and 1 otherwise.
+    pub async fn execute(self) -> u8 {
+        match self.run().await {
             Ok(code) => code,
             Err(error) => {
-                base_telemetry::tell(&format!(
+                base_telemetry::print_stderr(&format!(
                     "etcd-supervisor recover: {}",
                     base_telemetry::error_chain(&error)
                 ));
-                EXIT_REFUSED
+                EXIT_FAILED
             }
         }
     }
 
-    async fn ask_and_wait(self) -> Result<u8, CommandError> {
+    async fn run(self) -> Result<u8, CommandError> {
         let files = VolumeFiles::new(self.data_directory.clone());
-        self.somebody_runs(&files)?;
+        self.check_supervisor_runs(&files)?;
         let nonce = random_identifier();
-        let mut withdrawal = Withdrawal { files: &files, nonce: &nonce, wanted: true };
+        let mut cleanup = Cleanup { files: &files, nonce: &nonce, armed: true };
         if let Some(snapshot) = &self.snapshot {
-            files.remove_forgotten_snapshots()?;
+            files.remove_stale_snapshots()?;
             copy_snapshot(snapshot.clone(), files.recovery_snapshot(&nonce)).await?;
         }
-        let asked = Asked {
+        let request = Request {
             nonce: nonce.clone(),
-            request: self.request,
+            options: self.request,
             bump_revision: self.bump_revision,
             confirmed: self.confirmed,
         };
-        files.write_recovery_request(&asked)?;
-        base_telemetry::tell(
-            "waiting for the supervisor's answer: it asks every member, and may have to read its own data first",
+        files.write_recovery_request(&request)?;
+        base_telemetry::print_stderr(
+            "Waiting for the supervisor, which queries every member and may have to read its database first.",
         );
-        let answer = answer(&files, &nonce, ANSWER_LIMIT, |_| true).await?.ok_or(CommandError::NoAnswer)?;
-        tell(&answer.text)?;
-        match answer.stand {
-            Stand::Refused => return Ok(EXIT_REFUSED),
-            Stand::Planned => {
-                tell("\nNothing was changed. The same command with --yes does it.\n")?;
+        let response = wait_for_response(&files, &nonce, RESPONSE_TIMEOUT, |_| true).await?;
+        let response = response.ok_or(CommandError::NoResponse)?;
+        print(&response.text)?;
+        match response.stage {
+            Stage::Rejected => return Ok(EXIT_FAILED),
+            Stage::Planned => {
+                print("\nNothing was changed. Add --yes to carry out this plan.\n")?;
                 return Ok(0);
             }
-            Stand::Going | Stand::InPlace | Stand::Serves => withdrawal.wanted = false,
+            Stage::InProgress | Stage::Installed | Stage::Serving => cleanup.armed = false,
         }
-        tell("\nGoing on, until the new cluster serves; ending this command does not stop it.\n")?;
-        let ended = |answer: &Answer| matches!(answer.stand, Stand::Refused | Stand::Serves);
-        let answer = answer_that(&files, &nonce, ended).await?;
-        if answer.stand == Stand::Refused {
-            tell(&answer.text)?;
-            return Ok(EXIT_REFUSED);
+        print(
+            "\nWaiting for the new cluster to serve. Interrupting this command does not stop the recovery.\n",
+        )?;
+        let is_final = |response: &Response| matches!(response.stage, Stage::Rejected | Stage::Serving);
+        let response = wait_for_response(&files, &nonce, WORK_TIMEOUT, is_final).await?;
+        let response = response.ok_or(CommandError::NotDone)?;
+        if response.stage == Stage::Rejected {
+            print(&response.text)?;
+            return Ok(EXIT_FAILED);
         }
-        tell(&format!("Done: {}. The other members join by themselves.\n", answer.text))?;
+        print(&format!("Done: {}. The other members rejoin automatically.\n", response.text))?;
         Ok(0)
     }
 
-    fn somebody_runs(&self, files: &VolumeFiles) -> Result<(), CommandError> {
+    fn check_supervisor_runs(&self, files: &VolumeFiles) -> Result<(), CommandError> {
         let path = || self.data_directory.clone();
-        let lock = self.data_directory.join("lock");
+        let lock = files.lock_file();
         if !lock.exists() {
             return Err(CommandError::NoVolume { path: path() });
         }
-        match files.lock_as_it_is() {
-            Ok(_nobodys) => Err(CommandError::NobodyRuns { path: path() }),
+        match FileLock::acquire(&lock) {
+            Ok(_was_free) => Err(CommandError::NoSupervisor { path: path() }),
             Err(FileError::Locked { .. }) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
 }
 
-impl VolumeFiles {
-    fn lock_as_it_is(&self) -> Result<FileLock, FileError> {
-        FileLock::acquire(&self.root.join("lock"))
-    }
-}
-
-/// Takes back what nobody took up, also when the command is interrupted.
-struct Withdrawal<'a> {
+/// Withdraws a request that the supervisor has not accepted, even if the command is interrupted.
+struct Cleanup<'a> {
     files: &'a VolumeFiles,
     nonce: &'a str,
-    wanted: bool,
+    armed: bool,
 }
 
-impl Drop for Withdrawal<'_> {
+impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
-        let is_ours = |asked: &Asked| asked.nonce == self.nonce;
-        let taken_up =
-            || self.files.recovery_mark().is_ok_and(|mark| mark.is_some_and(|it| is_ours(&it.asked)));
-        if !self.wanted || taken_up() {
+        let is_own = |request: &Request| request.nonce == self.nonce;
+        let accepted = || {
+            self.files.recovery_checkpoint().is_ok_and(|found| found.is_some_and(|it| is_own(&it.request)))
+        };
+        if !self.armed || accepted() {
             return;
         }
-        // What is left is removed by the next recovery.
-        if self.files.recovery_request().is_ok_and(|asked| asked.as_ref().is_some_and(is_ours)) {
-            let _left = self.files.remove_recovery_request();
+        // If this fails, the next recovery removes the files.
+        if self.files.recovery_request().is_ok_and(|request| request.as_ref().is_some_and(is_own)) {
+            let _removed = self.files.remove_recovery_request();
         }
-        let _left = self.files.remove_recovery_snapshot(self.nonce);
+        let _removed = self.files.remove_recovery_snapshot(self.nonce);
     }
 }
 
-/// On a thread of its own: whoever feeds standard input may take his time, and a signal must end the command meanwhile. The thread
-/// then ends with the process.
+/// Copies on a separate thread, so that a signal can end the command while standard input blocks.
 async fn copy_snapshot(from: Snapshot, to: PathBuf) -> Result<(), CommandError> {
     let copying = tokio::task::spawn_blocking(move || {
         copy_private(&to, &mut open_snapshot(&from)?)?;
         Ok(())
     });
-    copying.await.unwrap_or_else(|error| Err(CommandError::Ended(error)))
+    copying.await.unwrap_or_else(|error| Err(CommandError::Interrupted(error)))
 }
 
 fn open_snapshot(from: &Snapshot) -> Result<File, CommandError> {
@@ -201,32 +200,24 @@ fn open_snapshot(from: &Snapshot) -> Result<File, CommandError> {
     opened.map_err(|source| CommandError::Snapshot { path: path(), source })
 }
 
-async fn answer_that(
+async fn wait_for_response(
     files: &VolumeFiles,
     nonce: &str,
-    wanted: impl Fn(&Answer) -> bool,
-) -> Result<Answer, CommandError> {
-    answer(files, nonce, WORK_LIMIT, wanted).await?.ok_or(CommandError::NotDone)
-}
-
-async fn answer(
-    files: &VolumeFiles,
-    nonce: &str,
-    limit: Duration,
-    wanted: impl Fn(&Answer) -> bool,
-) -> Result<Option<Answer>, CommandError> {
-    let deadline = Instant::now() + limit;
+    timeout: Duration,
+    accept: impl Fn(&Response) -> bool,
+) -> Result<Option<Response>, CommandError> {
+    let deadline = Instant::now() + timeout;
     while Instant::now() < deadline {
-        let found = files.recovery_answer()?.filter(|answer| answer.nonce == nonce);
-        if let Some(answer) = found.filter(|answer| wanted(answer)) {
-            return Ok(Some(answer));
+        let found = files.recovery_response()?.filter(|response| response.nonce == nonce);
+        if let Some(response) = found.filter(|response| accept(response)) {
+            return Ok(Some(response));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(None)
 }
 
-fn tell(text: &str) -> Result<(), CommandError> {
+fn print(text: &str) -> Result<(), CommandError> {
     let mut output = io::stdout().lock();
     output.write_all(text.as_bytes()).and_then(|()| output.flush()).map_err(CommandError::Output)
 }

@@ -1,35 +1,35 @@
-//! Upstream's etcdutl, one method per act. It is looked for beside etcd and nowhere else.
-//! Refuses to touch a database that an etcd uses: who calls has ended it.
+//! Runs upstream's `etcdutl`, which must be in the same directory as `etcd`. The caller must make
+//! sure that no etcd is using the database.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base_names::environment;
-use base_process::{CaptureError, ChildEnding, Spawn, capture};
+use base_process::{CaptureError, ChildExit, Spawn, capture};
 use etcd_planner::recovery::SnapshotContent;
 use serde::Deserialize;
 
-const VERSION_LIMIT: Duration = Duration::from_secs(30);
-/// It copies and reads the whole database: 8 GiB, the largest that etcd advises, from a slow disk.
-const WORK_LIMIT: Duration = Duration::from_secs(600);
+const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
+/// etcdutl copies and reads the whole database: up to 8 GiB (etcd's suggested maximum) on a slow disk.
+const WORK_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Why etcdutl did not do what it was asked for.
+/// A failed run of etcdutl.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EtcdutlError {
-    #[error("there is no {}", program.display())]
+    #[error("{} does not exist", program.display())]
     Missing { program: PathBuf },
     #[error(transparent)]
     Run(#[from] CaptureError),
-    #[error("{} {action} failed: {complaint}", program.display())]
-    Failed { program: PathBuf, action: &'static str, complaint: String },
+    #[error("{} {action} failed: {message}", program.display())]
+    Failed { program: PathBuf, action: &'static str, message: String },
 }
 
-/// The binary.
+/// The etcdutl binary.
 pub(crate) struct Etcdutl {
     program: PathBuf,
 }
 
-/// What a restored data directory belongs to.
+/// The cluster and member that a restored data directory belongs to.
 pub(crate) struct NewCluster<'a> {
     pub(crate) name: &'a str,
     pub(crate) peer_url: &'a str,
@@ -46,33 +46,33 @@ struct Status {
 }
 
 impl Etcdutl {
-    /// The one beside `etcd`.
-    pub(crate) fn beside(etcd: &Path) -> Self {
+    /// The etcdutl in the directory of the `etcd` binary.
+    pub(crate) fn next_to(etcd: &Path) -> Self {
         Self { program: etcd.with_file_name("etcdutl") }
     }
 
-    /// Its first line about itself.
+    /// The first line of `etcdutl version`.
     pub(crate) async fn version(&self) -> Result<String, EtcdutlError> {
-        let printed = self.run("version", &["version".to_owned()], VERSION_LIMIT).await?;
-        Ok(printed.lines().next().unwrap_or_default().to_owned())
+        let output = self.run("version", &["version".to_owned()], VERSION_TIMEOUT).await?;
+        Ok(output.lines().next().unwrap_or_default().to_owned())
     }
 
-    /// What a snapshot file holds.
+    /// Reads the revision, key count and size of a snapshot file.
     pub(crate) async fn status(&self, snapshot: &Path) -> Result<SnapshotContent, EtcdutlError> {
         let action = "snapshot status";
         let arguments = ["snapshot", "status", &snapshot.display().to_string(), "--write-out=json"];
-        let printed = self.run(action, &arguments.map(str::to_owned), WORK_LIMIT).await?;
+        let output = self.run(action, &arguments.map(str::to_owned), WORK_TIMEOUT).await?;
         let status: Status =
-            serde_json::from_str(printed.trim()).map_err(|error| self.failed(action, error.to_string()))?;
+            serde_json::from_str(output.trim()).map_err(|error| self.failed(action, error.to_string()))?;
         Ok(SnapshotContent { revision: status.revision, keys: status.total_key, bytes: status.total_size })
     }
 
-    /// Makes `into`, which must not exist, the data directory of a new cluster's only member. `sealed`: the file ends with
-    /// its hash, which is checked; a member's own database has none.
+    /// Creates `into`, which must not exist, as the data directory of a new single-member cluster.
+    /// A snapshot ends with a checksum, which is verified. A member's own database has none.
     pub(crate) async fn restore(
         &self,
         database: &Path,
-        sealed: bool,
+        has_checksum: bool,
         into: &Path,
         cluster: &NewCluster<'_>,
     ) -> Result<(), EtcdutlError> {
@@ -85,42 +85,41 @@ impl Etcdutl {
         arguments.push(format!("--initial-cluster-token={}", cluster.token));
         if cluster.bump_revision > 0 {
             arguments.push(format!("--bump-revision={}", cluster.bump_revision));
-            // Whoever watches from an old revision is told to list again, instead of missing what was lost.
+            // Watchers at an old revision must list again, or they would not notice lost writes.
             arguments.push("--mark-compacted".to_owned());
         }
-        if !sealed {
+        if !has_checksum {
             arguments.push("--skip-hash-check".to_owned());
         }
-        self.run("snapshot restore", &arguments, WORK_LIMIT).await.map(drop)
+        self.run("snapshot restore", &arguments, WORK_TIMEOUT).await.map(drop)
     }
 
     async fn run(
         &self,
         action: &'static str,
         arguments: &[String],
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<String, EtcdutlError> {
         let spawn = Spawn::new(&self.program)
             .arguments(arguments)
             .withhold_environment(environment::PREFIX)
             .withhold_environment(environment::ETCD_PREFIX);
-        let captured = match capture(&spawn, limit).await {
+        let captured = match capture(&spawn, timeout).await {
             Ok(captured) => captured,
             Err(CaptureError::Spawn(error)) if error.is_missing() => {
                 return Err(EtcdutlError::Missing { program: self.program.clone() });
             }
             Err(error) => return Err(error.into()),
         };
-        if captured.ending == ChildEnding::Exited(0) {
+        if captured.exit == ChildExit::Exited(0) {
             return Ok(String::from_utf8_lossy(&captured.stdout).into_owned());
         }
-        let printed = String::from_utf8_lossy(&captured.stderr);
-        let complaint =
-            printed.lines().rev().find(|line| line.starts_with("Error:")).or(printed.lines().last());
-        Err(self.failed(action, complaint.unwrap_or("it said nothing").to_owned()))
+        let output = String::from_utf8_lossy(&captured.stderr);
+        let message = output.lines().rev().find(|line| line.starts_with("Error:")).or(output.lines().last());
+        Err(self.failed(action, message.unwrap_or("no output").to_owned()))
     }
 
-    fn failed(&self, action: &'static str, complaint: String) -> EtcdutlError {
-        EtcdutlError::Failed { program: self.program.clone(), action, complaint }
+    fn failed(&self, action: &'static str, message: String) -> EtcdutlError {
+        EtcdutlError::Failed { program: self.program.clone(), action, message }
     }
 }

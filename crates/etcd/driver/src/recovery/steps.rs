@@ -1,163 +1,170 @@
-//! Carries out the steps of a recovery on volume and record, while no child runs.
-//! Refuses to choose one.
+//! Carries out the planner's recovery steps on the volume and the record while etcd is stopped.
 
-use crate::record::ClusterRecord;
+use base_telemetry::error_chain;
 use etcd_planner::recovery::{
-    Phase, RecordNow, RecoveryProgress, RecoverySource, RecoveryStep, Verdict, judge, next_recovery_step,
+    Phase, RecoveryProgress, RecoverySource, RecoveryStep, Verdict, next_recovery_step, validate,
 };
 
-use super::attending::told;
-use super::etcdutl::NewCluster;
-use super::files::{Mark, Stand};
-use crate::act::{StepError, initial_members};
-use crate::beside::{Member, now};
-use crate::crash_note::CrashNote;
-use crate::volume::{RECOVERED, VolumeFiles};
+use super::etcdutl::{Etcdutl, EtcdutlError, NewCluster};
+use super::files::{Checkpoint, Stage};
+use super::requests::{RECOVERY_DETAIL, describe, handle_request, respond, save_checkpoint};
+use super::state::Recovery;
+use super::view::{observe, record_state};
+use crate::error::StepError;
+use crate::member::{Member, initial_members, unix_time};
+use crate::record::ClusterRecord;
+use crate::volume::{CrashHistory, RECOVERED, VolumeFiles};
 
-/// What came of looking after a recovery before the child is started.
-pub(crate) enum Turn {
-    /// There is none that keeps the child from starting.
-    Nothing,
-    /// A step was taken; look again.
-    Took(RecoveryStep),
-    /// Nothing can be done now, for this reason.
+/// The result of [`advance`].
+pub(crate) enum Advance {
+    /// No recovery prevents etcd from starting.
+    Idle,
+    /// A step was carried out. Call `advance` again.
+    Completed(RecoveryStep),
+    /// The recovery must wait, for the given reason.
     Wait(String),
 }
 
-impl Member {
-    /// Answers a request, and takes the next step of the recovery that is marked on the volume.
-    pub(crate) async fn recovery_turn(&self) -> Result<Turn, StepError> {
-        Box::pin(self.answer_request()).await?;
-        let Some(mark) = self.files.with(VolumeFiles::recovery_mark).await? else { return Ok(Turn::Nothing) };
-        let mut progress = self.recovery_progress(&mark).await?;
-        let mut step = next_recovery_step(&progress);
-        if step == RecoveryStep::Judge {
-            let seen = Box::pin(self.situation(&mark.asked, Some(&mark))).await?;
-            let refusals = judge(&mark.asked.request, &seen);
-            progress.verdict =
-                if refusals.is_empty() { Verdict::Allowed } else { Verdict::Refused(told(&refusals)) };
-            step = next_recovery_step(&progress);
+/// Responds to a pending request, and takes the next step of the recovery in the checkpoint.
+pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Advance, StepError> {
+    let volume = &member.volume;
+    Box::pin(handle_request(member, &recovery.etcdutl)).await?;
+    let Some(checkpoint) = volume.blocking(VolumeFiles::recovery_checkpoint).await? else {
+        return Ok(Advance::Idle);
+    };
+    let mut progress = progress(member, recovery, &checkpoint).await?;
+    let mut step = next_recovery_step(&progress);
+    if step == RecoveryStep::Validate {
+        let view =
+            Box::pin(observe(member, &recovery.etcdutl, &checkpoint.request, Some(&checkpoint))).await?;
+        let rejections = validate(&checkpoint.request.options, &view);
+        progress.verdict =
+            if rejections.is_empty() { Verdict::Allowed } else { Verdict::Rejected(describe(&rejections)) };
+        step = next_recovery_step(&progress);
+    }
+    match step {
+        RecoveryStep::Validate => return Ok(Advance::Idle),
+        RecoveryStep::Wait(reason) => return Ok(Advance::Wait(reason)),
+        RecoveryStep::LetEtcdReplay => {
+            save_checkpoint(member, Checkpoint { phase: Phase::Requested, ..checkpoint }).await?;
+            volume.blocking(VolumeFiles::remove_built).await?;
+            return Ok(Advance::Idle);
         }
-        match step {
-            RecoveryStep::Judge => return Ok(Turn::Nothing),
-            RecoveryStep::Wait(why) => return Ok(Turn::Wait(why)),
-            RecoveryStep::LetEtcdReplay => {
-                self.note(Mark { phase: Phase::Asked, ..mark }).await?;
-                self.files.with(VolumeFiles::remove_built).await?;
-                return Ok(Turn::Nothing);
-            }
-            RecoveryStep::Build => {
-                if mark.asked.request.source != RecoverySource::Nothing
-                    && let Err(why) = self.build(&mark).await?
-                {
-                    self.abandon(mark, &why).await?;
-                    return Ok(Turn::Took(RecoveryStep::Abandon(why)));
+        RecoveryStep::Build => {
+            if checkpoint.request.options.source != RecoverySource::Nothing {
+                volume.blocking(VolumeFiles::remove_built).await?;
+                if let Err(error) = restore(member, &recovery.etcdutl, &checkpoint).await {
+                    let reason = error_chain(&error);
+                    abort(member, checkpoint, &reason).await?;
+                    return Ok(Advance::Completed(RecoveryStep::Abandon(reason)));
                 }
-                self.note(Mark { phase: Phase::Built, ..mark }).await?;
+                volume.blocking(VolumeFiles::sync).await?;
             }
-            RecoveryStep::SwitchRecord => self.switch_record(&mark).await?,
-            RecoveryStep::NoteSwitch => self.note(Mark { phase: Phase::Switched, ..mark }).await?,
-            RecoveryStep::SetDataAside => {
-                let aside = self.files.with(|files| files.set_aside(RECOVERED, now())).await?;
-                tracing::warn!(kept_at = %aside.display(), "the data of the old cluster was set aside");
-            }
-            RecoveryStep::PutInPlace => {
-                self.files.with(VolumeFiles::put_in_place).await?;
-                self.note_crashes(CrashNote::default()).await;
-            }
-            RecoveryStep::Abandon(ref why) => self.abandon(mark, why).await?,
-            RecoveryStep::Finish => {
-                let text = "the new cluster is in place".to_owned();
-                self.answer(mark.asked.nonce, Stand::InPlace, text).await?;
-                self.files.with(VolumeFiles::remove_recovery_snapshots).await?;
-                self.files.with(VolumeFiles::remove_recovery_mark).await?;
-            }
+            save_checkpoint(member, Checkpoint { phase: Phase::Built, ..checkpoint }).await?;
         }
-        Ok(Turn::Took(step))
-    }
-
-    async fn recovery_progress(&self, mark: &Mark) -> Result<RecoveryProgress, StepError> {
-        let record = match self.record_now().await {
-            Ok(record) => RecordNow::Present { recovery: record.recovery },
-            Err(record) => record,
-        };
-        let volume = self.files.with(VolumeFiles::read).await?;
-        let built = self.files.with(|files| Ok(files.built().exists())).await?;
-        Ok(RecoveryProgress {
-            nonce: mark.asked.nonce.clone(),
-            source: mark.asked.request.source,
-            phase: mark.phase,
-            former: mark.former.clone(),
-            record,
-            data: volume.data,
-            built,
-            replayed: self.recovery.replayed.get() || self.crashes.get().seen_at(now()).count > 0,
-            verdict: Verdict::NotAsked,
-        })
-    }
-
-    /// The new data directory, durably; or why there will be none.
-    async fn build(&self, mark: &Mark) -> Result<Result<(), String>, StepError> {
-        self.files.with(VolumeFiles::remove_built).await?;
-        let sealed = mark.asked.request.source == RecoverySource::Snapshot;
-        let database = match mark.asked.request.source {
-            RecoverySource::Snapshot => self.files.recovery_snapshot(&mark.asked.nonce),
-            RecoverySource::OwnData | RecoverySource::Nothing => self.files.database(),
-        };
-        let me = self.members.me();
-        let cluster = NewCluster {
-            name: &self.instance,
-            peer_url: &me.peer_url,
-            token: &mark.token,
-            bump_revision: mark.asked.bump_revision,
-        };
-        tracing::warn!(database = %database.display(), "restoring into a new cluster");
-        if let Err(error) = self.etcdutl().restore(&database, sealed, &self.files.built(), &cluster).await {
-            return Ok(Err(base_telemetry::error_chain(&error)));
+        RecoveryStep::SwitchRecord => switch_record(member, &checkpoint).await?,
+        RecoveryStep::MarkSwitched => {
+            save_checkpoint(member, Checkpoint { phase: Phase::Switched, ..checkpoint }).await?;
         }
-        self.files.with(VolumeFiles::sync).await?;
-        Ok(Ok(()))
-    }
-
-    async fn switch_record(&self, mark: &Mark) -> Result<(), StepError> {
-        let mut volume = self.files.with(VolumeFiles::read).await?;
-        if volume.id.is_none() {
-            self.files.with(VolumeFiles::write_id).await?;
-            volume = self.files.with(VolumeFiles::read).await?;
+        RecoveryStep::QuarantineData => {
+            let directory = volume.blocking(|volume| volume.quarantine(RECOVERED, unix_time())).await?;
+            tracing::warn!(directory = %directory.display(), "quarantined the data of the old cluster");
         }
-        let former_cluster = volume.identity.map(|identity| identity.cluster.to_string());
-        let (founders, by) = match mark.asked.request.source {
-            RecoverySource::Nothing => (initial_members(&self.members.known()), None),
-            _ => (
-                initial_members(std::slice::from_ref(self.members.me())),
-                Some((self.instance.as_str(), volume.id.as_deref())),
-            ),
-        };
-        let change = |record: &mut ClusterRecord| {
-            // Whoever wrote another recovery in between holds.
-            if record.recovery == mark.former {
-                let nonce = &mark.asked.nonce;
-                record.begin_anew(nonce, &mark.token, founders.clone(), by, former_cluster.clone());
-            }
-        };
-        if self.record.read().await?.is_none() {
-            let mut record = ClusterRecord::for_founding(founders.clone());
-            change(&mut record);
-            self.record.create(&record).await?;
-        } else {
-            self.record.change(change).await?;
+        RecoveryStep::InstallData => {
+            volume.blocking(VolumeFiles::install_built).await?;
+            member.save_crashes(CrashHistory::default()).await;
         }
-        Ok(())
+        RecoveryStep::Abandon(ref reason) => abort(member, checkpoint, reason).await?,
+        RecoveryStep::Finish => {
+            let text = "the new cluster's data is installed".to_owned();
+            respond(member, checkpoint.request.nonce, Stage::Installed, text).await?;
+            volume.blocking(VolumeFiles::remove_recovery_snapshots).await?;
+            volume.blocking(VolumeFiles::remove_recovery_checkpoint).await?;
+        }
     }
+    Ok(Advance::Completed(step))
+}
 
-    async fn abandon(&self, mark: Mark, why: &str) -> Result<(), StepError> {
-        tracing::error!(why, "the recovery is given up; nothing was changed");
-        self.tell_recovery("given up");
-        // First, so that nobody is told of an end that is none.
-        self.files.with(VolumeFiles::remove_recovery_mark).await?;
-        let text = format!("The recovery was given up, and nothing was changed: {why}\n");
-        self.answer(mark.asked.nonce, Stand::Refused, text).await?;
-        self.files.with(VolumeFiles::remove_recovery_snapshots).await?;
-        Ok(self.files.with(VolumeFiles::remove_built).await?)
+async fn progress(
+    member: &Member,
+    recovery: &Recovery,
+    checkpoint: &Checkpoint,
+) -> Result<RecoveryProgress, StepError> {
+    let record = record_state(member).await;
+    let data = member.volume.blocking(VolumeFiles::read).await?.data;
+    let built = member.volume.blocking(|volume| Ok(volume.built().exists())).await?;
+    Ok(RecoveryProgress {
+        nonce: checkpoint.request.nonce.clone(),
+        source: checkpoint.request.options.source,
+        phase: checkpoint.phase,
+        previous: checkpoint.previous.clone(),
+        record,
+        data,
+        built,
+        // An etcd that crashes will not replay any more than it already has.
+        replayed: recovery.replayed.get() || member.crashes().count > 0,
+        verdict: Verdict::Unchecked,
+    })
+}
+
+/// Builds the new data directory from the snapshot or from the member's own database.
+async fn restore(member: &Member, etcdutl: &Etcdutl, checkpoint: &Checkpoint) -> Result<(), EtcdutlError> {
+    let Checkpoint { request, token, .. } = checkpoint;
+    let from_snapshot = request.options.source == RecoverySource::Snapshot;
+    let database = if from_snapshot {
+        member.volume.recovery_snapshot(&request.nonce)
+    } else {
+        member.volume.database()
+    };
+    let cluster = NewCluster {
+        name: &member.name,
+        peer_url: &member.desired.me().peer_url,
+        token,
+        bump_revision: request.bump_revision,
+    };
+    tracing::warn!(database = %database.display(), "restoring into a new cluster");
+    etcdutl.restore(&database, from_snapshot, &member.volume.built(), &cluster).await
+}
+
+/// Points the cluster record at the new cluster and marks the old one as abandoned.
+async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> Result<(), StepError> {
+    let mut volume = member.volume.blocking(VolumeFiles::read).await?;
+    if volume.id.is_none() {
+        member.volume.blocking(VolumeFiles::write_id).await?;
+        volume = member.volume.blocking(VolumeFiles::read).await?;
     }
+    let old_cluster = volume.identity.map(|identity| identity.cluster.to_string());
+    let (members, survivor) = match checkpoint.request.options.source {
+        RecoverySource::Nothing => (initial_members(&member.desired.known()), None),
+        _ => (
+            initial_members(std::slice::from_ref(member.desired.me())),
+            Some((member.name.as_str(), volume.id.as_deref())),
+        ),
+    };
+    let switch = |record: &mut ClusterRecord| {
+        // If another recovery has changed the record in the meantime, that recovery wins.
+        if record.recovery == checkpoint.previous {
+            let nonce = &checkpoint.request.nonce;
+            record.apply_recovery(nonce, &checkpoint.token, members.clone(), survivor, old_cluster.clone());
+        }
+    };
+    if member.record.read().await?.is_none() {
+        let mut record = ClusterRecord::for_bootstrap(members.clone());
+        switch(&mut record);
+        member.record.create(&record).await?;
+    } else {
+        member.record.change(switch).await?;
+    }
+    Ok(())
+}
+
+async fn abort(member: &Member, checkpoint: Checkpoint, reason: &str) -> Result<(), StepError> {
+    tracing::error!(reason, "the recovery was aborted; nothing was changed");
+    member.status.detail(RECOVERY_DETAIL, "aborted");
+    // Remove the checkpoint first, so that a recovery that was reported as aborted cannot resume.
+    member.volume.blocking(VolumeFiles::remove_recovery_checkpoint).await?;
+    let text = format!("The recovery was aborted and nothing was changed: {reason}\n");
+    respond(member, checkpoint.request.nonce, Stage::Rejected, text).await?;
+    member.volume.blocking(VolumeFiles::remove_recovery_snapshots).await?;
+    Ok(member.volume.blocking(VolumeFiles::remove_built).await?)
 }

@@ -1,0 +1,296 @@
+//! Requests to a single etcd member.
+
+use std::time::Duration;
+
+use etcd_client::{
+    AlarmAction, AlarmOptions, AlarmType, Client, CompactionOptions, GetOptions, MemberAddOptions,
+    SnapshotStreaming,
+};
+use etcd_planner::recovery::Position;
+use etcd_planner::{ClusterId, ListedMember, MemberId, Quorum};
+use net_tls::{TlsFiles, etcd_client_without_timeout};
+
+use crate::error::EtcdError;
+
+/// The key used for linearizable reads. It does not have to exist.
+const PROBE_KEY: &str = "/pilothouse/etcd/probe";
+/// Membership changes wait for a commit. etcd gives up after 7 s (5 s plus two election timeouts).
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Timeout of a defragmentation, which blocks the member for about 10 s per gigabyte in use.
+pub const DEFRAGMENT_TIMEOUT: Duration = Duration::from_secs(480);
+/// Timeout for each chunk of a snapshot. The member reads its database from disk sequentially.
+const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+/// etcd's default quota (`storage.DefaultQuotaBytes`).
+const DEFAULT_QUOTA_BYTES: u64 = 2 * 1024 * 1024 * 1024;
+
+/// A client for one member, or for several if it does not matter which one responds.
+#[derive(Clone)]
+pub struct MemberClient {
+    pub(crate) client: Client,
+    endpoint: String,
+}
+
+/// A member's own status.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberStatus {
+    /// The ID of the member's cluster.
+    pub cluster: ClusterId,
+    /// The member's ID.
+    pub member: MemberId,
+    /// The leader, if the member knows of one.
+    pub leader: Option<MemberId>,
+    /// Whether the member is a learner.
+    pub learner: bool,
+    /// The applied Raft index.
+    pub applied: u64,
+    /// The revision of the key-value store.
+    pub revision: i64,
+    /// The size of the database file.
+    pub database_bytes: u64,
+    /// The part of the database file that is in use.
+    pub used_bytes: u64,
+    /// The database quota, or `None` if it is unlimited.
+    pub quota_bytes: Option<u64>,
+    /// The storage version that all members agreed on. `None` before etcd 3.6 and during startup.
+    pub storage_version: Option<String>,
+}
+
+impl MemberStatus {
+    /// Whether the member considers itself the leader.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.leader == Some(self.member)
+    }
+
+    /// The member's position in the history of its cluster.
+    #[must_use]
+    pub fn position(&self) -> Position {
+        Position { cluster: self.cluster, revision: self.revision, applied: Some(self.applied) }
+    }
+}
+
+/// The active alarms of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Alarms {
+    /// Members that exceeded their quota (NOSPACE).
+    pub no_space: Vec<MemberId>,
+    /// Members whose data differs from that of the others (CORRUPT).
+    pub corrupt: Vec<MemberId>,
+}
+
+impl MemberClient {
+    /// Creates a client for `endpoint`. It connects on the first request.
+    pub async fn new(endpoint: &str, files: &TlsFiles) -> Result<Self, EtcdError> {
+        Self::balanced(&[endpoint.to_owned()], files).await
+    }
+
+    /// Creates a client that sends each request to any of `endpoints`.
+    pub async fn balanced(endpoints: &[String], files: &TlsFiles) -> Result<Self, EtcdError> {
+        let endpoint = endpoints.join(",");
+        match etcd_client_without_timeout(endpoints, files).await {
+            Ok(client) => Ok(Self { client, endpoint }),
+            Err(cause) => Err(EtcdError::Client { endpoint, cause }),
+        }
+    }
+
+    /// Performs a linearizable read, which succeeds only if the member has a quorum.
+    pub async fn read_linearizable(&self, timeout: Duration) -> Result<(), EtcdError> {
+        let mut client = self.client.clone();
+        let read = client.get(PROBE_KEY, Some(GetOptions::new().with_count_only()));
+        self.request(timeout, "serve a linearizable read", read).await.map(drop)
+    }
+
+    /// Lists the members as confirmed by a quorum.
+    ///
+    /// The client library has no linearizable member list. After a linearizable read, the member's
+    /// local list is at least as recent as that read.
+    pub async fn quorum(&self, timeout: Duration) -> Result<Quorum, EtcdError> {
+        let mut client = self.client.clone();
+        let list = async {
+            client.get(PROBE_KEY, Some(GetOptions::new().with_count_only())).await?;
+            client.member_list().await
+        };
+        let response = self.request(timeout, "list the members with a quorum", list).await?;
+        let header = response.header().ok_or_else(|| self.missing_header())?;
+        Ok(Quorum {
+            cluster: ClusterId(header.cluster_id()),
+            members: response.members().iter().map(listed_member).collect(),
+        })
+    }
+
+    /// Returns the member's local member list. Works without a quorum.
+    pub async fn member_list(&self, timeout: Duration) -> Result<Vec<ListedMember>, EtcdError> {
+        let mut client = self.client.clone();
+        let response = self.request(timeout, "list the members", client.member_list()).await?;
+        Ok(response.members().iter().map(listed_member).collect())
+    }
+
+    /// Returns the member's status. Works without a quorum.
+    pub async fn status(&self, timeout: Duration) -> Result<MemberStatus, EtcdError> {
+        let mut client = self.client.clone();
+        let status = self.request(timeout, "report its status", client.status()).await?;
+        let header = status.header().ok_or_else(|| self.missing_header())?;
+        Ok(MemberStatus {
+            cluster: ClusterId(header.cluster_id()),
+            member: MemberId(header.member_id()),
+            leader: (status.leader() != 0).then(|| MemberId(status.leader())),
+            learner: status.is_learner(),
+            applied: status.raft_applied_index(),
+            revision: header.revision(),
+            database_bytes: u64::try_from(status.db_size()).unwrap_or(0),
+            used_bytes: u64::try_from(status.raft_used_db_size()).unwrap_or(0),
+            quota_bytes: quota(status.db_size_quota()),
+            storage_version: Some(status.storage_version().to_owned()).filter(|text| !text.is_empty()),
+        })
+    }
+
+    /// Whether the member is the leader and has a quorum right now. An error counts as `false`.
+    pub async fn confirm_leadership(&self, timeout: Duration) -> bool {
+        self.read_linearizable(timeout).await.is_ok()
+            && self.status(timeout).await.is_ok_and(|status| status.is_leader())
+    }
+
+    /// Adds a learner. Returns the cluster ID and the new member's ID.
+    pub async fn add_learner(&self, peer_url: &str) -> Result<(ClusterId, MemberId), EtcdError> {
+        let mut client = self.client.clone();
+        let add = client.member_add([peer_url], Some(MemberAddOptions::new().with_is_learner()));
+        let response = self.request(CHANGE_TIMEOUT, "add a learner", add).await?;
+        match (response.header(), response.member()) {
+            (Some(header), Some(member)) => Ok((ClusterId(header.cluster_id()), MemberId(member.id()))),
+            _ => Err(self.missing_header()),
+        }
+    }
+
+    /// Promotes a learner. Returns `true` if the member is now a voter, even if it already was.
+    /// Returns `false` if the learner lags or too few members have started; try again later.
+    pub async fn promote(&self, member: MemberId) -> Result<bool, EtcdError> {
+        let mut client = self.client.clone();
+        match self.request(CHANGE_TIMEOUT, "promote a learner", client.member_promote(member.0)).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.message_contains("in sync with leader") => Ok(false),
+            Err(error) if error.message_contains("not enough started members") => Ok(false),
+            Err(error) if error.message_contains("can only promote a learner member") => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Removes a member. Succeeds if the member is already gone.
+    pub async fn remove(&self, member: MemberId) -> Result<(), EtcdError> {
+        let mut client = self.client.clone();
+        match self.request(CHANGE_TIMEOUT, "remove a member", client.member_remove(member.0)).await {
+            Err(error) if !error.message_contains("member not found") => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Asks this member, which must be the leader, to transfer leadership. This fails more writes
+    /// than a shutdown does, during which etcd transfers leadership itself.
+    pub async fn transfer_leadership(&self, to: MemberId) -> Result<(), EtcdError> {
+        let mut client = self.client.clone();
+        self.request(CHANGE_TIMEOUT, "transfer leadership", client.move_leader(to.0)).await.map(drop)
+    }
+
+    /// Lists the active alarms.
+    pub async fn alarms(&self, timeout: Duration) -> Result<Alarms, EtcdError> {
+        let mut client = self.client.clone();
+        // `AlarmType::None` selects all types.
+        let list = client.alarm(AlarmAction::Get, AlarmType::None, None);
+        let response = self.request(timeout, "list the alarms", list).await?;
+        let members_with = |kind: AlarmType| {
+            let alarms = response.alarms().iter().filter(|alarm| alarm.alarm() == kind);
+            alarms.map(|alarm| MemberId(alarm.member_id())).collect()
+        };
+        Ok(Alarms { no_space: members_with(AlarmType::Nospace), corrupt: members_with(AlarmType::Corrupt) })
+    }
+
+    /// Discards all revisions before `revision`. Succeeds if they are already compacted.
+    pub async fn compact(&self, revision: i64) -> Result<(), EtcdError> {
+        let mut client = self.client.clone();
+        let compact = client.compact(revision, Some(CompactionOptions::new().with_physical()));
+        match self.request(DEFRAGMENT_TIMEOUT, "compact the history", compact).await {
+            Err(error) if !error.message_contains("has been compacted") => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Defragments the member's database. The member serves no requests in the meantime.
+    pub async fn defragment(&self) -> Result<(), EtcdError> {
+        let mut client = self.client.clone();
+        self.request(DEFRAGMENT_TIMEOUT, "defragment its database", client.defragment()).await.map(drop)
+    }
+
+    /// Clears the NOSPACE alarm of one member. etcd has no request that clears it for all.
+    pub async fn disarm_no_space(&self, member: MemberId) -> Result<(), EtcdError> {
+        let mut client = self.client.clone();
+        let mut options = AlarmOptions::new();
+        options.with_member(member.0);
+        let disarm = client.alarm(AlarmAction::Deactivate, AlarmType::Nospace, Some(options));
+        self.request(CHANGE_TIMEOUT, "disarm the NOSPACE alarm", disarm).await.map(drop)
+    }
+
+    /// Starts streaming a snapshot of the member's database. Works without a quorum.
+    pub async fn snapshot(&self) -> Result<SnapshotStream, EtcdError> {
+        let mut client = self.client.clone();
+        let chunks = self.request(SNAPSHOT_CHUNK_TIMEOUT, "send a snapshot", client.snapshot()).await?;
+        Ok(SnapshotStream { member: self.clone(), chunks })
+    }
+
+    pub(crate) async fn request<T>(
+        &self,
+        timeout: Duration,
+        action: &'static str,
+        response: impl Future<Output = Result<T, etcd_client::Error>>,
+    ) -> Result<T, EtcdError> {
+        let endpoint = || self.endpoint.clone();
+        match tokio::time::timeout(timeout, response).await {
+            Ok(Ok(response)) => Ok(response),
+            Ok(Err(cause)) => {
+                Err(EtcdError::Request { endpoint: endpoint(), action, cause: Box::new(cause) })
+            }
+            Err(_elapsed) => Err(EtcdError::Timeout { endpoint: endpoint(), action, timeout }),
+        }
+    }
+
+    pub(crate) fn missing_header(&self) -> EtcdError {
+        EtcdError::MissingHeader { endpoint: self.endpoint.clone() }
+    }
+}
+
+/// A snapshot in transit. It ends with a SHA-256 checksum, which the caller must verify.
+pub struct SnapshotStream {
+    member: MemberClient,
+    chunks: SnapshotStreaming,
+}
+
+impl SnapshotStream {
+    /// Returns the next chunk, or `None` at the end.
+    pub async fn next(&mut self) -> Result<Option<Vec<u8>>, EtcdError> {
+        let chunk = self.member.request(SNAPSHOT_CHUNK_TIMEOUT, "send a snapshot", self.chunks.message());
+        Ok(chunk.await?.map(|chunk| chunk.blob().to_vec()))
+    }
+}
+
+fn listed_member(member: &etcd_client::Member) -> ListedMember {
+    ListedMember {
+        id: MemberId(member.id()),
+        name: member.name().to_owned(),
+        peer_urls: member.peer_urls().to_vec(),
+        started: !member.client_urls().is_empty(),
+        learner: member.is_learner(),
+    }
+}
+
+/// A negative quota means unlimited. Early 3.6 releases report 0 for the default (etcd#20786).
+fn quota(reported: i64) -> Option<u64> {
+    if reported == 0 { Some(DEFAULT_QUOTA_BYTES) } else { u64::try_from(reported).ok() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zero_quota_means_the_default_and_negative_means_unlimited() {
+        assert_eq!([0, 1, -1].map(quota), [Some(2_147_483_648), Some(1), None]);
+    }
+}

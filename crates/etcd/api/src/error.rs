@@ -1,0 +1,74 @@
+//! Errors of requests to etcd.
+
+use std::error::Error;
+use std::time::Duration;
+
+use net_tls::TlsError;
+
+/// A failed request to an etcd member. Each message is a complete line that includes the cause.
+#[derive(Debug, thiserror::Error)]
+pub enum EtcdError {
+    /// The client could not be created, usually because of its TLS files.
+    #[error("cannot create an etcd client for {endpoint}: {}", root_cause(cause))]
+    Client {
+        /// The member's client URL.
+        endpoint: String,
+        /// The underlying error.
+        cause: TlsError,
+    },
+    /// etcd returned an error or was unreachable.
+    #[error("{endpoint} failed to {action}: {}", describe_error(cause))]
+    Request {
+        /// The member's client URL.
+        endpoint: String,
+        /// The request, as a verb phrase.
+        action: &'static str,
+        /// The underlying error. It is not a `source`, because gRPC errors print all their metadata.
+        cause: Box<etcd_client::Error>,
+    },
+    /// etcd did not respond in time.
+    #[error("{endpoint} did not {action} within {timeout:?}")]
+    Timeout {
+        /// The member's client URL.
+        endpoint: String,
+        /// The request, as a verb phrase.
+        action: &'static str,
+        /// The timeout that expired.
+        timeout: Duration,
+    },
+    /// The response lacks the header that identifies the cluster and the member.
+    #[error("{endpoint} sent a response without a header")]
+    MissingHeader {
+        /// The member's client URL.
+        endpoint: String,
+    },
+}
+
+impl EtcdError {
+    /// Whether the request was rejected because the member is a learner.
+    #[must_use]
+    pub fn is_from_learner(&self) -> bool {
+        self.message_contains("not supported for learner")
+    }
+
+    /// Whether etcd returned a gRPC status whose message contains `text`.
+    pub(crate) fn message_contains(&self, text: &str) -> bool {
+        let Self::Request { cause, .. } = self else { return false };
+        matches!(cause.as_ref(), etcd_client::Error::GRpcStatus(status) if status.message().contains(text))
+    }
+}
+
+/// Formats an error of the etcd client library as its gRPC code and root cause, without metadata.
+#[must_use]
+pub fn describe_error(error: &etcd_client::Error) -> String {
+    let etcd_client::Error::GRpcStatus(status) = error else { return root_cause(error) };
+    let cause = status.source().map_or_else(|| status.message().to_owned(), root_cause);
+    format!("{:?}: {cause}", status.code())
+}
+
+fn root_cause(mut error: &dyn Error) -> String {
+    while let Some(cause) = error.source() {
+        error = cause;
+    }
+    error.to_string()
+}

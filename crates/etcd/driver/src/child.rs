@@ -1,0 +1,197 @@
+//! The state of one etcd process, shared by its probes and background tasks. The supervisor creates
+//! a new [`Child`] for each process, so nothing is ever reset.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use etcd_api::{DEFRAGMENT_TIMEOUT, MemberStatus};
+use etcd_planner::quorum::has_quorum;
+use etcd_planner::{ELECTION_GRACE_PERIOD, MemberId};
+use tokio::time::Instant;
+
+/// An older [`Diagnosis`] is ignored.
+const DIAGNOSIS_MAX_AGE: Duration = Duration::from_secs(4);
+
+/// One etcd process.
+#[derive(Debug, Default)]
+pub(crate) struct Child {
+    /// Written by the probes and the health monitor.
+    pub(crate) health: RefCell<HealthState>,
+    /// etcd's last status. Written by the membership task.
+    pub(crate) status: RefCell<Option<MemberStatus>>,
+    /// Keeps the rollout task and the defragmentation task from disrupting two members at once.
+    pub(crate) maintenance: RefCell<Maintenance>,
+    /// Set when the cluster record shows that a recovery abandoned this process's cluster.
+    pub(crate) abandoned: Cell<bool>,
+    /// Whether the shutdown is delayed because the member is leaving the cluster.
+    pub(crate) leaving: Cell<bool>,
+}
+
+impl Child {
+    /// Whether the last probe succeeded.
+    pub(crate) fn serves(&self) -> bool {
+        self.health.borrow().serves
+    }
+
+    /// Whether any probe has succeeded.
+    pub(crate) fn has_served(&self) -> bool {
+        self.health.borrow().last_served.is_some()
+    }
+
+    /// The member ID, once etcd has reported it.
+    pub(crate) fn member_id(&self) -> Option<MemberId> {
+        self.status.borrow().as_ref().map(|status| status.member)
+    }
+
+    /// Whether etcd was the leader when it last reported its status.
+    pub(crate) fn leads(&self) -> bool {
+        self.status.borrow().as_ref().is_some_and(MemberStatus::is_leader)
+    }
+}
+
+/// The disruptive operations that the leader's supervisor has in progress.
+#[derive(Debug, Default)]
+pub(crate) struct Maintenance {
+    /// The running rollout or scale-down, phrased to follow "waiting for".
+    pub(crate) pod_change: Option<&'static str>,
+    /// Whether an eviction request is in flight.
+    pub(crate) evicting: bool,
+    /// The member that this supervisor is defragmenting.
+    pub(crate) defragmenting: Option<String>,
+}
+
+/// The health monitor's findings about a member that does not serve or has lost its data.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Diagnosis {
+    /// How many peers serve linearizable reads.
+    pub(crate) peers_serving: usize,
+    /// How many voters those peers list. This can differ from the number of desired members.
+    pub(crate) voters: usize,
+    /// Whether a peer has also lost its data directory and is replaced first.
+    pub(crate) peer_is_replaced_first: bool,
+    /// Whether the member is defragmenting, no matter who requested it.
+    pub(crate) defragmenting: bool,
+    /// Whether the member is a learner that is still receiving the leader's data.
+    pub(crate) receiving_data: bool,
+}
+
+/// Probe results and diagnoses, and the liveness that follows from them.
+#[derive(Debug, Default)]
+pub(crate) struct HealthState {
+    serves: bool,
+    last_served: Option<Instant>,
+    diagnosis: Option<(Instant, Diagnosis)>,
+    defragmenting_since: Option<Instant>,
+    /// Whether the data directory was deleted while this process runs.
+    pub(crate) data_deleted: bool,
+    /// Instructions for the operator if the StatefulSet has too few replicas for a quorum.
+    pub(crate) too_few_replicas: Option<String>,
+}
+
+impl HealthState {
+    pub(crate) fn record_probe(&mut self, serves: bool) {
+        self.serves = serves;
+        if serves {
+            self.last_served = Some(Instant::now());
+            // The next defragmentation gets a timeout of its own.
+            self.defragmenting_since = None;
+            self.too_few_replicas = None;
+        }
+    }
+
+    pub(crate) fn record_diagnosis(&mut self, diagnosis: Diagnosis) {
+        let now = Instant::now();
+        self.diagnosis = Some((now, diagnosis));
+        self.defragmenting_since = diagnosis.defragmenting.then(|| self.defragmenting_since.unwrap_or(now));
+    }
+
+    /// Whether a defragmentation explains why the member is unresponsive.
+    pub(crate) fn is_defragmenting(&self) -> bool {
+        self.recent_diagnosis().is_some()
+            && self.defragmenting_since.is_some_and(|since| since.elapsed() < DEFRAGMENT_TIMEOUT)
+    }
+
+    /// Whether the quorum may depend on this member. That is the case if it serves, served just
+    /// before a possible election, or is defragmenting, during which it still votes.
+    pub(crate) fn may_be_voting(&self) -> bool {
+        self.last_served.is_some_and(|last| last.elapsed() < ELECTION_GRACE_PERIOD) || self.is_defragmenting()
+    }
+
+    /// The member's liveness, given the result of etcd's own `/livez`.
+    ///
+    /// Liveness fails only while the peers have a quorum without this member, since peers that
+    /// serve may depend on its vote. A member that is defragmenting or receiving its first copy of
+    /// the data is expected to be unresponsive. Members whose data directories were deleted are
+    /// replaced one at a time, because together they may hold the last copy.
+    pub(crate) fn liveness(&self, livez: Result<(), String>) -> Result<(), String> {
+        let diagnosis = self.recent_diagnosis().filter(|found| has_quorum(found.peers_serving, found.voters));
+        let Some(diagnosis) = diagnosis else { return Ok(()) };
+        if self.data_deleted && !diagnosis.peer_is_replaced_first {
+            return Err("its data directory was deleted".to_owned());
+        }
+        if self.is_defragmenting() || diagnosis.receiving_data {
+            return Ok(());
+        }
+        livez.map_err(|reason| format!("{reason}, while its peers have quorum"))
+    }
+
+    fn recent_diagnosis(&self) -> Option<Diagnosis> {
+        self.diagnosis.filter(|(at, _)| at.elapsed() <= DIAGNOSIS_MAX_AGE).map(|(_, diagnosis)| diagnosis)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn peers(peers_serving: usize, voters: usize) -> Diagnosis {
+        Diagnosis { peers_serving, voters, ..Diagnosis::default() }
+    }
+
+    fn is_alive_without_livez(health: &HealthState) -> bool {
+        health.liveness(Err("no response".to_owned())).is_ok()
+    }
+
+    #[test]
+    fn members_with_deleted_data_are_killed_one_at_a_time() {
+        let mut health = HealthState { data_deleted: true, ..HealthState::default() };
+        health.record_diagnosis(Diagnosis { peer_is_replaced_first: true, ..peers(2, 3) });
+        assert_eq!(health.liveness(Ok(())), Ok(()), "a peer goes first");
+        health.record_diagnosis(peers(1, 3));
+        assert_eq!(health.liveness(Ok(())), Ok(()), "that peer is being replaced");
+        health.record_diagnosis(peers(2, 3));
+        health.liveness(Ok(())).unwrap_err();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unresponsive_member_is_killed_only_if_the_peers_have_a_quorum_without_it() {
+        let mut health = HealthState::default();
+        health.record_diagnosis(peers(1, 3));
+        assert!(is_alive_without_livez(&health), "the serving peer may depend on this member's vote");
+        health.record_diagnosis(peers(2, 3));
+        assert!(!is_alive_without_livez(&health));
+        tokio::time::advance(2 * DIAGNOSIS_MAX_AGE).await;
+        assert!(is_alive_without_livez(&health), "the diagnosis is stale");
+        health.record_diagnosis(Diagnosis { receiving_data: true, ..peers(2, 3) });
+        assert!(is_alive_without_livez(&health));
+        health.record_diagnosis(peers(2, 5));
+        assert!(is_alive_without_livez(&health), "there are more voters than desired members");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn defragmenting_member_is_alive_and_still_votes() {
+        let defragmenting = Diagnosis { defragmenting: true, ..peers(2, 3) };
+        let mut health = HealthState::default();
+        health.record_probe(true);
+        tokio::time::advance(ELECTION_GRACE_PERIOD).await;
+        health.record_probe(false);
+        assert!(!health.may_be_voting());
+        health.record_diagnosis(defragmenting);
+        assert!(health.may_be_voting() && is_alive_without_livez(&health));
+
+        health.record_probe(true);
+        tokio::time::advance(DEFRAGMENT_TIMEOUT).await;
+        health.record_diagnosis(defragmenting);
+        assert!(health.may_be_voting(), "a second defragmentation has its own timeout");
+    }
+}

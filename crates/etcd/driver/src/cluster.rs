@@ -1,0 +1,16 @@
+//! The desired members, and clients for their etcd processes and supervisors.
+
+mod access;
+mod addresses;
+mod desired;
+mod local;
+pub(crate) mod objects;
+mod peer_status;
+mod peers;
+
+pub(crate) use addresses::{Addresses, listen_url};
+pub(crate) use desired::{DesiredMembers, Lookup, count_voters, display_name};
+pub use desired::{KnownMember, MemberSource, StatefulSetMembers};
+pub(crate) use local::LocalEtcd;
+pub(crate) use peer_status::PeerStatusPublisher;
+pub(crate) use peers::{Peers, REQUEST_TIMEOUT};

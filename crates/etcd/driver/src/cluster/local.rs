@@ -1,0 +1,153 @@
+//! Clients for the local etcd: gRPC for reads and status, HTTP for `/livez`, `/metrics` and
+//! `/members`. They are cached, and rebuilt when the certificate or trust bundle changes.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use etcd_api::{EtcdError, MemberClient};
+use etcd_planner::{ListedMember, MemberId};
+use net_tls::{CachedClient, TlsFiles, http_client};
+use serde::Deserialize;
+
+use super::addresses::{Addresses, local_url};
+
+/// Timeout of each HTTP request.
+const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The gauge that is 1 during a defragmentation (`storage/backend/metrics.go`, since 3.4.18).
+const DEFRAG_METRIC: &str = "etcd_disk_defrag_inflight 1";
+/// The largest response is `/metrics`, at about 150 KB.
+const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
+
+/// The etcd that this supervisor runs.
+pub(crate) struct LocalEtcd {
+    client_url: String,
+    livez_url: String,
+    metrics_url: String,
+    members_url: String,
+    files: TlsFiles,
+    peer_files: TlsFiles,
+    cached: RefCell<Option<CachedClient<Clients>>>,
+}
+
+/// A member in the response of `/members` (`api/membership/member.go`).
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PeerApiMember {
+    id: u64,
+    #[serde(default)]
+    name: String,
+    #[serde(rename = "peerURLs")]
+    peer_urls: Vec<String>,
+    #[serde(default, rename = "clientURLs")]
+    client_urls: Vec<String>,
+    #[serde(default)]
+    is_learner: bool,
+}
+
+#[derive(Clone)]
+struct Clients {
+    grpc: MemberClient,
+    http: reqwest::Client,
+}
+
+impl LocalEtcd {
+    /// `files` holds the supervisor's client certificate and `peer_files` the member's peer certificate.
+    pub(crate) fn new(addresses: Addresses, files: TlsFiles, peer_files: TlsFiles) -> Self {
+        Self {
+            client_url: local_url(addresses.client),
+            livez_url: format!("{}/livez", local_url(addresses.http)),
+            metrics_url: format!("{}/metrics", local_url(addresses.http)),
+            members_url: format!("{}/members", local_url(addresses.peer)),
+            files,
+            peer_files,
+            cached: RefCell::new(None),
+        }
+    }
+
+    /// The gRPC client.
+    pub(crate) async fn grpc(&self) -> Result<MemberClient, EtcdError> {
+        self.clients().await.map(|clients| clients.grpc)
+    }
+
+    /// Probes etcd's `/livez`, which needs no quorum once the member has been ready.
+    pub(crate) async fn livez(&self) -> Result<(), String> {
+        let clients = self.clients().await.map_err(|error| error.to_string())?;
+        match clients.http.get(&self.livez_url).send().await {
+            Ok(response) if response.status().is_success() => Ok(()),
+            Ok(response) => Err(format!("/livez returned {}", response.status().as_u16())),
+            Err(error) => Err(format!("/livez: {}", base_telemetry::error_chain(&error))),
+        }
+    }
+
+    /// Whether etcd's metrics report a defragmentation, which blocks all reads and `/livez`.
+    pub(crate) async fn is_defragmenting(&self) -> bool {
+        self.metrics().await.is_some_and(|text| text.lines().any(|line| line == DEFRAG_METRIC))
+    }
+
+    async fn metrics(&self) -> Option<String> {
+        let response = self.clients().await.ok()?.http.get(&self.metrics_url).send().await.ok()?;
+        String::from_utf8(read_body(response).await?).ok()
+    }
+
+    /// The member list stored in etcd's data. etcd serves it on the peer port from the start, whereas
+    /// the client port responds only after the member has had a quorum.
+    pub(crate) async fn stored_member_list(&self) -> Option<Vec<ListedMember>> {
+        let files = &self.peer_files;
+        let client = http_client(&files.authority, Some(files), HTTP_TIMEOUT).ok()?;
+        let response = client.get(&self.members_url).send().await.ok()?;
+        let members: Vec<PeerApiMember> = serde_json::from_slice(&read_body(response).await?).ok()?;
+        Some(members.into_iter().map(PeerApiMember::listed).collect())
+    }
+
+    async fn clients(&self) -> Result<Clients, EtcdError> {
+        let cached = self.cached.borrow().clone();
+        let make = async || {
+            let endpoint = self.client_url.clone();
+            let http = http_client(&self.files.authority, Some(&self.files), HTTP_TIMEOUT)
+                .map_err(|cause| EtcdError::Client { endpoint, cause })?;
+            let grpc = MemberClient::new(&self.client_url, &self.files).await?;
+            Ok(Clients { grpc, http })
+        };
+        let cached = CachedClient::or_new(cached, &self.files.paths(), make).await?;
+        Ok(self.cached.borrow_mut().insert(cached).client.clone())
+    }
+}
+
+impl PeerApiMember {
+    fn listed(self) -> ListedMember {
+        ListedMember {
+            id: MemberId(self.id),
+            name: self.name,
+            peer_urls: self.peer_urls,
+            started: !self.client_urls.is_empty(),
+            learner: self.is_learner,
+        }
+    }
+}
+
+async fn read_body(mut response: reqwest::Response) -> Option<Vec<u8>> {
+    let mut content = Vec::new();
+    while let Some(part) = response.chunk().await.ok()? {
+        if content.len() + part.len() > MAX_RESPONSE_BYTES {
+            return None;
+        }
+        content.extend_from_slice(&part);
+    }
+    Some(content)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_the_member_list_of_the_peer_port() {
+        let initial = r#"{"id":13668033151171901709,"peerURLs":["https://a:2380"],"name":"a","clientURLs":["https://a:2379"]}"#;
+        let added = r#"{"id":1,"peerURLs":["https://b:2380"],"isLearner":true}"#;
+        let members: Vec<PeerApiMember> = serde_json::from_str(&format!("[{initial},{added}]")).unwrap();
+        let listed: Vec<ListedMember> = members.into_iter().map(PeerApiMember::listed).collect();
+        assert_eq!(listed[0].id, MemberId(13_668_033_151_171_901_709));
+        assert!(listed[0].name == "a" && listed[0].started && !listed[0].learner);
+        assert!(listed[1].name.is_empty() && !listed[1].started && listed[1].learner);
+    }
+}

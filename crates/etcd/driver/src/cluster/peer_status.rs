@@ -1,0 +1,148 @@
+//! The document through which etcd supervisors coordinate: the `peer` field of `/statusz`.
+//!
+//! Supervisors of different releases read each other's documents during a rolling upgrade. Readers
+//! ignore unknown fields and use defaults for missing ones, so a field can be added or removed
+//! without a new version. Increase [`VERSION`] only if the type or meaning of a field changes.
+
+use std::cell::Cell;
+
+use net_health::{StatusDocument, StatusRegistry};
+use serde::{Deserialize, Serialize};
+
+const VERSION: u32 = 1;
+
+/// The facts that a supervisor reports to its peers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct PeerStatus {
+    /// Whether the volume holds a write-ahead log. `None` until the supervisor has read the volume.
+    pub(crate) has_data: Option<bool>,
+    /// Free space on the volume.
+    pub(crate) disk_free_bytes: Option<u64>,
+    /// Data received from the leader so far. `None` once the member has served.
+    pub(crate) received_bytes: Option<u64>,
+    /// Whether etcd is defragmenting, no matter who requested it.
+    pub(crate) defragmenting: bool,
+    /// Whether etcd keeps running although its data directory was deleted.
+    pub(crate) data_deleted: bool,
+    /// Whether etcd crashed while leaving the cluster and the supervisor starts it again.
+    pub(crate) restarting_to_leave: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Versioned {
+    version: u32,
+    #[serde(flatten)]
+    status: PeerStatus,
+}
+
+impl PeerStatus {
+    /// Extracts the peer status from a supervisor's `/statusz`.
+    ///
+    /// For a document of another version, or one that does not parse, each field gets the value
+    /// that makes the reader wait:
+    /// - The peer may have data, so no cluster is bootstrapped.
+    /// - Its data directory may be deleted, so it may have to be replaced first.
+    /// - It may be restarting, so it is not removed as a dead member.
+    /// - Unless it is ready, it may be defragmenting, so no other member is defragmented.
+    pub(crate) fn from_document(document: &StatusDocument) -> Self {
+        let Some(value) = &document.peer else { return Self::default() };
+        match Versioned::deserialize(value) {
+            Ok(Versioned { version: VERSION, status }) => status,
+            _ => Self {
+                defragmenting: !document.ready,
+                data_deleted: true,
+                restarting_to_leave: true,
+                ..Self::default()
+            },
+        }
+    }
+}
+
+/// Publishes this supervisor's [`PeerStatus`].
+#[derive(Debug)]
+pub(crate) struct PeerStatusPublisher {
+    registry: StatusRegistry,
+    current: Cell<PeerStatus>,
+}
+
+impl PeerStatusPublisher {
+    pub(crate) fn new(registry: StatusRegistry) -> Self {
+        Self { registry, current: Cell::default() }
+    }
+
+    pub(crate) fn update(&self, change: impl FnOnce(&mut PeerStatus)) {
+        let mut status = self.current.get();
+        change(&mut status);
+        self.current.set(status);
+        self.registry.peer(serde_json::json!(Versioned { version: VERSION, status }));
+
+        // Copies for `pilothouse status`. No supervisor reads them.
+        let bytes = |bytes: Option<u64>| bytes.map(|bytes| bytes.to_string()).unwrap_or_default();
+        self.registry.detail("diskFreeBytes", &bytes(status.disk_free_bytes));
+        self.registry.detail("receivedBytes", &bytes(status.received_bytes));
+        self.registry
+            .detail("dataDirectory", if status.data_deleted { "deleted while etcd runs" } else { "" });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base_names::Component;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn registry() -> StatusRegistry {
+        StatusRegistry::new("etcd-0", Component::Etcd, "1")
+    }
+
+    fn read(peer: Value, ready: bool) -> PeerStatus {
+        PeerStatus::from_document(&StatusDocument { peer: Some(peer), ready, ..registry().document() })
+    }
+
+    /// Other releases depend on these names and types.
+    #[test]
+    fn version_1_has_a_fixed_format() {
+        let status = PeerStatus {
+            has_data: Some(true),
+            disk_free_bytes: Some(u64::MAX),
+            received_bytes: Some(7),
+            defragmenting: true,
+            data_deleted: false,
+            restarting_to_leave: true,
+        };
+        let registry = registry();
+        PeerStatusPublisher::new(registry.clone()).update(|published| *published = status);
+        let sent = serde_json::to_string(&registry.document()).unwrap();
+        let received: StatusDocument = serde_json::from_str(&sent).unwrap();
+        let expected = json!({
+            "version": 1, "hasData": true, "diskFreeBytes": u64::MAX, "receivedBytes": 7,
+            "defragmenting": true, "dataDeleted": false, "restartingToLeave": true,
+        });
+        assert_eq!(received.peer, Some(expected));
+        assert_eq!(PeerStatus::from_document(&received), status);
+    }
+
+    #[test]
+    fn unknown_fields_are_ignored_and_missing_fields_have_defaults() {
+        let status = read(json!({"version": 1, "hasData": false, "addedLater": [1]}), true);
+        assert_eq!(status, PeerStatus { has_data: Some(false), ..PeerStatus::default() });
+        assert_eq!(PeerStatus::from_document(&registry().document()), PeerStatus::default());
+    }
+
+    #[test]
+    fn unreadable_documents_make_the_reader_wait() {
+        for peer in [
+            json!({"version": 2, "hasData": false, "diskFreeBytes": 1}),
+            json!({"hasData": false}),
+            json!({"version": 1, "hasData": "no"}),
+            json!("text"),
+        ] {
+            let cautious =
+                PeerStatus { data_deleted: true, restarting_to_leave: true, ..PeerStatus::default() };
+            assert_eq!(read(peer.clone(), true), cautious, "{peer}");
+            assert_eq!(read(peer.clone(), false), PeerStatus { defragmenting: true, ..cautious }, "{peer}");
+        }
+    }
+}

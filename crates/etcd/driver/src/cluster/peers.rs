@@ -1,0 +1,288 @@
+//! Queries to the other members' etcd processes and supervisors. Each query has a timeout and goes
+//! to all peers concurrently. Nothing is cached.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use etcd_api::{MemberClient, MemberStatus};
+use etcd_planner::recovery::OtherMember;
+use etcd_planner::{LiveView, MemberId, PeerIntent, PeerState, PeerView, PeerVolume, Quorum};
+use net_health::{HealthClient, State, StatusDocument};
+use net_tls::TlsFiles;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+use super::addresses::authority;
+use super::desired::{DesiredMembers, KnownMember};
+use super::peer_status::PeerStatus;
+
+/// A member that takes longer to respond to a request counts as unresponsive.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The other members. The list is taken from [`DesiredMembers`] for each query.
+pub(crate) struct Peers {
+    desired: Rc<DesiredMembers>,
+    tls: TlsFiles,
+    health: HealthClient,
+}
+
+impl Peers {
+    pub(crate) fn new(desired: Rc<DesiredMembers>, tls: TlsFiles, health: HealthClient) -> Self {
+        Self { desired, tls, health }
+    }
+
+    /// The client certificate and trust bundle for requests to etcd.
+    pub(crate) fn tls(&self) -> &TlsFiles {
+        &self.tls
+    }
+
+    /// The peers as the startup planner sees them.
+    pub(crate) async fn live_view(&self) -> LiveView {
+        let queries = self.spawn(self.desired.others_and_surplus(), async |peer: Peer| {
+            let ((etcd_answers, quorum), report) = tokio::join!(peer.quorum(), peer.volume());
+            (PeerView { name: peer.member.name, etcd_answers, report }, quorum)
+        });
+        let (mut peers, quorums): (Vec<_>, Vec<_>) = queries.join_all().await.into_iter().unzip();
+        peers.sort_by(|a, b| a.name.cmp(&b.name));
+        LiveView { quorum: quorums.into_iter().flatten().next(), peers }
+    }
+
+    /// Returns how many peers have a quorum, and the largest number of voters that any of them lists.
+    pub(crate) async fn count_serving(&self, timeout: Duration) -> (usize, usize) {
+        let query =
+            move |peer: Peer| async move { Some(peer.connect().await?.quorum(timeout).await.ok()?.voters()) };
+        let voters = self.query(self.desired.others(), query).await;
+        (voters.len(), voters.into_iter().max().unwrap_or_default())
+    }
+
+    /// The names of those `members` that serve a linearizable read.
+    pub(crate) async fn serving_among(&self, members: Vec<KnownMember>) -> BTreeSet<String> {
+        let query = async |peer: Peer| peer.serving_client().await.map(|_| peer.member.name);
+        self.query(members, query).await.into_iter().collect()
+    }
+
+    /// The client URLs of the peers that serve a linearizable read. Other reachable peers may belong
+    /// to an abandoned cluster.
+    pub(crate) async fn serving_urls(&self) -> Vec<String> {
+        let query = async |peer: Peer| peer.serving_client().await.map(|_| peer.member.client_url);
+        self.query(self.desired.others_and_surplus(), query).await
+    }
+
+    /// A client for the first peer that serves a linearizable read. Does not wait for hung peers.
+    pub(crate) async fn serving_client(&self) -> Option<MemberClient> {
+        let mut queries =
+            self.spawn(self.desired.others_and_surplus(), async |peer: Peer| peer.serving_client().await);
+        while let Some(result) = queries.join_next().await {
+            if let Ok(Some(client)) = result {
+                return Some(client);
+            }
+        }
+        None
+    }
+
+    /// Whether a member's etcd is running or about to restart. If its supervisor does not respond,
+    /// an open client port counts as running.
+    pub(crate) async fn is_running(&self, member: &KnownMember) -> bool {
+        let peer = self.peer(member.clone());
+        match peer.document().await {
+            Some(document) => {
+                document.pid.is_some() || PeerStatus::from_document(&document).restarting_to_leave
+            }
+            None => peer.is_listening().await,
+        }
+    }
+
+    /// The peers as the shutdown planner sees them.
+    pub(crate) async fn states(&self) -> Vec<PeerState> {
+        let query = async |peer: Peer| {
+            if peer.member.health_url.is_some() {
+                let document = peer.document().await;
+                return peer_state(peer.member.name, document.as_ref());
+            }
+            let serves = peer.serving_client().await.is_some();
+            let intent = if serves { PeerIntent::Stays } else { PeerIntent::Unknown };
+            PeerState { name: peer.member.name, serves, intent }
+        };
+        self.spawn(self.desired.others(), query).join_all().await
+    }
+
+    /// The status of each etcd that responds.
+    pub(crate) async fn etcd_statuses(&self) -> Vec<MemberStatus> {
+        let query = async |peer: Peer| peer.connect().await?.status(REQUEST_TIMEOUT).await.ok();
+        self.query(self.desired.others(), query).await
+    }
+
+    /// The status of each supervisor that responds, by name.
+    pub(crate) async fn supervisor_statuses(&self) -> BTreeMap<String, PeerStatus> {
+        let query = async |peer: Peer| {
+            let status = PeerStatus::from_document(&peer.document().await?);
+            Some((peer.member.name, status))
+        };
+        self.query(self.desired.others(), query).await.into_iter().collect()
+    }
+
+    /// The leader according to the peers, unless it is `me`.
+    pub(crate) async fn leader_other_than(&self, me: Option<MemberId>) -> Option<MemberId> {
+        let statuses = self.etcd_statuses().await;
+        statuses.into_iter().filter_map(|status| status.leader).find(|leader| Some(*leader) != me)
+    }
+
+    /// The peers as the recovery planner sees them.
+    pub(crate) async fn for_recovery(&self) -> Vec<OtherMember> {
+        let query = async |peer: Peer| {
+            let etcd = async {
+                let client = peer.connect().await?;
+                Some(tokio::join!(client.status(REQUEST_TIMEOUT), client.read_linearizable(REQUEST_TIMEOUT)))
+            };
+            let (etcd, report) = tokio::join!(etcd, peer.volume());
+            let (status, serves) = etcd.map_or((None, false), |(status, read)| (status.ok(), read.is_ok()));
+            OtherMember {
+                etcd_answers: status.is_some() || serves,
+                serves,
+                position: status.map(|status| status.position()),
+                report,
+                name: peer.member.name,
+            }
+        };
+        let mut others = self.spawn(self.desired.others(), query).join_all().await;
+        others.sort_by(|a, b| a.name.cmp(&b.name));
+        others
+    }
+
+    /// Runs `query` for all `members` and returns the results that are `Some`.
+    async fn query<T, F>(&self, members: Vec<KnownMember>, query: impl Fn(Peer) -> F) -> Vec<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Option<T>> + Send + 'static,
+    {
+        self.spawn(members, query).join_all().await.into_iter().flatten().collect()
+    }
+
+    fn spawn<T, F>(&self, members: Vec<KnownMember>, query: impl Fn(Peer) -> F) -> JoinSet<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = T> + Send + 'static,
+    {
+        members.into_iter().map(|member| query(self.peer(member))).collect()
+    }
+
+    fn peer(&self, member: KnownMember) -> Peer {
+        Peer { member, tls: self.tls.clone(), health: self.health.clone() }
+    }
+}
+
+struct Peer {
+    member: KnownMember,
+    tls: TlsFiles,
+    health: HealthClient,
+}
+
+impl Peer {
+    async fn is_listening(&self) -> bool {
+        let Some(address) = authority(&self.member.client_url) else { return false };
+        matches!(tokio::time::timeout(REQUEST_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
+    }
+
+    /// A client, if the port is open. The client library would retry a closed port until its timeout.
+    async fn connect(&self) -> Option<MemberClient> {
+        if !self.is_listening().await {
+            return None;
+        }
+        let client = MemberClient::new(&self.member.client_url, &self.tls).await;
+        client.inspect_err(|error| tracing::warn!(peer = self.member.name, %error, "cannot query peer")).ok()
+    }
+
+    /// A client, if the peer serves a linearizable read.
+    async fn serving_client(&self) -> Option<MemberClient> {
+        let client = self.connect().await?;
+        client.read_linearizable(REQUEST_TIMEOUT).await.ok().map(|()| client)
+    }
+
+    /// Returns whether the peer's etcd responds at all, and its member list if it has a quorum.
+    async fn quorum(&self) -> (bool, Option<Quorum>) {
+        let Some(client) = self.connect().await else { return (false, None) };
+        match tokio::join!(client.status(REQUEST_TIMEOUT), client.quorum(REQUEST_TIMEOUT)) {
+            (Err(_), Err(error)) => {
+                tracing::debug!(peer = self.member.name, %error, "peer did not respond");
+                (false, None)
+            }
+            (_, quorum) => (true, quorum.ok()),
+        }
+    }
+
+    async fn document(&self) -> Option<StatusDocument> {
+        self.health.status(self.member.health_url.as_ref()?).await.ok()
+    }
+
+    async fn volume(&self) -> PeerVolume {
+        if self.member.health_url.is_none() {
+            return PeerVolume::NoEndpoint;
+        }
+        match self.document().await.and_then(|document| PeerStatus::from_document(&document).has_data) {
+            Some(true) => PeerVolume::Data,
+            Some(false) => PeerVolume::Empty,
+            None => PeerVolume::Unresponsive,
+        }
+    }
+}
+
+fn peer_state(name: String, document: Option<&StatusDocument>) -> PeerState {
+    let Some(document) = document else {
+        return PeerState { name, serves: false, intent: PeerIntent::Unknown };
+    };
+    let runs = document.pid.is_some();
+    let intent = match document.state {
+        State::Draining | State::Stopped => PeerIntent::Leaves { runs },
+        State::Restarting if runs => PeerIntent::Restarts,
+        _ => PeerIntent::Stays,
+    };
+    // A peer that delays its shutdown is still probed and stays ready. It is unready from the moment
+    // SIGTERM is sent, although etcd runs for a few more seconds.
+    PeerState { name, serves: document.ready, intent }
+}
+
+#[cfg(test)]
+mod tests {
+    use base_names::Component;
+    use etcd_planner::{LocalState, ShutdownDecision, plan_shutdown};
+    use net_health::StatusRegistry;
+
+    use super::*;
+
+    #[test]
+    fn restarting_peer_serves_until_sigterm_and_is_expected_back() {
+        let registry = StatusRegistry::new("etcd-1", Component::Etcd, "1");
+        let state = || {
+            let peer = peer_state("etcd-1".to_owned(), Some(&registry.document()));
+            (peer.serves, peer.intent)
+        };
+        registry.child(Some(1));
+        registry.enter(State::Restarting, "delaying shutdown");
+        registry.readiness(Ok(()));
+        assert_eq!(state(), (true, PeerIntent::Restarts));
+        registry.enter(State::Restarting, "SIGTERM sent");
+        assert_eq!(state(), (false, PeerIntent::Restarts));
+        registry.child(None);
+        assert_eq!(state(), (false, PeerIntent::Stays));
+    }
+
+    /// If a second member of three is asked to stop while the first is draining, it must wait.
+    #[test]
+    fn draining_peer_does_not_count_toward_the_quorum() {
+        let registry = StatusRegistry::new("etcd-2", Component::Etcd, "1");
+        let local = LocalState { serves: true, leads: false, voters: 3 };
+        let stays = PeerState { name: "etcd-1".into(), serves: true, intent: PeerIntent::Stays };
+        let etcd_0_may_stop = || {
+            let leaves = peer_state("etcd-2".to_owned(), Some(&registry.document()));
+            assert_eq!(leaves.intent, PeerIntent::Leaves { runs: true });
+            plan_shutdown("etcd-0", local, &[stays.clone(), leaves]) == ShutdownDecision::Proceed
+        };
+        registry.child(Some(1));
+        registry.enter(State::Draining, "delaying shutdown");
+        registry.readiness(Ok(()));
+        assert!(etcd_0_may_stop(), "etcd-2 waits until etcd-0 is back");
+        registry.enter(State::Draining, "SIGTERM sent");
+        assert!(!etcd_0_may_stop());
+    }
+}

@@ -1,0 +1,349 @@
+//! The leader's background task that manages database space (ADR 17). It compacts the history,
+//! defragments one member at a time and clears the NOSPACE alarm. It also reports the CORRUPT alarm.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use etcd_api::{EtcdError, MemberClient, MemberStatus};
+use etcd_planner::{
+    DatabaseSpace, DefragmentationAction, Defragmenter, ListedMember, MemberId, MemberSpace, SpaceView,
+};
+use net_health::ALARM_DETAIL;
+use tokio::time::Instant;
+
+use crate::child::Child;
+use crate::cluster::{KnownMember, REQUEST_TIMEOUT, display_name};
+use crate::member::Member;
+use crate::status_line::StatusLine;
+use crate::volume::MIB;
+
+/// Each alarm check adds an entry to etcd's log. For comparison, lease renewals add one per second.
+const ALARM_INTERVAL: Duration = Duration::from_secs(10);
+/// How often sizes are checked while no member needs defragmenting. A database grows over hours.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// How often sizes are checked while a member needs defragmenting.
+const ACTIVE_INTERVAL: Duration = Duration::from_secs(2);
+const CORRUPT_WITHOUT_MAJORITY: &str = "CORRUPT; the members' data differs and etcd found no majority. Wait until all \
+    members serve, then compare them with `etcdctl endpoint hashkv --cluster`. If a majority agrees, delete the other \
+    volumes. If not, keep only the correct volume and run `etcd-supervisor recover` on that member. Finally, run \
+    `etcdctl alarm disarm`";
+const CORRUPT_SINGLE_MEMBER: &str = "CORRUPT; the alarm was restored with the data, and there is no other member to differ from. Run `etcdctl alarm disarm`";
+
+/// Runs until it is dropped.
+pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
+    let policy = member.configuration.defragmentation;
+    let line = |key, log_message| StatusLine::new(&member.status, key, log_message);
+    let now = Instant::now();
+    let mut manager = SpaceManager {
+        member: &member,
+        child: &child,
+        started: now,
+        planner: Defragmenter::new(policy),
+        check_interval: policy.map(|policy| IDLE_INTERVAL.min(policy.stable_period)),
+        next_check: now,
+        status: line("defragmentation", "defragmentation"),
+        no_space: line(ALARM_DETAIL, "etcd exceeded its quota and rejects writes").warning(),
+        corrupt: line(ALARM_DETAIL, "the members' data differs and etcd rejects writes").warning(),
+        last_error: None,
+    };
+    loop {
+        tokio::time::sleep(manager.pause()).await;
+        let Err(error) = Box::pin(manager.round()).await else { continue };
+        if manager.no_space.is_set() {
+            manager.no_space.set(&format!("NOSPACE; cannot clear the alarm yet: {error}"));
+        } else {
+            tracing::debug!(%error, "failed to check the database sizes");
+        }
+    }
+}
+
+struct SpaceManager<'a> {
+    member: &'a Member,
+    child: &'a Child,
+    started: Instant,
+    planner: Defragmenter,
+    /// `None` if members are defragmented only after the quota is exceeded.
+    check_interval: Option<Duration>,
+    next_check: Instant,
+    status: StatusLine,
+    /// Shares its key with `corrupt`. At most one of the two is set.
+    no_space: StatusLine,
+    corrupt: StatusLine,
+    /// Why the last defragmentation failed.
+    last_error: Option<String>,
+}
+
+impl SpaceManager<'_> {
+    /// The time until the next round.
+    fn pause(&self) -> Duration {
+        if self.no_space.is_set() {
+            return ACTIVE_INTERVAL;
+        }
+        let until_check = self.next_check.saturating_duration_since(Instant::now());
+        let pause = self.check_interval.map_or(ALARM_INTERVAL, |_| until_check.min(ALARM_INTERVAL));
+        pause.max(Duration::from_millis(100))
+    }
+
+    /// Called while another member leads or nothing can be done.
+    fn reset(&mut self) {
+        self.planner.reset();
+        self.status.clear();
+        self.no_space.clear();
+        self.next_check = Instant::now() + self.check_interval.unwrap_or(IDLE_INTERVAL);
+    }
+
+    /// Observes the cluster and carries out at most one action.
+    async fn round(&mut self) -> Result<(), EtcdError> {
+        let etcd = self.member.etcd.grpc().await?;
+        let status = etcd.status(REQUEST_TIMEOUT).await?;
+        if !status.is_leader() {
+            self.reset();
+            self.corrupt.clear();
+            return Ok(());
+        }
+        let alarms = etcd.alarms(REQUEST_TIMEOUT).await?;
+        if !alarms.corrupt.is_empty() {
+            // etcd rejects even compaction in this state.
+            self.reset();
+            let listed = etcd.member_list(REQUEST_TIMEOUT).await.unwrap_or_default();
+            self.corrupt.set(&corruption_remedy(&alarms.corrupt, &listed));
+            return Ok(());
+        }
+        self.corrupt.clear();
+        let writes_stopped = !alarms.no_space.is_empty();
+        if !writes_stopped {
+            self.no_space.clear();
+            let Some(interval) = self.check_interval.filter(|_| Instant::now() >= self.next_check) else {
+                return Ok(());
+            };
+            self.next_check = Instant::now() + interval;
+        } else if !self.no_space.is_set() {
+            self.no_space.set("NOSPACE");
+        }
+        let listed = etcd.quorum(REQUEST_TIMEOUT).await?.members;
+        let mut view = self.observe_sizes(&status, &listed, writes_stopped).await;
+        if self.planner.is_needed(&view, self.started.elapsed()) {
+            self.next_check = Instant::now() + ACTIVE_INTERVAL;
+            self.observe_health(&mut view, &listed).await;
+        }
+        let plan = self.planner.plan(&view, self.started.elapsed());
+        if plan.status.is_some() || plan.action != DefragmentationAction::Compact {
+            self.report(writes_stopped, plan.status.as_deref().unwrap_or_default());
+        }
+        match plan.action {
+            DefragmentationAction::Nothing => {}
+            DefragmentationAction::Compact => {
+                let result = etcd.compact(status.revision).await;
+                self.planner.compacted(result.is_ok().then_some(status.revision), self.started.elapsed());
+                result?;
+            }
+            DefragmentationAction::Defragment(id) => {
+                Box::pin(self.defragment(&etcd, &view, &listed, id)).await
+            }
+            DefragmentationAction::Disarm => {
+                for id in alarms.no_space {
+                    etcd.disarm_no_space(id).await?;
+                }
+                self.last_error = None;
+                self.no_space.clear();
+                tracing::warn!("cleared the NOSPACE alarm; etcd accepts writes again");
+            }
+        }
+        Ok(())
+    }
+
+    /// The database size of each listed member that responds. `observe_health` fills in the rest.
+    async fn observe_sizes(
+        &self,
+        local: &MemberStatus,
+        listed: &[ListedMember],
+        writes_stopped: bool,
+    ) -> SpaceView {
+        let space = |status: &MemberStatus| DatabaseSpace {
+            file_bytes: status.database_bytes,
+            used_bytes: status.used_bytes,
+            quota_bytes: status.quota_bytes,
+        };
+        let statuses = self.member.peers.etcd_statuses().await;
+        let databases: BTreeMap<MemberId, DatabaseSpace> =
+            statuses.iter().chain([local]).map(|status| (status.member, space(status))).collect();
+        let members = listed.iter().map(|listed| MemberSpace {
+            id: listed.id,
+            name: display_name(listed),
+            votes: listed.started && !listed.learner,
+            serves: false,
+            defragmenting: false,
+            database: databases.get(&listed.id).copied(),
+            disk_free_bytes: None,
+        });
+        SpaceView {
+            me: local.member,
+            members: members.collect(),
+            writes_stopped,
+            revision: local.revision,
+            waiting_for: None,
+        }
+    }
+
+    /// Adds the observations that are needed only when a member has to be defragmented.
+    async fn observe_health(&self, view: &mut SpaceView, listed: &[ListedMember]) {
+        let Member { peers, desired, volume, .. } = self.member;
+        let (serving, supervisors) =
+            tokio::join!(peers.serving_among(desired.others()), peers.supervisor_statuses());
+        let local_free_bytes = volume.blocking(|volume| Ok(volume.free_bytes())).await.ok().flatten();
+        for space in &mut view.members {
+            if space.id == view.me {
+                // The local member has just served a linearizable read.
+                space.serves = true;
+                space.disk_free_bytes = local_free_bytes;
+            } else if let Some(known) = self.find(listed, space.id) {
+                let supervisor = supervisors.get(&known.name).copied().unwrap_or_default();
+                space.serves = serving.contains(&known.name);
+                space.disk_free_bytes = supervisor.disk_free_bytes;
+                space.defragmenting = supervisor.defragmenting;
+            }
+        }
+        // No member can join while writes are rejected, so a stuck change must not block the fix.
+        if !view.writes_stopped {
+            let pod_change = self.child.maintenance.borrow().pod_change;
+            view.waiting_for = pod_change.map(str::to_owned).or_else(|| desired.pending_change(listed));
+        }
+    }
+
+    fn find(&self, listed: &[ListedMember], id: MemberId) -> Option<KnownMember> {
+        self.member.desired.find(listed.iter().find(|listed| listed.id == id)?)
+    }
+
+    /// While writes are stopped, the status is part of the alarm text.
+    fn report(&mut self, writes_stopped: bool, text: &str) {
+        if !writes_stopped {
+            return self.status.set(text);
+        }
+        self.status.clear();
+        let error = self.last_error.as_ref().map(|error| format!("the last defragmentation failed: {error}"));
+        let text = Some(text.to_owned()).filter(|text| !text.is_empty());
+        let parts: Vec<String> = ["NOSPACE".to_owned()].into_iter().chain(text).chain(error).collect();
+        self.no_space.set(&parts.join("; "));
+    }
+
+    /// Defragments the member `id`, unless the plan became stale while it was being made.
+    async fn defragment(
+        &mut self,
+        etcd: &MemberClient,
+        view: &SpaceView,
+        listed: &[ListedMember],
+        id: MemberId,
+    ) {
+        let Some(target) = view.members.iter().find(|space| space.id == id) else {
+            return self.planner.canceled();
+        };
+        // This blocks new evictions. One that has already begun shows in `evicting` or `pod_change`.
+        let maintenance = &self.child.maintenance;
+        maintenance.borrow_mut().defragmenting = Some(target.name.clone());
+        let client = match self.find(listed, id) {
+            _ if id == view.me => Some(etcd.clone()),
+            Some(known) => MemberClient::new(&known.client_url, self.member.peers.tls()).await.ok(),
+            None => None,
+        };
+        let leads = etcd.confirm_leadership(REQUEST_TIMEOUT).await;
+        // While writes are stopped, a stuck update must not block the fix. An eviction still takes
+        // precedence, because the update may be raising the quota.
+        let pods_change = maintenance.borrow().evicting
+            || (maintenance.borrow().pod_change.is_some() && !view.writes_stopped);
+        match client.filter(|_| leads && !pods_change) {
+            Some(client) => {
+                self.report(view.writes_stopped, &format!("{} is being defragmented", target.name));
+                let result = defragment_and_log(self.member, &client, target).await;
+                self.last_error = result.err().map(|error| error.to_string());
+                self.planner.finished(self.started.elapsed());
+            }
+            None => self.planner.canceled(),
+        }
+        maintenance.borrow_mut().defragmenting = None;
+    }
+}
+
+/// Defragments `target`, and reports the outcome in the log and in `/statusz`.
+async fn defragment_and_log(
+    member: &Member,
+    client: &MemberClient,
+    target: &MemberSpace,
+) -> Result<(), EtcdError> {
+    let name = &target.name;
+    let bytes_before = target.database.map_or(0, |database| database.file_bytes);
+    let free_bytes = target.database.map_or(0, |database| database.free_bytes());
+    tracing::info!(name, file_bytes = bytes_before, free_bytes, "defragmenting");
+    let started = Instant::now();
+    let result = async {
+        client.defragment().await?;
+        client.status(REQUEST_TIMEOUT).await
+    }
+    .await;
+    let summary = match &result {
+        Ok(after) => {
+            let (bytes_after, took) = (after.database_bytes, started.elapsed());
+            tracing::info!(name, bytes_before, bytes_after, ?took, "defragmented");
+            format!(
+                "{name}, from {} to {} MiB in {:.1} s",
+                bytes_before / MIB,
+                bytes_after / MIB,
+                took.as_secs_f32()
+            )
+        }
+        Err(error) => {
+            tracing::warn!(name, %error, "defragmentation failed");
+            format!("{name}, failed: {error}")
+        }
+    };
+    member.status.detail("lastDefragmentation", &summary);
+    result.map(drop)
+}
+
+/// Instructions for a CORRUPT alarm.
+///
+/// etcd raises the alarm for member 0 if no majority of the listed members has the same data
+/// (`checkPeerHashes`). Once unresponsive members are back, it may name a real member as well.
+fn corruption_remedy(corrupt: &[MemberId], listed: &[ListedMember]) -> String {
+    if listed.len() == 1 {
+        return CORRUPT_SINGLE_MEMBER.to_owned();
+    }
+    let name = |id: &MemberId| {
+        listed.iter().find(|member| member.id == *id).map_or_else(|| id.to_string(), display_name)
+    };
+    let names: Vec<String> = corrupt.iter().filter(|id| **id != MemberId(0)).map(name).collect();
+    if names.is_empty() {
+        return CORRUPT_WITHOUT_MAJORITY.to_owned();
+    }
+    format!(
+        "CORRUPT; the data of {} differs from the majority. Delete its volume while the other members serve, then run \
+         `etcdctl alarm disarm`",
+        names.join(", ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleting_a_volume_is_advised_only_if_a_majority_has_other_data() {
+        let listed = |id: u64| ListedMember {
+            id: MemberId(id),
+            name: format!("etcd-{id}"),
+            peer_urls: Vec::new(),
+            started: true,
+            learner: false,
+        };
+        let three = [1, 2, 3].map(listed);
+        let remedy = |corrupt: &[u64], listed: &[ListedMember]| {
+            corruption_remedy(&corrupt.iter().copied().map(MemberId).collect::<Vec<_>>(), listed)
+        };
+        assert_eq!(remedy(&[0], &three), CORRUPT_WITHOUT_MAJORITY);
+        assert!(
+            remedy(&[0, 2], &three).contains("the data of etcd-2 differs"),
+            "an unresponsive member came back"
+        );
+        assert_eq!(remedy(&[2], &three[..1]), CORRUPT_SINGLE_MEMBER, "a recovery restored the alarm");
+    }
+}

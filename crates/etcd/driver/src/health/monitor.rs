@@ -1,0 +1,202 @@
+//! The background task that gathers what liveness depends on apart from the probes: whether the
+//! data still exists, why etcd is unresponsive, and whether the peers have a quorum without it.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout};
+
+use super::defrag_progress::DefragProgress;
+use super::replicas::too_few_replicas;
+use crate::child::{Child, Diagnosis};
+use crate::cluster::REQUEST_TIMEOUT;
+use crate::member::Member;
+use crate::volume::{VolumeError, VolumeFiles};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Used while the member does not serve, because peers may be waiting to learn whether it has data.
+const FAST_INTERVAL: Duration = Duration::from_millis(200);
+/// A member that was only waiting for its peers to start has served by this time.
+const CHECK_REPLICAS_AFTER: Duration = Duration::from_secs(10);
+
+/// Runs until it is dropped.
+pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>) {
+    let mut monitor = Monitor {
+        member: &member,
+        child: &child,
+        started: Instant::now(),
+        volume_check: None,
+        had_data: false,
+        defrag: DefragProgress::default(),
+        last_diagnosis: None,
+    };
+    loop {
+        monitor.check_volume().await;
+        monitor.diagnose().await;
+        tokio::time::sleep(if child.serves() { INTERVAL } else { FAST_INTERVAL }).await;
+    }
+}
+
+struct Monitor<'a> {
+    member: &'a Member,
+    child: &'a Child,
+    started: Instant,
+    volume_check: Option<VolumeCheck>,
+    had_data: bool,
+    defrag: DefragProgress,
+    last_diagnosis: Option<Instant>,
+}
+
+/// A check of the volume, which takes as long as the disk hangs.
+struct VolumeCheck {
+    /// Whether the member served when the check began. If not, it may not have had data yet.
+    served: bool,
+    result: JoinHandle<Result<VolumeState, VolumeError>>,
+}
+
+struct VolumeState {
+    has_data: bool,
+    free_bytes: Option<u64>,
+    received_bytes: u64,
+    defrag_file_modified: Option<Duration>,
+}
+
+impl VolumeState {
+    fn read(volume: &VolumeFiles) -> Result<Self, VolumeError> {
+        Ok(Self {
+            has_data: volume.has_data()?,
+            free_bytes: volume.free_bytes(),
+            received_bytes: volume.received_bytes(),
+            defrag_file_modified: volume.defrag_file_modified(),
+        })
+    }
+}
+
+impl Monitor<'_> {
+    /// Detects a deleted data directory. etcd does not notice, and runs on its open files.
+    async fn check_volume(&mut self) {
+        let (member, child, now) = (self.member, self.child, self.started.elapsed());
+        let check = self.volume_check.get_or_insert_with(|| {
+            let volume = member.volume.clone();
+            let result = tokio::task::spawn_blocking(move || VolumeState::read(&volume));
+            VolumeCheck { served: child.serves(), result }
+        });
+        // A hung disk must not block the diagnosis, because killing etcd is the only way out.
+        let Ok(result) = timeout(INTERVAL, &mut check.result).await else { return };
+        let served = check.served;
+        self.volume_check = None;
+        let Ok(Ok(volume)) = result else { return };
+        self.defrag.observe(volume.defrag_file_modified, now);
+        // A member that served had data, even if it was deleted before any check could see it.
+        self.had_data |= volume.has_data || served;
+        member.peer_status.update(|status| {
+            status.disk_free_bytes = volume.free_bytes;
+            status.received_bytes = (!child.has_served()).then_some(volume.received_bytes);
+            if self.had_data {
+                status.has_data = Some(true);
+            }
+        });
+        if volume.has_data || !self.had_data {
+            return;
+        }
+        let already_known = std::mem::replace(&mut child.health.borrow_mut().data_deleted, true);
+        if already_known {
+            // Keep etcd running: it may hold the last copy, or a vote that is needed to replace other
+            // members. This waits for the second check, because the deletion may still be running
+            // and would fail on directories that reappear. On failure, etcd only exits sooner.
+            let _recreated = member.volume.blocking(VolumeFiles::recreate_directories).await;
+            return;
+        }
+        tracing::error!(
+            directory = %member.volume.data().display(),
+            "the data directory was deleted while etcd is running; the member will be replaced once the others have \
+             a quorum without it; until then, `etcd-supervisor snapshot` can save its data"
+        );
+        member.peer_status.update(|status| status.data_deleted = true);
+    }
+
+    /// Queries the peers and etcd, but only while the member does not serve or has lost its data.
+    async fn diagnose(&mut self) {
+        let (member, child, now) = (self.member, self.child, self.started.elapsed());
+        if child.serves() && !child.health.borrow().data_deleted {
+            self.publish_defragmenting(false);
+            // Otherwise, a hang soon after a defragmentation would be attributed to it.
+            self.defrag = DefragProgress::default();
+            return;
+        }
+        if self.last_diagnosis.is_some_and(|at| at.elapsed() < INTERVAL) {
+            return;
+        }
+        self.last_diagnosis = Some(Instant::now());
+        let ((peers_serving, voters), defragmenting, receiving_data, peer_is_replaced_first) = tokio::join!(
+            member.peers.count_serving(INTERVAL),
+            // The file comes first: an etcd that is short of CPU serves its metrics too late, and
+            // they slow it down further. The metrics cover the time it spends waiting for the disk.
+            async { self.defrag.is_active(now) || member.etcd.is_defragmenting().await },
+            Box::pin(self.is_receiving_data()),
+            self.peer_is_replaced_first()
+        );
+        let diagnosis =
+            Diagnosis { peers_serving, voters, peer_is_replaced_first, defragmenting, receiving_data };
+        child.health.borrow_mut().record_diagnosis(diagnosis);
+        self.publish_defragmenting(defragmenting);
+        if now >= CHECK_REPLICAS_AFTER && !child.health.borrow().may_be_voting() {
+            let remedy = Box::pin(self.check_replicas()).await;
+            child.health.borrow_mut().too_few_replicas = remedy;
+        }
+    }
+
+    fn publish_defragmenting(&self, defragmenting: bool) {
+        self.member.peer_status.update(|status| {
+            if defragmenting && !status.defragmenting {
+                tracing::info!("this member is defragmenting its database");
+            }
+            status.defragmenting = defragmenting;
+        });
+    }
+
+    /// Whether etcd is alive and still a learner.
+    ///
+    /// etcd responds on its peer port from the start. It responds to clients and on `/livez` only
+    /// once it has all of the leader's data, which can take longer than any other start. The role is
+    /// read from the peers, because etcd's own list shows it as a voter until then.
+    async fn is_receiving_data(&self) -> bool {
+        let member = self.member;
+        if self.child.has_served() {
+            return false;
+        }
+        let entry = async {
+            let quorum = member.peers.serving_client().await?.quorum(REQUEST_TIMEOUT).await.ok()?;
+            Some(quorum.members.into_iter().find(|listed| member.desired.me().is(listed)))
+        };
+        let (stored_list, entry) = tokio::join!(member.etcd.stored_member_list(), entry);
+        if entry == Some(None) {
+            // The leader removed this learner because it stalled. It may hang until the startup
+            // timeout, and other members are waiting for the lock.
+            drop(member.rejoin_lock.take());
+        }
+        stored_list.is_some() && entry.flatten().is_some_and(|me| me.learner)
+    }
+
+    async fn check_replicas(&self) -> Option<String> {
+        let desired = &self.member.desired;
+        let set = desired.set()?;
+        let listed = self.member.etcd.stored_member_list().await?;
+        let check = || too_few_replicas(&set.describe(), &desired.known(), &listed);
+        check()?;
+        // The operator may have scaled up since etcd was started.
+        desired.refresh().await;
+        check()
+    }
+
+    /// If several data directories were deleted, the member with the lowest name goes first. An order
+    /// is needed because all supervisors notice in the same second, and each sees the others serve.
+    async fn peer_is_replaced_first(&self) -> bool {
+        if !self.child.health.borrow().data_deleted {
+            return false;
+        }
+        let peers = self.member.peers.supervisor_statuses().await;
+        peers.iter().any(|(name, status)| status.data_deleted && *name < self.member.name)
+    }
+}

@@ -1,0 +1,103 @@
+//! The clients and state that last as long as the supervisor. State that belongs to a single etcd
+//! process is in [`crate::child`].
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use base_telemetry::error_chain;
+use etcd_api::RejoinLock;
+use net_health::{HealthClient, StatusRegistry};
+use pki_certificates::{Authority, Profile};
+use supervisor_runtime::{Context, RuntimeError};
+
+use crate::cluster::{Addresses, DesiredMembers, KnownMember, LocalEtcd, PeerStatusPublisher, Peers};
+use crate::configuration::EtcdConfiguration;
+use crate::record::{ClusterRecord, InitialMember, RecordStore};
+use crate::volume::{CrashHistory, VolumeFiles};
+
+/// A peer's supervisor serves `/statusz` from memory.
+const PEER_STATUS_TIMEOUT: Duration = Duration::from_millis(700);
+/// Longer than the timeout of one request to the management cluster.
+pub(crate) const RECORD_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The member that this supervisor runs.
+pub(crate) struct Member {
+    pub(crate) name: String,
+    pub(crate) configuration: EtcdConfiguration,
+    pub(crate) addresses: Addresses,
+    pub(crate) status: StatusRegistry,
+    pub(crate) peer_status: PeerStatusPublisher,
+    pub(crate) volume: VolumeFiles,
+    pub(crate) desired: Rc<DesiredMembers>,
+    pub(crate) record: RecordStore,
+    pub(crate) etcd: LocalEtcd,
+    pub(crate) peers: Peers,
+    /// The cluster record as last read. It is the basis for recreating a deleted record.
+    pub(crate) last_record: RefCell<Option<ClusterRecord>>,
+    /// Acquired before a rejoining etcd starts, and released once that etcd is a voter.
+    pub(crate) rejoin_lock: RefCell<Option<RejoinLock>>,
+    /// A copy of the file on the volume, which stays correct if the file cannot be written.
+    crashes: Cell<CrashHistory>,
+}
+
+impl Member {
+    pub(crate) fn new(configuration: EtcdConfiguration, context: &Context) -> Result<Self, RuntimeError> {
+        let desired = Rc::new(DesiredMembers::new(configuration.members.clone(), &context.instance)?);
+        let addresses = Addresses::new(desired.me(), configuration.listen_address, configuration.http_port)?;
+        let client_tls = context.paths.tls_files(Profile::EtcdMemberClient, Authority::Etcd);
+        let peer_tls = context.paths.tls_files(Profile::EtcdPeer, Authority::EtcdPeer);
+        Ok(Self {
+            name: context.instance.clone(),
+            addresses,
+            status: context.board.clone(),
+            peer_status: PeerStatusPublisher::new(context.board.clone()),
+            volume: VolumeFiles::new(configuration.data_directory.clone()),
+            record: configuration.cluster_record.clone(),
+            etcd: LocalEtcd::new(addresses, client_tls.clone(), peer_tls),
+            peers: Peers::new(Rc::clone(&desired), client_tls, HealthClient::new(PEER_STATUS_TIMEOUT)?),
+            desired,
+            last_record: RefCell::default(),
+            rejoin_lock: RefCell::default(),
+            crashes: Cell::default(),
+            configuration,
+        })
+    }
+
+    pub(crate) fn crashes(&self) -> CrashHistory {
+        self.crashes.get()
+    }
+
+    /// Reads the crash history of the previous supervisor. An unreadable file counts as empty.
+    pub(crate) async fn load_crashes(&self) {
+        self.crashes.set(self.volume.blocking(VolumeFiles::crash_history).await.unwrap_or_default());
+    }
+
+    /// Replaces the crash history and stores it for the next supervisor.
+    pub(crate) async fn save_crashes(&self, history: CrashHistory) {
+        if self.crashes.replace(history) == history {
+            return;
+        }
+        if let Err(error) = self.volume.blocking(move |volume| volume.write_crash_history(history)).await {
+            tracing::warn!(error = error_chain(&error), "failed to write the crash history");
+        }
+    }
+
+    /// The record that this member, which has data, writes if the cluster record was deleted.
+    pub(crate) fn replacement_record(&self, volume_id: Option<&str>) -> ClusterRecord {
+        let members = initial_members(&self.desired.known());
+        ClusterRecord::from_survivor(members, &self.name, volume_id, self.last_record.borrow().as_ref())
+    }
+}
+
+/// Converts `members` to the initial members of a cluster record.
+pub(crate) fn initial_members(members: &[KnownMember]) -> Vec<InitialMember> {
+    let initial =
+        |member: &KnownMember| InitialMember { name: member.name.clone(), peer_url: member.peer_url.clone() };
+    members.iter().map(initial).collect()
+}
+
+/// Seconds since the Unix epoch.
+pub(crate) fn unix_time() -> i64 {
+    time::OffsetDateTime::now_utc().unix_timestamp()
+}

@@ -1,0 +1,13 @@
+//! A member's way into and out of the cluster, and the leader's changes to the member list.
+
+mod command_line;
+mod reconcile;
+mod scale_down;
+pub(crate) mod shutdown;
+mod startup;
+pub(crate) mod version;
+
+pub(crate) use command_line::Start;
+pub(crate) use reconcile::reconcile;
+pub(crate) use scale_down::remove_surplus;
+pub(crate) use startup::plan_start;

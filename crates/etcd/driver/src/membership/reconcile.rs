@@ -1,0 +1,259 @@
+//! The background task that publishes etcd's status and stores the member's identity on the volume
+//! and in the cluster record. On the leader, it also promotes learners and removes stalled ones.
+//! Anything that fails is retried in the next round.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base_telemetry::error_chain;
+use etcd_api::{EtcdError, MemberClient, MemberStatus};
+use etcd_planner::{ClusterView, Identity, LearnerAction, LearnerMonitor, ListedMember};
+use supervisor_flags::Release;
+use tokio::time::{Instant, timeout};
+
+use super::version::cluster_version;
+use crate::child::Child;
+use crate::cluster::{REQUEST_TIMEOUT, display_name};
+use crate::error::StepError;
+use crate::member::Member;
+use crate::record::{ClusterRecord, MemberEntry};
+use crate::volume::{CrashHistory, VolumeFiles};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Used until the member serves and is in the cluster record, so that its IDs appear quickly.
+const FAST_INTERVAL: Duration = Duration::from_millis(200);
+/// How often the desired members are read while etcd lists an unknown member.
+const UNKNOWN_MEMBER_INTERVAL: Duration = Duration::from_secs(5);
+const RECORD_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// Keeps a slow cluster record from delaying the promotion of learners.
+const RECORD_UPDATE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Runs until it is dropped.
+pub(crate) async fn reconcile(member: Rc<Member>, child: Rc<Child>) {
+    let started = Instant::now();
+    let mut reconciler = Reconciler {
+        member: &member,
+        child: &child,
+        learners: LearnerMonitor::default(),
+        stored_identity: None,
+        stored_version: None,
+        record_checked: None,
+        record_error: None,
+        quarantine_cleared: false,
+    };
+    loop {
+        if let Err(error) = Box::pin(reconciler.round(started.elapsed())).await {
+            tracing::debug!(%error, "request to the local etcd failed");
+        }
+        let settled = child.serves() && reconciler.record_checked.is_some();
+        tokio::time::sleep(if settled { INTERVAL } else { FAST_INTERVAL }).await;
+    }
+}
+
+struct Reconciler<'a> {
+    member: &'a Member,
+    child: &'a Child,
+    learners: LearnerMonitor,
+    stored_identity: Option<Identity>,
+    stored_version: Option<Release>,
+    record_checked: Option<Instant>,
+    record_error: Option<String>,
+    quarantine_cleared: bool,
+}
+
+impl Reconciler<'_> {
+    async fn round(&mut self, now: Duration) -> Result<(), EtcdError> {
+        let member = self.member;
+        // The rollout task reads the list more often, but only on the leader. Followers need to know
+        // their peers too, especially when their etcd hangs.
+        member.desired.refresh_if_stale(member.record.poll_interval()).await;
+        let etcd = member.etcd.grpc().await?;
+        let status = etcd.status(REQUEST_TIMEOUT).await?;
+        self.publish(&status);
+        self.store_identity(&status).await;
+        self.store_cluster_version(&status).await;
+        if self.child.serves() && !status.learner {
+            member.save_crashes(CrashHistory::default()).await;
+            self.update_record_if_due(&status).await;
+            self.release_rejoin_lock(&etcd).await;
+            self.clear_quarantine().await;
+        }
+        let view = ClusterView {
+            me: status.member,
+            leader: status.leader,
+            members: Vec::new(),
+            applied: BTreeMap::new(),
+            received_bytes: BTreeMap::new(),
+        };
+        if !status.is_leader() {
+            // Lets the monitor forget the learners that it tracked as the leader.
+            self.learners.plan(&view, now);
+            return Ok(());
+        }
+        self.manage_learners(&etcd, view, now).await
+    }
+
+    fn publish(&self, status: &MemberStatus) {
+        self.child.status.replace(Some(status.clone()));
+        let registry = &self.member.status;
+        registry.detail("memberId", &status.member.to_string());
+        registry.detail("clusterId", &status.cluster.to_string());
+        registry.detail("leader", &status.is_leader().to_string());
+        if !status.is_leader() {
+            registry.detail("members", "");
+        }
+        registry.detail("learner", &status.learner.to_string());
+        registry.detail("databaseBytes", &status.database_bytes.to_string());
+        registry.detail("databaseUsedBytes", &status.used_bytes.to_string());
+    }
+
+    async fn store_identity(&mut self, status: &MemberStatus) {
+        let identity =
+            Identity { name: self.member.name.clone(), cluster: status.cluster, member: status.member };
+        if self.stored_identity.as_ref() == Some(&identity) {
+            return;
+        }
+        let to_write = identity.clone();
+        match self.member.volume.blocking(move |volume| volume.write_identity(&to_write)).await {
+            Ok(()) => self.stored_identity = Some(identity),
+            Err(error) => {
+                tracing::warn!(error = error_chain(&error), "failed to store the member's identity")
+            }
+        }
+    }
+
+    /// Stores the cluster version after an upgrade or a downgrade.
+    async fn store_cluster_version(&mut self, status: &MemberStatus) {
+        let Some(version) = cluster_version(status) else { return };
+        if self.stored_version.replace(version) == Some(version) {
+            return;
+        }
+        self.member.status.detail("clusterVersion", &version.series());
+        if let Err(error) =
+            self.member.volume.blocking(move |volume| volume.write_cluster_version(version)).await
+        {
+            self.stored_version = None;
+            tracing::warn!(error = error_chain(&error), "failed to store the cluster version");
+        }
+    }
+
+    async fn update_record_if_due(&mut self, status: &MemberStatus) {
+        let record = &self.member.record;
+        let mut interval = record.poll_interval();
+        if self.record_error.is_some() {
+            interval = interval.min(RECORD_RETRY_INTERVAL);
+        }
+        if self.record_checked.is_some_and(|at| at.elapsed() < interval) {
+            return;
+        }
+        self.record_checked = Some(Instant::now());
+        let error = match timeout(RECORD_UPDATE_TIMEOUT, self.update_record(status)).await {
+            Ok(result) => result.err().map(|error| error_chain(&error)),
+            Err(_elapsed) => {
+                Some(format!("cannot update {} within {RECORD_UPDATE_TIMEOUT:?}", record.origin()))
+            }
+        };
+        if error.is_some() && error != self.record_error {
+            tracing::warn!(error, "failed to update this member's entry in the cluster record; will retry");
+        }
+        self.record_error = error;
+    }
+
+    /// Marks this member and its volume as started. Recreates the record if it was deleted.
+    async fn update_record(&self, status: &MemberStatus) -> Result<(), StepError> {
+        let member = self.member;
+        let volume_id = member.volume.blocking(VolumeFiles::read).await?.id;
+        if member.record.read().await?.is_none() {
+            member.record.create(&member.replacement_record(volume_id.as_deref())).await?;
+            tracing::warn!(record = member.record.origin(), "recreated the missing cluster record");
+        }
+        let entry = MemberEntry { volume_id, started: true };
+        let cluster = status.cluster.to_string();
+        let mark_started = |record: &mut ClusterRecord| {
+            if !record.abandoned.contains(&cluster) {
+                record.members.insert(member.name.clone(), entry.clone());
+                record.cluster_id = Some(cluster.clone());
+            }
+        };
+        let record = member.record.change(mark_started).await?;
+        if record.abandoned.contains(&cluster) {
+            self.child.abandoned.set(true);
+        }
+        member.last_record.replace(Some(record));
+        Ok(())
+    }
+
+    async fn release_rejoin_lock(&self, etcd: &MemberClient) {
+        let Some(lock) = self.member.rejoin_lock.take() else { return };
+        match lock.release(etcd).await {
+            Ok(()) => tracing::info!("this member is a voter again; released the rejoin lock"),
+            Err(error) => {
+                tracing::debug!(%error, "failed to release the rejoin lock; will retry");
+                self.member.rejoin_lock.replace(Some(lock));
+            }
+        }
+    }
+
+    /// Once the member votes, its quarantined data is no longer a last copy and only takes up space.
+    ///
+    /// The data is kept if the cluster was abandoned. It is also kept if the cluster came from a
+    /// recovery or the record is unknown, because a recovery may have started from older data.
+    async fn clear_quarantine(&mut self) {
+        let never_recovered =
+            self.member.last_record.borrow().as_ref().is_some_and(|record| record.recovery.is_none());
+        if !never_recovered || self.child.abandoned.get() || self.quarantine_cleared {
+            return;
+        }
+        self.quarantine_cleared = true;
+        if let Err(error) = self.member.volume.blocking(VolumeFiles::clear_quarantine).await {
+            tracing::warn!(error = error_chain(&error), "failed to delete quarantined data");
+        }
+    }
+
+    async fn manage_learners(
+        &mut self,
+        etcd: &MemberClient,
+        mut view: ClusterView,
+        now: Duration,
+    ) -> Result<(), EtcdError> {
+        let Member { desired, peers, status, .. } = self.member;
+        view.members = etcd.quorum(REQUEST_TIMEOUT).await?.members;
+        status.detail("members", &describe(&view.members));
+        // A member that joined since the last read can be queried only once its address is known.
+        if !view.members.iter().all(|listed| desired.contains(listed)) {
+            desired.refresh_if_stale(UNKNOWN_MEMBER_INTERVAL).await;
+        }
+        if view.members.iter().any(|listed| listed.learner) {
+            let (statuses, supervisors) = tokio::join!(peers.etcd_statuses(), peers.supervisor_statuses());
+            view.applied = statuses.into_iter().map(|peer| (peer.member, peer.applied)).collect();
+            // `find` also matches by peer URL, since a learner has no name until it has the data.
+            let received = |listed: &ListedMember| {
+                Some((listed.id, supervisors.get(&desired.find(listed)?.name)?.received_bytes?))
+            };
+            view.received_bytes = view.members.iter().filter_map(received).collect();
+        }
+        for action in self.learners.plan(&view, now) {
+            match action {
+                LearnerAction::Promote(learner) => match etcd.promote(learner).await {
+                    Ok(true) => tracing::info!(%learner, "promoted learner to voter"),
+                    Ok(false) => tracing::debug!(%learner, "learner has not caught up yet"),
+                    Err(error) => tracing::warn!(%learner, %error, "failed to promote learner; will retry"),
+                },
+                LearnerAction::RemoveStalled(learner) => {
+                    tracing::warn!(%learner, "removing learner that made no progress for 5 minutes; it may join again");
+                    etcd.remove(learner).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Formats the member list for `/statusz`.
+fn describe(members: &[ListedMember]) -> String {
+    let entry = |member: &ListedMember| display_name(member) + if member.learner { " (learner)" } else { "" };
+    let mut names: Vec<String> = members.iter().map(entry).collect();
+    names.sort();
+    names.join(", ")
+}

@@ -1,0 +1,84 @@
+//! The leader's side of a scale-down: removing members that exceed the StatefulSet's replica count.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use etcd_api::{EtcdError, MemberClient};
+use etcd_planner::{ListedMember, MemberId, Removal, SurplusMember, SurplusView, plan_removal};
+use net_management_api::find;
+
+use crate::cluster::objects::Pod;
+use crate::cluster::{KnownMember, StatefulSetMembers, count_voters};
+use crate::member::Member;
+use crate::status_line::StatusLine;
+
+/// Takes at most one step toward removing the surplus members. `me` is the local member, which leads.
+pub(crate) async fn remove_surplus(
+    member: &Member,
+    set: &StatefulSetMembers,
+    etcd: &MemberClient,
+    me: MemberId,
+    listed: &[ListedMember],
+    status: &mut StatusLine,
+) -> Result<(), EtcdError> {
+    let mut candidates: Vec<(u32, KnownMember, &ListedMember)> = listed
+        .iter()
+        .filter(|listed| !member.desired.contains(listed))
+        .filter_map(|listed| set.resolve(listed).map(|(ordinal, known)| (ordinal, known, listed)))
+        .collect();
+    if candidates.is_empty() {
+        status.clear();
+        return Ok(());
+    }
+    candidates.sort_by_key(|(ordinal, ..)| Reverse(*ordinal));
+    let mut surplus = Vec::new();
+    for (_, known, listed) in candidates {
+        let terminating = match find::<Pod>(&set.api, &known.name).await {
+            Ok(pod) => pod.is_none_or(|pod| pod.metadata.deletion_timestamp.is_some()),
+            Err(error) => {
+                status.set(&format!("paused: {}", error.summary()));
+                return Ok(());
+            }
+        };
+        surplus.push(SurplusMember {
+            id: listed.id,
+            learner: listed.learner,
+            terminating,
+            runs: listed.id == me || member.peers.is_running(&known).await,
+            name: known.name,
+        });
+    }
+    let serving = serving_voters(member, set, me, listed).await;
+    let successor =
+        listed.iter().find(|listed| member.desired.contains(listed) && serving.contains(&listed.id));
+    let successor = successor.map(|successor| successor.id);
+    match plan_removal(&SurplusView { surplus, me, voters: count_voters(listed), serving, successor }) {
+        Removal::Done => {}
+        Removal::Wait(waiting_for) => status.set(&format!("waiting for {waiting_for}")),
+        Removal::Remove(id) => {
+            etcd.remove(id).await?;
+            let name = listed.iter().find(|listed| listed.id == id).map_or("", |listed| &listed.name);
+            tracing::info!(%id, name, "removed member from the cluster because the StatefulSet was scaled down");
+        }
+        Removal::TransferLeadership(successor) => {
+            tracing::info!(%successor, "transferring leadership to a remaining member");
+            etcd.transfer_leadership(successor).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The voters that serve a linearizable read. The caller has just made one on `me`.
+async fn serving_voters(
+    member: &Member,
+    set: &StatefulSetMembers,
+    me: MemberId,
+    listed: &[ListedMember],
+) -> BTreeSet<MemberId> {
+    let others = listed.iter().filter(|listed| !listed.learner && listed.id != me);
+    let others: Vec<(MemberId, KnownMember)> =
+        others.filter_map(|listed| Some((listed.id, set.resolve(listed)?.1))).collect();
+    let names = member.peers.serving_among(others.iter().map(|(_, known)| known.clone()).collect()).await;
+    let serving = others.into_iter().filter(|(_, known)| names.contains(&known.name)).map(|(id, _)| id);
+    serving.chain([me]).collect()
+}

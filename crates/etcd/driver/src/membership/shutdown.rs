@@ -1,0 +1,138 @@
+//! Delays the shutdown of the local member for as long as the quorum depends on it.
+
+use std::time::Duration;
+
+use base_wait::{Backoff, Progress};
+use etcd_planner::{
+    Leaving, LeavingView, ListedMember, LocalState, MemberId, MemberRole, PeerState, ShutdownStep,
+    plan_leave, plan_shutdown_step,
+};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::child::Child;
+use crate::cluster::{Lookup, REQUEST_TIMEOUT, count_voters};
+use crate::member::Member;
+
+/// The member list comes from the local etcd and needs no quorum.
+const MEMBER_LIST_TIMEOUT: Duration = Duration::from_millis(700);
+const NEW_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a delayed shutdown checks for a scale-down or an uninstall.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Checks whether etcd can restart now without breaking the quorum. The error gives the reason.
+pub(crate) async fn check_restart(member: &Member, child: &Child) -> Result<(), String> {
+    // The quorum of an abandoned cluster must not be protected.
+    if child.abandoned.get() {
+        return Ok(());
+    }
+    let (local, peers) = tokio::join!(local_state(member, child), member.peers.states());
+    etcd_planner::check_restart(local, &peers)
+}
+
+/// Returns when etcd may be sent SIGTERM.
+pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progress) {
+    if child.abandoned.get() {
+        return;
+    }
+    let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
+    let started = Instant::now();
+    let (mut all_stop, mut surplus) = (false, false);
+    let mut next_refresh = started;
+    loop {
+        if Instant::now() >= next_refresh {
+            next_refresh = Instant::now() + REFRESH_INTERVAL;
+            match member.desired.refresh().await {
+                Lookup::Excluded(reason) if !surplus => {
+                    tracing::info!(reason, "this member is leaving the cluster permanently");
+                    surplus = true;
+                }
+                Lookup::NoMembers(reason) if !all_stop => {
+                    tracing::info!(reason, "all members are stopping and none is expected back");
+                    all_stop = true;
+                }
+                Lookup::Included => (all_stop, surplus) = (false, false),
+                Lookup::Excluded(_) | Lookup::NoMembers(_) | Lookup::Unknown(_) => {}
+            }
+        }
+        child.leaving.set(surplus && !all_stop);
+        if child.leaving.get() {
+            let waiting_for = match Box::pin(leaving_view(member, child)).await.as_ref().map(plan_leave) {
+                Some(Leaving::Stop) => return,
+                Some(Leaving::Wait(waiting_for)) => waiting_for,
+                None => "a quorum, which is needed to remove this member".to_owned(),
+            };
+            progress.waiting(&waiting_for, Some("the StatefulSet no longer includes this member"));
+        } else {
+            let mut peers = member.peers.states().await;
+            if all_stop {
+                peers.iter_mut().for_each(PeerState::assume_stopping);
+            }
+            let local = local_state(member, child).await;
+            match plan_shutdown_step(&member.name, local, &peers, started.elapsed()) {
+                ShutdownStep::Stop => return,
+                ShutdownStep::Recheck => {}
+                ShutdownStep::WaitForFollowers => progress.waiting("the followers to stop first", None),
+                ShutdownStep::WaitForQuorum(detail) => {
+                    progress.waiting("enough other members to keep etcd's quorum", Some(&detail));
+                }
+            }
+        }
+        sleep(backoff.next_delay()).await;
+    }
+}
+
+/// After etcd has stopped, waits briefly for the remaining members to report a leader other than `me`.
+pub(crate) async fn confirm_new_leader(member: &Member, me: Option<MemberId>) {
+    let new_leader = async {
+        loop {
+            if !member.peers.states().await.iter().any(|peer| peer.intent.comes_back()) {
+                return None;
+            }
+            if let Some(leader) = member.peers.leader_other_than(me).await {
+                return Some(leader);
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    match timeout(NEW_LEADER_TIMEOUT, new_leader).await {
+        Ok(Some(leader)) => tracing::info!(%leader, "the remaining members have a leader"),
+        Ok(None) => tracing::info!("no other member remains"),
+        Err(_elapsed) => {
+            tracing::warn!(timeout = ?NEW_LEADER_TIMEOUT, "the remaining members reported no leader")
+        }
+    }
+}
+
+async fn local_state(member: &Member, child: &Child) -> LocalState {
+    let listed = async { member.etcd.grpc().await?.member_list(MEMBER_LIST_TIMEOUT).await }.await;
+    let voters = listed.map_or_else(|_| member.desired.known().len(), |listed| count_voters(&listed));
+    LocalState { serves: child.health.borrow().may_be_voting(), leads: child.leads(), voters }
+}
+
+/// The cluster as a surplus member sees it, or `None` if no member has a quorum.
+async fn leaving_view(member: &Member, child: &Child) -> Option<LeavingView> {
+    let set = member.desired.set()?;
+    let my_id = child.member_id();
+    let is_me = |listed: &ListedMember| my_id.map_or(member.desired.me().is(listed), |id| listed.id == id);
+    let listed = match Box::pin(async { member.etcd.grpc().await?.quorum(REQUEST_TIMEOUT).await }).await {
+        Ok(quorum) => quorum.members,
+        Err(error) if error.is_from_learner() => {
+            return Some(LeavingView { listed: Some(MemberRole::Learner), ..LeavingView::default() });
+        }
+        // This member may already have been removed.
+        Err(_) => member.peers.serving_client().await?.quorum(REQUEST_TIMEOUT).await.ok()?.members,
+    };
+    let role = |me: &ListedMember| if me.learner { MemberRole::Learner } else { MemberRole::Voter };
+    let my_ordinal = set.ordinal(&member.name)?;
+    let others = || listed.iter().filter(|listed| !is_me(listed));
+    let mut surplus =
+        others().filter(|other| !member.desired.contains(other)).filter_map(|other| set.resolve(other));
+    let voters = others().filter(|other| !other.learner).filter_map(|other| Some(set.resolve(other)?.1));
+    Some(LeavingView {
+        listed: listed.iter().find(|listed| is_me(listed)).map(role),
+        higher: surplus.find(|(ordinal, _)| *ordinal > my_ordinal).map(|(_, known)| known.name),
+        voters: count_voters(&listed),
+        // Queried last, because this must be the most recent observation.
+        others_serving: member.peers.serving_among(voters.collect()).await.len(),
+    })
+}

@@ -1,0 +1,318 @@
+//! The loop that runs before each start of etcd: observe the volume, the cluster record and the
+//! peers, ask the planner for the next step, and carry it out.
+
+use std::time::Duration;
+
+use base_telemetry::error_chain;
+use base_wait::{Backoff, Pace, Progress};
+use etcd_api::{LockAttempt, MemberClient, RejoinLock};
+use etcd_planner::{
+    Data, Identity, Observation, QuarantineReason, Record, RecordEntry, Step, needs_disk_space, next_step,
+};
+use supervisor_lifecycle::PrepareError;
+use tokio::time::Instant;
+
+use super::command_line::Start;
+use crate::cluster::{KnownMember, Lookup};
+use crate::error::StepError;
+use crate::member::{Member, RECORD_TIMEOUT, initial_members, unix_time};
+use crate::record::{ClusterRecord, Creation, MemberEntry};
+use crate::recovery::{self, Advance, Recovery};
+use crate::volume::{ABANDONED, VolumeFiles};
+
+/// A member with data reads the record only to detect that it was deleted or that a recovery
+/// abandoned the cluster. A serving peer reveals that too, so the member does not wait long.
+const RECORD_TIMEOUT_WITH_DATA: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The result of one iteration.
+enum Outcome {
+    Start(Start),
+    /// A step was carried out. Plan again at once.
+    Progress,
+    Wait {
+        waiting_for: String,
+        detail: String,
+    },
+    Fail(PrepareError),
+}
+
+/// Carries out the planner's steps until it decides to start etcd.
+pub(crate) async fn plan_start(
+    member: &Member,
+    recovery: &Recovery,
+    progress: &dyn Progress,
+) -> Result<Start, PrepareError> {
+    let mut waiter = Waiter::new(progress);
+    loop {
+        match Box::pin(iterate(member, recovery)).await {
+            Ok(Outcome::Start(start)) => return Ok(start),
+            Ok(Outcome::Progress) => waiter = Waiter::new(progress),
+            Ok(Outcome::Wait { waiting_for, detail }) => waiter.wait(waiting_for, detail).await,
+            Ok(Outcome::Fail(error)) => return Err(error),
+            Err(error) => waiter.wait("the next startup step".to_owned(), error_chain(&error)).await,
+        }
+    }
+}
+
+async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepError> {
+    // If this fails, etcd runs into the same problem and reports it.
+    let _removed = member.volume.blocking(VolumeFiles::remove_partial_databases).await;
+    if let Some(wait) = refresh_members(member).await? {
+        return Ok(wait);
+    }
+    match Box::pin(recovery::advance(member, recovery)).await? {
+        Advance::Idle => {}
+        Advance::Completed(step) => {
+            tracing::warn!(?step, "completed recovery step");
+            return Ok(Outcome::Progress);
+        }
+        Advance::Wait(detail) => {
+            let waiting_for = "a readable cluster record, to check whether a recovery took place".to_owned();
+            return Ok(Outcome::Wait { waiting_for, detail });
+        }
+    }
+    let mut observation = observe(member).await?;
+    let mut step = next_step(&observation);
+    if step == Step::RewriteRecord {
+        let error = match Box::pin(execute(member, step, &observation)).await {
+            Ok(outcome) => return Ok(outcome),
+            Err(error) => error_chain(&error),
+        };
+        // A member with data does not wait for the record. The reconciler recreates it later.
+        tracing::warn!(error, "the cluster record is missing and cannot be recreated; continuing without it");
+        observation.record = Record::Unreadable(error);
+        step = next_step(&observation);
+    }
+    if step == Step::QueryPeers {
+        observation.live = Some(member.peers.live_view().await);
+        step = next_step(&observation);
+    }
+    if step == Step::TakeRejoinLock {
+        // The copy that this member is about to receive must fit next to the quarantined data.
+        let sizes = member.peers.etcd_statuses().await.into_iter().map(|status| status.database_bytes);
+        let copy = sizes.max().unwrap_or_default();
+        member.volume.blocking(move |volume| volume.reclaim_space(copy)).await?;
+    }
+    if needs_disk_space(&step, observation.volume.data, observation.crashes.count > 0)
+        && let Some(detail) = member.volume.blocking(VolumeFiles::space_shortage).await?
+    {
+        if observation.rejoin_lock.is_some() {
+            // Other members may be waiting for the lock. If the release fails, the lock expires.
+            let _released = Box::pin(release_rejoin_lock(member)).await;
+        }
+        return Ok(Outcome::Wait { waiting_for: "space on the data volume".to_owned(), detail });
+    }
+    if let Some(start) = Start::for_step(member, &step)? {
+        if matches!(step, Step::StartJoining(_)) {
+            member.volume.blocking(VolumeFiles::remove_identity).await?;
+        }
+        tokio::time::sleep(start.delay(&member.name)).await;
+        tracing::info!(?step, "starting etcd");
+        return Ok(Outcome::Start(start));
+    }
+    Box::pin(execute(member, step, &observation)).await
+}
+
+/// Reads the desired members, and returns an outcome if the member must wait for them. A member
+/// with data falls back to the list on its volume.
+async fn refresh_members(member: &Member) -> Result<Option<Outcome>, StepError> {
+    let Member { desired, volume, .. } = member;
+    if desired.set().is_none() {
+        return Ok(None);
+    }
+    let detail = match desired.refresh().await {
+        Lookup::Included => {
+            let known = desired.known();
+            volume.blocking(move |volume| volume.write_members(&known)).await?;
+            if !volume.blocking(VolumeFiles::has_data).await? {
+                desired.find_surplus().await.map_err(StepError::Management)?;
+            }
+            return Ok(None);
+        }
+        Lookup::Excluded(detail) => {
+            let waiting_for = format!("{} to include {}", desired.source(), member.name);
+            return Ok(Some(Outcome::Wait { waiting_for, detail }));
+        }
+        Lookup::NoMembers(detail) | Lookup::Unknown(detail) => detail,
+    };
+    let waiting_for = format!("the replica count of {}", desired.source());
+    if volume.blocking(VolumeFiles::has_data).await?
+        && let Some(known) = volume.blocking(VolumeFiles::members).await?
+    {
+        tracing::info!(source = desired.source(), detail, "starting with the last known member list");
+        desired.replace(known);
+        return Ok(None);
+    }
+    Ok(Some(Outcome::Wait { waiting_for, detail }))
+}
+
+/// Reads the volume and the cluster record, and publishes whether the volume has data.
+async fn observe(member: &Member) -> Result<Observation, StepError> {
+    let volume = member.volume.blocking(VolumeFiles::read).await?;
+    let has_data = volume.data == Data::Present;
+    member.peer_status.update(|status| status.has_data = Some(has_data));
+    let timeout = if has_data { RECORD_TIMEOUT_WITH_DATA } else { RECORD_TIMEOUT };
+    let record = match tokio::time::timeout(timeout, member.record.read()).await {
+        Ok(Ok(None)) => Record::Absent,
+        Ok(Ok(Some(record))) => {
+            member.last_record.replace(Some(record.clone()));
+            record_view(record, &member.name)
+        }
+        Ok(Err(error)) => Record::Unreadable(error_chain(&error)),
+        Err(_elapsed) => {
+            Record::Unreadable(format!("cannot read {} within {timeout:?}", member.record.origin()))
+        }
+    };
+    Ok(Observation {
+        me: member.name.clone(),
+        desired: member.desired.known().iter().map(KnownMember::desired).collect(),
+        volume,
+        record,
+        live: None,
+        rejoin_lock: member.rejoin_lock.borrow().as_ref().and_then(RejoinLock::held_in),
+        crashes: member.crashes().at(unix_time()),
+    })
+}
+
+fn record_view(mut record: ClusterRecord, me: &str) -> Record {
+    let mine = record.members.remove(me);
+    Record::Present {
+        initial_members: record
+            .initial_members
+            .into_iter()
+            .map(|member| (member.name, member.peer_url))
+            .collect(),
+        mine: mine.map(|entry| RecordEntry { volume_id: entry.volume_id, started: entry.started }),
+        cluster: record.cluster_id.and_then(|id| id.parse().ok()),
+        abandoned: record.abandoned.iter().filter_map(|id| id.parse().ok()).collect(),
+    }
+}
+
+async fn execute(member: &Member, step: Step, observation: &Observation) -> Result<Outcome, StepError> {
+    let volume_id = &observation.volume.id;
+    match step {
+        Step::Wait { waiting_for, detail } => return Ok(Outcome::Wait { waiting_for, detail }),
+        Step::Fail { problem, remedy } => {
+            return Ok(Outcome::Fail(PrepareError { what: problem, remedy, source: None }));
+        }
+        Step::PrepareVolume => member.volume.blocking(VolumeFiles::prepare).await?,
+        Step::WriteVolumeId => member.volume.blocking(VolumeFiles::write_id).await?,
+        Step::ClearLeftovers => member.volume.blocking(VolumeFiles::clear_leftovers).await?,
+        Step::QuarantineData(reason) => quarantine(member, reason).await?,
+        Step::CreateRecord => {
+            create_record(member, &ClusterRecord::for_bootstrap(initial_members(&member.desired.known())))
+                .await?;
+        }
+        Step::RewriteRecord => {
+            create_record(member, &member.replacement_record(volume_id.as_deref())).await?
+        }
+        Step::WriteRecordEntry => {
+            let entry = MemberEntry { volume_id: volume_id.clone(), started: false };
+            let add_entry = |record: &mut ClusterRecord| {
+                record.members.entry(member.name.clone()).or_insert_with(|| entry.clone());
+            };
+            member.record.change(add_entry).await?;
+        }
+        Step::TakeRejoinLock => Box::pin(acquire_rejoin_lock(member)).await?,
+        Step::ReleaseRejoinLock => release_rejoin_lock(member).await?,
+        Step::RemoveSelf(id) => serving_client(member).await?.remove(id).await?,
+        Step::AddSelfAsLearner => add_as_learner(member).await?,
+        // `iterate` handles these.
+        Step::QueryPeers | Step::StartNew | Step::StartExisting | Step::StartJoining(_) => {}
+    }
+    tracing::info!(?step, "completed startup step");
+    Ok(Outcome::Progress)
+}
+
+async fn create_record(member: &Member, record: &ClusterRecord) -> Result<(), StepError> {
+    let created = member.record.create(record).await? == Creation::Created;
+    tracing::info!(record = member.record.origin(), created, "the cluster record exists");
+    Ok(())
+}
+
+async fn quarantine(member: &Member, reason: QuarantineReason) -> Result<(), StepError> {
+    let label = match reason {
+        QuarantineReason::Removed => "removed",
+        QuarantineReason::Corrupt => "corrupt",
+        QuarantineReason::Abandoned => ABANDONED,
+    };
+    let directory = member.volume.blocking(move |volume| volume.quarantine(label, unix_time())).await?;
+    tracing::warn!(
+        reason = label,
+        directory = %directory.display(),
+        "quarantined the data directory; this member will rejoin the cluster"
+    );
+    member.save_crashes(member.crashes().after_quarantine(reason == QuarantineReason::Corrupt)).await;
+    Ok(())
+}
+
+async fn acquire_rejoin_lock(member: &Member) -> Result<(), StepError> {
+    let endpoints = member.peers.serving_urls().await;
+    if endpoints.is_empty() {
+        return Err(StepError::NoQuorum);
+    }
+    let client = MemberClient::balanced(&endpoints, member.peers.tls()).await?;
+    match Box::pin(RejoinLock::try_acquire(client, &member.name)).await? {
+        LockAttempt::Acquired(lock) => {
+            member.rejoin_lock.replace(Some(lock));
+            Ok(())
+        }
+        LockAttempt::HeldBy(holder) => Err(StepError::LockHeld(holder)),
+    }
+}
+
+async fn release_rejoin_lock(member: &Member) -> Result<(), StepError> {
+    let client = serving_client(member).await?;
+    if let Some(lock) = member.rejoin_lock.take() {
+        lock.release(&client).await?;
+    }
+    Ok(())
+}
+
+async fn add_as_learner(member: &Member) -> Result<(), StepError> {
+    let (cluster, id) = serving_client(member).await?.add_learner(&member.desired.me().peer_url).await?;
+    tracing::info!(member = %id, %cluster, "added this member to the cluster as a learner");
+    let identity = Identity { name: member.name.clone(), cluster, member: id };
+    Ok(member.volume.blocking(move |volume| volume.write_identity(&identity)).await?)
+}
+
+async fn serving_client(member: &Member) -> Result<MemberClient, StepError> {
+    member.peers.serving_client().await.ok_or(StepError::NoQuorum)
+}
+
+/// Paces and reports a wait whose reason can change with each iteration.
+struct Waiter<'a> {
+    progress: &'a dyn Progress,
+    backoff: Backoff,
+    started: Instant,
+    next_log: Instant,
+    reported: Option<(String, String)>,
+}
+
+impl<'a> Waiter<'a> {
+    fn new(progress: &'a dyn Progress) -> Self {
+        let now = Instant::now();
+        // Poll eagerly: bootstrapping needs all members, and the whole control plane waits for it.
+        Self {
+            progress,
+            backoff: Pace::EAGER.backoff(),
+            started: now,
+            next_log: now + LOG_INTERVAL,
+            reported: None,
+        }
+    }
+
+    async fn wait(&mut self, waiting_for: String, detail: String) {
+        if Instant::now() >= self.next_log {
+            tracing::info!(waiting_for, detail, waited = ?self.started.elapsed(), "still waiting");
+            self.next_log = Instant::now() + LOG_INTERVAL;
+        }
+        let reason = (waiting_for, detail);
+        if self.reported.as_ref() != Some(&reason) {
+            self.progress.waiting(&reason.0, Some(&reason.1));
+            self.reported = Some(reason);
+        }
+        tokio::time::sleep(self.backoff.next_delay()).await;
+    }
+}

@@ -1,0 +1,111 @@
+//! Checks that this etcd version may start on its volume and in its cluster. etcd itself would
+//! crash in a loop, with a goroutine dump as the only explanation.
+
+use base_telemetry::error_chain;
+use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use etcd_api::MemberStatus;
+use supervisor_flags::Release;
+use supervisor_flags::skew::{self, SkewCheck};
+use supervisor_runtime::PodEvents;
+
+use crate::member::Member;
+use crate::volume::VolumeFiles;
+
+/// etcd 3.6 is the first release that stores a version in its database.
+const FIRST_VERSIONED_MINOR: u32 = 6;
+
+/// Waits until etcd `version` is compatible with the cluster.
+pub(crate) async fn wait_until_compatible(
+    member: &Member,
+    events: &PodEvents,
+    version: Release,
+    progress: &dyn Progress,
+) {
+    member.status.detail("etcdVersion", &version.to_string());
+    wait_for(&mut Compatible { member, events, version }, Pace::default(), progress).await;
+}
+
+struct Compatible<'a> {
+    member: &'a Member,
+    events: &'a PodEvents,
+    version: Release,
+}
+
+impl Condition for Compatible<'_> {
+    type Output = ();
+
+    fn awaits(&self) -> String {
+        format!("a cluster version that is compatible with etcd {}", self.version)
+    }
+
+    async fn check(&mut self) -> CheckResult<()> {
+        let stored = match self.member.volume.blocking(VolumeFiles::cluster_version).await {
+            Ok(stored) => stored,
+            Err(error) => return CheckResult::NotYet(error_chain(&error)),
+        };
+        match check_skew(self.version, stored, async || peers_version(self.member).await).await {
+            SkewCheck::Allowed => CheckResult::Met(()),
+            SkewCheck::Wait(reason) => CheckResult::NotYet(reason),
+            SkewCheck::Rejected(reason) => {
+                self.events.report_rejection(&reason);
+                CheckResult::NotYet(reason)
+            }
+        }
+    }
+}
+
+/// `stored` is the cluster version when this member last served. The member may have been out of
+/// the cluster since, so the peers decide if nothing is stored or the stored version would reject.
+async fn check_skew(
+    version: Release,
+    stored: Option<Release>,
+    peers: impl AsyncFnOnce() -> Option<Release>,
+) -> SkewCheck {
+    let result = skew::etcd_member(version, stored);
+    if stored.is_some() && !matches!(result, SkewCheck::Rejected(_)) {
+        return result;
+    }
+    peers().await.map_or(result, |current| skew::etcd_member(version, Some(current)))
+}
+
+/// The cluster version according to the peers that respond.
+async fn peers_version(member: &Member) -> Option<Release> {
+    // This may be the first read of the member list. If it fails, there are no peers to query.
+    member.desired.refresh().await;
+    member.peers.etcd_statuses().await.iter().filter_map(cluster_version).max()
+}
+
+/// The storage version follows the cluster version within seconds (`monitorStorageVersion`).
+pub(super) fn cluster_version(status: &MemberStatus) -> Option<Release> {
+    parse_storage_version(status.storage_version.as_deref()?)
+}
+
+/// etcd reports a database without a version as 3.5 (`server/storage/schema/schema.go`). That
+/// includes a new cluster, until its members have agreed on a version.
+fn parse_storage_version(text: &str) -> Option<Release> {
+    Release::parse(text).ok().filter(|version| version.minor() >= FIRST_VERSIONED_MINOR)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn peers_override_an_outdated_stored_version() {
+        let [older, newer] = ["3.6.16", "3.7.3"].map(|version| Release::parse(version).unwrap());
+        assert_eq!(check_skew(older, Some(newer), async || Some(older)).await, SkewCheck::Allowed);
+        for peers in [None, Some(newer)] {
+            let result = check_skew(older, Some(newer), async || peers).await;
+            assert!(matches!(result, SkewCheck::Rejected(_)), "{peers:?}: {result:?}");
+        }
+    }
+
+    #[test]
+    fn storage_version_3_5_means_no_version() {
+        assert_eq!(parse_storage_version("3.5.0"), None);
+        assert_eq!(parse_storage_version(""), None);
+        for version in ["3.6.0", "3.7.0"] {
+            assert_eq!(parse_storage_version(version), Release::parse(version).ok());
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The background task that handles recovery requests while etcd runs. It has etcd restarted when a
+//! recovery can proceed, or when another member's recovery has abandoned this cluster.
+
+use std::rc::Rc;
+use std::time::{Duration, SystemTime};
+
+use base_telemetry::error_chain;
+use tokio::time::Instant;
+
+use super::files::Stage;
+use super::requests::{RECOVERY_DETAIL, handle_request, respond};
+use super::state::Recovery;
+use super::view::read_record;
+use crate::child::Child;
+use crate::error::StepError;
+use crate::member::Member;
+use crate::volume::VolumeFiles;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// An etcd that starts without a quorum responds to no client, but it does replay its log. Applied
+/// entries reach the database within 100 ms (`backend-batch-interval`). The replay therefore counts
+/// as complete after this time, once the file has not changed for [`REPLAY_IDLE`].
+const MIN_REPLAY_TIME: Duration = Duration::from_secs(4);
+const REPLAY_IDLE: Duration = Duration::from_secs(3);
+const MAX_REPLAY_TIME: Duration = Duration::from_secs(120);
+/// Restart requests are repeated, because they are ignored while another restart is in progress.
+const RESTART_REQUEST_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Runs until it is dropped.
+pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>, recovery: Rc<Recovery>) {
+    let mut monitor = Monitor {
+        member: &member,
+        child: &child,
+        recovery: &recovery,
+        started: Instant::now(),
+        response_read: false,
+        installed: None,
+        restart_requested: None,
+        record_read: Instant::now(),
+        database_change: None,
+    };
+    recovery.replayed.set(false);
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if let Err(error) = Box::pin(monitor.round()).await {
+            tracing::warn!(error = error_chain(&error), "failed to check for a recovery; will retry");
+        }
+    }
+}
+
+struct Monitor<'a> {
+    member: &'a Member,
+    child: &'a Child,
+    recovery: &'a Recovery,
+    started: Instant,
+    response_read: bool,
+    /// The nonce of a recovery that is waiting for this process to serve.
+    installed: Option<String>,
+    restart_requested: Option<Instant>,
+    record_read: Instant,
+    /// The database's modification time, and when that value was first observed.
+    database_change: Option<(SystemTime, Instant)>,
+}
+
+impl Monitor<'_> {
+    async fn round(&mut self) -> Result<(), StepError> {
+        self.report_completion().await?;
+        self.check_abandoned().await;
+        if !self.child.abandoned.get() {
+            if !self.has_replayed().await? {
+                return Ok(());
+            }
+            Box::pin(handle_request(self.member, &self.recovery.etcdutl)).await?;
+        }
+        let reason = if self.child.abandoned.get() {
+            "a recovery abandoned its cluster"
+        } else if self.member.volume.blocking(VolumeFiles::recovery_checkpoint).await?.is_some() {
+            self.recovery.replayed.set(true);
+            "its data is being recovered into a new cluster"
+        } else {
+            return Ok(());
+        };
+        if self.restart_requested.is_none_or(|at| at.elapsed() >= RESTART_REQUEST_INTERVAL) {
+            self.restart_requested = Some(Instant::now());
+            self.recovery.restart.request(reason);
+        }
+        Ok(())
+    }
+
+    /// Notifies the `recover` command once the recovered cluster serves.
+    async fn report_completion(&mut self) -> Result<(), StepError> {
+        let member = self.member;
+        if !self.response_read {
+            let response = member.volume.blocking(VolumeFiles::recovery_response).await?;
+            self.installed =
+                response.filter(|response| response.stage == Stage::Installed).map(|it| it.nonce);
+            self.response_read = true;
+        }
+        if self.child.serves()
+            && let Some(nonce) = self.installed.take()
+        {
+            respond(member, nonce, Stage::Serving, format!("{} is serving", member.name)).await?;
+            member.status.detail(RECOVERY_DETAIL, "done");
+        }
+        Ok(())
+    }
+
+    /// Whether etcd has applied its whole log to its database.
+    async fn has_replayed(&mut self) -> Result<bool, StepError> {
+        if self.child.member_id().is_some() || self.started.elapsed() >= MAX_REPLAY_TIME {
+            return Ok(true);
+        }
+        let Some(modified) = self.member.volume.blocking(|volume| Ok(volume.database_written())).await?
+        else {
+            return Ok(false);
+        };
+        if self.database_change.is_none_or(|(before, _)| before != modified) {
+            self.database_change = Some((modified, Instant::now()));
+        }
+        let idle = self.database_change.is_some_and(|(_, since)| since.elapsed() >= REPLAY_IDLE);
+        Ok(idle && self.started.elapsed() >= MIN_REPLAY_TIME)
+    }
+
+    /// Reads the record while the member does not serve. Otherwise, the membership task reads it.
+    async fn check_abandoned(&mut self) {
+        let member = self.member;
+        if self.child.serves() || self.record_read.elapsed() < member.record.poll_interval() {
+            return;
+        }
+        self.record_read = Instant::now();
+        let Ok(record) = read_record(member).await else { return };
+        let Ok(volume) = member.volume.blocking(VolumeFiles::read).await else { return };
+        if volume.identity.is_some_and(|identity| record.abandoned.contains(&identity.cluster.to_string())) {
+            self.child.abandoned.set(true);
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! The leader's background task that follows the StatefulSet. It removes surplus members and evicts
+//! outdated Pods one at a time (ADR 12). While the management API is unreachable, it does nothing.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use etcd_api::{EtcdError, MemberClient};
+use etcd_planner::{
+    EvictionReason, EvictionTarget, ListedMember, PodState, RolloutMember, RolloutPlanner, RolloutView,
+};
+use net_management_api::{Evicted, evict};
+use tokio::time::Instant;
+
+use crate::child::Child;
+use crate::cluster::objects::{Pod, StatefulSet};
+use crate::cluster::{KnownMember, Lookup, REQUEST_TIMEOUT, StatefulSetMembers, count_voters};
+use crate::member::Member;
+use crate::membership::remove_surplus;
+use crate::status_line::StatusLine;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How often the StatefulSet is read while no change is in progress.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const REVISION_LABEL: &str = "controller-revision-hash";
+
+/// Runs until it is dropped. Returns at once if the member list is fixed.
+pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
+    let Some(set) = member.desired.set() else { return };
+    let now = Instant::now();
+    let mut rollout = Rollout {
+        member: &member,
+        child: &child,
+        set,
+        started: now,
+        planner: RolloutPlanner::new(member.configuration.update_settle_time),
+        next_read: now,
+        updating: false,
+        next_eviction: now,
+        eviction_error: None,
+        update_status: StatusLine::new(&member.status, "update", "rolling update"),
+        surplus_status: StatusLine::new(&member.status, "surplus", "scale-down"),
+    };
+    loop {
+        if let Err(error) = Box::pin(rollout.round()).await {
+            tracing::debug!(%error, "failed to reconcile the StatefulSet");
+            rollout.reset();
+        }
+        child.maintenance.borrow_mut().pod_change = rollout.change_in_progress();
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+struct Rollout<'a> {
+    member: &'a Member,
+    child: &'a Child,
+    set: &'a StatefulSetMembers,
+    started: Instant,
+    planner: RolloutPlanner,
+    next_read: Instant,
+    /// Whether the last round found Pods to update.
+    updating: bool,
+    next_eviction: Instant,
+    /// Why the last eviction failed.
+    eviction_error: Option<String>,
+    update_status: StatusLine,
+    surplus_status: StatusLine,
+}
+
+impl Rollout<'_> {
+    /// Called while the member is not known to lead, so that a new leader waits the full settle time.
+    fn reset(&mut self) {
+        self.planner = RolloutPlanner::new(self.member.configuration.update_settle_time);
+        self.next_read = Instant::now();
+        self.updating = false;
+        self.update_status.clear();
+        self.surplus_status.clear();
+    }
+
+    fn change_in_progress(&self) -> Option<&'static str> {
+        if self.updating {
+            return Some("the members' Pods to be updated");
+        }
+        self.surplus_status.is_set().then_some("members to leave the cluster")
+    }
+
+    async fn round(&mut self) -> Result<(), EtcdError> {
+        let (member, set) = (self.member, self.set);
+        let etcd = member.etcd.grpc().await?;
+        let status = etcd.status(REQUEST_TIMEOUT).await?;
+        if !status.is_leader() {
+            self.reset();
+            return Ok(());
+        }
+        let listed = etcd.quorum(REQUEST_TIMEOUT).await?.members;
+        let busy = self.updating || member.desired.pending_change(&listed).is_some();
+        if !busy && Instant::now() < self.next_read {
+            return Ok(());
+        }
+        self.next_read = Instant::now() + IDLE_INTERVAL;
+        let object = match member.desired.refresh_from(set).await {
+            (Lookup::Included | Lookup::Excluded(_), Some(object)) => object,
+            (lookup, _) => {
+                self.planner = RolloutPlanner::new(member.configuration.update_settle_time);
+                if let Lookup::Unknown(reason) | Lookup::NoMembers(reason) = lookup {
+                    self.update_status.set(&format!("paused: cannot read {}: {reason}", set.describe()));
+                    self.updating = false;
+                }
+                return Ok(());
+            }
+        };
+        remove_surplus(member, set, &etcd, status.member, &listed, &mut self.surplus_status).await?;
+        let text = self.update(&etcd, &object, &listed).await;
+        self.updating = text.is_some();
+        self.update_status.set(&text.unwrap_or_default());
+        Ok(())
+    }
+
+    /// Advances the rolling update. Returns its status, or `None` if there is nothing to update.
+    async fn update(
+        &mut self,
+        etcd: &MemberClient,
+        object: &StatefulSet,
+        listed: &[ListedMember],
+    ) -> Option<String> {
+        let member = self.member;
+        if !uses_on_delete(object) {
+            return None;
+        }
+        let defragmenting = self.child.maintenance.borrow().defragmenting.clone();
+        let membership_change = member
+            .desired
+            .pending_change(listed)
+            .or(defragmenting.map(|name| format!("{name} to be defragmented")));
+        let known = member.desired.known();
+        let revision = update_revision(object);
+        let pods = if revision.is_some() && all_updated(object, known.len()) {
+            BTreeMap::new()
+        } else {
+            match self.set.read_pods(&known).await {
+                Ok(pods) => pods,
+                Err(error) => return Some(format!("paused: {}", error.summary())),
+            }
+        };
+        let others = if pods.is_empty() { Vec::new() } else { member.desired.others() };
+        let mut serving = member.peers.serving_among(others).await;
+        serving.insert(member.name.clone());
+        let rollout_member = |known: &KnownMember| RolloutMember {
+            name: known.name.clone(),
+            pod: pods.get(&known.name).map_or(PodState::Missing, pod_state),
+            votes: listed.iter().any(|listed| known.is(listed) && listed.started && !listed.learner),
+            serves: serving.contains(&known.name),
+        };
+        let view = RolloutView {
+            me: member.name.clone(),
+            revision,
+            members: known.iter().map(rollout_member).collect(),
+            voters: count_voters(listed),
+            membership_change,
+        };
+        let plan = self.planner.plan(&view, self.started.elapsed());
+        let status = plan.status?;
+        let Some(target) = plan.evict else { return Some(status) };
+        match self.evict(etcd, &target).await {
+            Some(obstacle) => Some(format!("{status}; {obstacle}")),
+            None => Some(status),
+        }
+    }
+
+    /// Evicts `target` if this member still leads. Returns the obstacle, if there is one to report.
+    async fn evict(&mut self, etcd: &MemberClient, target: &EvictionTarget) -> Option<String> {
+        let EvictionTarget { name, uid, reason } = target;
+        if Instant::now() < self.next_eviction {
+            return self.eviction_error.clone();
+        }
+        self.next_eviction = Instant::now() + EVICTION_RETRY_INTERVAL;
+        self.eviction_error = None;
+        if !etcd.confirm_leadership(REQUEST_TIMEOUT).await {
+            return None;
+        }
+        // A defragmentation may have begun since the plan was made.
+        let maintenance = &self.child.maintenance;
+        if let Some(name) = &maintenance.borrow().defragmenting {
+            return Some(format!("{name} is being defragmented"));
+        }
+        maintenance.borrow_mut().evicting = true;
+        let result = evict(&self.set.api, name, uid).await;
+        maintenance.borrow_mut().evicting = false;
+        match result {
+            Ok(Evicted::Yes) => tracing::info!(pod = name, ?reason, "evicted Pod to update it"),
+            Ok(Evicted::Gone) => tracing::info!(pod = name, "Pod was already deleted"),
+            // A PodDisruptionBudget counts unready Pods, and the update may be what would fix them.
+            Ok(Evicted::NotNow(message)) if *reason == EvictionReason::Unhealthy => {
+                self.eviction_error = Some(format!(
+                    "eviction denied: {message}; the other members have a quorum without this Pod, so if this persists, \
+                     run: kubectl -n {} delete pod {name}",
+                    self.set.api.namespace()
+                ));
+            }
+            Ok(Evicted::NotNow(message)) => self.eviction_error = Some(format!("eviction denied: {message}")),
+            Err(error) => self.eviction_error = Some(format!("eviction failed: {}", error.summary())),
+        }
+        self.eviction_error.clone()
+    }
+}
+
+/// With any other strategy, Kubernetes updates the Pods itself.
+fn uses_on_delete(set: &StatefulSet) -> bool {
+    set.spec.update_strategy.kind == "OnDelete"
+}
+
+/// The revision that Pods should have, once the StatefulSet controller has observed the latest spec.
+fn update_revision(set: &StatefulSet) -> Option<String> {
+    let StatefulSet { metadata, status, .. } = set;
+    let observed = status.observed_generation? >= metadata.generation?;
+    (observed && !status.update_revision.is_empty()).then(|| status.update_revision.clone())
+}
+
+/// Uses the controller's counts, which saves reading the Pods.
+fn all_updated(set: &StatefulSet, desired: usize) -> bool {
+    let count = |count: Option<i32>| count.and_then(|count| usize::try_from(count).ok());
+    count(set.status.updated_replicas) == Some(desired) && count(set.status.replicas) == Some(desired)
+}
+
+fn pod_state(pod: &Pod) -> PodState {
+    let Pod { metadata, status } = pod;
+    if metadata.deletion_timestamp.is_some() {
+        return PodState::Terminating;
+    }
+    PodState::Present {
+        uid: metadata.uid.clone().unwrap_or_default(),
+        revision: metadata
+            .labels
+            .iter()
+            .find_map(|labels| labels.get(REVISION_LABEL))
+            .cloned()
+            .unwrap_or_default(),
+        ready: status
+            .conditions
+            .iter()
+            .any(|condition| condition.kind == "Ready" && condition.status == "True"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn set(generation: i64, observed: i64, updated: i32) -> StatefulSet {
+        serde_json::from_value(json!({
+            "metadata": {"generation": generation},
+            "status": {
+                "observedGeneration": observed, "updateRevision": "demo-etcd-1", "replicas": 3,
+                "updatedReplicas": updated,
+            },
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn revision_counts_once_the_controller_has_observed_the_spec() {
+        assert_eq!(update_revision(&set(2, 2, 3)).as_deref(), Some("demo-etcd-1"));
+        assert_eq!(update_revision(&set(2, 1, 3)), None);
+        assert_eq!(update_revision(&StatefulSet::default()), None);
+        assert!(
+            all_updated(&set(2, 2, 3), 3) && !all_updated(&set(2, 2, 2), 3) && !all_updated(&set(2, 2, 3), 5)
+        );
+    }
+
+    #[test]
+    fn only_the_on_delete_strategy_is_managed() {
+        let set = |strategy: &str| -> StatefulSet {
+            let spec = json!({"updateStrategy": {"type": strategy}, "selector": {}, "template": {}, "serviceName": ""});
+            serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap()
+        };
+        assert!(uses_on_delete(&set("OnDelete")));
+        assert!(!uses_on_delete(&set("RollingUpdate")) && !uses_on_delete(&StatefulSet::default()));
+    }
+
+    #[test]
+    fn pod_state_has_the_revision_and_readiness() {
+        let mut pod: Pod = serde_json::from_value(json!({
+            "metadata": {"uid": "u", "labels": {"controller-revision-hash": "demo-etcd-1"}},
+            "status": {"conditions": [{"type": "PodScheduled", "status": "True"}, {"type": "Ready", "status": "False"}]},
+        }))
+        .unwrap();
+        let present = |ready| PodState::Present { uid: "u".into(), revision: "demo-etcd-1".into(), ready };
+        assert_eq!(pod_state(&pod), present(false));
+        pod.status.conditions[1].status = "True".into();
+        assert_eq!(pod_state(&pod), present(true));
+        pod.metadata.deletion_timestamp = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(
+            k8s_openapi::jiff::Timestamp::UNIX_EPOCH,
+        ));
+        assert_eq!(pod_state(&pod), PodState::Terminating);
+    }
+}

@@ -1,0 +1,69 @@
+//! A detail in `/statusz` that describes an ongoing activity.
+
+use net_health::StatusRegistry;
+
+/// Logs each change of the text, and removes the detail when dropped.
+pub(crate) struct StatusLine {
+    registry: StatusRegistry,
+    key: &'static str,
+    log_message: &'static str,
+    is_warning: bool,
+    text: String,
+}
+
+impl StatusLine {
+    pub(crate) fn new(registry: &StatusRegistry, key: &'static str, log_message: &'static str) -> Self {
+        Self { registry: registry.clone(), key, log_message, is_warning: false, text: String::new() }
+    }
+
+    /// Logs changes as warnings.
+    pub(crate) fn warning(mut self) -> Self {
+        self.is_warning = true;
+        self
+    }
+
+    /// An empty text removes the detail.
+    pub(crate) fn set(&mut self, text: &str) {
+        if self.text == text {
+            return;
+        }
+        self.registry.detail(self.key, text);
+        if !text.is_empty() && self.is_warning {
+            tracing::warn!(status = text, "{}", self.log_message);
+        } else if !text.is_empty() {
+            tracing::info!(status = text, "{}", self.log_message);
+        }
+        text.clone_into(&mut self.text);
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.set("");
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        !self.text.is_empty()
+    }
+}
+
+impl Drop for StatusLine {
+    fn drop(&mut self) {
+        self.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base_names::Component;
+
+    use super::*;
+
+    #[test]
+    fn dropping_removes_the_detail() {
+        let registry = StatusRegistry::new("etcd-0", Component::Etcd, "1");
+        let mut alarm = StatusLine::new(&registry, "alarm", "etcd rejects writes").warning();
+        alarm.set("NOSPACE");
+        assert_eq!(registry.document().details["alarm"], "NOSPACE");
+        drop(alarm);
+        assert!(registry.document().details.is_empty());
+    }
+}

@@ -1,0 +1,189 @@
+//! Connects an etcd member to the generic supervisor lifecycle.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use base_fs::FileLock;
+use base_process::ChildExit;
+use base_wait::{Progress, Silent};
+use supervisor_lifecycle::{ChildCommand, Health, PrepareError, Supervised};
+use supervisor_probes::preflight::{UpstreamBinary, wait_for_port};
+use supervisor_runtime::{Context, RuntimeError};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::child::Child;
+use crate::configuration::EtcdConfiguration;
+use crate::member::{Member, unix_time};
+use crate::membership::{self, Start, shutdown, version};
+use crate::recovery::{self, Recovery};
+use crate::volume::{acquire_lock, is_crash};
+use crate::{defrag, health, rollout};
+
+/// Supervises one etcd member. It spawns local tasks, so it must run inside a `LocalSet`.
+pub struct EtcdSupervisor {
+    context: Context,
+    binary: UpstreamBinary,
+    member: Rc<Member>,
+    recovery: Rc<Recovery>,
+    volume_lock: RefCell<Option<FileLock>>,
+    /// The state of the current etcd process, or of the one being prepared.
+    child: RefCell<Rc<Child>>,
+    /// The background tasks of the current process. Dropping them aborts them.
+    tasks: RefCell<JoinSet<()>>,
+    /// Whether the next process replaces one that crashed while leaving the cluster.
+    restart_to_leave: Cell<bool>,
+}
+
+impl EtcdSupervisor {
+    /// Validates the configuration. Does not start etcd.
+    pub fn new(configuration: EtcdConfiguration, context: Context) -> Result<Self, RuntimeError> {
+        Ok(Self {
+            binary: UpstreamBinary::new(context.child.program.clone()),
+            member: Rc::new(Member::new(configuration, &context)?),
+            recovery: Rc::new(Recovery::new(context.replacement.clone(), &context.child.program)),
+            volume_lock: RefCell::default(),
+            child: RefCell::default(),
+            tasks: RefCell::default(),
+            restart_to_leave: Cell::new(false),
+            context,
+        })
+    }
+
+    fn child(&self) -> Rc<Child> {
+        Rc::clone(&self.child.borrow())
+    }
+
+    /// Runs the preflight checks and the planner, and returns etcd's arguments.
+    async fn prepare_planned_start(&self, progress: &dyn Progress) -> Result<Vec<String>, PrepareError> {
+        // Validate the flags before changing anything in the cluster. All kinds of start use the
+        // same flags with different values.
+        let arguments = Start::on_data(&self.member).arguments(&self.member, &self.context)?;
+        let etcd_version =
+            self.binary.validate_etcd(&arguments, &self.context.child.extra_arguments, &Silent).await?;
+        self.lock_volume(progress).await;
+        version::wait_until_compatible(&self.member, &self.context.events, etcd_version.into(), progress)
+            .await;
+        let start = Box::pin(membership::plan_start(&self.member, &self.recovery, progress)).await?;
+        self.wait_for_ports(start, progress).await
+    }
+
+    /// Restarts a surplus member on its data. The planner is skipped, because it would not start a
+    /// member that is no longer desired. Such a start can neither bootstrap nor join a cluster.
+    async fn prepare_restart_to_leave(&self, progress: &dyn Progress) -> Result<Vec<String>, PrepareError> {
+        // Leaves most of the shutdown delay for the removal itself.
+        let port_timeout = self.context.max_shutdown_delay / 4;
+        let arguments = self.wait_for_ports(Start::on_data(&self.member), progress);
+        timeout(port_timeout, arguments).await.map_err(|_elapsed| PrepareError {
+            what: format!(
+                "cannot restart etcd to leave the cluster: its ports were still in use after {port_timeout:?}"
+            ),
+            remedy: "the leader's supervisor removes this member if the other members have a quorum"
+                .to_owned(),
+            source: None,
+        })?
+    }
+
+    async fn wait_for_ports(
+        &self,
+        start: Start,
+        progress: &dyn Progress,
+    ) -> Result<Vec<String>, PrepareError> {
+        for address in self.member.addresses.all() {
+            wait_for_port(address, progress).await?;
+        }
+        start.arguments(&self.member, &self.context)
+    }
+
+    /// Locks the volume again for each process. Wiping the volume also deletes the lock file, which
+    /// `recover` uses to detect a running supervisor.
+    async fn lock_volume(&self, progress: &dyn Progress) {
+        let is_first = self.volume_lock.take().is_none();
+        let lock = acquire_lock(&self.member.volume, progress).await;
+        self.volume_lock.replace(Some(lock));
+        if is_first {
+            self.member.load_crashes().await;
+        }
+    }
+
+    fn spawn_tasks(&self) {
+        let member = || Rc::clone(&self.member);
+        let mut tasks = self.tasks.borrow_mut();
+        tasks.spawn_local(membership::reconcile(member(), self.child()));
+        tasks.spawn_local(health::monitor(member(), self.child()));
+        tasks.spawn_local(defrag::run(member(), self.child()));
+        tasks.spawn_local(rollout::run(member(), self.child()));
+        tasks.spawn_local(recovery::monitor(member(), self.child(), Rc::clone(&self.recovery)));
+    }
+}
+
+impl Supervised for EtcdSupervisor {
+    async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
+        drop(self.tasks.take());
+        self.child.replace(Rc::default());
+        let arguments = if self.restart_to_leave.take() {
+            Box::pin(self.prepare_restart_to_leave(progress)).await?
+        } else {
+            Box::pin(self.prepare_planned_start(progress)).await?
+        };
+        self.spawn_tasks();
+        Ok(ChildCommand {
+            program: self.context.child.program.clone(),
+            arguments,
+            environment: BTreeMap::new(),
+        })
+    }
+
+    async fn health(&self) -> Health {
+        health::probe(&self.member, &self.child()).await
+    }
+
+    async fn can_restart(&self) -> Result<(), String> {
+        shutdown::check_restart(&self.member, &self.child()).await
+    }
+
+    async fn delay_shutdown(&self, progress: &dyn Progress) {
+        shutdown::delay(&self.member, &self.child(), progress).await;
+    }
+
+    /// Restarts a member that crashes before it has left the cluster. The kubelet restarts nothing
+    /// in a terminating Pod, and of two remaining voters, one cannot remove the other alone. A
+    /// member that was removed exits with 0.
+    fn restart_after_crash(&self, exit: ChildExit) -> bool {
+        let child = self.child();
+        let restart = child.leaving.get() && child.has_served() && exit != ChildExit::Exited(0);
+        if restart {
+            tracing::warn!(
+                "etcd exited before this member left the cluster; restarting it to keep the quorum"
+            );
+            self.restart_to_leave.set(true);
+            self.member.peer_status.update(|status| status.restarting_to_leave = true);
+        }
+        restart
+    }
+
+    async fn shutdown_is_futile(&self) -> String {
+        std::future::pending().await
+    }
+
+    async fn on_exit(&self, exit: ChildExit, stopping: bool) {
+        let (member, child) = (&self.member, self.child());
+        drop(self.tasks.take());
+        for key in ["clusterId", "memberId", "leader", "learner", "members"] {
+            member.status.detail(key, "");
+        }
+        member.peer_status.update(|status| {
+            status.defragmenting = false;
+            status.data_deleted = false;
+            status.restarting_to_leave = self.restart_to_leave.get();
+        });
+        if stopping {
+            shutdown::confirm_new_leader(member, child.member_id()).await;
+        } else if is_crash(exit) || child.abandoned.get() {
+            // A crash makes the planner query the peers before the next start. A member of an
+            // abandoned cluster must do that too, whatever the record says by then.
+            member.save_crashes(member.crashes().with_crash(unix_time())).await;
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Quarantined data directories and their retention.
+//!
+//! Data that a recovery abandoned may be the only copy of some writes. It is deleted only when the
+//! member needs the space. Other quarantined data is deleted once a quorum has replaced it.
+
+use std::path::{Path, PathBuf};
+
+use super::files::{
+    DATABASE, LOG_SEGMENT_BYTES, MIN_FREE_BYTES, VolumeError, VolumeFiles, io_error, remove_directory,
+};
+
+const PREFIX: &str = "member-data.quarantine-";
+/// Quarantine reason on the member that carried out a recovery.
+pub(crate) const RECOVERED: &str = "recovered";
+/// Quarantine reason on the other members of a cluster that a recovery replaced.
+pub(crate) const ABANDONED: &str = "abandoned";
+
+impl VolumeFiles {
+    /// Renames the data directory and deletes older quarantined data that a quorum has replaced.
+    /// After a recovery, older data is deleted only if a new copy would not fit otherwise.
+    pub(crate) fn quarantine(&self, reason: &str, now: i64) -> Result<PathBuf, VolumeError> {
+        let target = self.root.join(format!("{PREFIX}{reason}-{now}"));
+        std::fs::rename(self.data(), &target).map_err(io_error("quarantine", &self.data()))?;
+        if !is_from_recovery(&target) {
+            for entry in
+                self.quarantined()?.iter().filter(|entry| **entry != target && !is_from_recovery(entry))
+            {
+                remove(entry)?;
+            }
+        }
+        self.reclaim_space(target.join(DATABASE).metadata().map_or(0, |metadata| metadata.len()))?;
+        Ok(target)
+    }
+
+    /// Deletes quarantined data until a database of `copy` bytes fits. Data from recoveries goes
+    /// last, and stays if it is the most recent entry.
+    pub(crate) fn reclaim_space(&self, copy: u64) -> Result<(), VolumeError> {
+        let needed = copy.saturating_add(MIN_FREE_BYTES + LOG_SEGMENT_BYTES);
+        let mut entries = self.quarantined()?;
+        if entries.last().is_some_and(|last| is_from_recovery(last)) {
+            entries.pop();
+        }
+        entries.sort_by_key(|entry| is_from_recovery(entry));
+        for entry in entries {
+            if self.free_bytes().is_none_or(|free| free >= needed) {
+                break;
+            }
+            remove(&entry)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the quarantined data that a quorum has replaced.
+    pub(crate) fn clear_quarantine(&self) -> Result<(), VolumeError> {
+        self.quarantined()?
+            .iter()
+            .filter(|entry| !is_from_recovery(entry))
+            .try_for_each(|entry| remove(entry))
+    }
+
+    /// All quarantined directories, oldest first.
+    fn quarantined(&self) -> Result<Vec<PathBuf>, VolumeError> {
+        let mut entries = Self::entries(&self.root)?;
+        entries.retain(|entry| has_reason(entry, ""));
+        entries.sort_by_key(|entry| quarantined_at(entry));
+        Ok(entries)
+    }
+}
+
+fn has_reason(entry: &Path, reason: &str) -> bool {
+    let name = entry.file_name().unwrap_or_default().to_string_lossy();
+    name.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with(reason))
+}
+
+fn is_from_recovery(entry: &Path) -> bool {
+    has_reason(entry, RECOVERED) || has_reason(entry, ABANDONED)
+}
+
+fn quarantined_at(entry: &Path) -> Option<i64> {
+    entry.file_name()?.to_str()?.rsplit('-').next()?.parse().ok()
+}
+
+fn remove(entry: &Path) -> Result<(), VolumeError> {
+    tracing::warn!(directory = %entry.display(), "deleting quarantined data");
+    remove_directory(entry)
+}
+
+#[cfg(test)]
+mod tests {
+    use etcd_planner::Data;
+
+    use super::*;
+
+    /// More than any disk has.
+    const HUGE: u64 = u64::MAX;
+
+    /// A volume whose data was quarantined for each of `reasons`, one second apart.
+    fn volume(reasons: &[&str]) -> (tempfile::TempDir, VolumeFiles) {
+        let directory = tempfile::tempdir().unwrap();
+        let files = VolumeFiles::new(directory.path().join("volume"));
+        files.lock().unwrap();
+        for (now, reason) in (0..).zip(reasons) {
+            files.prepare().unwrap();
+            files.quarantine(reason, now).unwrap();
+            assert_eq!(files.read().unwrap().data, Data::NoDirectory);
+        }
+        (directory, files)
+    }
+
+    fn kept(files: &VolumeFiles) -> Vec<String> {
+        let name = |entry: &PathBuf| entry.file_name().unwrap().to_string_lossy().replace(PREFIX, "");
+        files.quarantined().unwrap().iter().map(name).collect()
+    }
+
+    #[test]
+    fn keeps_the_latest_entry_and_data_from_recoveries() {
+        let (_directory, files) = volume(&["removed", "removed"]);
+        assert_eq!(kept(&files), ["removed-1"]);
+        let (_directory, files) = volume(&[RECOVERED, ABANDONED, "removed", "corrupt"]);
+        assert_eq!(kept(&files), ["recovered-0", "abandoned-1", "corrupt-3"]);
+    }
+
+    #[test]
+    fn keeps_data_that_was_quarantined_before_a_recovery() {
+        for reason in [RECOVERED, ABANDONED] {
+            let (_directory, files) = volume(&["removed", "corrupt", reason]);
+            assert_eq!(kept(&files), ["corrupt-1".to_owned(), format!("{reason}-2")]);
+        }
+    }
+
+    #[test]
+    fn clearing_keeps_only_data_from_recoveries() {
+        let (_directory, files) = volume(&[ABANDONED, "corrupt"]);
+        files.clear_quarantine().unwrap();
+        assert_eq!(kept(&files), ["abandoned-0"]);
+    }
+
+    #[test]
+    fn reclaiming_space_spares_only_data_that_was_just_abandoned() {
+        let (_directory, files) = volume(&[RECOVERED, "removed"]);
+        files.reclaim_space(0).unwrap();
+        assert_eq!(kept(&files), ["recovered-0", "removed-1"], "there is enough space");
+        files.reclaim_space(HUGE).unwrap();
+        assert!(kept(&files).is_empty());
+        let (_directory, files) = volume(&[RECOVERED, ABANDONED]);
+        files.reclaim_space(HUGE).unwrap();
+        assert_eq!(kept(&files), ["abandoned-1"]);
+    }
+}
