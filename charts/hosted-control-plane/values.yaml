@@ -425,7 +425,7 @@ certificateAuthority:
   #   open: string,
   #   additionalProperties: {type: string, pattern: '^([0-9]{1,6}[smhd]){1,4}$'}}
   lifetimes: {}
-  # Rotate keys and CAs without downtime. See docs/operations/key-rotation.md.
+  # Rotate keys and CAs without downtime. See docs/how-to/rotate-keys.md.
   rotation:
     # -- Generation of the key that signs ServiceAccount tokens. Increase it by one to rotate the
     # key. It cannot be decreased.

@@ -1,6 +1,6 @@
 //! Recovers etcd from a surviving member, from a snapshot, and from a full backup.
 //!
-//! The test uses only the commands that the status output and the operations guides name.
+//! The test uses only the commands that the status output and the how-to guides name.
 
 mod runbook;
 
@@ -43,7 +43,7 @@ async fn recover_from_survivor(plane: &HostedControlPlane<'_>, tenant: &Tenant) 
         hosted.kubectl(1, &["create", "configmap", name]).await.unwrap();
     }
     let rejected = exec(plane, &format!("{BOTH_LOST} --yes")).await.unwrap_err();
-    assert!(rejected.contains("serves with a quorum: there is nothing to recover"), "{rejected}");
+    assert!(rejected.contains("is serving with quorum, so there is nothing to recover"), "{rejected}");
 
     lose_volumes(plane, tenant, &LOST).await;
     until_command_suggested(plane, tenant, BOTH_LOST).await;
@@ -71,7 +71,7 @@ async fn recover_from_snapshot(plane: &HostedControlPlane<'_>, tenant: &Tenant) 
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("backup.db");
     let printed = piped(plane, "snapshot", '>', &file).await.unwrap();
-    assert!(printed.contains("bytes, whole"), "{printed}");
+    assert!(printed.contains("bytes, checksum verified"), "{printed}");
     hosted.kubectl(1, &["create", "configmap", "too-late"]).await.unwrap();
 
     lose_volumes(plane, tenant, &[&[SURVIVOR], &LOST[..]].concat()).await;
@@ -82,7 +82,7 @@ async fn recover_from_snapshot(plane: &HostedControlPlane<'_>, tenant: &Tenant) 
     std::fs::File::options().write(true).open(&cut).and_then(|file| file.set_len(100_000)).unwrap();
     let from_input = format!("{BOTH_LOST} --snapshot - --yes");
     let rejected = piped(plane, &from_input, '<', &cut).await.unwrap_err();
-    assert!(rejected.contains("cut off"), "{rejected}");
+    assert!(rejected.contains("truncated"), "{rejected}");
     let printed = piped(plane, &from_input, '<', &file).await.unwrap();
     println!("a cluster of one from the snapshot after {:.1?}\n{printed}", started.elapsed());
     eventually("the snapshot's objects are readable", TIMEOUT, async || {
@@ -97,16 +97,16 @@ async fn recover_from_snapshot(plane: &HostedControlPlane<'_>, tenant: &Tenant) 
 }
 
 async fn recover_from_backup(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
-    let page = "management-cluster.md";
+    let page = "back-up-and-restore.md";
     let operator = Operator::new(plane.release, tenant);
-    println!("{}", operator.run_block("etcd-space.md", "By hand", 0).await);
+    println!("{}", operator.run_block("manage-etcd-space.md", "Run etcdctl", 0).await);
     operator.run_block(page, "Back up", 0).await;
     plane.hosted.kubectl(1, &["create", "configmap", "after-the-backup"]).await.unwrap();
 
     let started = Instant::now();
-    operator.run_block(page, "Go back to a backup", 0).await;
+    operator.run_block(page, "Restore", 0).await;
     until_command_suggested(plane, tenant, "recover --snapshot").await;
-    println!("{}", operator.run_block(page, "Go back to a backup", 1).await);
+    println!("{}", operator.run_block(page, "Restore", 1).await);
     // The new Service has a different address.
     let hosted = &HostedApi::new(plane.cluster, tenant, plane.release, TIMEOUT).await;
     eventually("the backup's objects are readable", TIMEOUT, async || {
@@ -166,7 +166,7 @@ async fn piped(
     let spawn = Spawn::new("/bin/sh").arguments(["-c", &script]).allow_any_thread();
     let captured = capture(&spawn, TIMEOUT).await.expect("a shell runs");
     let printed = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
-    if captured.ending == ChildExit::Exited(0) { Ok(printed) } else { Err(printed) }
+    if captured.exit == ChildExit::Exited(0) { Ok(printed) } else { Err(printed) }
 }
 
 /// Runs a supervisor command. Returns its stdout, or all output if it fails.
