@@ -53,15 +53,15 @@ tests:
     template: etcd/statefulset.yaml
     asserts:
       - contains: {path: "spec.template.spec.containers[0].args", content: --defragment=auto}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-free-percent=50}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-free-bytes=104857600}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-min-free-percent=50}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-min-free-bytes=104857600}
       - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-settle-time=30s}
   - it: can disable automatic defragmentation
     template: etcd/statefulset.yaml
     set: {etcd.defragmentation.enabled: false, etcd.defragmentation.minFreeBytes: 1Gi}
     asserts:
       - contains: {path: "spec.template.spec.containers[0].args", content: --defragment=never}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-free-bytes=1073741824}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-min-free-bytes=1073741824}
   - it: hides unready members from clients
     template: etcd/services.yaml
     documentIndex: 0

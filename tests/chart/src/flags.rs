@@ -1,10 +1,10 @@
-//! The flags that a binary of ours has, as its `--help` tells them.
+//! Checks container arguments against the Pilothouse binaries.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 /// The long flags of one subcommand.
 #[derive(Debug)]
@@ -14,9 +14,9 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// Asks the binary in `PILOTHOUSE_BINARIES`.
+    /// Reads the flags from the `--help` output of the binary in `PILOTHOUSE_BINARIES`.
     pub fn of(binary: &str, subcommand: &str) -> Result<Self> {
-        let path = place(binary)?;
+        let path = binary_path(binary)?;
         let output = Command::new(&path).args([subcommand, "--help"]).output();
         let output = output.with_context(|| format!("cannot start {}", path.display()))?;
         if !output.status.success() {
@@ -25,7 +25,7 @@ impl Flags {
         Ok(Self { binary: binary.to_owned(), names: parse(std::str::from_utf8(&output.stdout)?) })
     }
 
-    /// Which of a container's arguments, up to `--`, are no flags of the binary.
+    /// Returns the arguments before `--` that are not flags of the binary.
     #[must_use]
     pub fn unknown<'a>(&self, arguments: &[&'a str]) -> Vec<&'a str> {
         let own = arguments.iter().copied().take_while(|argument| *argument != "--");
@@ -44,12 +44,14 @@ impl Flags {
     }
 }
 
-/// Whether a binary understands all of a container's arguments. It is started outside of any Pod, so it ends as soon as it has
-/// read them and looks for the API of the cluster that it is in; gives its exit code and what it said.
-pub fn understood(binary: &str, arguments: &[&str]) -> Result<(Option<i32>, String)> {
-    let directory = tempfile::tempdir().context("cannot make a temporary directory")?;
+/// Checks that a binary accepts a container's arguments.
+///
+/// The binary runs outside a Pod. After parsing its arguments, it must exit with `EX_CONFIG`
+/// because it finds no management API server.
+pub fn check_arguments(binary: &str, arguments: &[&str]) -> Result<()> {
+    let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
     let runtime = directory.path().to_string_lossy();
-    // Only what kubelet would have put in, and what would be in the way of others on this machine.
+    // Expand variables as the kubelet would, and avoid fixed ports and paths on this machine.
     let argument = |argument: &&str| match argument.split_once('=') {
         Some((flag @ "--health-address", _)) => format!("{flag}=127.0.0.1:0"),
         _ => argument
@@ -58,19 +60,27 @@ pub fn understood(binary: &str, arguments: &[&str]) -> Result<(Option<i32>, Stri
             .replace("$(POD_UID)", "uid")
             .replace("/run/pilothouse", &runtime),
     };
-    let mut command = Command::new(place(binary)?);
+    let mut command = Command::new(binary_path(binary)?);
     command.args(arguments.iter().map(argument)).env_remove("KUBERNETES_SERVICE_HOST");
     let output = command.output().with_context(|| format!("cannot start {binary}"))?;
-    Ok((output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned()))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        output.status.code() == Some(78)
+            && stderr.contains("cannot find the management cluster's API server outside a Pod"),
+        "{binary} did not accept its arguments ({}): {stderr}",
+        output.status
+    );
+    Ok(())
 }
 
-fn place(binary: &str) -> Result<PathBuf> {
+fn binary_path(binary: &str) -> Result<PathBuf> {
     let directory = std::env::var_os("PILOTHOUSE_BINARIES");
-    let directory = directory.context("PILOTHOUSE_BINARIES does not say where our binaries are")?;
+    let directory =
+        directory.context("PILOTHOUSE_BINARIES is not set; run `cargo xtask test --suite chart`")?;
     Ok(PathBuf::from(directory).join(binary))
 }
 
-/// Flags stand at the beginning of their line: `      --some-flag <VALUE>`, or after a short one.
+/// Finds flags at the start of a line (`      --some-flag <VALUE>`) or after a short flag.
 fn parse(help: &str) -> BTreeSet<String> {
     let flag = |line: &str| {
         let line = line.trim_start();

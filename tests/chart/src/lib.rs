@@ -1,10 +1,9 @@
-//! What the tests of the contract between chart and binaries need: a rendered chart, and the flags that a binary has.
-//! It refuses clusters: nothing here is installed.
+//! Helpers for the `chart` suite: render a chart with Helm, and check arguments against a binary.
 
+mod copies;
 mod flags;
-mod parent;
 mod rendered;
 
-pub use flags::{Flags, understood};
-pub use parent::Copies;
-pub use rendered::{Rendered, container, containers, in_chart, strings};
+pub use copies::ChartCopies;
+pub use flags::{Flags, check_arguments};
+pub use rendered::{Rendered, container, containers, read_chart_file, strings};

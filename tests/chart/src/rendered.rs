@@ -1,4 +1,4 @@
-//! A chart as Helm renders it, and finding things in it.
+//! Renders a chart with Helm and looks up objects in the result.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,19 +6,20 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-/// The objects of a release called `demo` in the namespace `tenants`.
+/// The objects of a release. By default, the release is `demo` in the namespace `tenants`.
 #[derive(Debug)]
 pub struct Rendered {
     objects: Vec<Value>,
 }
 
 impl Rendered {
-    /// Renders the chart in a folder of the checkout with `PILOTHOUSE_HELM`, each of `settings` as a `--set-json`.
+    /// Renders a chart of this repository with `PILOTHOUSE_HELM`. `values` are files relative to
+    /// the chart. Each of `settings` is passed as `--set-json`.
     pub fn of(chart: &str, values: &[&str], settings: &[&str]) -> Result<Self> {
         Self::at(&checkout().join(chart), values, settings)
     }
 
-    /// Renders the chart with its defaults as a release of another name in another namespace.
+    /// Renders the chart's defaults with the given release name and namespace.
     pub fn named(chart: &str, release: &str, namespace: &str) -> Result<Self> {
         Self::template(&checkout().join(chart), [release, namespace], &[], &[])
     }
@@ -33,8 +34,8 @@ impl Rendered {
         values: &[&str],
         settings: &[&str],
     ) -> Result<Self> {
-        let helm =
-            std::env::var_os("PILOTHOUSE_HELM").context("PILOTHOUSE_HELM does not say where helm is")?;
+        let helm = std::env::var_os("PILOTHOUSE_HELM")
+            .context("PILOTHOUSE_HELM is not set; run `cargo xtask test --suite chart`")?;
         let mut command = Command::new(helm);
         command.args(["template", release]).arg(chart);
         command.args(["--namespace", namespace, "--kube-version", "1.37.2"]);
@@ -52,7 +53,7 @@ impl Rendered {
     }
 
     fn parse(text: &str) -> Result<Self> {
-        let objects: Vec<Value> = serde_saphyr::from_multiple(text).context("helm rendered no YAML")?;
+        let objects: Vec<Value> = serde_saphyr::from_multiple(text).context("helm rendered invalid YAML")?;
         Ok(Self { objects: objects.into_iter().filter(|object| !object.is_null()).collect() })
     }
 
@@ -73,7 +74,7 @@ impl Rendered {
             .with_context(|| format!("the chart has no {kind} {name}"))
     }
 
-    /// Every Pod template, with the name of its workload; bare Pods as well.
+    /// Every Pod template and bare Pod, with the name of its object.
     pub fn pods(&self) -> impl Iterator<Item = (&str, &Value)> {
         self.objects.iter().filter_map(|object| {
             let name = object["metadata"]["name"].as_str()?;
@@ -111,11 +112,11 @@ pub fn strings(value: &Value) -> Vec<&str> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
-/// A YAML or JSON file of a chart.
-pub fn in_chart(chart: &str, file: &str) -> Result<Value> {
+/// Parses a YAML or JSON file of a chart.
+pub fn read_chart_file(chart: &str, file: &str) -> Result<Value> {
     let path = checkout().join(chart).join(file);
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    serde_saphyr::from_str(&text).with_context(|| format!("{} is no YAML", path.display()))
+    serde_saphyr::from_str(&text).with_context(|| format!("{} is not valid YAML", path.display()))
 }
 
 pub(crate) fn checkout() -> PathBuf {
@@ -127,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn several_documents_are_read_and_empty_ones_left_out() {
+    fn parses_multiple_documents_and_skips_empty_ones() {
         let read =
             Rendered::parse("---\n# nothing\n---\nkind: A\nmetadata: {name: one}\n---\nkind: B\n").unwrap();
         assert_eq!(read.objects().count(), 2);

@@ -1,21 +1,25 @@
-//! Reads the annotated values.yaml: which key has which description and which refinements of its schema. Pure.
-//! It refuses annotations that describe nothing; the values themselves are read by a YAML parser.
+//! Parses the comments in values.yaml. No I/O.
+//!
+//! - `# -- text` describes the key below it. The text may continue on further comment lines.
+//! - `# @schema {...}` adds JSON Schema keywords to the key below it. It ends at its last brace.
+//!   Two more keywords exist: `like: path` reuses the schema of another value, and `open` allows any
+//!   keys in a map (`open: true`, or the type of the map's values, such as `open: string`).
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-/// What is written above a key.
+/// The comments above a key.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub(crate) struct Annotation {
-    /// The text after `# -- `, its lines joined.
+    /// The text after `# -- `, joined into one line.
     pub(crate) description: String,
-    /// The object after `# @schema `, which ends with its last brace.
+    /// The object after `# @schema `.
     pub(crate) schema: BTreeMap<String, Value>,
 }
 
-/// The values of a chart with what is said about each.
+/// A chart's default values and their annotations.
 #[derive(Debug)]
 pub(crate) struct Annotated {
     pub(crate) values: Value,
@@ -25,7 +29,7 @@ pub(crate) struct Annotated {
 
 impl Annotated {
     pub(crate) fn parse(text: &str) -> Result<Self> {
-        let values = serde_saphyr::from_str(text).context("values.yaml is no YAML")?;
+        let values = serde_saphyr::from_str(text).context("values.yaml is not valid YAML")?;
         let mut reader = Reader::default();
         for (number, line) in text.lines().enumerate() {
             reader.line(line).with_context(|| format!("values.yaml, line {}", number + 1))?;
@@ -47,10 +51,10 @@ impl Annotated {
 #[derive(Default)]
 struct Reader {
     keys: Vec<(String, Annotation)>,
-    /// The keys that the current line is below, with their indentation.
+    /// The keys that enclose the current line, with their indentation.
     above: Vec<(usize, String)>,
     pending: Option<Annotation>,
-    /// What stands after `@schema` so far, until its last brace is closed.
+    /// The text of an unfinished `@schema` object.
     schema: Option<String>,
 }
 
@@ -64,7 +68,7 @@ impl Reader {
         self.closed()?;
         let Some((key, _)) = content.split_once(':').filter(|(key, _)| is_key(key)) else {
             if self.pending.is_some() {
-                bail!("the comment above describes no value: put it directly above one");
+                bail!("the annotation belongs to no value; put it directly above a key");
             }
             return Ok(());
         };
@@ -90,7 +94,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Goes on with the next line while a brace is open.
+    /// Parses the object once all its braces are closed.
     fn schema(&mut self, text: String) -> Result<()> {
         if text.matches('{').count() > text.matches('}').count() {
             self.schema = Some(text);
@@ -118,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn descriptions_and_refinements_are_those_of_the_next_key() {
+    fn annotations_belong_to_the_next_key() {
         let read = Annotated::parse(
             "# A title.\n\n# -- How many,\n# at most.\n# @schema {enum: [1, 3]}\nsize: 3\nouter:\n  # -- Inner.\n  inner: {a: 1}\nlast: x\n",
         )
@@ -132,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refinement_may_have_several_lines() {
+    fn schema_may_span_several_lines() {
         let read =
             Annotated::parse("# -- A.\n# @schema {enum: [\n#   left,\n#   right],\n#   like: b}\na: x\n")
                 .unwrap();
@@ -146,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn an_annotation_without_a_key_is_refused() {
+    fn annotation_without_a_key_is_rejected() {
         let error = format!("{:#}", Annotated::parse("# -- Nothing.\n\nsize: 3\n").unwrap_err());
         assert!(error.contains("line 2"), "{error}");
     }

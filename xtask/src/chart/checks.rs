@@ -1,6 +1,6 @@
-//! Everything about the charts that can be checked without a cluster: what is generated is fresh, Helm 3 and 4 have nothing
-//! to say and render the same twice, the unit tests pass, and every object fits the schemas of every supported Kubernetes.
-//! It refuses to judge what is in the objects: that is tests/chart-contract.
+//! Checks the charts without a cluster: generated files are up to date, Helm 3 and 4 lint and
+//! render them identically, the unit tests pass, and all objects match the schemas of every
+//! supported Kubernetes version. The `chart` suite in tests/chart checks the objects' contents.
 
 use std::fs::{self, File};
 use std::io::{BufReader, Write as _};
@@ -14,16 +14,16 @@ use crate::components::{self, Release};
 use crate::stopwatch::Stopwatch;
 use crate::{checkout, program};
 
-/// Kubernetes versions of management clusters, each with schemas of its own.
+/// Supported Kubernetes versions of the management cluster.
 const MANAGEMENT_CLUSTERS: [&str; 3] = ["1.35", "1.36", "1.37"];
 
-/// Checks both charts, the one that is installed and the example of somebody's own; gives the tools that it did it with.
-pub(crate) fn check() -> Result<Tools> {
+/// Checks the main chart and the example chart.
+pub(crate) fn check() -> Result<()> {
     for generated in generated()? {
         generated.check()?;
     }
     let unused = unused::unused(&annotated()?, &templates(&folder().join("templates"))?);
-    ensure!(unused.is_empty(), "no template looks at these values: {}", unused.join(", "));
+    ensure!(unused.is_empty(), "no template uses these values: {}", unused.join(", "));
     let tools = Tools::ensure()?;
     let work = checkout::root().join("target/chart");
     let schemas = work.join("schemas");
@@ -38,13 +38,13 @@ pub(crate) fn check() -> Result<Tools> {
         for minor in MANAGEMENT_CLUSTERS {
             let location = schemas.join(minor).join("{{.ResourceKind}}{{.KindSuffix}}.json");
             let mut kubeconform = program::program(&tools.kubeconform);
-            // A PodMonitor's schema is its operator's, not Kubernetes'.
+            // The Kubernetes OpenAPI document has no schema for PodMonitor.
             kubeconform.args(["-strict", "-skip", "PodMonitor", "-schema-location"]).arg(location).arg(&file);
             program::run(&mut kubeconform)
                 .with_context(|| format!("{} on Kubernetes {minor}", scenario.name))?;
         }
     }
-    Ok(tools)
+    Ok(())
 }
 
 /// The text of all templates below a folder.
@@ -64,7 +64,7 @@ struct Scenario {
     values: Option<PathBuf>,
 }
 
-/// The chart with its defaults, with the values files that it ships and with those of its tests; the example.
+/// Returns the main chart with its defaults and with each values file, and the example chart.
 fn scenarios() -> Result<Vec<Scenario>> {
     let chart = folder();
     let mut scenarios = vec![
@@ -90,10 +90,11 @@ fn scenarios() -> Result<Vec<Scenario>> {
     Ok(scenarios)
 }
 
-/// Somebody's own chart, the example of docs/custom-charts.md.
+/// The example of a custom chart.
 const EXAMPLE: &str = "charts/examples/etcd-and-api-server";
 
-/// What both Helms make of it: each the same twice, and both the same but for empty lines between objects.
+/// Lints and renders a scenario. The output must be deterministic, and the same for Helm 3 and 4
+/// apart from blank lines.
 fn render(tools: &Tools, scenario: &Scenario) -> Result<String> {
     let stopwatch = Stopwatch::start();
     let mut rendered = Vec::new();
@@ -101,7 +102,12 @@ fn render(tools: &Tools, scenario: &Scenario) -> Result<String> {
         program::output(of(scenario, program::program(helm).args(["lint", "--strict"])))?;
         let template = || program::output(of(scenario, program::program(helm).args(["template", "demo"])));
         let output = template()?;
-        ensure!(output == template()?, "{}: rendered twice by {}, it differs", scenario.name, helm.display());
+        ensure!(
+            output == template()?,
+            "{}: two runs of {} rendered different output",
+            scenario.name,
+            helm.display()
+        );
         rendered.push(output);
     }
     let lines =
@@ -121,7 +127,7 @@ fn of<'a>(scenario: &Scenario, command: &'a mut Command) -> &'a mut Command {
     command
 }
 
-/// One file for each kind, from the OpenAPI document in the Go module of that version.
+/// Writes one schema file per kind, from the OpenAPI document in the release's Go module.
 fn write_schemas(release: &Release, directory: &Path) -> Result<()> {
     let done = directory.join(format!(".{}", release.kubernetes_version));
     if done.exists() {
@@ -144,24 +150,14 @@ fn write(path: &Path, content: &[u8]) -> Result<()> {
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The programs that charts are checked with.
-pub(crate) struct Tools {
+/// The programs that check the charts.
+struct Tools {
     helms: [PathBuf; 2],
     unittest: PathBuf,
     kubeconform: PathBuf,
 }
 
 impl Tools {
-    /// The Helm that people use now.
-    pub(crate) fn helm(&self) -> &Path {
-        &self.helms[1]
-    }
-
-    /// The one that others still have.
-    pub(crate) fn helm_3(&self) -> &Path {
-        &self.helms[0]
-    }
-
     fn ensure() -> Result<Self> {
         let directory = components::ensure_tools(components::Tools::Chart)?;
         Ok(Self {

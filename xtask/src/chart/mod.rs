@@ -1,5 +1,5 @@
-//! `cargo xtask chart`: what is generated from the chart's annotated values, and everything about the chart that is checked
-//! without a cluster. It refuses the network: Helm, its plugins and all schemas come from pinned Go modules.
+//! `cargo xtask chart`: generates files from the chart's values.yaml, and checks the charts without
+//! a cluster. Helm, its plugins and all schemas come from pinned Go modules.
 
 mod annotated;
 mod checks;
@@ -27,9 +27,9 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Action {
-    /// Write values.schema.json and the table of values in README.md from the annotated values.yaml.
+    /// Generate values.schema.json and docs/reference/values.md from values.yaml.
     Generate,
-    /// Check the charts without a cluster: generated files, lint, unit tests, schemas of every supported Kubernetes.
+    /// Check the generated files, lint the charts, run their unit tests and validate their objects.
     Check,
 }
 
@@ -41,16 +41,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             }
             Ok(())
         }
-        Action::Check => check().map(drop),
+        Action::Check => check(),
     }
 }
 
-/// The chart of a hosted control plane.
+/// The directory of the main chart.
 fn folder() -> PathBuf {
     checkout::root().join("charts/hosted-control-plane")
 }
 
-/// A file that follows from others.
+/// A generated file.
 struct Generated {
     path: PathBuf,
     content: String,
@@ -63,11 +63,12 @@ fn annotated() -> Result<Annotated> {
 fn generated() -> Result<[Generated; 2]> {
     let annotated = annotated()?;
     let schema = serde_json::to_string_pretty(&schema::schema(&annotated)?)? + "\n";
-    let readme = folder().join("README.md");
-    let table = table::in_readme(&read(&readme)?, &annotated)?;
     Ok([
         Generated { path: folder().join("values.schema.json"), content: schema },
-        Generated { path: readme, content: table },
+        Generated {
+            path: checkout::root().join("docs/reference/values.md"),
+            content: table::page(&annotated),
+        },
     ])
 }
 
@@ -82,7 +83,7 @@ impl Generated {
         if fs::read_to_string(&self.path).is_ok_and(|found| found == self.content) {
             return Ok(());
         }
-        bail!("{} does not follow from values.yaml: run `cargo xtask chart generate`", self.path.display())
+        bail!("{} is out of date; run `cargo xtask chart generate`", self.path.display())
     }
 }
 

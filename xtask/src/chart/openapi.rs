@@ -1,15 +1,14 @@
-//! Turns Kubernetes' own OpenAPI document, which its Go module carries, into one closed JSON Schema for each kind. Pure.
-//! It refuses the network: what is checked against is the very version that the checkout pins.
+//! Converts the Kubernetes OpenAPI document into one strict JSON Schema per kind. No I/O.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 
-/// Where definitions are referred to in the document and in the schemas alike.
+/// The prefix of references, in both the document and the schemas.
 const DEFINITIONS: &str = "#/definitions/";
 
-/// Schemas of the document's kinds, by the file names that kubeconform asks for.
+/// Returns a schema for each kind, keyed by the file name that kubeconform expects.
 pub(crate) fn schemas(document: &Value) -> Result<BTreeMap<String, Value>> {
     let definitions =
         document["definitions"].as_object().context("the OpenAPI document has no definitions")?;
@@ -29,16 +28,16 @@ pub(crate) fn schemas(document: &Value) -> Result<BTreeMap<String, Value>> {
     Ok(schemas)
 }
 
-/// One definition with all that it refers to.
+/// Returns a schema with the definition and all definitions that it references.
 fn standalone(name: &str, definitions: &Map<String, Value>) -> Value {
     let mut reached = BTreeMap::new();
-    let mut ahead = vec![name.to_owned()];
-    while let Some(name) = ahead.pop() {
+    let mut pending = vec![name.to_owned()];
+    while let Some(name) = pending.pop() {
         let Some(definition) = definitions.get(&name).filter(|_| !reached.contains_key(&name)) else {
             continue;
         };
         let closed = closed(&name, definition);
-        references(&closed, &mut ahead);
+        references(&closed, &mut pending);
         reached.insert(name, closed);
     }
     json!({
@@ -48,7 +47,7 @@ fn standalone(name: &str, definitions: &Map<String, Value>) -> Value {
     })
 }
 
-/// The definition without unknown fields, and with what OpenAPI cannot say.
+/// Makes a definition reject unknown fields, and allows numbers where Kubernetes does.
 fn closed(name: &str, definition: &Value) -> Value {
     if name.ends_with(".util.intstr.IntOrString") || name.ends_with(".api.resource.Quantity") {
         return json!({ "type": ["string", "integer", "number"] });
@@ -80,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kind_comes_with_all_it_refers_to_and_nothing_unknown() {
+    fn schema_is_strict_and_contains_only_referenced_definitions() {
         let document = json!({ "definitions": {
             "io.k8s.api.apps.v1.Deployment": {
                 "type": "object",

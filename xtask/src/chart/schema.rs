@@ -1,20 +1,20 @@
-//! Makes the closed JSON Schema of a chart's values from their defaults and annotations. Pure.
-//! It refuses values that nobody described and types that cannot be told.
+//! Builds a strict JSON Schema from a chart's default values and their annotations. No I/O.
 
 use anyhow::{Result, bail};
 use serde_json::{Map, Value, json};
 
 use super::annotated::{Annotated, Annotation};
 
-/// The schema, as values.schema.json holds it.
+/// Returns the content of values.schema.json. Fails if a value has no description or no known type.
 pub(crate) fn schema(annotated: &Annotated) -> Result<Value> {
     let mut schema = object(annotated, "", &annotated.values)?;
     if let Some(schema) = schema.as_object_mut() {
         schema.insert("$schema".to_owned(), json!("http://json-schema.org/draft-07/schema#"));
         schema.insert("title".to_owned(), json!("Values of the chart hosted-control-plane"));
     }
-    // The condition of a parent chart; Helm hands it down with all other values of this chart's name.
-    schema["properties"]["enabled"] = json!({ "type": "boolean", "description": "Not looked at here: for the condition of a parent chart." });
+    // Helm passes a parent chart's condition down with the other values.
+    schema["properties"]["enabled"] =
+        json!({ "type": "boolean", "description": "Condition for a parent chart. This chart ignores it." });
     Ok(schema)
 }
 
@@ -23,7 +23,7 @@ fn object(annotated: &Annotated, path: &str, values: &Value) -> Result<Value> {
     for (key, value) in values.as_object().into_iter().flatten() {
         let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
         properties.insert(key.clone(), property(annotated, &path, value)?);
-        if is_missed(annotated, &path, value) {
+        if is_required(annotated, &path, value) {
             required.push(key.as_str());
         }
     }
@@ -34,9 +34,9 @@ fn object(annotated: &Annotated, path: &str, values: &Value) -> Result<Value> {
     Ok(schema)
 }
 
-/// Whether templates cannot do without: a level whose keys have defaults, or a list with a least length. For a key with nothing
-/// behind it Helm takes the default away.
-fn is_missed(annotated: &Annotated, path: &str, value: &Value) -> bool {
+/// Whether templates need the value: a map with non-empty defaults, or a list with `minItems`. Helm
+/// removes the default of a key that is set to null, so the schema must require such values.
+fn is_required(annotated: &Annotated, path: &str, value: &Value) -> bool {
     let says = |keyword| annotated.annotation(path).is_some_and(|known| known.schema.contains_key(keyword));
     match value {
         Value::Object(_) => !says("like") && !says("open") && !is_empty(value),
@@ -58,7 +58,7 @@ fn property(annotated: &Annotated, path: &str, value: &Value) -> Result<Value> {
     let annotation = annotated.annotation(path).cloned().unwrap_or_default();
     if let Some(like) = annotation.schema.get("like").and_then(Value::as_str) {
         if annotated.default(like).is_none() {
-            bail!("{path}: @schema says `like: {like}`, but there is no such value");
+            bail!("{path}: `@schema like` refers to {like}, which does not exist");
         }
         return Ok(json!({ "$ref": format!("#/properties/{}", like.replace('.', "/properties/")) }));
     }
@@ -68,7 +68,7 @@ fn property(annotated: &Annotated, path: &str, value: &Value) -> Result<Value> {
         None => typed(path, value, &annotation)?,
     };
     if annotation.description.is_empty() && !value.is_object() {
-        bail!("{path} is not described: write a comment `# -- …` above it");
+        bail!("{path} has no description; add a `# -- ...` comment above it");
     }
     let Some(keywords) = schema.as_object_mut() else { return Ok(schema) };
     if !annotation.description.is_empty() {
@@ -85,7 +85,7 @@ fn additional(path: &str, open: &Value) -> Result<Value> {
     match open {
         Value::Bool(true) => Ok(json!(true)),
         Value::String(name) => Ok(json!({ "type": name })),
-        _ => bail!("{path}: @schema says `open: {open}`; write true, or the type of the values"),
+        _ => bail!("{path}: `@schema open` is {open}; set it to true or to the type of the map's values"),
     }
 }
 
@@ -98,7 +98,7 @@ fn typed(path: &str, value: &Value, annotation: &Annotation) -> Result<Value> {
         Value::Array(_) if annotation.schema.contains_key("items") => "array",
         _ if annotation.schema.contains_key("type") => return Ok(json!({})),
         _ => bail!(
-            "the type of {path} cannot be told: write `# @schema {{type: …}}` or `{{items: …}}` above it"
+            "cannot infer the type of {path}; add `# @schema {{type: ...}}` or `{{items: ...}}` above it"
         ),
     };
     Ok(json!({ "type": name }))
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn every_level_is_closed_but_what_is_open() {
+    fn maps_reject_unknown_keys_unless_marked_open() {
         let schema = of("a:\n  # -- B.\n  b: 1\n# -- C.\n# @schema {open: string}\nc: {}\n").unwrap();
         assert_eq!(schema["additionalProperties"], false);
         assert_eq!(schema["properties"]["a"]["additionalProperties"], false);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_templates_cannot_do_without_must_have_something_behind_it() {
+    fn only_values_that_templates_need_are_required() {
         let schema = of(concat!(
             "a:\n  # -- B.\n  b: 1\n  # -- C.\n  # @schema {items: {type: string}, minItems: 1}\n  c: [x]\n",
             "  # -- D.\n  # @schema {items: {type: string}}\n  d: [x]\n",
@@ -136,16 +136,16 @@ mod tests {
     }
 
     #[test]
-    fn likeness_is_a_reference_to_what_exists() {
+    fn like_refers_to_an_existing_value() {
         let schema = of("a:\n  # -- B.\n  b: x\n# -- C.\n# @schema {like: a.b}\nc: y\n").unwrap();
         assert_eq!(schema["properties"]["c"]["$ref"], "#/properties/a/properties/b");
         assert!(of("# -- C.\n# @schema {like: a.b}\nc: y\n").is_err());
     }
 
     #[test]
-    fn what_is_not_described_or_not_typed_is_refused() {
-        assert!(of("a: 1\n").unwrap_err().to_string().contains("not described"));
-        assert!(of("# -- A.\na: []\n").unwrap_err().to_string().contains("cannot be told"));
-        assert!(of("# -- A.\na:\n").unwrap_err().to_string().contains("cannot be told"));
+    fn values_without_description_or_type_are_rejected() {
+        assert!(of("a: 1\n").unwrap_err().to_string().contains("no description"));
+        assert!(of("# -- A.\na: []\n").unwrap_err().to_string().contains("cannot infer"));
+        assert!(of("# -- A.\na:\n").unwrap_err().to_string().contains("cannot infer"));
     }
 }

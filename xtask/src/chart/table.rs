@@ -1,30 +1,33 @@
-//! The table of values in the chart's README, made from the annotated values. Pure.
-//! It refuses to touch anything outside its two marks.
+//! Builds the reference page of the chart's values. No I/O.
 
-use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::annotated::Annotated;
 
-const BEGIN: &str = "<!-- values: written by `cargo xtask chart generate` -->\n";
-const END: &str = "<!-- end of values -->";
+const HEADER: &str = "\
+# Helm values
 
-/// The README with its table made anew.
-pub(crate) fn in_readme(readme: &str, annotated: &Annotated) -> Result<String> {
-    let (before, rest) =
-        readme.split_once(BEGIN).with_context(|| format!("README.md has no line {BEGIN}"))?;
-    let (_, after) = rest.split_once(END).with_context(|| format!("README.md has no line {END}"))?;
-    Ok(format!("{before}{BEGIN}{}{END}{after}", table(annotated)))
-}
+<!-- Generated from values.yaml by `cargo xtask chart generate`. Do not edit. -->
 
-fn table(annotated: &Annotated) -> String {
+These are the values of the [hosted-control-plane chart](../../charts/hosted-control-plane/README.md).
+Durations are written like `30s`, `5m`, `1h30m` or `7d`.
+
+The `pods` values apply to all control plane Pods. Each component has a `pod` value with the same
+keys. Non-empty values there override `pods`, and maps such as labels are merged.
+
+| Value | Default | Description |
+|---|---|---|
+";
+
+/// Returns the content of docs/reference/values.md.
+pub(crate) fn page(annotated: &Annotated) -> String {
     let described = annotated.keys.iter().filter(|(_, of)| !of.description.is_empty());
     let rows = described.map(|(path, annotation)| {
         let default = annotated.default(path).map_or_else(String::new, rendered);
         let description = annotation.description.replace('|', "\\|");
         format!("| `{path}` | {default} | {description} |\n")
     });
-    std::iter::once("| value | default | what it is |\n|---|---|---|\n".to_owned()).chain(rows).collect()
+    std::iter::once(HEADER.to_owned()).chain(rows).collect()
 }
 
 fn rendered(value: &Value) -> String {
@@ -36,13 +39,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_between_the_marks_changes() {
-        let annotated = Annotated::parse("# -- One | two.\na: 1\n").unwrap();
-        let readme = format!("before\n{BEGIN}old\n{END}\nafter\n");
-        let once = in_readme(&readme, &annotated).unwrap();
-        assert!(once.contains("| `a` | `1` | One \\| two. |\n"), "{once}");
-        assert!(once.starts_with("before\n") && once.ends_with("\nafter\n"));
-        assert_eq!(in_readme(&once, &annotated).unwrap(), once);
-        assert!(in_readme("nothing", &annotated).is_err());
+    fn lists_described_values_and_escapes_pipes() {
+        let page = page(&Annotated::parse("# -- One | two.\na: 1\nb: {}\n").unwrap());
+        assert_eq!(page.strip_prefix(HEADER), Some("| `a` | `1` | One \\| two. |\n"));
     }
 }

@@ -1,16 +1,17 @@
-//! Values that no template looks at. Pure. A name is looked for, not a path: a linter, no proof.
+//! Finds values that no template uses. The search is by key name, not by full path, so it can miss
+//! an unused value. No I/O.
 
 use super::annotated::Annotated;
 
-/// Set by Helm for parent charts; nothing here may depend on it.
-const FOR_OTHERS: &str = "global";
+/// Helm sets this value for parent charts. The chart ignores it.
+const GLOBAL: &str = "global";
 
-/// The values whose names stand in none of the templates.
+/// Returns the paths of values whose key appears in no template.
 pub(crate) fn unused(annotated: &Annotated, templates: &str) -> Vec<String> {
-    // Sections have no description, and what is below an open value is Kubernetes' to read.
+    // Skip sections and the keys inside open maps. Neither has a description.
     let described = annotated.keys.iter().filter(|(_, annotation)| !annotation.description.is_empty());
     let keys = described.map(|(path, _)| path);
-    keys.filter(|path| *path != FOR_OTHERS && !is_named(path, templates)).cloned().collect()
+    keys.filter(|path| *path != GLOBAL && !is_named(path, templates)).cloned().collect()
 }
 
 fn is_named(path: &str, templates: &str) -> bool {
@@ -26,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_template_names_is_found() {
+    fn finds_values_that_no_template_uses() {
         let annotated = Annotated::parse(
             "# -- G.\nglobal: {}\na:\n  # -- 1.\n  one: 1\n  # -- 2.\n  two: 2\n  # -- 3.\n  twofold: 3\n",
         )

@@ -44,8 +44,8 @@ spec:
             - --http-port=2381
             - --quota-backend-bytes={{ include "pilothouse.bytes" $etcd.quota }}
             - --defragment={{ $etcd.defragmentation.enabled | ternary "auto" "never" }}
-            - --defragment-free-percent={{ $etcd.defragmentation.minFreePercent }}
-            - --defragment-free-bytes={{ include "pilothouse.bytes" $etcd.defragmentation.minFreeBytes }}
+            - --defragment-min-free-percent={{ $etcd.defragmentation.minFreePercent }}
+            - --defragment-min-free-bytes={{ include "pilothouse.bytes" $etcd.defragmentation.minFreeBytes }}
             - --defragment-settle-time={{ include "pilothouse.seconds" $etcd.defragmentation.settleTime }}s
             - --shutdown-timeout={{ include "pilothouse.etcdShutdownTimeout" . }}s
             - --max-shutdown-delay={{ include "pilothouse.etcdMaxShutdownDelay" . }}s

@@ -1,28 +1,15 @@
-//! What a user may give a component arrives in the Pods of that component, and in no others.
+//! A component's values reach that component's Pods and no others.
 
 use anyhow::{Context, Result};
 use base_names::{Component, ReleaseObjects};
 use chart_tests::{Rendered, container, strings};
 use serde_json::{Value, json};
 
-const CHART: &str = "charts/hosted-control-plane";
+use crate::CHART;
+
 const DIGEST: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
-/// Where the values of a component are; nodes have none, and are no Pods.
-fn key(component: Component) -> &'static str {
-    match component {
-        Component::Node => "",
-        Component::Etcd => "etcd",
-        Component::KubeApiserver => "apiServer",
-        Component::KubeControllerManager => "controllerManager",
-        Component::KubeScheduler => "scheduler",
-        Component::CloudControllerManager => "cloudControllerManager",
-        Component::CertificateAuthority => "certificateAuthority",
-        Component::ClusterBootstrap => "clusterBootstrap",
-    }
-}
-
-/// Everything that can be said of the Pods of one component, with its name in it.
+/// Sets every Pod-level value of a component to something that contains the component's name.
 fn values(component: Component) -> Value {
     let name = component.name();
     let mut values = json!({
@@ -61,10 +48,12 @@ fn with(settings: &[String]) -> Result<Rendered> {
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn what_a_component_is_given_arrives_in_its_pods() -> Result<()> {
+fn component_values_reach_its_pods() -> Result<()> {
     let mut settings = vec![r#"images.pullSecrets=["one","two"]"#.to_owned()];
-    settings.extend(Component::ALL.map(|component| format!("{}={}", key(component), values(component))));
+    settings.extend(
+        Component::ALL
+            .map(|component| format!("{}={}", component.descriptor().values_key, values(component))),
+    );
     let rendered = with(&settings)?;
     for component in Component::ALL {
         let name = component.name();
@@ -104,7 +93,7 @@ fn what_a_component_is_given_arrives_in_its_pods() -> Result<()> {
     Ok(())
 }
 
-/// The arguments of a component, and where the upstream binary's own begin.
+/// Returns a component's arguments and the index at which the upstream binary's arguments begin.
 fn arguments(rendered: &Rendered, component: Component) -> Result<(Vec<String>, usize)> {
     let pod = rendered.pod(&ReleaseObjects::of("demo").component(component))?;
     let arguments: Vec<String> =
@@ -114,8 +103,7 @@ fn arguments(rendered: &Rendered, component: Component) -> Result<(Vec<String>, 
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn what_the_whole_cluster_is_given_arrives_where_it_is_needed() -> Result<()> {
+fn cluster_wide_values_reach_the_components_that_need_them() -> Result<()> {
     let rendered = with(
         &[
             r#"featureGates={"One":true,"Two":false}"#,
@@ -126,10 +114,10 @@ fn what_the_whole_cluster_is_given_arrives_where_it_is_needed() -> Result<()> {
     )?;
     let gates = "--feature-gates=One=true,Two=false".to_owned();
     for component in Component::ALL {
-        let wanted = [Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler]
+        let expected = [Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler]
             .contains(&component);
         let Ok((arguments, child)) = arguments(&rendered, component) else { continue };
-        assert_eq!(arguments[child..].contains(&gates), wanted, "{component}: {arguments:?}");
+        assert_eq!(arguments[child..].contains(&gates), expected, "{component}: {arguments:?}");
     }
     let services = ["--service-subnet=10.1.0.0/16", "--service-subnet=fd01::/112"];
     let pods = ["--pod-subnet=10.2.0.0/16", "--pod-subnet=fd02::/48"];
@@ -137,7 +125,7 @@ fn what_the_whole_cluster_is_given_arrives_where_it_is_needed() -> Result<()> {
         "--service-account-issuer=https://one.example.com",
         "--service-account-issuer=https://two.example.com",
     ];
-    for (component, wanted) in [
+    for (component, expected) in [
         (Component::KubeApiserver, &services[..]),
         (Component::KubeApiserver, &issuers),
         (Component::KubeControllerManager, &services),
@@ -146,13 +134,13 @@ fn what_the_whole_cluster_is_given_arrives_where_it_is_needed() -> Result<()> {
         (Component::CertificateAuthority, &["--cluster-domain=example.internal"]),
     ] {
         let (arguments, child) = arguments(&rendered, component)?;
-        let flag = wanted[0].split_once('=').context("a flag")?.0;
+        let flag = expected[0].split_once('=').context("a flag")?.0;
         let found: Vec<&str> = arguments[..child]
             .iter()
             .map(String::as_str)
             .filter(|argument| argument.split_once('=').is_some_and(|(name, _)| name == flag))
             .collect();
-        assert_eq!(found, wanted, "{component}: in this order");
+        assert_eq!(found, expected, "{component}: in this order");
     }
     Ok(())
 }

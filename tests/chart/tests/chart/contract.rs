@@ -1,19 +1,15 @@
-//! The chart says what the binaries understand: names, ports, paths, users, flags and rights.
+//! The chart and the binaries agree on names, ports, paths, users, flags and RBAC permissions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
-use base_names::objects::{CLUSTER_RECORD_KEY, KUBECONFIG_KEY, LONGEST_RELEASE_NAME, VERSION_RECORD_KEY};
+use base_names::objects::{CLUSTER_RECORD_KEY, KUBECONFIG_KEY, MAX_RELEASE_NAME_LENGTH, VERSION_RECORD_KEY};
 use base_names::{Component, ReleaseObjects, labels, ports};
-use chart_tests::{Flags, Rendered, container, strings, understood};
+use chart_tests::{Flags, Rendered, check_arguments, container, strings};
 use serde_json::Value;
-use test_harness::{Right, rights_of};
+use test_harness::{Permission, permissions_of};
 
-const CHART: &str = "charts/hosted-control-plane";
-const EXAMPLE: &str = "charts/examples/etcd-and-api-server";
-/// Every component and every optional object.
-const EVERYTHING: &str = "tests/scenarios/everything.yaml";
-const NAMED: &str = r#"nameOverride="demo""#;
+use crate::{CHART, EVERYTHING, EXAMPLE, NAMED};
 
 fn everything() -> Result<Rendered> {
     Rendered::of(CHART, &[EVERYTHING], &[NAMED])
@@ -24,8 +20,7 @@ fn demo() -> ReleaseObjects {
 }
 
 #[test]
-#[ignore = "needs helm and our binaries: cargo xtask test --step chart"]
-fn every_argument_is_a_flag_of_the_binary_that_gets_it() -> Result<()> {
+fn binaries_accept_all_their_arguments() -> Result<()> {
     let (all, plain, example) =
         (everything()?, Rendered::of(CHART, &[], &[])?, Rendered::of(EXAMPLE, &[], &[])?);
     for component in Component::ALL {
@@ -35,19 +30,16 @@ fn every_argument_is_a_flag_of_the_binary_that_gets_it() -> Result<()> {
             let arguments = strings(&container(pod, component.name())?["args"]);
             assert_eq!(arguments.first(), Some(&"run"), "{component}");
             assert_eq!(flags.unknown(&arguments), [""; 0], "{}", flags.binary());
-            let (code, said) = understood(component.supervisor(), &arguments)?;
-            assert_eq!(code, Some(78), "{component}: {said}");
-            assert!(said.contains("no management API server is known outside a Pod"), "{component}: {said}");
+            check_arguments(component.supervisor(), &arguments)?;
         }
     }
     Ok(())
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
 fn each_component_runs_its_own_binary_as_its_own_user() -> Result<()> {
     let rendered = everything()?;
-    let mut users = Vec::new();
+    let mut users = BTreeSet::new();
     for component in Component::ALL {
         let pod = rendered.pod(&demo().component(component))?;
         let main = container(pod, component.name())?;
@@ -62,48 +54,23 @@ fn each_component_runs_its_own_binary_as_its_own_user() -> Result<()> {
         } else {
             assert_eq!(command, [format!("/{}", component.supervisor())], "{component}");
         }
-        users.push((component, pod["spec"]["securityContext"]["runAsUser"].as_u64()));
+        let uid = component.descriptor().uid;
+        assert_eq!(pod["spec"]["securityContext"]["runAsUser"], uid, "{component}");
+        assert!(users.insert(uid), "{component} shares its user ID");
     }
-    assert_eq!(
-        users,
-        [
-            (Component::CertificateAuthority, Some(10001)),
-            (Component::Etcd, Some(10002)),
-            (Component::KubeApiserver, Some(10003)),
-            (Component::KubeControllerManager, Some(10004)),
-            (Component::KubeScheduler, Some(10005)),
-            (Component::CloudControllerManager, Some(10006)),
-            (Component::ClusterBootstrap, Some(10007)),
-        ]
-    );
     Ok(())
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn ports_are_those_of_the_contract() -> Result<()> {
+fn ports_match_the_binaries() -> Result<()> {
     let rendered = everything()?;
-    let serving: [(Component, &[(&str, u16)]); 7] = [
-        (Component::CertificateAuthority, &[("https", ports::CERTIFICATE_AUTHORITY)]),
-        (
-            Component::Etcd,
-            &[
-                ("client", ports::ETCD_CLIENT),
-                ("peer", ports::ETCD_PEER),
-                ("http", ports::ETCD_HTTP),
-                ("metrics", 2382),
-            ],
-        ),
-        (Component::KubeApiserver, &[("https", ports::KUBE_APISERVER)]),
-        (Component::KubeControllerManager, &[("https", ports::KUBE_CONTROLLER_MANAGER)]),
-        (Component::KubeScheduler, &[("https", ports::KUBE_SCHEDULER)]),
-        (Component::CloudControllerManager, &[("https", ports::CLOUD_CONTROLLER_MANAGER)]),
-        (Component::ClusterBootstrap, &[]),
-    ];
-    for (component, expected) in serving {
+    for component in Component::ALL {
         let main = container(rendered.pod(&demo().component(component))?, component.name())?;
         let found: Vec<_> = main["ports"].as_array().into_iter().flatten().filter_map(port).collect();
-        let mut expected = expected.to_vec();
+        let mut expected = component.descriptor().ports.to_vec();
+        if component == Component::Etcd {
+            expected.push(("metrics", 2382));
+        }
         expected.push(("health", ports::HEALTH));
         expected.sort_unstable();
         assert_eq!(sorted(found), expected, "{component}");
@@ -142,8 +109,7 @@ fn sorted<T: Ord>(mut list: Vec<T>) -> Vec<T> {
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn names_are_those_of_the_contract() -> Result<()> {
+fn object_names_match_the_binaries() -> Result<()> {
     let rendered = everything()?;
     let demo = demo();
     for component in Component::ALL {
@@ -173,8 +139,7 @@ fn names_are_those_of_the_contract() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn addresses_and_objects_in_arguments_are_those_of_the_contract() -> Result<()> {
+fn arguments_refer_to_the_right_services_and_objects() -> Result<()> {
     let rendered = everything()?;
     let demo = demo();
     let host = |name: String| format!("{name}.tenants.svc");
@@ -229,58 +194,58 @@ fn addresses_and_objects_in_arguments_are_those_of_the_contract() -> Result<()> 
     Ok(())
 }
 
-fn rights(rendered: &Rendered, component: Component) -> Result<Vec<Right>> {
+fn permissions(rendered: &Rendered, component: Component) -> Result<Vec<Permission>> {
     let role = rendered.object("Role", &demo().component(component))?;
     let rules = role["rules"].as_array().context("a Role without rules")?;
     let list =
         |rule: &Value, key: &str| strings(&rule[key]).into_iter().map(str::to_owned).collect::<Vec<_>>();
-    let right = |rule: &Value| {
+    let permission = |rule: &Value| {
         let (groups, resources) = (list(rule, "apiGroups"), list(rule, "resources"));
         assert_eq!((groups.len(), resources.len()), (1, 1), "{rule}");
-        Right {
+        Permission {
             group: groups.concat(),
             resource: resources.concat(),
             names: sorted(list(rule, "resourceNames")),
             verbs: sorted(list(rule, "verbs")),
         }
     };
-    Ok(sorted(rules.iter().map(right).collect()))
+    Ok(sorted(rules.iter().map(permission).collect()))
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn rights_are_those_that_the_programs_use_and_no_more() -> Result<()> {
+fn roles_grant_exactly_the_permissions_that_the_binaries_use() -> Result<()> {
     let rendered = everything()?;
     for component in Component::ALL {
-        assert_eq!(rights(&rendered, component)?, rights_of(component, &demo()), "{component}");
+        assert_eq!(permissions(&rendered, component)?, permissions_of(component, &demo()), "{component}");
     }
     assert_eq!(rendered.kind("Role").count(), Component::ALL.len());
     assert_eq!(rendered.kind("ClusterRole").count() + rendered.kind("ClusterRoleBinding").count(), 0);
     Ok(())
 }
 
-/// The certificate-authority all of them, rotation and the records among them; the others no more than ours.
+/// The certificate-authority needs all its permissions. The other components may have a subset.
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn the_example_gives_its_pods_the_same_rights() -> Result<()> {
+fn example_chart_grants_matching_permissions() -> Result<()> {
     let (example, chart) = (Rendered::of(EXAMPLE, &[], &[])?, Rendered::of(CHART, &[], &[])?);
     let without_names = |rendered: &Rendered, component: Component| -> Result<BTreeSet<_>> {
-        let rights = rights(rendered, component)?;
-        Ok(rights.into_iter().map(|right| (right.group, right.resource, right.verbs)).collect())
+        let permissions = permissions(rendered, component)?;
+        Ok(permissions
+            .into_iter()
+            .map(|permission| (permission.group, permission.resource, permission.verbs))
+            .collect())
     };
     for component in [Component::Etcd, Component::KubeApiserver, Component::ClusterBootstrap] {
-        let (theirs, ours) = (without_names(&example, component)?, without_names(&chart, component)?);
-        assert!(theirs.is_subset(&ours), "{component}: {theirs:?}");
+        let (granted, allowed) = (without_names(&example, component)?, without_names(&chart, component)?);
+        assert!(granted.is_subset(&allowed), "{component}: {granted:?}");
     }
     let authority = Component::CertificateAuthority;
     assert_eq!(without_names(&example, authority)?, without_names(&chart, authority)?);
     Ok(())
 }
 
-/// All but who manages them, which version they are of and which chart made them.
+/// Only the labels for the manager, the version and the chart differ.
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn what_is_made_at_run_time_has_the_labels_of_the_charts_own_objects() -> Result<()> {
+fn runtime_objects_have_the_same_labels_as_chart_objects() -> Result<()> {
     let rendered = everything()?;
     let demo = demo();
     for component in Component::ALL {
@@ -290,22 +255,22 @@ fn what_is_made_at_run_time_has_the_labels_of_the_charts_own_objects() -> Result
         for (name, value) in labels {
             let differs = ["app.kubernetes.io/managed-by", "app.kubernetes.io/version", "helm.sh/chart"];
             if !differs.contains(&name.as_str()) {
-                own.insert(name.clone(), value.as_str().context("a label that is no text")?.to_owned());
+                own.insert(name.clone(), value.as_str().context("a label is not a string")?.to_owned());
             }
         }
-        let mut ours = labels::recommended(Some(&demo), component);
-        assert_eq!(ours.remove("app.kubernetes.io/managed-by").as_deref(), Some("pilothouse"));
-        assert_eq!(ours, own, "{component}");
+        let mut runtime = labels::recommended(Some(&demo), component);
+        assert_eq!(runtime.remove("app.kubernetes.io/managed-by").as_deref(), Some("pilothouse"));
+        assert_eq!(runtime, own, "{component}");
     }
     Ok(())
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn names_end_where_the_contract_says() -> Result<()> {
+fn name_length_limit_matches_the_binaries() -> Result<()> {
     let named = |length: usize| format!("nameOverride=\"{}\"", "r".repeat(length));
-    Rendered::of(CHART, &[], &[&named(LONGEST_RELEASE_NAME)])?;
-    let error = format!("{:#}", Rendered::of(CHART, &[], &[&named(LONGEST_RELEASE_NAME + 1)]).unwrap_err());
+    Rendered::of(CHART, &[], &[&named(MAX_RELEASE_NAME_LENGTH)])?;
+    let error =
+        format!("{:#}", Rendered::of(CHART, &[], &[&named(MAX_RELEASE_NAME_LENGTH + 1)]).unwrap_err());
     assert!(error.contains("at most 30"), "{error}");
     Ok(())
 }

@@ -1,5 +1,4 @@
-//! A copy of a chart in a temporary directory: under another version, or as a dependency of a chart of somebody else's.
-//! It refuses to change the checkout.
+//! Temporary copies of a chart, with another version or as a dependency of a parent chart.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -10,19 +9,19 @@ use tempfile::TempDir;
 
 use crate::rendered::{Rendered, checkout};
 
-/// Charts made for a test; gone when dropped.
+/// A temporary directory for chart copies. It is deleted on drop.
 #[derive(Debug)]
-pub struct Copies {
+pub struct ChartCopies {
     directory: TempDir,
 }
 
-impl Copies {
-    /// A directory for them.
+impl ChartCopies {
+    /// Creates the directory.
     pub fn new() -> Result<Self> {
-        Ok(Self { directory: tempfile::tempdir().context("cannot make a temporary directory")? })
+        Ok(Self { directory: tempfile::tempdir().context("cannot create a temporary directory")? })
     }
 
-    /// The chart under another version.
+    /// Copies the chart, sets its version and app version, and returns the copy's path.
     pub fn with_version(&self, chart: &str, version: &str) -> Result<PathBuf> {
         let copy = self.directory.path().join("copy");
         copy_directory(&checkout().join(chart), &copy)?;
@@ -36,8 +35,8 @@ impl Copies {
         Ok(copy)
     }
 
-    /// The chart under another version, rendered.
-    pub fn under_version(
+    /// Renders a copy of the chart that has another version.
+    pub fn render_with_version(
         &self,
         chart: &str,
         version: &str,
@@ -47,8 +46,8 @@ impl Copies {
         Rendered::at(&self.with_version(chart, version)?, values, settings)
     }
 
-    /// A parent chart with the chart as a dependency under a condition, rendered.
-    pub fn in_parent(&self, chart: &str, settings: &[&str]) -> Result<Rendered> {
+    /// Renders a parent chart that has the chart as a conditional dependency.
+    pub fn render_in_parent(&self, chart: &str, settings: &[&str]) -> Result<Rendered> {
         let parent = self.directory.path().join("parent");
         let name =
             Path::new(chart).file_name().and_then(|name| name.to_str()).context("a chart has a name")?;
@@ -64,7 +63,7 @@ impl Copies {
 }
 
 fn copy_directory(from: &Path, to: &Path) -> Result<()> {
-    fs::create_dir_all(to).with_context(|| format!("cannot make {}", to.display()))?;
+    fs::create_dir_all(to).with_context(|| format!("cannot create {}", to.display()))?;
     for entry in fs::read_dir(from).with_context(|| format!("cannot read {}", from.display()))? {
         let entry = entry?;
         let target = to.join(entry.file_name());

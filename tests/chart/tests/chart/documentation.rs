@@ -1,10 +1,10 @@
-//! What people are told to type: keys never become readable for everybody on the machine on which it is typed.
+//! Commands in the documentation never write keys to a world-readable file.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-/// What makes a command write keys, or data that is as secret.
+/// Fragments of commands that output keys or other secret data.
 const SECRET: [&str; 4] =
     ["get secret", "etcd-supervisor snapshot", "pilothouse kubeconfig", "tar czf authority"];
 
@@ -21,14 +21,13 @@ fn texts(directory: &Path, into: &mut Vec<PathBuf>) -> Result<()> {
     Ok(())
 }
 
-/// Commands, those of several lines as one.
 fn writes_a_secret(command: &str) -> bool {
     let writes = command.contains(" > ") || command.contains("tar c");
     writes && SECRET.iter().any(|secret| command.contains(secret))
 }
 
 #[test]
-fn whoever_follows_instructions_keeps_keys_to_himself() -> Result<()> {
+fn documented_commands_protect_secrets_with_umask() -> Result<()> {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut files = vec![checkout.join("README.md")];
     texts(&checkout.join("docs"), &mut files)?;
@@ -41,6 +40,6 @@ fn whoever_follows_instructions_keeps_keys_to_himself() -> Result<()> {
             assert!(command.contains("(umask 077; "), "{}: {command}", file.display());
         }
     }
-    assert!(commands >= 6, "only {commands} of the commands are found");
+    assert!(commands >= 6, "found only {commands} commands that write secrets");
     Ok(())
 }

@@ -1,7 +1,6 @@
-//! What an API server says to the chart: admitted where `restricted` is enforced, from somebody who has nothing but the
-//! built-in role `admin` of one namespace; upgraded to another version with other values, rolled back, taken away again.
-//! No node runs here: that Pods become ready is shown on real nodes.
-#![allow(clippy::expect_used, clippy::panic, reason = "test code: a broken expectation is a failed test")]
+//! Installs, upgrades, rolls back and uninstalls the chart against a real API server. The namespace
+//! enforces the `restricted` Pod Security Standard, and the user has only the built-in `admin`
+//! role. There are no nodes: the `hosted` suite tests that Pods become ready.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -9,17 +8,17 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use chart_tests::{Copies, Rendered, containers, strings};
+use chart_tests::{ChartCopies, Rendered, containers, strings};
 use test_harness::{ControlPlane, SMALLEST, component, eventually};
 
-/// Bound to the role `admin` of the namespace and to nothing else.
+/// A user that has only the `admin` role in the namespace.
 const TENANT: &str = "tenant";
-/// What says where the Helm is that people use now.
+/// The environment variable with the path of Helm 4, which uses server-side apply.
 const HELM: &str = "PILOTHOUSE_HELM";
-/// The same of the one that others still have. It patches objects; its successor applies them on the server.
+/// The environment variable with the path of Helm 3, which patches objects.
 const HELM_3: &str = "PILOTHOUSE_HELM_3";
 
-/// A management cluster with one namespace, and commands that speak to it.
+/// A management cluster with one tenant namespace.
 struct Management {
     plane: ControlPlane,
 }
@@ -31,7 +30,7 @@ impl Management {
         management.kubectl("create namespace tenants");
         management.kubectl("label namespace tenants pod-security.kubernetes.io/enforce=restricted");
         management.kubectl("create rolebinding tenant --clusterrole=admin --user=tenant --namespace=tenants");
-        // The controllers put it together from others, a moment after the API server is ready.
+        // A controller aggregates this role shortly after the API server is ready.
         eventually("the role `admin`", Duration::from_secs(60), async || {
             let rules = management.kubectl("get clusterrole admin --output=jsonpath={.rules}");
             if rules.contains("networkpolicies") { Ok(()) } else { Err(rules) }
@@ -40,14 +39,14 @@ impl Management {
         management
     }
 
-    /// What kubectl says to the administrator.
+    /// Runs kubectl as the cluster administrator and returns its stdout.
     fn kubectl(&self, line: &str) -> String {
         self.run(Command::new(component("kubectl")).args(line.split(' ')))
     }
 
-    /// What one of the Helms says to the tenant.
+    /// Runs Helm as the tenant and returns its stdout.
     fn helm(&self, helm: &str, line: &str, chart: Option<&Path>, values: &[PathBuf]) -> String {
-        let mut command = Command::new(std::env::var_os(helm).expect("it says where helm is"));
+        let mut command = Command::new(std::env::var_os(helm).expect("the path of Helm is set"));
         command.args(line.split(' ')).args(chart).args(["--namespace", "tenants", "--kube-as-user", TENANT]);
         for file in values {
             command.arg("--values").arg(file);
@@ -57,13 +56,13 @@ impl Management {
 
     fn run(&self, command: &mut Command) -> String {
         let output = command.env("KUBECONFIG", self.plane.kubeconfig()).output().expect("it starts");
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success(), "{command:?}: {said}");
-        assert!(!said.contains("would violate PodSecurity"), "{command:?}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{command:?}: {stderr}");
+        assert!(!stderr.contains("would violate PodSecurity"), "{command:?}: {stderr}");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// Waits for so many Pods of the release: what does not fit the namespace's rules is refused when Pods are made.
+    /// Waits for `count` Pods of the release. Pod Security is only enforced when Pods are created.
     async fn pods(&self, release: &str, count: usize) {
         let line = format!(
             "get pods --namespace=tenants --selector=app.kubernetes.io/instance={release} --output=name"
@@ -85,13 +84,12 @@ fn example() -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs helm, our binaries and upstream's: cargo xtask test --step chart"]
-async fn an_admin_of_a_namespace_installs_upgrades_and_uninstalls() {
+async fn namespace_admin_can_install_upgrade_and_uninstall() {
     let management = Management::ready().await;
     for (helm, release) in [(HELM, "demo"), (HELM_3, "other")] {
-        comes_changes_and_goes(&management, helm, release).await;
+        install_upgrade_uninstall(&management, helm, release).await;
     }
-    // The other shapes are admitted too.
+    // The other configurations are admitted too.
     management.helm(HELM, "install small", Some(&chart()), &[chart().join("values-small.yaml")]);
     management.pods("small", 6).await;
     management.helm(HELM, "install bare", Some(&chart()), &[chart().join("tests/scenarios/bare.yaml")]);
@@ -100,12 +98,12 @@ async fn an_admin_of_a_namespace_installs_upgrades_and_uninstalls() {
     management.pods("custom", 4).await;
 }
 
-async fn comes_changes_and_goes(management: &Management, helm: &str, release: &str) {
+async fn install_upgrade_uninstall(management: &Management, helm: &str, release: &str) {
     let high_availability = [chart().join("values-ha.yaml")];
     management.helm(helm, &format!("install {release}"), Some(&chart()), &high_availability);
     management.pods(release, 3 + 2 + 2 + 2 + 2 + 1).await;
 
-    let copies = Copies::new().expect("a directory");
+    let copies = ChartCopies::new().expect("a directory");
     let next = copies.with_version("charts/hosted-control-plane", "9.9.9").expect("a copy");
     let other_values = [chart().join("tests/scenarios/every-mutable-value.yaml")];
     management.helm(helm, &format!("upgrade {release}"), Some(&next), &other_values);
@@ -123,35 +121,49 @@ async fn comes_changes_and_goes(management: &Management, helm: &str, release: &s
     assert!(kept.len() >= 3 && kept.iter().all(|object| object.starts_with(&claims)), "{kept:?}");
 }
 
-/// What the Pod of `helm test` runs, run here: against a control plane with everything it asks for.
+/// Runs the commands of the `helm test` Pod against a control plane that is still starting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs helm, our binaries and upstream's: cargo xtask test --step chart"]
-async fn every_step_of_helm_test_works() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+async fn helm_test_waits_for_the_control_plane_and_passes() {
+    let plane = ControlPlane::starting(&SMALLEST);
     let rendered = Rendered::of("charts/hosted-control-plane", &[], &[]).expect("it renders");
     let directory = tempfile::tempdir().expect("a directory");
     let written = rendered.object("ConfigMap", "demo-test").expect("the test's objects");
     for (name, text) in written["data"].as_object().expect("its files") {
-        let mut file = File::create(directory.path().join(name)).expect("it can be made");
-        file.write_all(text.as_str().expect("a file").as_bytes()).expect("it can be written");
+        let mut file = File::create(directory.path().join(name)).expect("the file is created");
+        file.write_all(text.as_str().expect("a string").as_bytes()).expect("the file is written");
     }
     let pod = rendered.object("Pod", "demo-test").expect("the test");
     assert!(containers(pod).count() > 5);
-    for container in containers(pod) {
+    let kubectl = |arguments: &[&str]| {
         let mut command = Command::new(component("kubectl"));
         command.arg("--kubeconfig").arg(plane.kubeconfig());
-        for argument in strings(&container["args"]) {
+        for argument in arguments {
             match argument.split_once('=') {
                 Some(("--kubeconfig" | "--server", _)) => {}
                 Some(("--filename", file)) => {
-                    let name = Path::new(file).file_name().expect("it has a name");
+                    let name = Path::new(file).file_name().expect("the path has a file name");
                     command.arg("--filename").arg(directory.path().join(name));
                 }
                 _ => drop(command.arg(argument)),
             }
         }
         let output = command.output().expect("kubectl starts");
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{}: {said}", container["name"]);
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into_owned())
+        }
+    };
+    for container in containers(pod) {
+        // Like the kubelet, repeat a sidecar's startup probe until it succeeds.
+        if let ["kubectl", probe @ ..] = strings(&container["startupProbe"]["exec"]["command"]).as_slice() {
+            eventually("the startup probe succeeds", Duration::from_secs(300), async || {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                kubectl(probe)
+            })
+            .await;
+        } else {
+            assert_eq!(kubectl(&strings(&container["args"])), Ok(()), "{}", container["name"]);
+        }
     }
 }

@@ -1,15 +1,13 @@
-//! What every object and every Pod of the chart has in common, whatever the values; what an upgrade must find unchanged.
+//! Properties of all objects and Pods for any values, and fields that an upgrade must not change.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
-use chart_tests::{Copies, Rendered, containers, strings};
+use chart_tests::{ChartCopies, Rendered, containers, strings};
 use serde_json::{Value, json};
 
-const CHART: &str = "charts/hosted-control-plane";
-const EXAMPLE: &str = "charts/examples/etcd-and-api-server";
-const EVERYTHING: &str = "tests/scenarios/everything.yaml";
-const NAMED: &str = r#"nameOverride="demo""#;
+use crate::{CHART, EVERYTHING, EXAMPLE, NAMED};
+
 const CLOUD: &str =
     r#"cloudControllerManager={"enabled":true,"image":{"repository":"c","tag":"1"},"command":"/c"}"#;
 
@@ -22,9 +20,8 @@ fn charts() -> Result<[(&'static str, Rendered); 4]> {
     ])
 }
 
-/// The `restricted` Pod Security Standard, and what the blueprint asks for beyond it.
+/// Checks the `restricted` Pod Security Standard and some stricter rules.
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
 fn every_pod_is_restricted() -> Result<()> {
     for (scenario, rendered) in charts()? {
         for (name, pod) in rendered.pods() {
@@ -42,12 +39,13 @@ fn every_pod_is_restricted() -> Result<()> {
             for host in ["hostNetwork", "hostPID", "hostIPC"] {
                 assert!(spec[host].is_null(), "{place}: {host}");
             }
-            // A container of the user's is the user's.
+            // The user is responsible for sidecars.
             for container in containers(pod).filter(|container| container["name"] != "sidecar") {
                 let context = &container["securityContext"];
                 assert_eq!(context["allowPrivilegeEscalation"], false, "{place}: {}", container["name"]);
                 assert_eq!(context["readOnlyRootFilesystem"], true, "{place}: {}", container["name"]);
-                // Upstream marks kube-apiserver's file with this one, and Linux executes no file whose capabilities it cannot grant.
+                // The upstream kube-apiserver binary cannot be executed without its file
+                // capability.
                 let capabilities = if container["name"] == "kube-apiserver" {
                     json!({ "drop": ["ALL"], "add": ["NET_BIND_SERVICE"] })
                 } else {
@@ -66,8 +64,7 @@ fn every_pod_is_restricted() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn secrets_are_mounted_nowhere_but_where_the_user_says() -> Result<()> {
+fn no_secrets_are_mounted_unless_the_user_adds_them() -> Result<()> {
     for (scenario, rendered) in charts()? {
         for (name, pod) in rendered.pods().filter(|(name, _)| !name.ends_with("-test")) {
             for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
@@ -84,9 +81,7 @@ fn secrets_are_mounted_nowhere_but_where_the_user_says() -> Result<()> {
     Ok(())
 }
 
-/// kubelet asks our process, and gives it no time to begin with.
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
 fn probes_have_no_fixed_delays() -> Result<()> {
     for (scenario, rendered) in charts()? {
         for (name, pod) in rendered.pods().filter(|(name, _)| !name.ends_with("-test")) {
@@ -106,10 +101,9 @@ fn probes_have_no_fixed_delays() -> Result<()> {
     Ok(())
 }
 
-/// A supervisor tells its program the container's limit when that starts.
+/// A supervisor sets GOMEMLIMIT only when it starts its child.
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn supervised_programs_start_anew_for_other_memory() -> Result<()> {
+fn memory_resize_restarts_supervised_containers() -> Result<()> {
     let policy = json!([{ "resourceName": "memory", "restartPolicy": "RestartContainer" }]);
     for (scenario, rendered) in charts()? {
         for (name, pod) in rendered.pods() {
@@ -123,7 +117,6 @@ fn supervised_programs_start_anew_for_other_memory() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
 fn every_object_has_the_recommended_labels() -> Result<()> {
     for (scenario, rendered) in charts()?.into_iter().filter(|(scenario, _)| *scenario != "example") {
         for object in rendered.objects() {
@@ -148,7 +141,7 @@ fn every_object_has_the_recommended_labels() -> Result<()> {
     Ok(())
 }
 
-/// The API server refuses a change of these.
+/// Returns the fields that the API server does not allow to change.
 fn immutable(rendered: &Rendered) -> Vec<(String, Value)> {
     let mut fields = Vec::new();
     for object in rendered.objects() {
@@ -173,16 +166,19 @@ fn immutable(rendered: &Rendered) -> Vec<(String, Value)> {
             _ => {}
         }
     }
-    fields.sort_by(|left, right| left.0.cmp(&right.0));
+    fields.sort_by(|left, permission| left.0.cmp(&permission.0));
     fields
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn another_version_with_every_other_value_is_an_upgrade() -> Result<()> {
+fn upgrade_changes_no_immutable_field() -> Result<()> {
     let before = Rendered::of(CHART, &[], &[CLOUD])?;
-    let after =
-        Copies::new()?.under_version(CHART, "9.9.9", &["tests/scenarios/every-mutable-value.yaml"], &[])?;
+    let after = ChartCopies::new()?.render_with_version(
+        CHART,
+        "9.9.9",
+        &["tests/scenarios/every-mutable-value.yaml"],
+        &[],
+    )?;
     assert_eq!(immutable(&before), immutable(&after));
     let pod = |rendered: &Rendered| Ok::<_, anyhow::Error>(rendered.pod("demo-kube-scheduler")?.to_string());
     assert_ne!(pod(&before)?, pod(&after)?, "the versions differ");
@@ -190,8 +186,7 @@ fn another_version_with_every_other_value_is_an_upgrade() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn scaling_rolls_nobody() -> Result<()> {
+fn scaling_changes_no_pod_template() -> Result<()> {
     let three = Rendered::of(CHART, &[], &[])?;
     let more = [
         "etcd.replicas=5",
@@ -208,24 +203,23 @@ fn scaling_rolls_nobody() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn as_a_dependency_it_takes_a_condition_and_globals() -> Result<()> {
-    let copies = Copies::new()?;
+fn works_as_a_dependency_with_a_condition_and_globals() -> Result<()> {
+    let copies = ChartCopies::new()?;
     let chart = "hosted-control-plane";
-    let on = copies
-        .in_parent(CHART, &[r#"global={"any":{"thing":1}}"#, &format!(r#"{chart}={{"enabled":true}}"#)])?;
+    let on = copies.render_in_parent(
+        CHART,
+        &[r#"global={"any":{"thing":1}}"#, &format!(r#"{chart}={{"enabled":true}}"#)],
+    )?;
     let alone = Rendered::of(CHART, &[], &[])?;
     assert_eq!(on.objects().count(), alone.objects().count());
-    let off = copies.in_parent(CHART, &[&format!(r#"{chart}={{"enabled":false}}"#)])?;
+    let off = copies.render_in_parent(CHART, &[&format!(r#"{chart}={{"enabled":false}}"#)])?;
     assert_eq!(off.objects().count(), 0);
-    let unknown = copies.in_parent(CHART, &[&format!(r#"{chart}={{"bogus":1}}"#)]);
+    let unknown = copies.render_in_parent(CHART, &[&format!(r#"{chart}={{"bogus":1}}"#)]);
     assert!(format!("{:#}", unknown.unwrap_err()).contains("bogus"));
     Ok(())
 }
 
-/// Two replicas on one node are lost with it.
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
 fn high_availability_keeps_replicas_on_different_nodes() -> Result<()> {
     let rendered = Rendered::of(CHART, &["values-ha.yaml"], &[CLOUD])?;
     let workloads = rendered.kind("Deployment").chain(rendered.kind("StatefulSet"));
@@ -240,7 +234,7 @@ fn high_availability_keeps_replicas_on_different_nodes() -> Result<()> {
         });
         let over_nodes = over_nodes.with_context(|| format!("{name} is not spread over nodes"))?;
         assert_eq!(over_nodes["whenUnsatisfiable"], "DoNotSchedule", "{name}");
-        // A node that is drained or dead is no place left empty, and the surge of a rollout is counted by itself.
+        // Drained and failed nodes are not counted, and each revision is spread separately.
         assert_eq!(over_nodes["nodeTaintsPolicy"], "Honor", "{name}");
         let revision =
             if workload["kind"] == "StatefulSet" { json!(null) } else { json!(["pod-template-hash"]) };
@@ -249,10 +243,9 @@ fn high_availability_keeps_replicas_on_different_nodes() -> Result<()> {
     Ok(())
 }
 
-/// Hooks can deadlock `--wait`; looked-up and random values differ at every rendering.
+/// Install and upgrade hooks can deadlock `--wait`.
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn hooks_are_tests_alone() -> Result<()> {
+fn only_tests_are_hooks() -> Result<()> {
     for (scenario, rendered) in charts()? {
         let hooks = rendered
             .objects()
@@ -263,7 +256,6 @@ fn hooks_are_tests_alone() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
 fn policies_and_budgets_select_the_pods_of_their_component() -> Result<()> {
     let rendered = Rendered::of(CHART, &[EVERYTHING], &[NAMED])?;
     let workloads: BTreeSet<_> =
@@ -286,8 +278,8 @@ fn policies_and_budgets_select_the_pods_of_their_component() -> Result<()> {
     Ok(())
 }
 
-/// Where a name stands that is not text.
-fn nameless(place: &str, value: &Value, found: &mut Vec<String>) {
+/// Collects the paths of names and labels that are not strings.
+fn find_non_strings(place: &str, value: &Value, found: &mut Vec<String>) {
     for (key, value) in value.as_object().into_iter().flatten() {
         let place = format!("{place}.{key}");
         let is_name = ["name", "namespace"].contains(&key.as_str());
@@ -299,21 +291,24 @@ fn nameless(place: &str, value: &Value, found: &mut Vec<String>) {
         if is_labels {
             found.extend(labels.filter(|(_, v)| !v.is_string()).map(|(label, _)| format!("{place}.{label}")));
         }
-        nameless(&place, value, found);
+        find_non_strings(&place, value, found);
     }
     for value in value.as_array().into_iter().flatten() {
-        nameless(place, value, found);
+        find_non_strings(place, value, found);
     }
 }
 
-/// YAML takes 12345 for a number and true for a truth.
+/// Unquoted, YAML reads 12345 as a number and true as a boolean.
 #[test]
-#[ignore = "needs helm: cargo xtask test --step chart"]
-fn names_that_look_like_something_else_stay_text() -> Result<()> {
+fn numeric_and_boolean_names_stay_strings() -> Result<()> {
     for chart in [CHART, EXAMPLE] {
         let mut found = Vec::new();
         for object in Rendered::named(chart, "true", "12345")?.objects() {
-            nameless(&format!("{} {}", object["kind"], object["metadata"]["name"]), object, &mut found);
+            find_non_strings(
+                &format!("{} {}", object["kind"], object["metadata"]["name"]),
+                object,
+                &mut found,
+            );
         }
         assert_eq!(found, Vec::<String>::new(), "{chart}");
     }

@@ -1,0 +1,17 @@
+//! The `chart` suite. It needs Helm, the Pilothouse binaries and the upstream binaries, but no
+//! nodes. Run it with `cargo xtask test --suite chart`.
+#![allow(clippy::expect_used, clippy::panic, reason = "test code: a broken expectation is a failed test")]
+
+mod admission;
+mod contract;
+mod documentation;
+mod objects;
+mod settings;
+mod values;
+
+const CHART: &str = "charts/hosted-control-plane";
+const EXAMPLE: &str = "charts/examples/etcd-and-api-server";
+/// A values file that enables every component and every optional object.
+const EVERYTHING: &str = "tests/scenarios/everything.yaml";
+/// Undoes the `nameOverride` in [`EVERYTHING`].
+const NAMED: &str = r#"nameOverride="demo""#;
