@@ -41,7 +41,7 @@ async fn invalid_flags_are_explained_and_create_no_state() {
         &["--advertise-address", "127.0.0.1"],
         &state,
         2,
-        &["--advertise-address 127.0.0.1", "clients elsewhere"],
+        &["--advertise-address 127.0.0.1", "other machines can reach"],
     )
     .await;
     assert_up_fails(
@@ -104,7 +104,7 @@ async fn missing_outdated_or_invalid_binaries_are_named() {
     .await;
     real("kube-apiserver");
     script("etcd", "#!/bin/sh\necho etcd Version: 3.5.9\n");
-    assert_fails(&up, &state, 1, &[program("etcd").to_str().unwrap(), "3.5.9", "supported are 3.6"]).await;
+    assert_fails(&up, &state, 1, &[program("etcd").to_str().unwrap(), "3.5.9", "use 3.6 or 3.7"]).await;
     real("etcd");
     let up = [&up[..], &["--cloud-controller-manager", "/nowhere/cloud-controller-manager"]].concat();
     assert_fails(&up, &state, 1, &["/nowhere/cloud-controller-manager", "--cloud-controller-manager"]).await;
@@ -205,7 +205,7 @@ async fn down_during_startup_works_and_a_damaged_state_directory_is_reported() {
     let (code, table, error) = plane.command(&["status"]).await;
     assert!(code == 3 && table.contains("pilothouse up"), "{code}: {table}{error}");
 
-    assert_up_fails(&["--etcd", "3"], &state, 2, &["--etcd 3", "made with 1", "cannot be changed"]).await;
+    assert_up_fails(&["--etcd", "3"], &state, 2, &["--etcd 3", "created with 1", "cannot be changed"]).await;
     let components = components();
     let as_other = ["up", "--components", components.to_str().unwrap(), "--name", "other"];
     assert_other_name(&as_other, &state).await;
@@ -223,7 +223,7 @@ async fn down_during_startup_works_and_a_damaged_state_directory_is_reported() {
         &["--port", &port],
         &state,
         1,
-        &[&format!("127.0.0.1:{block}"), &holder, "-0", "end that process"],
+        &[&format!("127.0.0.1:{block}"), &holder, "-0", "stop that process"],
     )
     .await;
     drop(taken);
@@ -237,7 +237,7 @@ async fn down_during_startup_works_and_a_damaged_state_directory_is_reported() {
         }
     }
     fs::write(&manifest, good.replace("\"formatVersion\": 1", "\"formatVersion\": 7")).unwrap();
-    let wanted = [state.to_str().unwrap(), "format version 7", "use the pilothouse that made it"];
+    let wanted = [state.to_str().unwrap(), "format version 7", "use the pilothouse that created it"];
     assert_up_fails(&[], &state, 1, &wanted).await;
     assert_fails(&["down", "--purge"], &state, 1, &wanted).await;
     assert!(state.join("authority/cluster.key").exists(), "the keys are still there");

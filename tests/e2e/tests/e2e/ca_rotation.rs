@@ -44,7 +44,7 @@ async fn rotating_all_cas_locks_out_no_client() {
     let writer = Writer::following(&plane.kubeconfig(), NAMESPACE, Duration::from_millis(50));
     let begun = Instant::now();
     let (code, output, error) = plane.command(&["rotate", "certificate-authorities"]).await;
-    assert_eq!((code, output.contains("CA 2 of every kind is on its way")), (0, true), "{output}{error}");
+    assert_eq!((code, output.contains("Started the rotation to CA 2.")), (0, true), "{output}{error}");
 
     // Kill the certificate-authority after every stage change.
     let kill_the_authority = async || {

@@ -26,7 +26,7 @@ async fn a_clock_before_the_ca_validity_period_is_reported_and_harmless() {
     plane.start();
     assert_eq!(plane.wait_for_exit().await, ChildExit::Exited(1), "{}", plane.output());
     let text = plane.output();
-    for word in ["certificate-authority-0 cannot run like this", "clock says", "correct the clock"] {
+    for word in ["certificate-authority-0 rejected its configuration", "clock says", "correct the clock"] {
         assert!(text.contains(word), "{word} is not in: {text}");
     }
 

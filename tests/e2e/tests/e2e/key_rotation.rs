@@ -47,7 +47,7 @@ async fn rotating_both_keys_is_invisible_to_clients() {
     let begun = Instant::now();
     for key in ["service-account-key", "encryption-key"] {
         let (code, output, error) = plane.command(&["rotate", key]).await;
-        assert_eq!((code, output.contains("key 2 is on its way")), (0, true), "{output}{error}");
+        assert_eq!((code, output.contains("Started the rotation to key 2.")), (0, true), "{output}{error}");
     }
     until_stage(&plane, "service-account", "key 2 is published").await;
     let (code, _, error) = plane.command(&["rotate", "service-account-key"]).await;

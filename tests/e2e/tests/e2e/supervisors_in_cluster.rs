@@ -158,7 +158,8 @@ async fn members_join_and_leave_when_the_stateful_set_is_scaled() {
     pods.iter_mut().for_each(Pod::start);
     pods[0].ready(TIMEOUT).await;
     for pod in &pods[1..] {
-        pod.until_status_contains(&["StatefulSet tenants/demo-etcd", "it wants 1 member"], TIMEOUT).await;
+        pod.until_status_contains(&["StatefulSet tenants/demo-etcd", "its replica count is 1"], TIMEOUT)
+            .await;
     }
     let sets: Api<StatefulSet> = management.objects();
     let resize = async |replicas: u32| {

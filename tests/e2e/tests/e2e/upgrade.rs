@@ -182,7 +182,7 @@ async fn rejected(plane: &ControlPlane, component: &str, words: &[&str]) {
         .await;
     let one = instances.iter().find(|instance| instance.component == component).unwrap();
     println!(
-        "{} {}: {} (saw: {})",
+        "{} {}: {} (last seen: {})",
         one.name,
         one.state,
         one.reason,
