@@ -23,11 +23,11 @@ pub(super) fn prepare_context<'a>(
     let directory = workspace.target_directory.join(architecture.target()).join(profile);
     let prepare = |package: &'a Package| {
         let binary = directory.join(&package.name);
-        let content = fs::read(&binary).with_context(|| format!("cannot read {}", binary.display()))?;
-        static_binary::check(&content, architecture)
+        let bytes = fs::read(&binary).with_context(|| format!("cannot read {}", binary.display()))?;
+        static_binary::check(&bytes, architecture)
             .with_context(|| format!("cannot put {} into an image", binary.display()))?;
         add_to_context(&binary, &package.name, architecture, context)?;
-        Ok((package, content.len() as u64))
+        Ok((package, bytes.len() as u64))
     };
     products::in_pods(workspace).map(prepare).collect()
 }

@@ -1,5 +1,5 @@
 //! Rule: a module that promises to do no I/O uses no runtime, client or clock, so that its tests
-//! can generate any history. A promise in lib.rs covers the whole crate.
+//! can generate any history. The promise also covers submodules.
 
 use super::Finding;
 use super::rust_source::{code, is_identifier};
@@ -17,8 +17,7 @@ const CLOCKS: [&str; 4] = ["SystemTime", "Instant::now", "now_utc", "now_local"]
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in tree.rust_files() {
-        let whole_crate = path.split_once("/src/").is_some_and(|(folder, _)| crate_has_no_io(tree, folder));
-        if !whole_crate && !promises(text) {
+        if !promises(text) && !parent_promises(tree, path) {
             continue;
         }
         // Unit tests at the end of the file may use a runtime.
@@ -38,6 +37,13 @@ pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
 /// Whether the lib.rs of the package in `folder` makes the promise.
 pub(super) fn crate_has_no_io(tree: &Tree, folder: &str) -> bool {
     tree.text(&format!("{folder}/src/lib.rs")).is_some_and(promises)
+}
+
+fn parent_promises(tree: &Tree, path: &str) -> bool {
+    let folders = path.match_indices('/').map(|(end, _)| &path[..end]);
+    let mut parents =
+        folders.flat_map(|folder| [".rs", "/mod.rs", "/lib.rs"].map(|file| folder.to_owned() + file));
+    parents.any(|parent| tree.text(&parent).is_some_and(promises))
 }
 
 fn promises(text: &str) -> bool {
@@ -101,13 +107,15 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_in_lib_rs_covers_the_crate_and_other_crates_may_do_io() {
+    fn a_promise_covers_submodules_and_nothing_else() {
         let tree = Tree::of(&[
             ("crates/a/planner/src/lib.rs", "//! No I/O.\n"),
             ("crates/a/planner/src/steps.rs", USES_TOKIO),
             ("crates/a/driver/src/steps.rs", USES_TOKIO),
+            ("crates/a/driver/src/rows.rs", "//! No I/O.\n"),
+            ("crates/a/driver/src/rows/pod.rs", USES_TOKIO),
         ]);
         let paths: Vec<_> = check(&tree).into_iter().map(|finding| finding.path).collect();
-        assert_eq!(paths, ["crates/a/planner/src/steps.rs"]);
+        assert_eq!(paths, ["crates/a/driver/src/rows/pod.rs", "crates/a/planner/src/steps.rs"]);
     }
 }
