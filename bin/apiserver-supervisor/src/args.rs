@@ -1,5 +1,4 @@
-//! The flags of kube-apiserver's supervisor and what they become.
-//! Refuses flags of kube-apiserver itself: those follow after `--`.
+//! The flags of kube-apiserver's supervisor. Flags for kube-apiserver itself follow `--`.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -7,17 +6,19 @@ use std::time::Duration;
 
 use base_names::{Component, ports};
 use clap::Args;
-use kubernetes_apiserver::{Apiserver, ApiserverConfiguration, EtcdMembers, NEEDS};
+use humantime::parse_duration;
+use kubernetes_apiserver::{Apiserver, ApiserverConfiguration, CREDENTIALS, EtcdMembers};
 use supervisor_lifecycle::Configuration;
 use supervisor_probes::api_servers::ServingApiServers;
-use supervisor_runtime::{Context, Needs, ReplicaName, RuntimeError, SupervisedComponent};
-use supervisor_version_record::VersionRecord;
+use supervisor_runtime::{Context, Credentials, ReplicaService, RuntimeError, SupervisedComponent};
+use supervisor_store::VersionRecord;
 
-/// What one API server is told, and where its etcd is.
+/// Flags that are specific to the API server.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "API server")]
 pub(crate) struct ApiserverArguments {
-    /// Client URL of etcd: one Service, or each member (repeat); of several members the API server uses those that serve
+    /// Client URL of etcd: one Service, or each member (repeatable). Connections go to members that
+    /// serve
     #[arg(
         long = "etcd-endpoint",
         env = "PILOTHOUSE_ETCD_ENDPOINT",
@@ -26,20 +27,20 @@ pub(crate) struct ApiserverArguments {
         value_delimiter = ','
     )]
     etcd_endpoints: Vec<String>,
-    /// Name and port behind which all members of etcd are, one address each: the API server uses those that serve, and leaves
-    /// one that is lost; --etcd-endpoint tells the name in their certificates
+    /// Headless Service and client port of all etcd members. Connections go to members that serve,
+    /// and their certificates are verified for the host of --etcd-endpoint
     #[arg(long, env = "PILOTHOUSE_ETCD_MEMBERS", value_name = "HOST:PORT")]
-    etcd_members: Option<ReplicaName>,
-    /// Where kube-apiserver listens
+    etcd_members: Option<ReplicaService>,
+    /// Address on which kube-apiserver listens
     #[arg(long, env = "PILOTHOUSE_BIND_ADDRESS", default_value = "0.0.0.0", value_name = "IP")]
     bind_address: IpAddr,
-    /// Where kube-apiserver listens
+    /// Port on which kube-apiserver listens
     #[arg(long, env = "PILOTHOUSE_SECURE_PORT", default_value_t = ports::KUBE_APISERVER, value_name = "PORT")]
     secure_port: u16,
-    /// Where the other API servers reach this one; the Pod's address
+    /// Address at which other API servers reach this one. In a cluster, use the Pod's IP
     #[arg(long, env = "PILOTHOUSE_ADVERTISE_ADDRESS", value_name = "IP")]
     advertise_address: IpAddr,
-    /// Range of Service addresses, one for each IP family (repeat)
+    /// CIDR for Service IPs, one per IP family (repeatable)
     #[arg(
         long = "service-subnet",
         env = "PILOTHOUSE_SERVICE_SUBNET",
@@ -48,7 +49,7 @@ pub(crate) struct ApiserverArguments {
         value_delimiter = ','
     )]
     service_subnets: Vec<String>,
-    /// Issuer of ServiceAccount tokens; further ones are only accepted (repeat)
+    /// Issuer of ServiceAccount tokens (repeatable). New tokens use the first, and all are accepted
     #[arg(
         long = "service-account-issuer",
         env = "PILOTHOUSE_SERVICE_ACCOUNT_ISSUER",
@@ -57,13 +58,13 @@ pub(crate) struct ApiserverArguments {
         value_delimiter = ','
     )]
     service_account_issuers: Vec<String>,
-    /// Seconds from SIGTERM until new requests are refused: what load balancers need to notice
-    #[arg(long, env = "PILOTHOUSE_SHUTDOWN_DELAY", default_value_t = 15, value_name = "SECONDS")]
-    shutdown_delay: u64,
-    /// Seconds within which open watches are ended; kube-apiserver mostly takes less than one
-    #[arg(long, env = "PILOTHOUSE_WATCH_GRACE", default_value_t = 25, value_name = "SECONDS")]
-    watch_grace: u64,
-    /// Answer 429 with Retry-After while draining instead of refusing connections
+    /// Time to keep serving after SIGTERM, so that load balancers can remove this replica
+    #[arg(long, env = "PILOTHOUSE_SHUTDOWN_DELAY", default_value = "15s", value_name = "DURATION", value_parser = parse_duration)]
+    shutdown_delay: Duration,
+    /// Longest time to close open watches during shutdown. This usually takes less than a second
+    #[arg(long, env = "PILOTHOUSE_WATCH_GRACE_PERIOD", default_value = "25s", value_name = "DURATION", value_parser = parse_duration)]
+    watch_grace_period: Duration,
+    /// Respond with 429 and Retry-After while draining, instead of refusing connections
     #[arg(
         long,
         env = "PILOTHOUSE_SHUTDOWN_SEND_RETRY_AFTER",
@@ -74,14 +75,16 @@ pub(crate) struct ApiserverArguments {
         action = clap::ArgAction::Set
     )]
     shutdown_send_retry_after: bool,
-    /// Seconds from a crash to the next start, at least: what a Service needs to leave this replica out. Until its caches are
-    /// filled an API server that starts again answers 403; only with two or more replicas
-    #[arg(long, env = "PILOTHOUSE_PAUSE_AFTER_CRASH", default_value_t = 0, value_name = "SECONDS")]
-    pause_after_crash: u64,
-    /// Share of requests, 0 to 0.02, after which a client connects anew; only with two or more replicas
-    #[arg(long, env = "PILOTHOUSE_GOAWAY_CHANCE", value_name = "SHARE")]
+    /// Minimum time from a crash to the restart, so that the Service can remove this replica before
+    /// it responds with 403 while filling its caches. Use with two or more replicas
+    #[arg(long, env = "PILOTHOUSE_MIN_RESTART_DELAY", default_value = "0s", value_name = "DURATION", value_parser = parse_duration)]
+    min_restart_delay: Duration,
+    /// Fraction of requests (0 to 0.02) after which a client must reconnect, which rebalances load.
+    /// Use with two or more replicas
+    #[arg(long, env = "PILOTHOUSE_GOAWAY_CHANCE", value_name = "FRACTION")]
     goaway_chance: Option<f64>,
-    /// File shared by all API servers' supervisors: the highest version that all of them ever ran, below which none starts
+    /// File, shared by all replicas, that records the highest version they have all run. An older
+    /// minor version does not start
     #[arg(
         long,
         env = "PILOTHOUSE_VERSION_RECORD",
@@ -89,11 +92,12 @@ pub(crate) struct ApiserverArguments {
         conflicts_with = "version_record_config_map"
     )]
     version_record: Option<PathBuf>,
-    /// The same in a ConfigMap of the management cluster, which is made once all API servers run one version
+    /// ConfigMap in the management cluster for the version record. Created once all API servers run
+    /// one version
     #[arg(long, env = "PILOTHOUSE_VERSION_RECORD_CONFIG_MAP", value_name = "NAME")]
     version_record_config_map: Option<String>,
-    /// Each API server that may serve, this one among them; none may be more than one minor version apart (repeat)
-    /// [default: this one alone]
+    /// URL of one API server replica, including this one (repeatable). Replicas may differ by at
+    /// most one minor version [default: only this replica]
     #[arg(
         long = "serving-api-server",
         env = "PILOTHOUSE_SERVING_API_SERVER",
@@ -101,24 +105,25 @@ pub(crate) struct ApiserverArguments {
         value_delimiter = ','
     )]
     serving_api_servers: Vec<String>,
-    /// Name and port behind which the API servers are that serve now, one address each; none of these may be further apart
+    /// Headless Service and port of the ready API servers. Alternative to --serving-api-server
     #[arg(
         long,
         env = "PILOTHOUSE_API_SERVER_REPLICAS",
         value_name = "HOST:PORT",
         conflicts_with = "serving_api_servers"
     )]
-    api_server_replicas: Option<ReplicaName>,
-    /// Name and port behind which the supervisors of all API servers are, ready or not: while one of these tells an older minor
-    /// version, it is not written down that all of them have run a newer one
+    api_server_replicas: Option<ReplicaService>,
+    /// Headless Service and health port of all API server supervisors, ready or not. The version
+    /// record is not raised while any of them reports an older minor version
     #[arg(
         long,
         env = "PILOTHOUSE_API_SERVER_SUPERVISORS",
         value_name = "HOST:PORT",
         conflicts_with = "serving_api_servers"
     )]
-    api_server_supervisors: Option<ReplicaName>,
-    /// File with a JSON list: the entries of the `jwt` list of Kubernetes' authentication configuration; changes are taken up
+    api_server_supervisors: Option<ReplicaService>,
+    /// JSON file with the `jwt` list of a Kubernetes `AuthenticationConfiguration`. Changes apply
+    /// without a restart
     #[arg(long, env = "PILOTHOUSE_JWT_AUTHENTICATORS", value_name = "FILE")]
     jwt_authenticators: Option<PathBuf>,
 }
@@ -136,10 +141,11 @@ impl ApiserverArguments {
             version_record,
             serving_api_servers: match self.api_server_replicas {
                 Some(replicas) => {
-                    ServingApiServers::Behind { replicas, server_name: EVERY_API_SERVERS_NAME.to_owned() }
+                    ServingApiServers::Service { replicas, server_name: PEER_SERVER_NAME.to_owned() }
                 }
                 None if self.serving_api_servers.is_empty() => {
-                    let own = supervisor_probes::preflight::reached_at(self.bind_address, self.secure_port);
+                    let own =
+                        supervisor_probes::preflight::local_address(self.bind_address, self.secure_port);
                     ServingApiServers::Listed(vec![format!("https://{own}")])
                 }
                 None => ServingApiServers::Listed(self.serving_api_servers),
@@ -151,9 +157,9 @@ impl ApiserverArguments {
             advertise_address: self.advertise_address,
             service_subnets: self.service_subnets,
             service_account_issuers: self.service_account_issuers,
-            shutdown_delay: Duration::from_secs(self.shutdown_delay),
-            watch_grace: Duration::from_secs(self.watch_grace),
-            pause_after_crash: Duration::from_secs(self.pause_after_crash),
+            shutdown_delay: self.shutdown_delay,
+            watch_grace_period: self.watch_grace_period,
+            min_restart_delay: self.min_restart_delay,
             send_retry_after: self.shutdown_send_retry_after,
             goaway_chance: self.goaway_chance,
             jwt_authenticators: self.jwt_authenticators,
@@ -161,17 +167,17 @@ impl ApiserverArguments {
     }
 }
 
-/// In the certificate of each API server; the one by which they reach each other.
-const EVERY_API_SERVERS_NAME: &str = "kubernetes.default.svc";
+/// A name in every API server's certificate, used between peers.
+const PEER_SERVER_NAME: &str = "kubernetes.default.svc";
 
 impl SupervisedComponent for ApiserverArguments {
     const COMPONENT: Component = Component::KubeApiserver;
     const ABOUT: &'static str =
-        "Waits for etcd, runs kube-apiserver, keeps its certificates fresh and drains it";
+        "Supervises kube-apiserver: waits for etcd, renews its certificates and drains it on shutdown";
     type Supervised = Apiserver;
 
-    fn needs(&self) -> Needs {
-        NEEDS
+    fn credentials(&self) -> Credentials {
+        CREDENTIALS
     }
 
     fn policy(&self) -> Configuration {

@@ -1,5 +1,4 @@
-//! Waits for etcd, runs kube-apiserver, keeps its certificates fresh and drains it.
-//! Refuses logic: flags are in `args`, everything else is in the rooms.
+//! The supervisor of kube-apiserver. The logic is in `kubernetes-apiserver`.
 
 mod args;
 

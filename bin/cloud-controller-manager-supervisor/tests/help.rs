@@ -1,15 +1,15 @@
-//! What people read.
+//! Snapshots of `--help`.
 
 #[test]
 fn help_reads_well() {
     for arguments in [&["--help"][..], &["run", "--help"]] {
-        let told = assert_cmd::cargo::cargo_bin_cmd!("cloud-controller-manager-supervisor")
+        let help = assert_cmd::cargo::cargo_bin_cmd!("cloud-controller-manager-supervisor")
             .args(arguments)
             .assert()
             .success();
-        let told = String::from_utf8_lossy(&told.get_output().stdout);
-        // The rest is the same for all supervisors, and in the snapshot of the scheduler's.
-        let own = told.split("\nInstance:").next().unwrap();
+        let help = String::from_utf8_lossy(&help.get_output().stdout);
+        // The remaining flags are common to all supervisors. The scheduler's snapshot has them.
+        let own = help.split("\nInstance:").next().unwrap();
         insta::assert_snapshot!(own);
     }
 }

@@ -1,24 +1,24 @@
-//! The flags of cluster-bootstrap and what they become.
-//! Refuses defaults that would publish a wrong address: without one the endpoints are left alone.
+//! The flags of cluster-bootstrap.
 
 use base_names::{Component, ports};
 use clap::Args;
 use kubernetes_bootstrap::{
-    ApiServerAddress, EndpointService, EndpointSource, Reconciler, Rewriting, keep_in_place,
+    ApiServerAddress, EndpointService, EndpointSource, Reconciler, Reencryptor, reconcile_forever,
 };
-use net_health::ReloadBehaviour::OwnClient;
-use pki_certificates::{Authority, LeafName, Profile};
-use supervisor_runtime::{Context, Needs, RuntimeError, Service};
+use net_health::ReloadBehavior::OwnClient;
+use pki_certificates::{Authority, Profile, SubjectAltName};
+use supervisor_runtime::{Context, Credentials, RuntimeError, Service};
 use tokio_util::sync::CancellationToken;
 
-/// Where the API server is, and where clients outside reach it.
+/// Flags for the API server and the endpoints of the `kubernetes` Service.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Hosted cluster")]
 pub(crate) struct ClusterBootstrapArguments {
-    /// The API server: one URL behind which all of them are
+    /// URL of the API server, or of a Service or load balancer for all replicas
     #[arg(long, env = "PILOTHOUSE_API_SERVER", value_name = "URL")]
     api_server: String,
-    /// Address at which Pods reach the API servers: the endpoints of the Service `kubernetes` (repeat)
+    /// IP address at which Pods reach the API servers, published in the endpoints of the
+    /// `kubernetes` Service (repeatable)
     #[arg(
         long = "endpoint-address",
         env = "PILOTHOUSE_ENDPOINT_ADDRESS",
@@ -26,7 +26,7 @@ pub(crate) struct ClusterBootstrapArguments {
         value_delimiter = ','
     )]
     endpoint_addresses: Vec<ApiServerAddress>,
-    /// The same by name: the addresses that it has now, asked for in every round (repeat)
+    /// DNS name whose current addresses are published instead of --endpoint-address (repeatable)
     #[arg(
         long = "endpoint-name",
         env = "PILOTHOUSE_ENDPOINT_NAME",
@@ -36,7 +36,8 @@ pub(crate) struct ClusterBootstrapArguments {
         conflicts_with = "endpoint_addresses"
     )]
     endpoint_names: Vec<String>,
-    /// The same, read from a Service of the management cluster: its load balancer's address, else its own
+    /// Service in the management cluster whose load balancer address, or else cluster IP, is
+    /// published instead of --endpoint-address
     #[arg(
         long,
         env = "PILOTHOUSE_ENDPOINT_SERVICE",
@@ -44,18 +45,17 @@ pub(crate) struct ClusterBootstrapArguments {
         conflicts_with_all = ["endpoint_addresses", "endpoint_names"]
     )]
     endpoint_service: Option<String>,
-    /// Port at that address
+    /// Port published in the endpoints
     #[arg(long, env = "PILOTHOUSE_ENDPOINT_PORT", default_value_t = ports::KUBE_APISERVER, value_name = "PORT")]
     endpoint_port: u16,
 }
 
 impl Service for ClusterBootstrapArguments {
     const COMPONENT: Component = Component::ClusterBootstrap;
-    const ABOUT: &'static str =
-        "Keeps in place what a hosted cluster needs inside and Kubernetes does not make itself";
+    const ABOUT: &'static str = "Reconciles the RBAC objects and endpoints that a hosted cluster needs, and re-encrypts its Secrets after a key rotation";
 
-    fn needs(&self) -> Needs {
-        Needs {
+    fn credentials(&self) -> Credentials {
+        Credentials {
             leaves: &[(Profile::ClusterBootstrapClient, OwnClient)],
             shared_keys: &[],
             bundles: &[(Authority::Cluster, OwnClient)],
@@ -73,16 +73,17 @@ impl Service for ClusterBootstrapArguments {
         };
         if matches!(&source, EndpointSource::Given(addresses) if addresses.is_empty()) {
             tracing::info!(
-                "none of --endpoint-address, --endpoint-name and --endpoint-service: the endpoints of the Service `kubernetes` are left alone"
+                "not managing the endpoints of the `kubernetes` Service; set --endpoint-address, --endpoint-name or --endpoint-service to enable this"
             );
         }
-        let identity = context.paths.leaf(Profile::ClusterBootstrapClient, Authority::Cluster);
+        let identity = context.paths.tls_files(Profile::ClusterBootstrapClient, Authority::Cluster);
         let reconciler = Reconciler::new(self.api_server.clone(), identity.clone());
-        let rewriting = Rewriting::new(self.api_server, identity, context.published, context.board.clone());
+        let reencryptor =
+            Reencryptor::new(self.api_server, identity, context.published, context.board.clone());
         let keep = Box::pin(async {
             tokio::join!(
-                keep_in_place(&reconciler, &source, self.endpoint_port, &context.board),
-                rewriting.keep_rewritten(),
+                reconcile_forever(&reconciler, &source, self.endpoint_port, &context.board),
+                reencryptor.run(),
             )
         });
         let _stopped = stop.run_until_cancelled(keep).await;
@@ -92,8 +93,8 @@ impl Service for ClusterBootstrapArguments {
 
 fn dns_name(given: &str) -> Result<String, String> {
     match given.parse() {
-        Ok(LeafName::Dns(name)) => Ok(name),
-        Ok(LeafName::Ip(_)) => Err("give addresses by --endpoint-address".to_owned()),
+        Ok(SubjectAltName::Dns(name)) => Ok(name),
+        Ok(SubjectAltName::Ip(_)) => Err("use --endpoint-address for IP addresses".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

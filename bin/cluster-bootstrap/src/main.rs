@@ -1,5 +1,5 @@
-//! Keeps in place what a hosted cluster needs inside and Kubernetes does not make itself.
-//! Refuses logic: flags are in `args`, everything else is in the rooms.
+//! The service that reconciles objects inside a hosted cluster. The logic is in
+//! `kubernetes-bootstrap`.
 
 mod args;
 

@@ -1,22 +1,23 @@
-//! The flags of kube-controller-manager's supervisor and what they become.
-//! Refuses flags of kube-controller-manager itself: those follow after `--`.
+//! The flags of kube-controller-manager's supervisor. Flags for kube-controller-manager itself
+//! follow `--`.
 
 use base_names::Component;
 use clap::Args;
 use kubernetes_controllers::{Controller, ControllerConfiguration, Kind, LeaderElectedArguments};
 use supervisor_lifecycle::Configuration;
-use supervisor_runtime::{Context, Needs, RuntimeError, SupervisedComponent};
+use supervisor_runtime::{Context, Credentials, RuntimeError, SupervisedComponent};
 
-/// What kube-controller-manager is told.
+/// Flags that are specific to kube-controller-manager.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Controller manager")]
 pub(crate) struct ControllerManagerArguments {
     #[command(flatten)]
     leader_elected: LeaderElectedArguments,
-    /// Range from which nodes get their Pod ranges, one for each IP family (repeat) [default: nodes get none]
+    /// CIDR from which nodes get their Pod CIDRs, one per IP family (repeatable) [default: none are
+    /// allocated]
     #[arg(long = "pod-subnet", env = "PILOTHOUSE_POD_SUBNET", value_name = "CIDR", value_delimiter = ',')]
     pod_subnets: Vec<String>,
-    /// Range of Service addresses, one for each IP family (repeat)
+    /// CIDR for Service IPs, one per IP family (repeatable)
     #[arg(
         long = "service-subnet",
         env = "PILOTHOUSE_SERVICE_SUBNET",
@@ -24,19 +25,18 @@ pub(crate) struct ControllerManagerArguments {
         value_delimiter = ','
     )]
     service_subnets: Vec<String>,
-    /// Name that cloud resources carry
+    /// Cluster name used for cloud resources
     #[arg(long, env = "PILOTHOUSE_CLUSTER_NAME", value_name = "NAME")]
     cluster_name: Option<String>,
 }
 
 impl SupervisedComponent for ControllerManagerArguments {
     const COMPONENT: Component = KIND.component();
-    const ABOUT: &'static str =
-        "Waits for the API server, runs kube-controller-manager and hands its leader lease on";
+    const ABOUT: &'static str = "Supervises kube-controller-manager: waits for the API server, renews its certificates and releases its leader Lease on exit";
     type Supervised = Controller;
 
-    fn needs(&self) -> Needs {
-        KIND.needs()
+    fn credentials(&self) -> Credentials {
+        KIND.credentials()
     }
 
     fn policy(&self) -> Configuration {

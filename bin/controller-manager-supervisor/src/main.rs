@@ -1,5 +1,4 @@
-//! Waits for the API server, runs kube-controller-manager and hands its leader lease on.
-//! Refuses logic: flags are in `args`, everything else is in the rooms.
+//! The supervisor of kube-controller-manager. The logic is in `kubernetes-controllers`.
 
 mod args;
 

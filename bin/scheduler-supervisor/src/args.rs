@@ -1,13 +1,12 @@
-//! The flags of kube-scheduler's supervisor and what they become.
-//! Refuses flags of kube-scheduler itself: those follow after `--`.
+//! The flags of kube-scheduler's supervisor. Flags for kube-scheduler itself follow `--`.
 
 use base_names::Component;
 use clap::Args;
 use kubernetes_controllers::{Controller, Kind, LeaderElectedArguments};
 use supervisor_lifecycle::Configuration;
-use supervisor_runtime::{Context, Needs, RuntimeError, SupervisedComponent};
+use supervisor_runtime::{Context, Credentials, RuntimeError, SupervisedComponent};
 
-/// What kube-scheduler is told.
+/// Flags that are specific to kube-scheduler.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Scheduler")]
 pub(crate) struct SchedulerArguments {
@@ -17,11 +16,11 @@ pub(crate) struct SchedulerArguments {
 
 impl SupervisedComponent for SchedulerArguments {
     const COMPONENT: Component = KIND.component();
-    const ABOUT: &'static str = "Waits for the API server, runs kube-scheduler and hands its leader lease on";
+    const ABOUT: &'static str = "Supervises kube-scheduler: waits for the API server, renews its certificates and releases its leader Lease on exit";
     type Supervised = Controller;
 
-    fn needs(&self) -> Needs {
-        KIND.needs()
+    fn credentials(&self) -> Credentials {
+        KIND.credentials()
     }
 
     fn policy(&self) -> Configuration {

@@ -1,10 +1,10 @@
-//! What people read.
+//! Snapshots of `--help`.
 
 #[test]
 fn help_reads_well() {
     for arguments in [&["--help"][..], &["run", "--help"]] {
-        let told =
+        let help =
             assert_cmd::cargo::cargo_bin_cmd!("scheduler-supervisor").args(arguments).assert().success();
-        insta::assert_snapshot!(String::from_utf8_lossy(&told.get_output().stdout));
+        insta::assert_snapshot!(String::from_utf8_lossy(&help.get_output().stdout));
     }
 }

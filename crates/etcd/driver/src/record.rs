@@ -29,7 +29,8 @@ pub struct ClusterRecord {
     pub format_version: u32,
     /// Incremented by each change, for compare-and-swap.
     pub version: u64,
-    /// etcd's `--initial-cluster-token`. With the initial members it determines all IDs of the cluster.
+    /// etcd's `--initial-cluster-token`. With the initial members it determines all IDs of the
+    /// cluster.
     pub token: String,
     /// The members that bootstrap the cluster, in the order in which they were given.
     pub initial_members: Vec<InitialMember>,
@@ -159,7 +160,8 @@ impl ClusterRecord {
     /// Rebuilds a lost record for a member that still has its data.
     ///
     /// Every member counts as started, so that a member with an empty volume joins instead of
-    /// bootstrapping. The recovery history comes from `last`, the survivor's last copy of the record.
+    /// bootstrapping. The recovery history comes from `last`, the survivor's last copy of the
+    /// record.
     #[must_use]
     pub fn from_survivor(
         initial_members: Vec<InitialMember>,

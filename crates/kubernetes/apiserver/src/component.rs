@@ -1,5 +1,7 @@
-//! kube-apiserver as the supervision driver sees it.
-//! Refuses to start without etcd: kube-apiserver would end by itself after 20 s (no connection) or 33 s (no quorum).
+//! The lifecycle hooks of kube-apiserver.
+//!
+//! The child starts only after etcd responds. Otherwise it would exit after 20 s (no connection) or
+//! 33 s (no quorum).
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -8,29 +10,31 @@ use std::time::Duration;
 
 use base_wait::{Pace, Progress, Silent, wait_for};
 use net_health::HealthClient;
-use net_proxy::Front;
+use net_proxy::Proxy;
 use pki_certificates::{Authority, Profile};
 use supervisor_flags::{Release, kube_apiserver};
-use supervisor_lifecycle::{ChildCommand, ChildEnding, Health, HoldEnding, PrepareError, Supervised};
+use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use supervisor_probes::health::HealthProbe;
-use supervisor_probes::preflight::{Checked, UpstreamBinary, reached_at, wait_for_port, when_there_is_space};
+use supervisor_probes::preflight::{
+    UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
+};
 use supervisor_runtime::{Context, RuntimeError};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::ApiserverConfiguration;
-use crate::configuration_in_use::ConfigurationInUse;
+use crate::config_files::{ConfigFiles, RenderError};
+use crate::drain::no_quorum;
 use crate::etcd_read::{EtcdCluster, EtcdQuorum};
 use crate::first_start::FirstStart;
 use crate::flags::flags;
 use crate::liveness::alive;
 use crate::readiness::Readiness;
-use crate::rendered::{RenderError, Rendered};
-use crate::senseless_drain::no_quorum;
+use crate::reload::ReloadTracker;
 use crate::upgrade::{Recording, Upgrades};
 
-/// How long one look waits for an answer; the driver gives a look 1.4 s.
-const PATIENCE: Duration = Duration::from_millis(1200);
+/// Time a health poll waits for a response. The lifecycle allows 1.4 s per poll.
+const PROBE_WAIT: Duration = Duration::from_millis(1200);
 
 /// One kube-apiserver.
 #[derive(Debug)]
@@ -38,55 +42,56 @@ pub struct Apiserver {
     configuration: ApiserverConfiguration,
     context: Context,
     binary: UpstreamBinary,
-    /// On the way that the child takes.
+    /// etcd, over the same path that the child uses.
     etcd: EtcdQuorum,
     first_start: FirstStart,
-    rendered: Rendered,
-    in_use: ConfigurationInUse,
+    config_files: ConfigFiles,
+    loaded: ReloadTracker,
     livez: HealthProbe,
     readyz: HealthProbe,
     readiness: RefCell<Readiness>,
     began: Instant,
     upgrades: Rc<Upgrades>,
     recording: Recording,
-    /// The cluster that answered when the child was prepared.
+    /// The etcd cluster that responded when the child was prepared.
     prepared_with: Cell<Option<EtcdCluster>>,
-    /// The one that answered last.
+    /// The etcd cluster that responded most recently.
     serving: Rc<Cell<Option<EtcdCluster>>>,
-    _front: Option<Front>,
-    /// Where there is none, this learns which cluster answers.
-    _asking: Option<AbortOnDropHandle<()>>,
+    _proxy: Option<Proxy>,
+    /// Updates `serving` if there is no proxy to do so.
+    _cluster_id_poller: Option<AbortOnDropHandle<()>>,
 }
 
 impl Apiserver {
-    /// An API server that is not running yet. Must be made in a `LocalSet`: it looks at etcd's members in the background. An
-    /// error if there is no free port for the front.
+    /// Creates the hooks and starts polling etcd's members. Must be called in a `LocalSet`. Fails
+    /// if the etcd proxy cannot be started.
     pub fn new(configuration: ApiserverConfiguration, context: Context) -> Result<Self, RuntimeError> {
         let paths = &context.paths;
-        let etcd_client = paths.leaf(Profile::ApiserverEtcdClient, Authority::Etcd);
+        let etcd_client = paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
         let board = context.board.clone();
-        let tell = move |line: &str| board.detail("etcdMembers", line);
+        let report = move |line: &str| board.detail("etcdMembers", line);
         let serving = Rc::default();
-        let front = configuration.etcd.front(&etcd_client, Rc::clone(&serving), tell)?;
+        let proxy = configuration.etcd.proxy(&etcd_client, Rc::clone(&serving), report)?;
         let bundle = paths.trust(Authority::Cluster);
-        let base = format!("https://{}", reached_at(configuration.bind_address, configuration.secure_port));
+        let base =
+            format!("https://{}", local_address(configuration.bind_address, configuration.secure_port));
         let upgrades = Upgrades {
             record: configuration.version_record.clone(),
             serving: configuration.serving_api_servers.clone(),
             supervisors: configuration.api_server_supervisors.clone(),
-            health: HealthClient::new(SUPERVISOR_LIMIT)?,
-            files: paths.leaf(Profile::ApiserverKubeletClient, Authority::Cluster),
+            health: HealthClient::new(SUPERVISOR_TIMEOUT)?,
+            files: paths.tls_files(Profile::ApiserverKubeletClient, Authority::Cluster),
             note: paths.configuration(ALLOWED_VERSION),
             board: context.board.clone(),
             events: context.events.clone(),
         };
         let etcd = EtcdQuorum {
-            endpoints: front.as_ref().map_or_else(
+            endpoints: proxy.as_ref().map_or_else(
                 || configuration.etcd.endpoints.clone(),
-                |front| vec![format!("https://{}", front.address())],
+                |proxy| vec![format!("https://{}", proxy.address())],
             ),
-            front: front.as_ref().map(Front::watch),
-            known_as: configuration.etcd.to_string(),
+            proxy: proxy.as_ref().map(Proxy::watch),
+            display_name: configuration.etcd.to_string(),
             files: etcd_client,
         };
         Ok(Self {
@@ -94,14 +99,14 @@ impl Apiserver {
             recording: Recording::default(),
             binary: UpstreamBinary::new(context.child.program.clone()),
             first_start: FirstStart::new(etcd.clone(), &context.instance),
-            _asking: front.is_none().then(|| etcd.clone().keep_asking(Rc::clone(&serving))),
+            _cluster_id_poller: proxy.is_none().then(|| etcd.clone().poll_cluster_id(Rc::clone(&serving))),
             etcd,
-            rendered: Rendered::new(paths, configuration.jwt_authenticators.clone()),
-            // Its own client towards kubelets, which may read metrics besides.
-            in_use: ConfigurationInUse::new(
+            config_files: ConfigFiles::new(paths, configuration.jwt_authenticators.clone()),
+            // The kubelet client certificate is also authorized to read metrics.
+            loaded: ReloadTracker::new(
                 &base,
                 bundle.clone(),
-                paths.leaf(Profile::ApiserverKubeletClient, Authority::Cluster),
+                paths.tls_files(Profile::ApiserverKubeletClient, Authority::Cluster),
                 context.board.clone(),
                 context.events.clone(),
             ),
@@ -111,86 +116,85 @@ impl Apiserver {
             began: Instant::now(),
             prepared_with: Cell::new(None),
             serving,
-            _front: front,
+            _proxy: proxy,
             configuration,
             context,
         })
     }
 
-    async fn checked(&self) -> Result<Checked, PrepareError> {
+    async fn validated(&self) -> Result<Validated, PrepareError> {
         let flags = flags(&self.configuration, &self.etcd.endpoints, &self.context.paths);
-        let operators = &self.context.child.extra_arguments;
-        let render = |version| kube_apiserver(version, &flags, operators);
-        // Quiet: the wait for etcd beside it is what people want to read about.
-        Ok(self.binary.checked(render, operators, &Silent).await?)
+        let extra_arguments = &self.context.child.extra_arguments;
+        let render = |version| kube_apiserver(version, &flags, extra_arguments);
+        // Silent, so that the status shows the concurrent wait for etcd.
+        Ok(self.binary.validate(render, extra_arguments, &Silent).await?)
     }
 }
 
-/// A supervisor answers from its memory.
-const SUPERVISOR_LIMIT: Duration = Duration::from_secs(1);
-/// Name of the note about the version that was allowed.
+/// A supervisor serves its status from memory.
+const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(1);
+/// The file that records the version this instance was allowed to start.
 const ALLOWED_VERSION: &str = "allowed-version";
 
 impl Supervised for Apiserver {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         self.recording.end();
-        self.livez.forget();
-        self.readyz.forget();
+        self.livez.reset();
+        self.readyz.reset();
         self.readiness.take();
-        when_there_is_space(progress, || self.rendered.refresh(), RenderError::is_disk_full).await?;
+        retry_while_disk_full(progress, || self.config_files.refresh(), RenderError::is_disk_full).await?;
         let mut etcd = self.etcd.clone();
         let quorum = async { Ok(wait_for(&mut etcd, Pace::EAGER, progress).await) };
-        let (checked, cluster) = tokio::try_join!(self.checked(), quorum)?;
+        let (validated, cluster) = tokio::try_join!(self.validated(), quorum)?;
         self.prepared_with.set(Some(cluster));
         self.serving.set(Some(cluster));
-        let version = Release::from(checked.version);
+        let version = Release::from(validated.version);
         tokio::select! {
             () = self.upgrades.until_allowed(version, progress) => {}
-            () = self.in_use.follow(&self.rendered) => {}
+            () = self.loaded.follow(&self.config_files) => {}
         }
-        wait_for_port(self.configuration.listens_at(), progress).await?;
-        self.first_start.turn(cluster, progress).await;
+        wait_for_port(self.configuration.listen_address(), progress).await?;
+        self.first_start.wait_for_lock(cluster, progress).await;
         self.recording.begin(&self.upgrades, version);
-        // Waiting may have taken long enough for another key.
-        self.rendered.keep_fresh();
-        self.in_use.child_starts(&self.rendered.files());
+        // The keys may have changed during the waits.
+        self.config_files.refresh_or_warn();
+        self.loaded.child_starts(&self.config_files.files());
         Ok(ChildCommand {
             program: self.context.child.program.clone(),
-            arguments: checked.argv,
+            arguments: validated.argv,
             environment: BTreeMap::new(),
         })
     }
 
     async fn health(&self) -> Health {
-        self.rendered.keep_fresh();
-        self.in_use.look(self.rendered.files());
+        self.config_files.refresh_or_warn();
+        self.loaded.poll(self.config_files.files());
         if self.prepared_with.get() != self.serving.get() {
-            // Its caches may hold what the other cluster never had, under numbers that are given out again.
-            self.context.replacement.ask("etcd is another cluster than when it was started");
+            // The child's caches may hold objects that the new cluster never had, at revisions that
+            // the new cluster will reuse.
+            self.context.replacement.request("etcd's cluster ID has changed");
         }
-        let (livez, readyz) = tokio::join!(self.livez.look(PATIENCE), self.readyz.look(PATIENCE));
-        if let (Some(answer), Some(cluster)) = (&readyz, self.prepared_with.get()) {
-            self.first_start.look_at(answer, cluster);
+        let (livez, readyz) = tokio::join!(self.livez.poll(PROBE_WAIT), self.readyz.poll(PROBE_WAIT));
+        if let (Some(response), Some(cluster)) = (&readyz, self.prepared_with.get()) {
+            self.first_start.observe(response, cluster);
         }
-        let slow = || Err("/livez takes long to answer".to_owned());
-        let alive = livez.map_or_else(slow, |answer| alive(&answer));
-        let ready = self.readiness.borrow_mut().after(readyz, alive.is_ok(), self.began.elapsed());
+        let slow = || Err("/livez is slow to respond".to_owned());
+        let alive = livez.map_or_else(slow, |response| alive(&response));
+        let ready = self.readiness.borrow_mut().update(readyz, alive.is_ok(), self.began.elapsed());
         Health { alive, ready }
     }
 
-    async fn can_be_spared(&self) -> Result<(), String> {
+    async fn can_restart(&self) -> Result<(), String> {
         Ok(())
     }
 
-    async fn hold_back(&self, _progress: &dyn Progress) -> HoldEnding {
-        HoldEnding::Terminate
-    }
+    async fn delay_shutdown(&self, _progress: &dyn Progress) {}
 
-    async fn drain_is_senseless(&self) -> String {
+    async fn shutdown_is_futile(&self) -> String {
         no_quorum(self.configuration.shutdown_delay, async || self.etcd.read().await.map(drop)).await
     }
 
-    async fn ended(&self, _ending: ChildEnding, _stopping: bool) {
+    async fn on_exit(&self, _exit: ChildExit, _stopping: bool) {
         self.recording.end();
     }
 }

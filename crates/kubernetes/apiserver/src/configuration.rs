@@ -1,60 +1,62 @@
-//! What one API server is told by its operator, the certificates it needs, and how long its drain may take.
-//! Refuses defaults: those are the command line's.
+//! The settings, credentials and timeouts of an API server.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use base_names::timings::REQUEST_TIMEOUT;
-use net_health::ReloadBehaviour::{NeedsRestart, Reloads, ReloadsLate};
-use pki_certificates::{Authority, KeysNeeded, Profile, SharedKeySet};
-use supervisor_lifecycle::{Configuration, GoodEndings};
+use net_health::ReloadBehavior::{NeedsRestart, Reloads, ReloadsLate};
+use pki_certificates::{Authority, Profile, RequiredKeys, SharedKeySet};
+use supervisor_lifecycle::{CleanExits, Configuration};
 use supervisor_probes::api_servers::ServingApiServers;
-use supervisor_runtime::{Needs, ReplicaName};
-use supervisor_version_record::VersionRecord;
+use supervisor_runtime::{Credentials, ReplicaService};
+use supervisor_store::VersionRecord;
 
 use crate::EtcdMembers;
 
-/// What one API server is told.
+/// The settings of one API server.
 #[derive(Debug, Clone)]
 pub struct ApiserverConfiguration {
-    /// Where etcd is.
+    /// The addresses of etcd.
     pub etcd: EtcdMembers,
-    /// Where it listens; its serving certificate must hold this address unless it is unspecified.
+    /// The listen address. Unless it is unspecified, the serving certificate must include it.
     pub bind_address: IpAddr,
-    /// Where it listens.
+    /// The listen port.
     pub secure_port: u16,
-    /// Where the other API servers reach it.
+    /// The address at which other API servers reach this one.
     pub advertise_address: IpAddr,
-    /// Ranges of Service addresses.
+    /// Service CIDRs.
     pub service_subnets: Vec<String>,
-    /// Issuers of `ServiceAccount` tokens; the first one signs.
+    /// Accepted issuers of ServiceAccount tokens. New tokens use the first.
     pub service_account_issuers: Vec<String>,
-    /// From SIGTERM until new requests are refused.
+    /// Time from SIGTERM until new requests are rejected.
     pub shutdown_delay: Duration,
-    /// How long open watches get to end.
-    pub watch_grace: Duration,
-    /// Least time from a crash to the next start. One that starts again refuses requests with 403 until its caches of roles are
-    /// filled; by then its Service should have left it out.
-    pub pause_after_crash: Duration,
+    /// Period over which open watches are closed.
+    pub watch_grace_period: Duration,
+    /// Minimum time from a crash to the next start. A restarted API server responds with 403 until
+    /// its RBAC caches are filled, so its Service should have removed it by then.
+    pub min_restart_delay: Duration,
     /// Whether requests get 429 with Retry-After while draining.
     pub send_retry_after: bool,
-    /// Share of requests after which a client connects anew; none with a single replica.
+    /// Fraction of requests after which a client must reconnect. `None` for a single replica.
     pub goaway_chance: Option<f64>,
-    /// The highest version that all API servers ever ran; none: it is neither asked nor written.
+    /// The store of the version record. If `None`, no record is read or written.
     pub version_record: Option<VersionRecord>,
-    /// The API servers that may serve, this one among them.
+    /// All API servers, including this one.
     pub serving_api_servers: ServingApiServers,
-    /// Where the supervisors of all API servers are, also of those that are not ready; none: only those that serve are known.
-    pub api_server_supervisors: Option<ReplicaName>,
+    /// The supervisors of all API servers, ready or not. If `None`, only serving API servers are
+    /// known.
+    pub api_server_supervisors: Option<ReplicaService>,
     /// A JSON list of entries for the `jwt` list of the `AuthenticationConfiguration`.
     pub jwt_authenticators: Option<PathBuf>,
 }
 
-/// The certificates and keys of an API server. etcd's bundle and the service-account key are only read at start, the
-/// cluster's bundle by some of its parts: before 1.36 kubelets are checked, and always peers, with the one of the start.
-/// All CAs are replaced in step, so one restart takes up all bundles, and tells for certain.
-pub const NEEDS: Needs = Needs {
+/// The certificates and keys of an API server.
+///
+/// kube-apiserver reads etcd's trust bundle and the ServiceAccount keys only at startup. It also
+/// keeps the startup copy of the cluster bundle for verifying peers and, before 1.36, kubelets. All
+/// CAs rotate together, so one restart loads all bundles.
+pub const CREDENTIALS: Credentials = Credentials {
     leaves: &[
         (Profile::ApiserverServing, Reloads),
         (Profile::ApiserverEtcdClient, Reloads),
@@ -62,9 +64,9 @@ pub const NEEDS: Needs = Needs {
         (Profile::ApiserverFrontProxyClient, Reloads),
     ],
     shared_keys: &[
-        KeysNeeded::all_of(SharedKeySet::ServiceAccount, NeedsRestart),
-        // Within a minute; the component sees when.
-        KeysNeeded::all_of(SharedKeySet::Encryption, ReloadsLate),
+        RequiredKeys::all_of(SharedKeySet::ServiceAccount, NeedsRestart),
+        // Reloaded within a minute. The `reload` module detects when.
+        RequiredKeys::all_of(SharedKeySet::Encryption, ReloadsLate),
     ],
     bundles: &[
         (Authority::Cluster, NeedsRestart),
@@ -73,31 +75,32 @@ pub const NEEDS: Needs = Needs {
     ],
 };
 
-/// What kube-apiserver needs after its drain: audit flush, HTTP shutdown, exit.
+/// Time kube-apiserver needs after its drain to flush audit logs, close HTTP and exit.
 const DRAIN_RESERVE: Duration = Duration::from_secs(5);
 
 impl ApiserverConfiguration {
-    /// How it is supervised. kube-apiserver exits with 0 after SIGTERM, but handles it only when all its packages are
-    /// initialized (cmd/kube-apiserver/app/server.go `NewAPIServerCommand`): stopped before that, it dies of it.
+    /// Returns the supervision defaults. Death by SIGTERM counts as clean, because kube-apiserver
+    /// installs its handler only after package initialization (`NewAPIServerCommand` in
+    /// cmd/kube-apiserver/app/server.go).
     #[must_use]
     pub fn policy(&self) -> Configuration {
-        let mut policy = Configuration::new(GoodEndings::EXIT_ZERO_OR_SIGTERM);
-        policy.timings.drain_budget = self.drain_budget();
-        let first = policy.timings.back_off_first.max(self.pause_after_crash);
-        policy.timings.back_off_first = first;
-        policy.timings.back_off_longest = policy.timings.back_off_longest.max(first);
+        let mut policy = Configuration::new(CleanExits::EXIT_ZERO_OR_SIGTERM);
+        policy.timings.shutdown_timeout = self.shutdown_timeout();
+        let first = policy.timings.initial_backoff.max(self.min_restart_delay);
+        policy.timings.initial_backoff = first;
+        policy.timings.max_backoff = policy.timings.max_backoff.max(first);
         policy
     }
 
-    /// From SIGTERM to SIGKILL. A Pod's grace period is 5 s longer.
+    /// Returns the time from SIGTERM to SIGKILL. A Pod's grace period is 5 s longer.
     #[must_use]
-    pub fn drain_budget(&self) -> Duration {
-        self.shutdown_delay + REQUEST_TIMEOUT.max(self.watch_grace) + DRAIN_RESERVE
+    pub fn shutdown_timeout(&self) -> Duration {
+        self.shutdown_delay + REQUEST_TIMEOUT.max(self.watch_grace_period) + DRAIN_RESERVE
     }
 
-    /// Where it listens.
+    /// Returns the listen address and port.
     #[must_use]
-    pub fn listens_at(&self) -> SocketAddr {
+    pub fn listen_address(&self) -> SocketAddr {
         SocketAddr::new(self.bind_address, self.secure_port)
     }
 }
@@ -106,12 +109,12 @@ impl ApiserverConfiguration {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use supervisor_lifecycle::ChildEnding;
+    use supervisor_lifecycle::ChildExit;
 
     use super::*;
 
     #[test]
-    fn an_api_server_that_is_stopped_in_its_first_moments_ends_well() {
+    fn death_by_sigterm_during_startup_is_a_clean_exit() {
         let configuration = ApiserverConfiguration {
             etcd: EtcdMembers { endpoints: Vec::new(), replicas: None },
             bind_address: Ipv4Addr::LOCALHOST.into(),
@@ -120,8 +123,8 @@ mod tests {
             service_subnets: Vec::new(),
             service_account_issuers: Vec::new(),
             shutdown_delay: Duration::ZERO,
-            watch_grace: Duration::ZERO,
-            pause_after_crash: Duration::ZERO,
+            watch_grace_period: Duration::ZERO,
+            min_restart_delay: Duration::ZERO,
             send_retry_after: false,
             goaway_chance: None,
             version_record: None,
@@ -129,10 +132,10 @@ mod tests {
             api_server_supervisors: None,
             jwt_authenticators: None,
         };
-        let good = configuration.policy().good_endings;
-        assert!(good.contain(ChildEnding::Exited(0)));
-        assert!(good.contain(ChildEnding::Signalled(15)));
-        assert!(!good.contain(ChildEnding::Exited(1)));
-        assert!(!good.contain(ChildEnding::Signalled(9)));
+        let good = configuration.policy().clean_exits;
+        assert!(good.contain(ChildExit::Exited(0)));
+        assert!(good.contain(ChildExit::Signaled(15)));
+        assert!(!good.contain(ChildExit::Exited(1)));
+        assert!(!good.contain(ChildExit::Signaled(9)));
     }
 }

@@ -1,39 +1,52 @@
-//! A linearizable read from etcd over mutual TLS: the only proof that an API server could work.
-//! Refuses weaker signs: a port that accepts or a member that answers may have no quorum.
+//! Checks etcd with a linearizable read. An open port or a responding member does not prove a
+//! quorum.
 
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base_wait::{Condition, Sighting};
-use etcd_planner::told;
-use net_proxy::FrontWatch;
+use base_wait::{CheckResult, Condition};
+use etcd_api::describe_error;
+use net_proxy::ProxyWatch;
 use net_tls::{TlsFiles, etcd_client};
 use tokio::task::{JoinSet, spawn_local};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Any key does: a linearizable read asks the quorum before it looks. It lies outside of what API servers store.
+/// Any key works, because a linearizable read confirms the quorum first. This one is outside the
+/// API servers' prefix.
 const KEY: &str = "pilothouse/linearizable-read";
-/// Pause between two questions which cluster it is. It becomes another one by a person's command only.
-const ASK_EVERY: Duration = Duration::from_secs(5);
+/// Poll interval for the cluster ID, which changes only when an operator runs a recovery.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The id of the etcd cluster that answered.
+/// The ID of an etcd cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EtcdCluster(pub(crate) u64);
 
-/// etcd, as the API server will reach it.
+/// A failed request to etcd.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EtcdError {
+    #[error("{}", base_telemetry::error_chain(.0))]
+    Client(#[from] net_tls::TlsError),
+    #[error("{}", describe_error(.0))]
+    Request(#[from] etcd_client::Error),
+    #[error("etcd's response has no header")]
+    NoHeader,
+}
+
+/// etcd, as the API server reaches it.
 #[derive(Debug, Clone)]
 pub(crate) struct EtcdQuorum {
     pub(crate) endpoints: Vec<String>,
-    /// The front on the way, if there is one.
-    pub(crate) front: Option<FrontWatch>,
-    /// What people call it.
-    pub(crate) known_as: String,
+    /// The proxy, if there is one.
+    pub(crate) proxy: Option<ProxyWatch>,
+    /// The address for status messages.
+    pub(crate) display_name: String,
     pub(crate) files: TlsFiles,
 }
 
 impl EtcdQuorum {
-    /// Asks every endpoint; the first answer is enough. Clients are made anew: certificates may have been renewed.
+    /// Reads from all endpoints and returns the first success, or a status message with all
+    /// failures. Clients are new each time, because certificates may have been renewed.
     pub(crate) async fn read(&self) -> Result<EtcdCluster, String> {
         let mut reads = JoinSet::new();
         for endpoint in &self.endpoints {
@@ -54,12 +67,12 @@ impl EtcdQuorum {
         Err(failures.join("; "))
     }
 
-    /// Keeps in `serving` the cluster that answered last, until the returned value is dropped: where there is no front, nobody else
-    /// asks while the child runs. Must be called in a `LocalSet`.
-    pub(crate) fn keep_asking(self, serving: Rc<Cell<Option<EtcdCluster>>>) -> AbortOnDropHandle<()> {
+    /// Keeps `serving` updated with the responding cluster until the handle is dropped. Must be
+    /// called in a `LocalSet`.
+    pub(crate) fn poll_cluster_id(self, serving: Rc<Cell<Option<EtcdCluster>>>) -> AbortOnDropHandle<()> {
         AbortOnDropHandle::new(spawn_local(async move {
             loop {
-                tokio::time::sleep(ASK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 if let Ok(cluster) = self.read().await {
                     serving.set(Some(cluster));
                 }
@@ -68,51 +81,45 @@ impl EtcdQuorum {
     }
 }
 
-async fn read_from(endpoint: &str, files: &TlsFiles) -> Result<EtcdCluster, String> {
-    let client = etcd_client(&[endpoint.to_owned()], files).await;
-    let mut client = client.map_err(|error| base_telemetry::error_chain(&error))?;
-    linearizable_read(&mut client).await.map(|agreed| agreed.cluster)
+async fn read_from(endpoint: &str, files: &TlsFiles) -> Result<EtcdCluster, EtcdError> {
+    let mut client = etcd_client(&[endpoint.to_owned()], files).await?;
+    linearizable_read(&mut client).await.map(|header| header.cluster)
 }
 
-/// What a member said with a linearizable read.
+/// The header of a linearizable read.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Agreed {
+pub(crate) struct ReadHeader {
     pub(crate) cluster: EtcdCluster,
-    /// raft's: nobody but one leads in a term, for as long as it lasts.
+    /// The Raft term. A term has at most one leader.
     pub(crate) term: u64,
 }
 
-/// The read itself; the error is for people.
-pub(crate) async fn linearizable_read(client: &mut etcd_client::Client) -> Result<Agreed, String> {
-    match client.get(KEY, None).await {
-        Ok(answer) => {
-            let header = answer.header().ok_or("etcd answers without saying which cluster it is")?;
-            Ok(Agreed { cluster: EtcdCluster(header.cluster_id()), term: header.raft_term() })
-        }
-        Err(error) => Err(told(&error)),
-    }
+pub(crate) async fn linearizable_read(client: &mut etcd_client::Client) -> Result<ReadHeader, EtcdError> {
+    let response = client.get(KEY, None).await?;
+    let header = response.header().ok_or(EtcdError::NoHeader)?;
+    Ok(ReadHeader { cluster: EtcdCluster(header.cluster_id()), term: header.raft_term() })
 }
 
 impl Condition for EtcdQuorum {
     type Output = EtcdCluster;
 
     fn awaits(&self) -> String {
-        format!("a linearizable read from etcd at {}", self.known_as)
+        format!("a linearizable read from etcd at {}", self.display_name)
     }
 
-    async fn look(&mut self) -> Sighting<EtcdCluster> {
-        if let Some(why) = self.front.as_mut().and_then(FrontWatch::nobody) {
-            return Sighting::NotYet(why);
+    async fn check(&mut self) -> CheckResult<EtcdCluster> {
+        if let Some(why) = self.proxy.as_mut().and_then(ProxyWatch::unavailable_reason) {
+            return CheckResult::NotYet(why);
         }
         match self.read().await {
-            Ok(cluster) => Sighting::Holds(cluster),
-            Err(why) => Sighting::NotYet(why),
+            Ok(cluster) => CheckResult::Met(cluster),
+            Err(why) => CheckResult::NotYet(why),
         }
     }
 
-    async fn news(&mut self) {
-        match &mut self.front {
-            Some(front) => front.changed().await,
+    async fn changed(&mut self) {
+        match &mut self.proxy {
+            Some(proxy) => proxy.changed().await,
             None => std::future::pending().await,
         }
     }
@@ -123,10 +130,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_error_is_told_in_the_words_in_which_members_of_etcd_tell_it() {
-        // Nobody listens there.
+    async fn errors_have_the_same_wording_as_in_the_etcd_supervisor() {
+        // This port is closed.
         let client = etcd_client::Client::connect(["http://127.0.0.1:1"], None);
-        let told = linearizable_read(&mut client.await.unwrap()).await.unwrap_err();
-        assert_eq!(told, "Unavailable: Connection refused (os error 111)");
+        let error = linearizable_read(&mut client.await.unwrap()).await.unwrap_err();
+        assert_eq!(error.to_string(), "Unavailable: Connection refused (os error 111)");
     }
 }

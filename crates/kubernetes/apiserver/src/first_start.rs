@@ -1,155 +1,156 @@
-//! The first API server of an etcd that no API server has used yet starts ahead of the others: each writes what every cluster
-//! begins with. Refuses to hold anybody up for long: a head start ends by itself, whatever became of its holder.
+//! Lets one API server initialize an empty etcd before the others start. The lock expires by
+//! itself, so a failed holder delays the others by at most 30 s.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use base_wait::{Condition, Pace, Progress, Sighting, wait_for};
+use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use etcd_client::{Client, Compare, CompareOp, PutOptions, Txn, TxnOp};
-use etcd_planner::told;
 use net_tls::etcd_client;
-use supervisor_probes::health::HealthAnswer;
+use supervisor_probes::health::HealthResponse;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::etcd_read::{EtcdCluster, EtcdQuorum};
+use crate::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum};
 
-/// Outside of what API servers store. It names who has the head start for as long as that lasts, and stays without a lease once
-/// somebody has become ready.
+/// A key outside the API servers' prefix. With an etcd lease, it names the lock holder. Without a
+/// lease, it marks etcd as initialized.
 const KEY: &str = "pilothouse/first-start";
-/// What is written then.
-const OVER: &str = "an API server has been ready";
-/// The check of /readyz for it.
+/// The value of the key once etcd is initialized.
+const INITIALIZED: &str = "an API server has been ready";
+/// The /readyz check that passes once Service IPs and ports are initialized.
 const ALLOCATION: &str = "poststarthook/start-service-ip-repair-controllers";
-/// Lifetime of a head start, and longest wait for somebody else's. A start takes three seconds, or ten beside busy neighbours;
-/// kube-apiserver gives itself a minute for its first writes.
-const HEAD_START: Duration = Duration::from_secs(30);
+/// Lifetime of the lock, and longest wait for it. A start takes 3 s, or 10 s on a busy machine.
+/// kube-apiserver allows itself a minute for its first writes.
+const LOCK_TTL_SECONDS: u16 = 30;
+const LOCK_TTL: Duration = Duration::from_secs(LOCK_TTL_SECONDS as u64);
 
-/// Who starts first.
+/// The lock for the first start against an etcd cluster.
 ///
-/// kube-apiservers that begin together with an empty etcd get in each other's way: all make the same objects, and one that loses
-/// a race for the allocation of ports four times within 10 ms is not ready for a minute and ends then (kubernetes/kubernetes
-/// #130377 and `pkg/registry/core/service/portallocator/controller/repair.go`). Alone the first one is ready sooner besides.
+/// API servers that start together on an empty etcd race to create the same objects. A server that
+/// loses the race for the port allocation four times within 10 ms stays unready for a minute and
+/// then exits (kubernetes/kubernetes#130377,
+/// `pkg/registry/core/service/portallocator/controller/repair.go`). A single server also becomes
+/// ready sooner.
 #[derive(Debug)]
 pub(crate) struct FirstStart {
     etcd: EtcdQuorum,
-    /// Differs from that of each other API server.
+    /// Unique among the API servers.
     instance: String,
-    /// Where an API server is known to have been ready.
-    over_in: Rc<Cell<Option<EtcdCluster>>>,
-    telling: RefCell<Option<AbortOnDropHandle<()>>>,
+    /// The etcd cluster that is known to be initialized.
+    initialized: Rc<Cell<Option<EtcdCluster>>>,
+    marking: RefCell<Option<AbortOnDropHandle<()>>>,
 }
 
 impl FirstStart {
     pub(crate) fn new(etcd: EtcdQuorum, instance: &str) -> Self {
-        Self { etcd, instance: instance.to_owned(), over_in: Rc::default(), telling: RefCell::default() }
+        Self { etcd, instance: instance.to_owned(), initialized: Rc::default(), marking: RefCell::default() }
     }
 
-    /// Waits until this API server may start with the etcd `cluster`: at once, but for the first start of all.
-    pub(crate) async fn turn(&self, cluster: EtcdCluster, progress: &dyn Progress) {
-        if self.over_in.get() == Some(cluster) {
+    /// Waits until this API server may start. Returns immediately if `cluster` is initialized.
+    pub(crate) async fn wait_for_lock(&self, cluster: EtcdCluster, progress: &dyn Progress) {
+        if self.initialized.get() == Some(cluster) {
             return;
         }
-        if timeout(HEAD_START, wait_for(&mut Turn(self), Pace::EAGER, progress)).await.is_err() {
-            tracing::warn!(waited = ?HEAD_START, "the first API server has not become ready; starting without it");
+        if timeout(LOCK_TTL, wait_for(&mut MayStart(self), Pace::EAGER, progress)).await.is_err() {
+            tracing::warn!(waited = ?LOCK_TTL, "the first API server is still not ready; starting anyway");
         }
     }
 
-    /// The child's /readyz gave this answer with the etcd `cluster`: ends the head start, in the background, as soon as others
-    /// cannot disturb it any more. Must be called in a `LocalSet`.
-    pub(crate) fn look_at(&self, readyz: &HealthAnswer, cluster: EtcdCluster) {
+    /// Marks etcd as initialized, in the background, once the child's /readyz shows that other API
+    /// servers can no longer interfere. Must be called in a `LocalSet`.
+    pub(crate) fn observe(&self, readyz: &HealthResponse, cluster: EtcdCluster) {
         if !has_allocated(readyz) {
             return;
         }
-        let mut telling = self.telling.borrow_mut();
-        let under_way = telling.as_ref().is_some_and(|telling| !telling.is_finished());
-        if under_way || self.over_in.get() == Some(cluster) {
+        let mut marking = self.marking.borrow_mut();
+        let in_progress = marking.as_ref().is_some_and(|marking| !marking.is_finished());
+        if in_progress || self.initialized.get() == Some(cluster) {
             return;
         }
-        let (etcd, over_in) = (self.etcd.clone(), Rc::clone(&self.over_in));
-        *telling = Some(AbortOnDropHandle::new(tokio::task::spawn_local(async move {
-            match end(&etcd).await {
+        let (etcd, initialized) = (self.etcd.clone(), Rc::clone(&self.initialized));
+        *marking = Some(AbortOnDropHandle::new(tokio::task::spawn_local(async move {
+            match mark_initialized(&etcd).await {
                 Ok(cluster) => {
-                    tracing::info!("what every cluster begins with is written: any API server may start");
-                    over_in.set(Some(cluster));
+                    tracing::info!("etcd is initialized; the other API servers may start");
+                    initialized.set(Some(cluster));
                 }
-                // The next look at the child comes here again.
-                Err(why) => tracing::debug!(why, "etcd is not told yet that an API server has been ready"),
+                // The next health poll retries.
+                Err(error) => tracing::debug!(%error, "cannot mark etcd as initialized"),
             }
         })));
     }
 
-    async fn look(&self) -> Result<Sighting<()>, String> {
+    async fn try_proceed(&self) -> Result<CheckResult<()>, EtcdError> {
         let mut client = client(&self.etcd).await?;
-        let found = client.get(KEY, None).await.map_err(|error| told(&error))?;
+        let found = client.get(KEY, None).await?;
         let Some(entry) = found.kvs().first() else {
-            return Ok(if take(&mut client, &self.instance).await? {
-                Sighting::Holds(())
+            return Ok(if try_lock(&mut client, &self.instance).await? {
+                CheckResult::Met(())
             } else {
-                Sighting::NotYet("another one has just begun".to_owned())
+                CheckResult::NotYet("another API server has just started".to_owned())
             });
         };
         if entry.lease() == 0 {
-            self.over_in.set(found.header().map(|header| EtcdCluster(header.cluster_id())));
-            return Ok(Sighting::Holds(()));
+            self.initialized.set(found.header().map(|header| EtcdCluster(header.cluster_id())));
+            return Ok(CheckResult::Met(()));
         }
         let holder = String::from_utf8_lossy(entry.value());
         Ok(if holder == self.instance {
-            // An earlier life of it, or of its child.
-            Sighting::Holds(())
+            // Held by an earlier process or child of this instance.
+            CheckResult::Met(())
         } else {
-            Sighting::NotYet(format!("{holder} starts first and is not ready yet"))
+            CheckResult::NotYet(format!("{holder} is initializing etcd"))
         })
     }
 }
 
-/// Whether the check of what is allocated to Services has ended well. The other writes are repeated until they succeed.
-fn has_allocated(readyz: &HealthAnswer) -> bool {
+/// Returns whether the Service allocation check has passed. kube-apiserver retries its other
+/// initial writes until they succeed.
+fn has_allocated(readyz: &HealthResponse) -> bool {
     match readyz {
-        HealthAnswer::Healthy => true,
-        HealthAnswer::Failing(checks) => !checks.iter().any(|check| check == ALLOCATION),
-        HealthAnswer::Other(_) | HealthAnswer::None(_) => false,
+        HealthResponse::Healthy => true,
+        HealthResponse::Failing(checks) => !checks.iter().any(|check| check == ALLOCATION),
+        HealthResponse::Other(_) | HealthResponse::Unreachable(_) => false,
     }
 }
 
-/// Takes the head start; false if somebody else was faster.
-async fn take(client: &mut Client, instance: &str) -> Result<bool, String> {
-    let seconds = i64::try_from(HEAD_START.as_secs()).map_err(|error| error.to_string())?;
-    let lease = client.lease_grant(seconds, None).await.map_err(|error| told(&error))?.id();
+/// Tries to acquire the lock. Returns `false` if another API server holds it.
+async fn try_lock(client: &mut Client, instance: &str) -> Result<bool, EtcdError> {
+    let lease = client.lease_grant(LOCK_TTL_SECONDS.into(), None).await?.id();
     let put = TxnOp::put(KEY, instance, Some(PutOptions::new().with_lease(lease)));
     let free = Compare::create_revision(KEY, CompareOp::Equal, 0);
-    let taken = client.txn(Txn::new().when([free]).and_then([put])).await.map_err(|error| told(&error))?;
+    let taken = client.txn(Txn::new().when([free]).and_then([put])).await?;
     if taken.succeeded() {
-        tracing::info!("no API server has been ready with this etcd: the others wait for this one");
+        tracing::info!("initializing etcd; the other API servers wait for this one");
     } else {
-        // Only tidiness: it ends by itself.
+        // Best effort: the lease expires anyway.
         let _unused = client.lease_revoke(lease).await;
     }
     Ok(taken.succeeded())
 }
 
-/// Writes, for good, that somebody has been ready.
-async fn end(etcd: &EtcdQuorum) -> Result<EtcdCluster, String> {
-    let answer = client(etcd).await?.put(KEY, OVER, None).await.map_err(|error| told(&error))?;
-    let header = answer.header().ok_or("etcd answers without saying which cluster it is")?;
-    Ok(EtcdCluster(header.cluster_id()))
+/// Marks etcd as initialized, permanently.
+async fn mark_initialized(etcd: &EtcdQuorum) -> Result<EtcdCluster, EtcdError> {
+    let response = client(etcd).await?.put(KEY, INITIALIZED, None).await?;
+    Ok(EtcdCluster(response.header().ok_or(EtcdError::NoHeader)?.cluster_id()))
 }
 
-async fn client(etcd: &EtcdQuorum) -> Result<Client, String> {
-    etcd_client(&etcd.endpoints, &etcd.files).await.map_err(|error| base_telemetry::error_chain(&error))
+async fn client(etcd: &EtcdQuorum) -> Result<Client, EtcdError> {
+    Ok(etcd_client(&etcd.endpoints, &etcd.files).await?)
 }
 
-struct Turn<'a>(&'a FirstStart);
+struct MayStart<'a>(&'a FirstStart);
 
-impl Condition for Turn<'_> {
+impl Condition for MayStart<'_> {
     type Output = ();
 
     fn awaits(&self) -> String {
-        "the first API server of this etcd to be ready".to_owned()
+        "the first API server to be ready".to_owned()
     }
 
-    async fn look(&mut self) -> Sighting<()> {
-        self.0.look().await.unwrap_or_else(Sighting::NotYet)
+    async fn check(&mut self) -> CheckResult<()> {
+        self.0.try_proceed().await.unwrap_or_else(|error| CheckResult::NotYet(error.to_string()))
     }
 }

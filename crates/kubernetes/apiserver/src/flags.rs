@@ -1,22 +1,21 @@
-//! From configuration and paths to the typed flags of kube-apiserver. Pure.
-//! Refuses argv: that is component-flags'.
+//! Builds the inputs of kube-apiserver's command line from settings and paths. No I/O.
 
 use pki_certificates::{Authority, Profile, SharedKeySet};
 use supervisor_flags::{ApiserverFlags, EtcdClientFiles, RequestHeader, ServiceAccountFiles, TlsServerFiles};
 use supervisor_runtime::Paths;
 
 use crate::ApiserverConfiguration;
-use crate::rendered::{AUTHENTICATION, ENCRYPTION};
+use crate::config_files::{AUTHENTICATION, ENCRYPTION};
 
 pub(crate) fn flags(
     configuration: &ApiserverConfiguration,
     etcd_endpoints: &[String],
     paths: &Paths,
 ) -> ApiserverFlags {
-    let serving = paths.leaf(Profile::ApiserverServing, Authority::Cluster);
-    let etcd = paths.leaf(Profile::ApiserverEtcdClient, Authority::Etcd);
-    let kubelet = paths.leaf(Profile::ApiserverKubeletClient, Authority::Cluster);
-    let front_proxy = paths.leaf(Profile::ApiserverFrontProxyClient, Authority::FrontProxy);
+    let serving = paths.tls_files(Profile::ApiserverServing, Authority::Cluster);
+    let etcd = paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
+    let kubelet = paths.tls_files(Profile::ApiserverKubeletClient, Authority::Cluster);
+    let front_proxy = paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::FrontProxy);
     ApiserverFlags {
         etcd_endpoints: etcd_endpoints.to_vec(),
         etcd_client: EtcdClientFiles {
@@ -47,7 +46,7 @@ pub(crate) fn flags(
         authentication_configuration: paths.configuration(AUTHENTICATION),
         encryption_configuration: paths.configuration(ENCRYPTION),
         shutdown_delay: configuration.shutdown_delay,
-        watch_grace: configuration.watch_grace,
+        watch_grace_period: configuration.watch_grace_period,
         send_retry_after: configuration.send_retry_after,
         goaway_chance: configuration.goaway_chance,
     }

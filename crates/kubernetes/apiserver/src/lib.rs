@@ -1,20 +1,21 @@
-//! How kube-apiserver is supervised: it starts only when etcd answers a linearizable read, is told everything by flags
-//! and rendered files, is ready when its own checks pass, and is not waited for when it drains without etcd.
-//! Refuses to count trouble of etcd against the API server's own liveness.
+//! Supervision of kube-apiserver.
+//!
+//! The child starts once etcd has a quorum and the version skew rules allow it. An etcd outage
+//! never fails its liveness. Its drain is cut short if etcd has no quorum.
 
 mod component;
+mod config_files;
 mod configuration;
-mod configuration_in_use;
+mod drain;
+mod etcd_proxy;
 mod etcd_read;
 mod first_start;
 mod flags;
 mod liveness;
-mod members;
 mod readiness;
-mod rendered;
-mod senseless_drain;
+mod reload;
 mod upgrade;
 
 pub use component::Apiserver;
-pub use configuration::{ApiserverConfiguration, NEEDS};
-pub use members::EtcdMembers;
+pub use configuration::{ApiserverConfiguration, CREDENTIALS};
+pub use etcd_proxy::EtcdMembers;

@@ -1,29 +1,30 @@
-//! What kube-apiserver's /livez says about kube-apiserver itself. Pure.
-//! Refuses every check that waits for etcd: restarting an API server heals no etcd, and all would restart at once.
+//! Derives liveness from kube-apiserver's /livez. Checks that depend on etcd are ignored: a restart
+//! would not repair etcd, and all API servers would restart together. No I/O.
 
-use supervisor_probes::health::HealthAnswer;
+use supervisor_probes::health::HealthResponse;
 
-/// Whether the API server itself lives. A start hook that etcd keeps from finishing ends the process by itself after
-/// 30 s, so hooks are left to it.
-pub(crate) fn alive(answer: &HealthAnswer) -> Result<(), String> {
-    match answer {
-        // 403: before its roles exist. 429: while it drains. Somebody answers, so it lives.
-        HealthAnswer::Healthy | HealthAnswer::Other(_) => Ok(()),
-        HealthAnswer::Failing(checks) => {
+/// Returns whether the API server itself is alive. Post-start hooks are ignored, because a hook
+/// that etcd blocks terminates the process after 30 s anyway.
+pub(crate) fn alive(response: &HealthResponse) -> Result<(), String> {
+    match response {
+        // Any response shows that the server is alive, such as 403 before its RBAC roles exist or
+        // 429 during a drain.
+        HealthResponse::Healthy | HealthResponse::Other(_) => Ok(()),
+        HealthResponse::Failing(checks) => {
             let own: Vec<&str> =
                 checks.iter().map(String::as_str).filter(|check| !waits_for_etcd(check)).collect();
             if own.is_empty() { Ok(()) } else { Err(format!("failed: {}", own.join(", "))) }
         }
-        HealthAnswer::None(why) => Err(why.clone()),
+        HealthResponse::Unreachable(why) => Err(why.clone()),
     }
 }
 
 fn waits_for_etcd(check: &str) -> bool {
-    is_of_etcd(check) || check.starts_with("poststarthook/")
+    is_etcd_check(check) || check.starts_with("poststarthook/")
 }
 
-/// Whether a check asks etcd, and nothing else.
-pub(crate) fn is_of_etcd(check: &str) -> bool {
+/// Returns whether a check tests only etcd.
+pub(crate) fn is_etcd_check(check: &str) -> bool {
     check == "etcd" || check.starts_with("etcd-")
 }
 
@@ -31,8 +32,8 @@ pub(crate) fn is_of_etcd(check: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn failing(checks: &[&str]) -> HealthAnswer {
-        HealthAnswer::Failing(checks.iter().map(ToString::to_string).collect())
+    fn failing(checks: &[&str]) -> HealthResponse {
+        HealthResponse::Failing(checks.iter().map(ToString::to_string).collect())
     }
 
     #[test]
@@ -42,12 +43,12 @@ mod tests {
             alive(&failing(&["etcd", "etcd-override-0", "poststarthook/rbac/bootstrap-roles"])),
             Ok(())
         );
-        assert_eq!(alive(&HealthAnswer::Other(403)), Ok(()));
+        assert_eq!(alive(&HealthResponse::Other(403)), Ok(()));
     }
 
     #[test]
-    fn its_own_checks_and_silence_do() {
+    fn its_own_checks_and_a_timeout_fail_liveness() {
         assert_eq!(alive(&failing(&["etcd", "log"])), Err("failed: log".to_owned()));
-        assert!(alive(&HealthAnswer::None("no answer in time".into())).is_err());
+        assert!(alive(&HealthResponse::Unreachable("request timed out".into())).is_err());
     }
 }

@@ -1,5 +1,6 @@
-//! Whether this version may start after what was run before and beside what serves now, and writing down what all API servers
-//! run. Refuses to end the supervisor over it: a refusal is told and stands until what it is compared with has changed.
+//! Applies the version skew rules before a start, and raises the version record once all API
+//! servers run one version. A rejected version is reported and waits. It does not terminate the
+//! supervisor.
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -7,53 +8,54 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_fs::{read_limited, write_private};
-use base_wait::{Condition, Pace, Progress, Sighting, wait_for};
-use net_health::{HealthClient, StatusBoard};
+use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use net_health::{HealthClient, StatusRegistry};
 use net_tls::TlsFiles;
 use supervisor_flags::Release;
-use supervisor_flags::skew::Permission;
-use supervisor_probes::api_servers::{AnsweredVersions, ServingApiServers};
-use supervisor_runtime::{PodEvents, ReplicaName};
-use supervisor_version_record::VersionRecord;
+use supervisor_flags::skew::SkewCheck;
+use supervisor_probes::api_servers::{ServerVersions, ServingApiServers};
+use supervisor_runtime::{PodEvents, ReplicaService};
+use supervisor_store::VersionRecord;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-/// One question to one API server, and to the record.
-const ANSWER_LIMIT: Duration = Duration::from_secs(3);
-/// What was allowed before needs the others for nothing but to notice a change: it must not be kept from serving by them.
-const KNOWN_LIMIT: Duration = Duration::from_secs(1);
-const NOTE_LIMIT: u64 = 1024;
-const RECORD_EVERY: Duration = Duration::from_secs(2);
-/// So long all API servers must have been seen to serve one version: the name of those that are ready lags behind by up to
-/// 5 s (cluster DNS), and one that has just lost its readiness may come back.
+/// Timeout of a request to an API server or to the record.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for a version that was allowed before. Unresponsive peers must not delay its restart.
+const RESTART_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_NOTE_SIZE: u64 = 1024;
+const RECORD_INTERVAL: Duration = Duration::from_secs(2);
+/// Time for which all API servers must serve one version before it is recorded. Cluster DNS lags by
+/// up to 5 s, and an API server that has just become unready may return.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
 const VERSION_DETAIL: &str = "kubernetesVersion";
 const RECORD_DETAIL: &str = "versionRecord";
 
-/// What a version is compared with, and where that is told.
+/// The inputs of the version check.
 #[derive(Debug, Clone)]
 pub(crate) struct Upgrades {
     pub(crate) record: Option<VersionRecord>,
     pub(crate) serving: ServingApiServers,
-    /// Where the supervisors of all API servers are, also of those that are not ready.
-    pub(crate) supervisors: Option<ReplicaName>,
+    /// The supervisors of all API servers, ready or not.
+    pub(crate) supervisors: Option<ReplicaService>,
     pub(crate) health: HealthClient,
-    /// The certificate with which other API servers are asked.
+    /// The client certificate for other API servers.
     pub(crate) files: TlsFiles,
-    /// Where is written which version this instance was allowed to start: with it, it starts again while nobody can be asked.
+    /// A local file with the version that this instance was allowed to start. It permits a restart
+    /// while the record is unavailable.
     pub(crate) note: PathBuf,
-    pub(crate) board: StatusBoard,
+    pub(crate) board: StatusRegistry,
     pub(crate) events: PodEvents,
 }
 
-/// What is done while the child runs; dropping ends it.
+/// The background task that raises the record while the child runs.
 #[derive(Debug, Default)]
 pub(crate) struct Recording(RefCell<Option<AbortOnDropHandle<()>>>);
 
 impl Recording {
-    /// Begins anew. Must be called in a `LocalSet`.
-    pub(crate) fn begin(&self, upgrades: &Rc<Upgrades>, ours: Release) {
-        let recording = tokio::task::spawn_local(Rc::clone(upgrades).record_what_all_run(ours));
+    /// Starts or restarts the task. Must be called in a `LocalSet`.
+    pub(crate) fn begin(&self, upgrades: &Rc<Upgrades>, own: Release) {
+        let recording = tokio::task::spawn_local(Rc::clone(upgrades).raise_record(own));
         *self.0.borrow_mut() = Some(AbortOnDropHandle::new(recording));
     }
 
@@ -63,107 +65,106 @@ impl Recording {
 }
 
 impl Upgrades {
-    /// Waits until `ours` may start.
-    pub(crate) async fn until_allowed(&self, ours: Release, progress: &dyn Progress) {
-        self.board.detail(VERSION_DETAIL, &ours.to_string());
-        wait_for(&mut Allowed { upgrades: self, ours }, Pace::EAGER, progress).await;
+    /// Waits until the version `own` may start.
+    pub(crate) async fn until_allowed(&self, own: Release, progress: &dyn Progress) {
+        self.board.detail(VERSION_DETAIL, &own.to_string());
+        wait_for(&mut Allowed { upgrades: self, own }, Pace::EAGER, progress).await;
     }
 
-    /// Who serves; nobody if none answers in time, as before the first API server, whose name cannot be looked up.
-    async fn serving(&self, limit: Duration) -> AnsweredVersions {
-        let why = match timeout(limit, self.serving.versions(&self.files, limit)).await {
+    /// Returns the serving API servers. The list is empty on a failure, for example before the
+    /// first API server has a DNS record.
+    async fn serving(&self, max_wait: Duration) -> ServerVersions {
+        let why = match timeout(max_wait, self.serving.versions(&self.files, max_wait)).await {
             Ok(Ok(versions)) => return versions,
-            Ok(Err(why)) => why,
-            Err(_late) => format!("no answer within {limit:?}"),
+            Ok(Err(error)) => base_telemetry::error_chain(&error),
+            Err(_elapsed) => format!("no response within {max_wait:?}"),
         };
-        tracing::debug!(why, "no API server tells its version");
-        AnsweredVersions { answered: Vec::new(), silent: 0 }
+        tracing::debug!(why, "no API server has reported its version");
+        ServerVersions { versions: Vec::new(), unresponsive: 0 }
     }
 
-    /// The record; the error says why it cannot be read.
-    async fn record(&self, limit: Duration) -> Result<Option<Release>, String> {
+    /// Reads the record. The error is a status message.
+    async fn record(&self, max_wait: Duration) -> Result<Option<Release>, String> {
         let Some(record) = &self.record else { return Ok(None) };
-        match timeout(limit, record.read()).await {
+        match timeout(max_wait, record.read()).await {
             Ok(Ok(version)) => {
-                let told = version.map(|version| format!("all API servers have run {version}"));
-                self.board.detail(RECORD_DETAIL, &told.unwrap_or_default());
+                let status = version.map(|version| format!("all API servers have run {version}"));
+                self.board.detail(RECORD_DETAIL, &status.unwrap_or_default());
                 Ok(version)
             }
             Ok(Err(error)) => Err(base_telemetry::error_chain(&error)),
-            Err(_late) => Err(format!("{} cannot be read within {limit:?}", record.origin())),
+            Err(_elapsed) => Err(format!("cannot read {} within {max_wait:?}", record.origin())),
         }
     }
 
-    fn was_allowed(&self, ours: Release) -> bool {
-        let note = read_limited(&self.note, NOTE_LIMIT).ok();
+    fn was_allowed(&self, own: Release) -> bool {
+        let note = read_limited(&self.note, MAX_NOTE_SIZE).ok();
         let noted = note.and_then(|bytes| Release::parse(&String::from_utf8_lossy(&bytes)).ok());
-        noted == Some(ours)
+        noted == Some(own)
     }
 
-    fn note(&self, ours: Release) {
-        if self.was_allowed(ours) {
+    fn note(&self, own: Release) {
+        if self.was_allowed(own) {
             return;
         }
-        if let Err(error) = write_private(&self.note, format!("{ours}\n").as_bytes()) {
-            tracing::warn!(
-                error = base_telemetry::error_chain(&error),
-                "which version was allowed is not noted"
-            );
+        if let Err(error) = write_private(&self.note, format!("{own}\n").as_bytes()) {
+            tracing::warn!(error = base_telemetry::error_chain(&error), "cannot save the allowed version");
         }
     }
 
-    async fn look(&self, ours: Release) -> Result<(), String> {
-        let known = self.was_allowed(ours);
-        let limit = if known { KNOWN_LIMIT } else { ANSWER_LIMIT };
-        let (record, serving) = tokio::join!(self.record(limit), self.serving(limit));
+    async fn check_version(&self, own: Release) -> Result<(), String> {
+        let known = self.was_allowed(own);
+        let max_wait = if known { RESTART_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
+        let (record, serving) = tokio::join!(self.record(max_wait), self.serving(max_wait));
         let record = match record {
             Ok(record) => record,
             Err(why) if known => {
-                tracing::info!(why, "starting with a version that was allowed before");
+                tracing::info!(why, "starting a version that was allowed before");
                 return Ok(());
             }
             Err(why) => return Err(why),
         };
-        match supervisor_flags::skew::api_server(ours, record, &serving.answered) {
-            Permission::Granted => {
-                self.note(ours);
+        match supervisor_flags::skew::api_server(own, record, &serving.versions) {
+            SkewCheck::Allowed => {
+                self.note(own);
                 Ok(())
             }
-            Permission::Later(why) => Err(why),
-            Permission::Refused(why) => {
-                self.events.refused(&why);
+            SkewCheck::Wait(why) => Err(why),
+            SkewCheck::Rejected(why) => {
+                self.events.report_rejection(&why);
                 Err(why)
             }
         }
     }
 
-    /// Whether no API server of an older minor version is left, ready or not: one that is not may be ready again in a moment, and be
-    /// needed. Its supervisor tells, whatever its child does; who says nothing counts no more than among those that serve.
+    /// Checks that no API server of an older minor version is left. An unready one counts, because
+    /// it may recover and be needed. Supervisors report the version whatever state their child is
+    /// in. Unresponsive supervisors are ignored.
     async fn none_is_older(&self, common: Release) -> Result<(), String> {
         let Some(supervisors) = &self.supervisors else { return Ok(()) };
-        for address in supervisors.look_up().await? {
+        for address in supervisors.resolve().await.map_err(|error| base_telemetry::error_chain(&error))? {
             let Ok(document) = self.health.status(&format!("http://{address}")).await else { continue };
             let version = document.details.get(VERSION_DETAIL).and_then(|text| Release::parse(text).ok());
             if let Some(older) = version.filter(|version| version.minor() < common.minor()) {
-                return Err(format!("{} is still there with {older}", document.name));
+                return Err(format!("{} still runs {older}", document.name));
             }
         }
         Ok(())
     }
 
-    /// Ends when it is written down that all API servers run `ours`, or more.
-    async fn record_what_all_run(self: Rc<Self>, ours: Release) {
+    /// Returns once the record is at least `own`.
+    async fn raise_record(self: Rc<Self>, own: Release) {
         let Some(store) = &self.record else { return };
         let mut settled: Option<(Release, Instant)> = None;
         loop {
-            tokio::time::sleep(RECORD_EVERY).await;
+            tokio::time::sleep(RECORD_INTERVAL).await;
             if !self.board.document().ready {
                 settled = None;
                 continue;
             }
-            let seen = self.serving(ANSWER_LIMIT).await;
-            let Some(common) = (seen.silent == 0)
-                .then(|| supervisor_flags::skew::recorded(None, ours, &seen.answered))
+            let seen = self.serving(REQUEST_TIMEOUT).await;
+            let Some(common) = (seen.unresponsive == 0)
+                .then(|| supervisor_flags::skew::version_to_record(None, own, &seen.versions))
                 .flatten()
             else {
                 settled = None;
@@ -181,10 +182,11 @@ impl Upgrades {
             if since.elapsed() < SETTLED_AFTER {
                 continue;
             }
-            match timeout(ANSWER_LIMIT * 4, store.raise(common)).await {
-                Ok(Ok(true)) if common >= ours => {
-                    // Told as it was read, which is more if another version was written.
-                    let _told = self.record(ANSWER_LIMIT).await;
+            match timeout(REQUEST_TIMEOUT * 4, store.raise(common)).await {
+                Ok(Ok(true)) if common >= own => {
+                    // Read it back for the status, because another API server may have written a
+                    // higher version.
+                    let _status = self.record(REQUEST_TIMEOUT).await;
                     tracing::info!(version = %common, record = store.origin(), "all API servers run this version");
                     return;
                 }
@@ -195,7 +197,7 @@ impl Upgrades {
                         "the version is not recorded yet"
                     );
                 }
-                Err(_late) => tracing::debug!(record = store.origin(), "the version is not recorded yet"),
+                Err(_elapsed) => tracing::debug!(record = store.origin(), "the version is not recorded yet"),
             }
         }
     }
@@ -203,20 +205,20 @@ impl Upgrades {
 
 struct Allowed<'a> {
     upgrades: &'a Upgrades,
-    ours: Release,
+    own: Release,
 }
 
 impl Condition for Allowed<'_> {
     type Output = ();
 
     fn awaits(&self) -> String {
-        format!("Kubernetes {} to be allowed here", self.ours)
+        format!("the version check for Kubernetes {}", self.own)
     }
 
-    async fn look(&mut self) -> Sighting<()> {
-        match self.upgrades.look(self.ours).await {
-            Ok(()) => Sighting::Holds(()),
-            Err(why) => Sighting::NotYet(why),
+    async fn check(&mut self) -> CheckResult<()> {
+        match self.upgrades.check_version(self.own).await {
+            Ok(()) => CheckResult::Met(()),
+            Err(why) => CheckResult::NotYet(why),
         }
     }
 }
@@ -237,11 +239,11 @@ mod tests {
             record: Some(VersionRecord::file(file("record"))),
             serving: ServingApiServers::Listed(Vec::new()),
             supervisors: None,
-            health: HealthClient::new(KNOWN_LIMIT).unwrap(),
+            health: HealthClient::new(RESTART_REQUEST_TIMEOUT).unwrap(),
             files: TlsFiles { authority: file("a"), certificate: file("c"), key: file("k") },
             note: file("note"),
-            board: StatusBoard::new("kube-apiserver-0", Component::KubeApiserver, "0"),
-            events: PodEvents::untold(Component::KubeApiserver),
+            board: StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0"),
+            events: PodEvents::disabled(Component::KubeApiserver),
         }
     }
 
@@ -250,46 +252,46 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_all_ran_counts_as_soon_as_it_is_written() {
+    async fn the_record_applies_as_soon_as_it_is_written() {
         let directory = tempfile::tempdir().unwrap();
         let upgrades = upgrades(&directory);
-        assert_eq!(upgrades.look(release("1.36.3")).await, Ok(()));
+        assert_eq!(upgrades.check_version(release("1.36.3")).await, Ok(()));
         upgrades.record.as_ref().unwrap().raise(release("1.37.2")).await.unwrap();
-        let why = upgrades.look(release("1.36.3")).await.unwrap_err();
-        assert!(why.contains("has run 1.37.2"), "{why}");
-        assert_eq!(upgrades.look(release("1.37.0")).await, Ok(()));
-        let told = upgrades.board.document().details;
-        assert_eq!(told.get(RECORD_DETAIL).unwrap(), "all API servers have run 1.37.2");
+        let why = upgrades.check_version(release("1.36.3")).await.unwrap_err();
+        assert!(why.contains("have run 1.37.2"), "{why}");
+        assert_eq!(upgrades.check_version(release("1.37.0")).await, Ok(()));
+        let status = upgrades.board.document().details;
+        assert_eq!(status.get(RECORD_DETAIL).unwrap(), "all API servers have run 1.37.2");
     }
 
     #[tokio::test]
-    async fn without_an_answer_only_what_was_allowed_before_starts() {
+    async fn without_a_readable_record_only_a_previously_allowed_version_starts() {
         let directory = tempfile::tempdir().unwrap();
         let upgrades = upgrades(&directory);
-        assert_eq!(upgrades.look(release("1.36.3")).await, Ok(()));
+        assert_eq!(upgrades.check_version(release("1.36.3")).await, Ok(()));
         write_private(&directory.path().join("record"), b"damaged").unwrap();
-        assert_eq!(upgrades.look(release("1.36.3")).await, Ok(()));
-        let why = upgrades.look(release("1.37.2")).await.unwrap_err();
-        assert!(why.contains("no version record"), "{why}");
+        assert_eq!(upgrades.check_version(release("1.36.3")).await, Ok(()));
+        let why = upgrades.check_version(release("1.37.2")).await.unwrap_err();
+        assert!(why.contains("not a valid version record"), "{why}");
     }
 
     #[tokio::test]
-    async fn an_older_api_server_that_is_not_ready_is_still_there() {
+    async fn an_unready_older_api_server_blocks_the_record() {
         let directory = tempfile::tempdir().unwrap();
         let server = HealthServer::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let supervisors = Some(server.address().to_string().parse().unwrap());
         let upgrades = Upgrades { supervisors, ..upgrades(&directory) };
         let (board, stop) =
-            (StatusBoard::new("old-one", Component::KubeApiserver, "0"), CancellationToken::new());
-        let asking = async {
-            assert_eq!(upgrades.none_is_older(release("1.37.2")).await, Ok(()), "it does not know yet");
+            (StatusRegistry::new("old-one", Component::KubeApiserver, "0"), CancellationToken::new());
+        let assertions = async {
+            assert_eq!(upgrades.none_is_older(release("1.37.2")).await, Ok(()), "no version is reported yet");
             board.detail(VERSION_DETAIL, "1.36.3");
             let why = upgrades.none_is_older(release("1.37.2")).await.unwrap_err();
-            assert_eq!(why, "old-one is still there with 1.36.3");
+            assert_eq!(why, "old-one still runs 1.36.3");
             assert_eq!(upgrades.none_is_older(release("1.36.9")).await, Ok(()));
             stop.cancel();
         };
-        tokio::join!(server.serve(board.clone(), stop.clone()), asking);
-        assert_eq!(upgrades.none_is_older(release("1.37.2")).await, Ok(()), "it is gone");
+        tokio::join!(server.serve(board.clone(), stop.clone()), assertions);
+        assert_eq!(upgrades.none_is_older(release("1.37.2")).await, Ok(()), "the supervisor has exited");
     }
 }

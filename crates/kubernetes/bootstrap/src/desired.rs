@@ -1,12 +1,11 @@
-//! The whole list of desired objects. Pure.
-//! Refuses to know what exists: that is compared elsewhere.
+//! The list of desired objects. No I/O.
 
 use serde_json::Value;
 
 use crate::endpoints::{self, ApiServerAddress};
 use crate::roles;
 
-/// The kinds of objects that are kept.
+/// The kinds of managed objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resource {
     /// rbac.authorization.k8s.io/v1 `ClusterRole`.
@@ -23,7 +22,7 @@ pub enum Resource {
     EndpointSlice,
 }
 
-/// One object as it must be. Fields that it does not name are none of our business.
+/// The desired state of one object. Fields that it does not set are left alone.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Desired {
     /// Its kind.
@@ -34,16 +33,17 @@ pub struct Desired {
     pub name: String,
     /// The whole object, with apiVersion, kind and metadata.
     pub body: Value,
-    /// Whether it must exist. If not, and it is ours, it is removed.
+    /// Whether the object should exist. If not, it is deleted, provided that Pilothouse manages it.
     pub exists: bool,
 }
 
-/// What the list is made from.
+/// The inputs of the list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HostedObjects {
-    /// Where clients outside reach the API servers; empty: the endpoints of the `kubernetes` Service are left alone.
+    /// The addresses at which Pods reach the API servers. If empty, the endpoints of the
+    /// `kubernetes` Service are left alone.
     pub api_server_addresses: Vec<ApiServerAddress>,
-    /// The port there.
+    /// The port at those addresses.
     pub api_server_port: u16,
 }
 
@@ -90,7 +90,7 @@ impl Resource {
 impl Desired {
     /// Kind, namespace if it has one, and name: "Endpoints default/kubernetes".
     #[must_use]
-    pub fn described(&self) -> String {
+    pub fn describe(&self) -> String {
         match self.namespace {
             Some(namespace) => format!("{} {namespace}/{}", self.resource.kind(), self.name),
             None => format!("{} {}", self.resource.kind(), self.name),
@@ -99,8 +99,8 @@ impl Desired {
 }
 
 impl HostedObjects {
-    /// Every object that must exist: the endpoints first, since a webhook that holds up the others may need them to answer; then
-    /// roles before the bindings that name them.
+    /// Returns the desired objects in order. The endpoints come first, because an admission webhook
+    /// for the other objects may need them. Roles come before their bindings.
     #[must_use]
     pub fn desired(&self) -> Vec<Desired> {
         let mut list = endpoints::desired(&self.api_server_addresses, self.api_server_port);
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_say_what_the_list_says() {
+    fn bodies_match_their_list_entries() {
         for desired in (HostedObjects { api_server_port: 1, ..HostedObjects::default() }).desired() {
             assert_eq!(desired.body["apiVersion"], desired.resource.api_version());
             assert_eq!(desired.body["kind"], desired.resource.kind());

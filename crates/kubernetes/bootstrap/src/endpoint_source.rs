@@ -1,6 +1,5 @@
-//! Where the address comes from that the endpoints of the Service `kubernetes` hold: given once, whatever a name resolves to
-//! now, or that of a Service of the management cluster, whatever it is now. What was seen last holds while nobody can be asked.
-//! Refuses to guess.
+//! Determines the addresses for the endpoints of the `kubernetes` Service: from flags, from DNS
+//! names, or from a Service in the management cluster.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -10,20 +9,20 @@ use net_management_api::{Followed, ManagementApi, follow, load_balancer};
 
 use crate::ApiServerAddress;
 
-/// A resolver that does not answer in this time is asked again in the next round.
-const LOOK_UP_LIMIT: Duration = Duration::from_secs(3);
+/// A lookup that times out is retried in the next round.
+const DNS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Where the address comes from.
+/// The source of the addresses.
 pub enum EndpointSource {
-    /// These; without any the endpoints are left alone.
+    /// Fixed addresses. If empty, the endpoints are left alone.
     Given(Vec<ApiServerAddress>),
-    /// At whatever these names resolve to.
+    /// DNS names, resolved in each round.
     Named(Vec<String>),
-    /// A Service.
+    /// A Service in the management cluster.
     Service(Box<EndpointService>),
 }
 
-/// A Service of the management cluster, followed by [`EndpointService::follow`].
+/// A watched Service. Its last known addresses stay in use while the management API is unavailable.
 pub struct EndpointService {
     api: ManagementApi,
     name: String,
@@ -33,32 +32,32 @@ pub struct EndpointService {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Seen {
     reached: Option<Reached>,
-    told: String,
+    status: String,
 }
 
-/// How a Service is reached from outside of its cluster, as far as that is known yet.
+/// The external addresses of a Service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Reached {
-    /// At these addresses.
+    /// IP addresses.
     At(Vec<ApiServerAddress>),
-    /// At whatever these names resolve to: some load balancers have no address of their own.
+    /// Hostnames, because some load balancers have no fixed address.
     By(Vec<String>),
 }
 
 impl EndpointSource {
-    /// The addresses now; an error says what they are waited for and what was seen instead.
+    /// Returns the current addresses, or a status message.
     pub(crate) async fn addresses(&self) -> Result<Vec<ApiServerAddress>, String> {
         match self {
             Self::Given(addresses) => Ok(addresses.clone()),
             Self::Named(names) => {
-                resolved(names).await.map_err(|why| format!("no address of the API servers: {why}"))
+                resolved(names).await.map_err(|why| format!("no address for the API servers: {why}"))
             }
             Self::Service(service) => service.addresses().await,
         }
     }
 
     /// Keeps the source up to date. Never returns.
-    pub(crate) async fn keep_up(&self) {
+    pub(crate) async fn watch(&self) {
         match self {
             Self::Given(_) | Self::Named(_) => std::future::pending().await,
             Self::Service(service) => service.follow().await,
@@ -67,10 +66,10 @@ impl EndpointSource {
 }
 
 impl EndpointService {
-    /// The Service called `name`; nobody is asked yet.
+    /// Returns the Service `name`, without contacting the cluster.
     #[must_use]
     pub fn new(api: ManagementApi, name: &str) -> Self {
-        let seen = Seen { reached: None, told: "not asked yet".to_owned() };
+        let seen = Seen { reached: None, status: "not read yet".to_owned() };
         Self { api, name: name.to_owned(), seen: RefCell::new(seen) }
     }
 
@@ -79,7 +78,11 @@ impl EndpointService {
             let before = self.seen.borrow().clone();
             let now = after(before.clone(), followed);
             if now != before {
-                tracing::info!(service = self.name, seen = now.told, "where the API servers are reached");
+                tracing::info!(
+                    service = self.name,
+                    status = now.status,
+                    "the API servers' Service has changed"
+                );
             }
             *self.seen.borrow_mut() = now;
         })
@@ -87,46 +90,46 @@ impl EndpointService {
     }
 
     async fn addresses(&self) -> Result<Vec<ApiServerAddress>, String> {
-        let Seen { reached, told } = self.seen.borrow().clone();
+        let Seen { reached, status } = self.seen.borrow().clone();
         let lacking =
-            |why: &str| format!("no address of Service {}/{}: {why}", self.api.namespace(), self.name);
+            |why: &str| format!("no address for Service {}/{}: {why}", self.api.namespace(), self.name);
         match reached {
             Some(Reached::At(addresses)) => Ok(addresses),
             Some(Reached::By(names)) => resolved(&names).await.map_err(|why| lacking(&why)),
-            None => Err(lacking(&told)),
+            None => Err(lacking(&status)),
         }
     }
 }
 
-/// What is known after a sighting.
+/// Applies a watch event.
 fn after(before: Seen, followed: Followed<Service>) -> Seen {
     match followed {
-        Followed::Seen(service) => match reached(&service) {
+        Followed::Present(service) => match reached(&service) {
             Ok(reached) => {
-                let told = match &reached {
+                let status = match &reached {
                     Reached::At(addresses) => joined(addresses.iter().map(ToString::to_string)),
                     Reached::By(names) => joined(names.iter().cloned()),
                 };
-                Seen { reached: Some(reached), told }
+                Seen { reached: Some(reached), status }
             }
-            Err(told) => Seen { told, ..before },
+            Err(status) => Seen { status, ..before },
         },
-        Followed::Absent => Seen { told: "it does not exist".to_owned(), ..before },
-        Followed::Trouble(error) => Seen { told: error.told(), ..before },
+        Followed::Absent => Seen { status: "it does not exist".to_owned(), ..before },
+        Followed::Unavailable(error) => Seen { status: error.summary(), ..before },
     }
 }
 
-/// The load balancer's addresses once it has any, else its names, else the addresses inside of the management cluster.
+/// Returns the load balancer's IPs, or else its hostnames, or else the Service's cluster IPs.
 fn reached(service: &Service) -> Result<Reached, String> {
     let spec = service.spec.as_ref();
     let ingress = load_balancer(service);
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     let mut usable = |texts: Vec<&str>| {
         let mut addresses: Vec<ApiServerAddress> = Vec::new();
         for text in texts {
             match text.parse() {
                 Ok(address) => addresses.push(address),
-                Err(error) => refused.push(format!("{error}")),
+                Err(error) => rejected.push(format!("{error}")),
             }
         }
         addresses
@@ -147,18 +150,18 @@ fn reached(service: &Service) -> Result<Reached, String> {
         .unwrap_or_default();
     let inside = usable(inside.into_iter().filter(|address| !["", "None"].contains(address)).collect());
     if inside.is_empty() {
-        refused.insert(0, "it has none that Pods could reach".to_owned());
-        return Err(refused.join("; "));
+        rejected.insert(0, "it has no address that Pods can reach".to_owned());
+        return Err(rejected.join("; "));
     }
     Ok(Reached::At(inside))
 }
 
-/// Endpoints hold addresses only, so names are resolved in each round. The alternative, the address inside of the
-/// management cluster, is one that workers elsewhere certainly do not reach.
+/// Resolves names, because endpoints can hold only IP addresses. The cluster IP is not an
+/// alternative: workers outside the management cluster cannot reach it.
 async fn resolved(names: &[String]) -> Result<Vec<ApiServerAddress>, String> {
     let mut addresses: Vec<ApiServerAddress> = Vec::new();
     for name in names {
-        let found = tokio::time::timeout(LOOK_UP_LIMIT, tokio::net::lookup_host((name.as_str(), 0))).await;
+        let found = tokio::time::timeout(DNS_TIMEOUT, tokio::net::lookup_host((name.as_str(), 0))).await;
         match found {
             Ok(Ok(found)) => {
                 addresses.extend(
@@ -166,7 +169,7 @@ async fn resolved(names: &[String]) -> Result<Vec<ApiServerAddress>, String> {
                 );
             }
             Ok(Err(error)) => return Err(format!("{name} does not resolve: {error}")),
-            Err(_late) => return Err(format!("no DNS answer about {name} within {LOOK_UP_LIMIT:?}")),
+            Err(_elapsed) => return Err(format!("DNS lookup of {name} timed out after {DNS_TIMEOUT:?}")),
         }
     }
     addresses.sort();
@@ -198,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn the_load_balancers_address_comes_before_the_clusters_own() {
+    fn the_load_balancer_takes_precedence_over_the_cluster_ip() {
         let inside = json!({ "type": "LoadBalancer", "clusterIP": "10.96.0.9", "clusterIPs": ["10.96.0.9", "fd00::9"] });
         assert_eq!(reached_by(&inside, &json!([])), Ok(at(&["10.96.0.9", "fd00::9"])));
         assert_eq!(reached_by(&inside, &json!([{ "ip": "192.0.2.7" }])), Ok(at(&["192.0.2.7"])));
@@ -210,29 +213,29 @@ mod tests {
             reached_by(&inside, &json!([{ "hostname": "lb.example", "ip": "192.0.2.7" }])),
             Ok(at(&["192.0.2.7"]))
         );
-        // Kubernetes would refuse it in endpoints.
+        // Kubernetes rejects loopback addresses in endpoints.
         assert_eq!(reached_by(&inside, &json!([{ "ip": "127.0.0.1" }])), Ok(at(&["10.96.0.9", "fd00::9"])));
     }
 
     #[test]
-    fn what_was_a_load_balancer_once_is_not_believed() {
+    fn a_stale_load_balancer_status_is_ignored() {
         let spec = json!({ "type": "ClusterIP", "clusterIP": "10.96.0.9" });
         assert_eq!(reached_by(&spec, &json!([{ "ip": "192.0.2.7" }])), Ok(at(&["10.96.0.9"])));
     }
 
     #[test]
-    fn without_an_address_the_reason_is_told() {
+    fn a_missing_address_is_explained() {
         let why =
             reached_by(&json!({ "clusterIP": "None", "clusterIPs": ["None"] }), &json!([])).unwrap_err();
-        assert!(why.contains("none that Pods could reach"), "{why}");
+        assert!(why.contains("no address that Pods can reach"), "{why}");
     }
 
     #[tokio::test]
-    async fn names_are_resolved_in_each_round_and_only_what_pods_can_reach_counts() {
+    async fn names_resolve_to_the_addresses_that_pods_can_reach() {
         let of = async |names: &[&str]| {
             EndpointSource::Named(names.iter().map(|name| (*name).to_owned()).collect()).addresses().await
         };
-        // Written as numbers, no server is asked; several names may be one place.
+        // IP literals need no DNS server. Several names may have the same address.
         let known = ["192.0.2.7", "192.0.2.7", "2001:db8::7"];
         let expected: Vec<ApiServerAddress> =
             ["192.0.2.7", "2001:db8::7"].map(|address| address.parse().unwrap()).into();
@@ -242,12 +245,12 @@ mod tests {
     }
 
     #[test]
-    fn what_was_seen_last_stays() {
-        let nothing = Seen { reached: None, told: String::new() };
+    fn the_last_address_outlives_the_service() {
+        let nothing = Seen { reached: None, status: String::new() };
         let service = json!({ "spec": { "clusterIP": "10.96.0.9" } });
-        let seen = after(nothing, Followed::Seen(Box::new(serde_json::from_value(service).unwrap())));
-        assert_eq!(seen.told, "10.96.0.9");
+        let seen = after(nothing, Followed::Present(Box::new(serde_json::from_value(service).unwrap())));
+        assert_eq!(seen.status, "10.96.0.9");
         let gone = after(seen.clone(), Followed::Absent);
-        assert_eq!((gone.reached, gone.told.as_str()), (seen.reached, "it does not exist"));
+        assert_eq!((gone.reached, gone.status.as_str()), (seen.reached, "it does not exist"));
     }
 }

@@ -1,5 +1,5 @@
-//! The endpoints of the Service `kubernetes` in `default`: where Pods of the hosted cluster reach its API servers. Pure.
-//! Refuses addresses that Kubernetes refuses in endpoints, with the reason.
+//! The endpoints of the `kubernetes` Service, through which Pods of the hosted cluster reach the
+//! API servers. No I/O.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -9,17 +9,17 @@ use serde_json::{Value, json};
 
 use crate::{Desired, Resource};
 
-/// An address that may stand in endpoints.
+/// An address that Kubernetes accepts in endpoints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ApiServerAddress(IpAddr);
 
-/// Why an address may not.
+/// An address that Kubernetes would reject in endpoints.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{address:?} cannot be an endpoint of the Service `kubernetes`: {reason}")]
 pub struct ApiServerAddressError {
-    /// What was given.
+    /// The address as given.
     pub address: String,
-    /// What is wrong with it.
+    /// The problem with it.
     pub reason: &'static str,
 }
 
@@ -28,21 +28,21 @@ impl FromStr for ApiServerAddress {
 
     /// The rules of Kubernetes' own validation (`ValidateEndpointIP`, `pkg/apis/core/validation`).
     fn from_str(text: &str) -> Result<Self, ApiServerAddressError> {
-        let refused = |reason| ApiServerAddressError { address: text.to_owned(), reason };
-        let address: IpAddr = text.parse().map_err(|_not_an_address| refused("it is not an IP address"))?;
+        let rejected = |reason| ApiServerAddressError { address: text.to_owned(), reason };
+        let address: IpAddr = text.parse().map_err(|_not_an_address| rejected("it is not an IP address"))?;
         if address.is_loopback() {
-            return Err(refused("Kubernetes refuses loopback addresses; give one that Pods can reach"));
+            return Err(rejected("Kubernetes rejects loopback addresses; use one that Pods can reach"));
         }
         if address.is_unspecified() {
-            return Err(refused("it is no particular address; give one that Pods can reach"));
+            return Err(rejected("it is the unspecified address; use one that Pods can reach"));
         }
         let link_local = match address {
             IpAddr::V4(address) => address.is_link_local(),
             IpAddr::V6(address) => address.is_unicast_link_local(),
         };
         if link_local || address.is_multicast() {
-            return Err(refused(
-                "Kubernetes refuses link-local and multicast addresses; give one that Pods can reach",
+            return Err(rejected(
+                "Kubernetes rejects link-local and multicast addresses; use one that Pods can reach",
             ));
         }
         Ok(Self(address))
@@ -57,16 +57,17 @@ impl fmt::Display for ApiServerAddress {
 
 const NAMESPACE: &str = "default";
 const SERVICE: &str = "kubernetes";
-/// Beside that of the first family; removed when there is one family only.
+/// The slice of the second IP family. Deleted if there is only one family.
 const SECOND_SLICE: &str = "kubernetes-ipv6";
 
-/// Endpoints and one slice for each IP family, as kube-apiserver's own reconciler names and labels them.
+/// Returns the Endpoints and one slice per IP family, named and labeled as kube-apiserver's own
+/// reconciler does.
 pub(crate) fn desired(addresses: &[ApiServerAddress], port: u16) -> Vec<Desired> {
     if addresses.is_empty() {
         return Vec::new();
     }
     let mut addresses = addresses.to_vec();
-    // Kubernetes stores them sorted; another order would look like somebody's change.
+    // Kubernetes stores them sorted, so any other order would look like drift.
     addresses.sort_by_key(ToString::to_string);
     addresses.dedup();
     let (first, second): (Vec<_>, Vec<_>) =
@@ -92,7 +93,7 @@ fn endpoints(addresses: &[ApiServerAddress], port: u16) -> Desired {
         "metadata": {
             "namespace": NAMESPACE,
             "name": SERVICE,
-            // The slices below are ours: the mirroring controller must not add its own.
+            // The slices are managed here, so the mirroring controller must not add its own.
             "labels": { "endpointslice.kubernetes.io/skip-mirror": "true" },
         },
         "subsets": [{ "addresses": addresses, "ports": [{ "name": "https", "port": port, "protocol": "TCP" }] }],
@@ -137,11 +138,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_that_kubernetes_refuses_are_refused_with_the_reason() {
+    fn invalid_addresses_are_rejected_with_a_reason() {
         for (address, reason) in [
             ("127.0.0.1", "loopback"),
             ("::1", "loopback"),
-            ("0.0.0.0", "no particular"),
+            ("0.0.0.0", "unspecified"),
             ("169.254.0.1", "link-local"),
             ("fe80::1", "link-local"),
             ("224.0.0.1", "multicast"),
@@ -157,7 +158,7 @@ mod tests {
     fn each_family_has_its_slice_and_the_first_has_the_services_name() {
         let names = |texts: &[&str]| -> Vec<String> {
             let addresses: Vec<ApiServerAddress> = texts.iter().map(|text| text.parse().unwrap()).collect();
-            desired(&addresses, 6443).iter().filter(|it| it.exists).map(Desired::described).collect()
+            desired(&addresses, 6443).iter().filter(|it| it.exists).map(Desired::describe).collect()
         };
         assert_eq!(
             names(&["192.0.2.1"]),
@@ -168,7 +169,7 @@ mod tests {
             ["Endpoints default/kubernetes", "EndpointSlice default/kubernetes"]
         );
         let lone = desired(&["192.0.2.1".parse().unwrap()], 6443);
-        assert!(lone.iter().any(|it| !it.exists && it.name == SECOND_SLICE), "one of an earlier time goes");
+        assert!(lone.iter().any(|it| !it.exists && it.name == SECOND_SLICE), "a leftover slice is deleted");
         assert_eq!(
             names(&["2001:db8::1", "192.0.2.1"]).last().unwrap(),
             "EndpointSlice default/kubernetes-ipv6"

@@ -1,4 +1,4 @@
-//! A fake API server for the tests of this room. Refuses TLS, and to know what it is asked.
+//! A plain-HTTP fake API server for this crate's tests.
 
 use std::future::ready;
 
@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio::task::LocalSet;
 use tokio_util::sync::CancellationToken;
 
-/// Runs `test` with the URL of a server that answers what `answer` says, code and body, and with a client of it.
+/// Runs `test` with the URL and a client of a server. `answer` supplies each status code and body.
 pub(crate) async fn against(
     answer: impl Fn(&Request) -> (u16, Value) + Clone + 'static,
     test: impl AsyncFnOnce(String, kube::Client),
@@ -37,12 +37,12 @@ pub(crate) async fn against(
         .await;
 }
 
-/// A refusal as Kubernetes tells it.
-pub(crate) fn refusal(code: u16, reason: &str) -> (u16, Value) {
+/// Returns a Kubernetes `Status` failure.
+pub(crate) fn rejection(code: u16, reason: &str) -> (u16, Value) {
     (code, json!({"kind": "Status", "status": "Failure", "code": code, "reason": reason, "message": reason}))
 }
 
-/// Files that nobody reads.
-pub(crate) fn nowhere() -> TlsFiles {
+/// Returns paths that are never read.
+pub(crate) fn unused_files() -> TlsFiles {
     TlsFiles { authority: "a".into(), certificate: "c".into(), key: "k".into() }
 }

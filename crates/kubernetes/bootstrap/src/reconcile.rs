@@ -1,6 +1,7 @@
-//! One round: every desired object is looked at, and made or repaired where it differs.
-//! Refuses to delete anything but what Kubernetes does not let us change (a binding's role, a slice's family) and slices
-//! of our own that are not needed any more.
+//! One reconcile round: creates or repairs each desired object.
+//!
+//! An object is deleted only to change an immutable field, or if it is a managed slice that is no
+//! longer needed.
 
 use std::time::Duration;
 
@@ -9,64 +10,64 @@ use kube::core::{GroupVersionKind, Status};
 use net_tls::{TlsError, TlsFiles, kubernetes_client};
 use tokio::time::{Instant, timeout_at};
 
-use crate::likeness::is_like;
+use crate::subset::contains_fields;
 use crate::{Desired, Resource};
 
-/// Owner of our fields in the hosted cluster.
+/// The server-side apply field manager.
 const FIELD_MANAGER: &str = "pilothouse-cluster-bootstrap";
 /// A round that takes longer has failed.
-const ROUND_LIMIT: Duration = Duration::from_secs(20);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Makes objects what they must be.
+/// Applies desired objects to the hosted cluster.
 #[derive(Debug, Clone)]
 pub struct Reconciler {
     server: String,
     files: TlsFiles,
 }
 
-/// What one round did to one object.
+/// The result of reconciling one object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was as it must be.
-    AlreadyThere,
-    /// It did not exist.
-    Made,
-    /// Somebody had changed it, or it is not to exist any more.
+    /// The object was already correct.
+    Unchanged,
+    /// The object was missing.
+    Created,
+    /// The object had drifted or was no longer needed.
     Repaired,
 }
 
-/// Why a round could not be finished.
+/// A failed round.
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
-    /// No client can be made of the files.
-    #[error("no client for the API server")]
+    /// The client's TLS files are unusable.
+    #[error("cannot create a client for the API server")]
     Client(#[source] TlsError),
-    /// The desired object is malformed.
-    #[error("{object} cannot be written as an object")]
+    /// The live object cannot be converted to JSON.
+    #[error("cannot serialize {object}")]
     Object {
         /// Kind and name.
         object: String,
-        /// What is wrong.
+        /// The serializer's error.
         #[source]
         source: serde_json::Error,
     },
-    /// The API server refused or did not answer.
-    #[error("the API server at {server} did not take {object}")]
+    /// The API server rejected a request or did not respond.
+    #[error("request to the API server at {server} failed for {object}")]
     Request {
         /// The API server's URL.
         server: String,
         /// Kind and name.
         object: String,
-        /// What it said.
+        /// The cause.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The time of a round was over.
+    /// The round timed out.
     #[error(
-        "the API server at {server} did not answer about {object} before the round had taken {limit:?}",
-        limit = ROUND_LIMIT
+        "the round timed out after {limit:?} while waiting for the API server at {server} to respond about {object}",
+        limit = ROUND_TIMEOUT
     )]
-    Late {
+    Timeout {
         /// The API server's URL.
         server: String,
         /// Kind and name.
@@ -75,73 +76,75 @@ pub enum ReconcileError {
 }
 
 impl ReconcileError {
-    /// Whether the API server said so itself, and may take other objects.
-    pub(crate) fn is_answer(&self) -> bool {
+    /// Returns whether the API server responded, in which case it may accept other objects.
+    pub(crate) fn is_rejection(&self) -> bool {
         matches!(self, Self::Request { source, .. } if source.is::<Status>())
     }
 }
 
 impl Reconciler {
-    /// Against the API server at `server`, with the identity in `files`.
+    /// Returns a reconciler for the API server at `server`, with the identity in `files`.
     #[must_use]
     pub fn new(server: String, files: TlsFiles) -> Self {
         Self { server, files }
     }
 
-    /// One round over all objects, in their order. The client is made anew: its certificate may have been renewed.
+    /// Reconciles all objects in order. Each round has a new client, because the certificate may
+    /// have been renewed.
     pub async fn round(&self, list: &[Desired]) -> Result<Vec<Outcome>, ReconcileError> {
         let client = kubernetes_client(&self.server, None, &self.files).map_err(ReconcileError::Client)?;
-        self.round_by(&client, list).await
+        self.round_with(&client, list).await
     }
 
-    /// One that is refused, as by an admission webhook, holds up no other. What was refused first is told, whatever follows.
-    async fn round_by(
+    /// An object that is rejected, for example by an admission webhook, does not block the others.
+    /// The first rejection takes precedence over later errors.
+    async fn round_with(
         &self,
         client: &kube::Client,
         list: &[Desired],
     ) -> Result<Vec<Outcome>, ReconcileError> {
         let mut outcomes = Vec::with_capacity(list.len());
-        let mut refused = None;
-        let until = Instant::now() + ROUND_LIMIT;
+        let mut rejected = None;
+        let until = Instant::now() + ROUND_TIMEOUT;
         for desired in list {
-            let late = |_elapsed| {
-                Err(ReconcileError::Late { server: self.server.clone(), object: desired.described() })
+            let timed_out = |_elapsed| {
+                Err(ReconcileError::Timeout { server: self.server.clone(), object: desired.describe() })
             };
-            match timeout_at(until, self.reconcile(client, desired)).await.unwrap_or_else(late) {
+            match timeout_at(until, self.reconcile(client, desired)).await.unwrap_or_else(timed_out) {
                 Ok(outcome) => {
-                    if outcome != Outcome::AlreadyThere {
-                        tracing::info!(object = desired.described(), ?outcome, "hosted object");
+                    if outcome != Outcome::Unchanged {
+                        tracing::info!(object = desired.describe(), ?outcome, "reconciled an object");
                     }
                     outcomes.push(outcome);
                 }
-                Err(error) if error.is_answer() => refused = refused.or(Some(error)),
-                Err(error) => return Err(refused.unwrap_or(error)),
+                Err(error) if error.is_rejection() => rejected = rejected.or(Some(error)),
+                Err(error) => return Err(rejected.unwrap_or(error)),
             }
         }
-        refused.map_or(Ok(outcomes), Err)
+        rejected.map_or(Ok(outcomes), Err)
     }
 
     async fn reconcile(&self, client: &kube::Client, desired: &Desired) -> Result<Outcome, ReconcileError> {
         let failed = |source| ReconcileError::Request {
             server: self.server.clone(),
-            object: desired.described(),
+            object: desired.describe(),
             source: cause(source),
         };
-        let malformed = |source| ReconcileError::Object { object: desired.described(), source };
+        let malformed = |source| ReconcileError::Object { object: desired.describe(), source };
         let api = api(client, desired);
         let live = api.get_opt(&desired.name).await.map_err(failed)?;
         let outcome = match &live {
-            Some(live) if !desired.exists && is_ours(live) => {
+            Some(live) if !desired.exists && is_managed(live) => {
                 let parameters = DeleteParams::default().preconditions(exactly(live));
                 return match api.delete(&desired.name, &parameters).await {
                     Ok(_) => Ok(Outcome::Repaired),
                     Err(error) => Err(failed(error)),
                 };
             }
-            _ if !desired.exists => return Ok(Outcome::AlreadyThere),
-            None => Outcome::Made,
-            Some(live) if is_like(&serde_json::to_value(live).map_err(malformed)?, &desired.body) => {
-                return Ok(Outcome::AlreadyThere);
+            _ if !desired.exists => return Ok(Outcome::Unchanged),
+            None => Outcome::Created,
+            Some(live) if contains_fields(&serde_json::to_value(live).map_err(malformed)?, &desired.body) => {
+                return Ok(Outcome::Unchanged);
             }
             Some(_) => Outcome::Repaired,
         };
@@ -149,7 +152,8 @@ impl Reconciler {
         let applied = api.patch(&desired.name, &parameters, &Patch::Apply(&desired.body)).await;
         match (applied, live) {
             (Ok(_), _) => Ok(outcome),
-            // What cannot be changed is replaced, and only that very one.
+            // An immutable field needs a new object. The preconditions limit the deletion to the
+            // one that was read.
             (Err(kube::Error::Api(status)), Some(live))
                 if status.code == 422 && has_an_immutable_field(desired.resource) =>
             {
@@ -164,12 +168,12 @@ impl Reconciler {
     }
 }
 
-/// The role of a binding, the address family of a slice.
+/// A binding's role and a slice's address family are immutable.
 fn has_an_immutable_field(resource: Resource) -> bool {
     matches!(resource, Resource::ClusterRoleBinding | Resource::RoleBinding | Resource::EndpointSlice)
 }
 
-fn is_ours(live: &DynamicObject) -> bool {
+fn is_managed(live: &DynamicObject) -> bool {
     let managers = live.metadata.managed_fields.iter().flatten();
     managers.filter_map(|entry| entry.manager.as_deref()).any(|manager| manager == FIELD_MANAGER)
 }
@@ -189,7 +193,7 @@ fn api(client: &kube::Client, desired: &Desired) -> Api<DynamicObject> {
     }
 }
 
-/// kube's own text repeats the text of its cause.
+/// Unwraps a kube error, whose own message repeats that of its cause.
 pub(crate) fn cause(error: kube::Error) -> Box<dyn std::error::Error + Send + Sync> {
     match error {
         kube::Error::Service(cause) => cause,
@@ -209,28 +213,29 @@ mod tests {
 
     use super::*;
     use crate::HostedObjects;
-    use crate::fake_api_server::{against, nowhere, refusal};
+    use crate::fake_api_server::{against, rejection, unused_files};
 
-    const REFUSED: &str = "pilothouse:cluster-admins";
+    const REJECTED: &str = "pilothouse:cluster-admins";
 
     fn list() -> Vec<Desired> {
         let api_server_addresses = vec!["192.0.2.1".parse().unwrap()];
         HostedObjects { api_server_addresses, api_server_port: 6443 }.desired()
     }
 
-    /// One round on an empty API server that takes all but one object, and answers with what `taken` makes of an object's name.
-    async fn refused_round(taken: impl Fn(String) -> Value + Clone + 'static) -> ReconcileError {
+    /// Runs one round against an empty API server that rejects one object. `accept` builds the
+    /// response for each other object from its name.
+    async fn round_with_rejection(accept: impl Fn(String) -> Value + Clone + 'static) -> ReconcileError {
         let failure = RefCell::new(None);
         let answer = move |request: &Request| {
             let name = request.path.rsplit('/').next().unwrap_or_default().to_owned();
             match request.method {
-                Method::GET => refusal(404, "NotFound"),
-                _ if name == REFUSED => refusal(403, "refused by a webhook"),
-                _ => (200, taken(name)),
+                Method::GET => rejection(404, "NotFound"),
+                _ if name == REJECTED => rejection(403, "rejected by a webhook"),
+                _ => (200, accept(name)),
             }
         };
         Box::pin(against(answer, async |server, client| {
-            let round = Reconciler::new(server, nowhere()).round_by(&client, &list()).await;
+            let round = Reconciler::new(server, unused_files()).round_with(&client, &list()).await;
             *failure.borrow_mut() = round.err();
         }))
         .await;
@@ -238,30 +243,30 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_object_that_is_refused_holds_up_no_other() {
+    async fn a_rejected_object_does_not_block_the_others() {
         let written = Rc::new(RefCell::new(Vec::new()));
         let seen = Rc::clone(&written);
-        let error = refused_round(move |name| {
+        let error = round_with_rejection(move |name| {
             let object = json!({"apiVersion": "v1", "kind": "Any", "metadata": {"name": name}});
             seen.borrow_mut().push(name);
             object
         })
         .await;
-        assert!(error.is_answer() && error.to_string().ends_with(REFUSED), "{error}");
-        let others = list().into_iter().filter(|desired| desired.exists && desired.name != REFUSED);
+        assert!(error.is_rejection() && error.to_string().ends_with(REJECTED), "{error}");
+        let others = list().into_iter().filter(|desired| desired.exists && desired.name != REJECTED);
         assert_eq!(*written.borrow(), others.map(|desired| desired.name).collect::<Vec<_>>());
     }
 
     #[tokio::test]
-    async fn what_was_refused_is_told_when_the_round_is_cut_short() {
+    async fn a_rejection_is_reported_even_if_the_round_fails_later() {
         let list = list();
-        let refused = list.iter().position(|desired| desired.name == REFUSED).unwrap();
-        let before: Vec<String> = list[..refused].iter().map(|desired| desired.name.clone()).collect();
-        let error = refused_round(move |name| {
-            // No object, as of something else at that address.
+        let rejected = list.iter().position(|desired| desired.name == REJECTED).unwrap();
+        let before: Vec<String> = list[..rejected].iter().map(|desired| desired.name.clone()).collect();
+        let error = round_with_rejection(move |name| {
+            // After the rejection, respond with something that is not an object.
             if before.contains(&name) { json!({"metadata": {"name": name}}) } else { json!("nothing") }
         })
         .await;
-        assert!(error.to_string().ends_with(REFUSED), "{error}");
+        assert!(error.to_string().ends_with(REJECTED), "{error}");
     }
 }

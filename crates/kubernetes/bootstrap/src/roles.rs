@@ -1,5 +1,4 @@
-//! Roles and bindings that components need and Kubernetes does not ship. Pure.
-//! Refuses rights for people beyond the one group of administrators.
+//! Roles and bindings that the components need and Kubernetes does not include. No I/O.
 
 use pki_certificates::identities;
 use serde_json::{Value, json};
@@ -7,9 +6,10 @@ use serde_json::{Value, json};
 use crate::{Desired, Resource};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
-/// Of upstream's own components.
+/// The namespace of upstream's own components.
 const SYSTEM_NAMESPACE: Option<&str> = Some("kube-system");
-/// Not `system:cloud-controller-manager`: clouds' own manifests name their role so, for one that runs inside the hosted cluster.
+/// Not `system:cloud-controller-manager`, which cloud providers' manifests use for a deployment
+/// inside the hosted cluster.
 const CLOUD_CONTROLLER_MANAGER: &str = "pilothouse:cloud-controller-manager";
 const CLOUD_CONTROLLER_MANAGER_ACCOUNTS: &str = "pilothouse:cloud-controller-manager-accounts";
 
@@ -21,7 +21,7 @@ pub(crate) fn desired() -> Vec<Desired> {
             "system:kubelet-api-admin",
         ),
         binding_of_group("pilothouse:cluster-admins", identities::ADMINISTRATORS_GROUP, "cluster-admin"),
-        // API servers ask themselves which encryption keys they have loaded; only their metrics tell.
+        // An API server's metrics are the only source for which encryption keys it has loaded.
         binding_of_group(
             "pilothouse:api-servers-metrics",
             identities::KUBELET_CLIENTS_GROUP,
@@ -68,8 +68,9 @@ fn cloud_controller_manager() -> Value {
     json!([{ "apiGroup": GROUP, "kind": "User", "name": identities::CLOUD_CONTROLLER_MANAGER_USER }])
 }
 
-/// What k8s.io/cloud-provider's own controllers (node, node lifecycle, service, route), its leader election and its
-/// delegated authentication ask for. Clouds that read more (Secrets, ConfigMaps) bring a role of their own.
+/// The permissions of k8s.io/cloud-provider: its controllers (node, node lifecycle, service,
+/// route), leader election and delegated authentication. A cloud that needs more, such as Secrets,
+/// supplies its own role.
 fn cloud_controller_manager_role() -> Desired {
     let own_lease = json!({
         "apiGroups": ["coordination.k8s.io"],
@@ -108,7 +109,7 @@ fn cloud_controller_manager_binding() -> Desired {
     )
 }
 
-/// Kubernetes ships the role and binds it for its own components only.
+/// Kubernetes includes this role but binds it only for its own components.
 fn cloud_controller_manager_reads_authentication() -> Desired {
     object(
         Resource::RoleBinding,
@@ -121,9 +122,10 @@ fn cloud_controller_manager_reads_authentication() -> Desired {
     )
 }
 
-/// `--use-service-account-credentials`: an account for each controller, in this namespace alone, and tokens of upstream's own
-/// (k8s.io/cloud-provider `app/controllermanager.go`). Others there may escalate roles; a cloud with more controllers brings a
-/// role for them.
+/// The permissions for `--use-service-account-credentials` (k8s.io/cloud-provider
+/// `app/controllermanager.go`). Tokens are limited to upstream's controllers, because other
+/// accounts in this namespace can escalate privileges. A cloud with more controllers supplies its
+/// own role.
 fn cloud_controller_manager_accounts() -> Desired {
     let own_tokens = json!({
         "apiGroups": [""],
@@ -156,9 +158,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_object_has_a_name_that_somebody_else_may_use() {
+    fn all_names_have_the_pilothouse_prefix() {
         for desired in desired() {
-            assert!(desired.name.starts_with("pilothouse:"), "{}", desired.described());
+            assert!(desired.name.starts_with("pilothouse:"), "{}", desired.describe());
         }
     }
 }

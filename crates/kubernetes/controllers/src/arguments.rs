@@ -1,24 +1,22 @@
-//! The flags that all leader-elected components' supervisors share.
-//! Refuses flags of one component only: those are in its binary.
+//! The flags that the supervisors of all leader-elected components share.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
-use base_names::ports;
 use clap::Args;
 use supervisor_probes::api_servers::ServingApiServers;
-use supervisor_runtime::{ReplicaName, RuntimeError};
+use supervisor_runtime::{ReplicaService, RuntimeError};
 
 use crate::{ControllerConfiguration, Kind};
 
-/// Where the API servers are, and where the component serves.
+/// Flags for the API servers' addresses and the component's listener.
 #[derive(Debug, Clone, Args)]
 pub struct LeaderElectedArguments {
-    /// The API server that the component talks to: one URL behind which all of them are
+    /// URL of the API server, or of a Service or load balancer for all replicas
     #[arg(long, env = "PILOTHOUSE_API_SERVER", value_name = "URL")]
     api_server: String,
-    /// Each API server that may serve it; connections go to ready ones, and none may be older than it (repeat) [default:
-    /// --api-server]
+    /// URL of one API server replica (repeatable). The component connects to ready replicas, and
+    /// starts only if none is older than itself [default: --api-server]
     #[arg(
         long = "serving-api-server",
         env = "PILOTHOUSE_SERVING_API_SERVER",
@@ -26,31 +24,38 @@ pub struct LeaderElectedArguments {
         value_delimiter = ','
     )]
     serving_api_servers: Vec<String>,
-    /// Name and port behind which the API servers are, ready or not, one address each; connections go to ready ones, and none
-    /// of these may be older
+    /// Headless Service and port of all API servers, ready or not. Alternative to
+    /// --serving-api-server
     #[arg(
         long,
         env = "PILOTHOUSE_API_SERVER_REPLICAS",
         value_name = "HOST:PORT",
         conflicts_with = "serving_api_servers"
     )]
-    api_server_replicas: Option<ReplicaName>,
-    /// Where the component serves its health and metrics
+    api_server_replicas: Option<ReplicaService>,
+    /// Address on which the component serves health and metrics
     #[arg(long, env = "PILOTHOUSE_BIND_ADDRESS", default_value = "0.0.0.0", value_name = "IP")]
     bind_address: IpAddr,
-    /// Where the component serves its health and metrics [default: the component's own default]
+    /// Port on which the component serves health and metrics [default: the upstream default]
     #[arg(long, env = "PILOTHOUSE_SECURE_PORT", value_name = "PORT")]
     secure_port: Option<u16>,
-    /// Seconds that a leader goes on when it is told to stop, or is to restart for new keys: its twins go first, and leadership moves once
-    #[arg(long, env = "PILOTHOUSE_LEAD_ON", default_value_t = 0, value_name = "SECONDS")]
-    lead_on: u64,
+    /// Time the leader delays a shutdown or a restart for new keys, so that standby replicas go
+    /// first and leadership moves only once
+    #[arg(
+        long,
+        env = "PILOTHOUSE_LEADER_SHUTDOWN_DELAY",
+        default_value = "0s",
+        value_name = "DURATION",
+        value_parser = humantime::parse_duration
+    )]
+    leader_shutdown_delay: Duration,
 }
 
 impl LeaderElectedArguments {
-    /// The configuration of a component of this kind, without what only some of them have.
+    /// Returns the common settings. Component-specific settings are empty.
     pub fn configuration(self, kind: Kind) -> Result<ControllerConfiguration, RuntimeError> {
         let serving_api_servers = match self.api_server_replicas {
-            Some(replicas) => ServingApiServers::behind(replicas, &self.api_server)?,
+            Some(replicas) => ServingApiServers::service(replicas, &self.api_server)?,
             None if self.serving_api_servers.is_empty() => {
                 ServingApiServers::Listed(vec![self.api_server.clone()])
             }
@@ -61,15 +66,11 @@ impl LeaderElectedArguments {
             api_server: self.api_server,
             serving_api_servers,
             bind_address: self.bind_address,
-            secure_port: self.secure_port.unwrap_or(match kind {
-                Kind::ControllerManager => ports::KUBE_CONTROLLER_MANAGER,
-                Kind::Scheduler => ports::KUBE_SCHEDULER,
-                Kind::CloudControllerManager => ports::CLOUD_CONTROLLER_MANAGER,
-            }),
+            secure_port: self.secure_port.unwrap_or(kind.component().descriptor().ports[0].1),
             pod_subnets: Vec::new(),
             service_subnets: Vec::new(),
             cluster_name: None,
-            lead_on: Duration::from_secs(self.lead_on),
+            leader_shutdown_delay: self.leader_shutdown_delay,
         })
     }
 }

@@ -1,5 +1,4 @@
-//! What one leader-elected component is told by its operator.
-//! Refuses defaults: those are the command line's.
+//! The settings of a leader-elected component, and its command line.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -15,36 +14,37 @@ use supervisor_runtime::Paths;
 
 use crate::Kind;
 
-/// What one leader-elected component is told.
+/// The settings of one leader-elected component.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControllerConfiguration {
-    /// Which component.
+    /// The component.
     pub kind: Kind,
-    /// The API server that it talks to: one URL behind which all of them are.
+    /// The URL for all API servers.
     pub api_server: String,
-    /// Each API server that may serve it; none of those that answer may be older than it is.
+    /// The individual API servers, for the proxy and the version check.
     pub serving_api_servers: ServingApiServers,
-    /// Where it serves health and metrics; its certificate must hold this address unless it is unspecified.
+    /// The listen address for health and metrics. Unless it is unspecified, the serving certificate
+    /// must include it.
     pub bind_address: IpAddr,
-    /// Where it serves health and metrics.
+    /// The listen port for health and metrics.
     pub secure_port: u16,
-    /// Ranges of Pods, from which nodes get theirs; only for kube-controller-manager.
+    /// CIDRs from which nodes get their Pod CIDRs. Only for kube-controller-manager.
     pub pod_subnets: Vec<String>,
-    /// Ranges of Services; only for kube-controller-manager.
+    /// Service CIDRs. Only for kube-controller-manager.
     pub service_subnets: Vec<String>,
-    /// Name that cloud resources carry; not for kube-scheduler.
+    /// The cluster name used for cloud resources. Not for kube-scheduler.
     pub cluster_name: Option<String>,
-    /// How long a leader goes on that is told to stop.
-    pub lead_on: Duration,
+    /// Time the leader delays its shutdown.
+    pub leader_shutdown_delay: Duration,
 }
 
 /// Name of the rendered kubeconfig.
 pub(crate) const KUBECONFIG: &str = "kubeconfig";
 
 impl ControllerConfiguration {
-    /// Where it listens.
+    /// Returns the listen address and port.
     #[must_use]
-    pub fn listens_at(&self) -> SocketAddr {
+    pub fn listen_address(&self) -> SocketAddr {
         SocketAddr::new(self.bind_address, self.secure_port)
     }
 
@@ -53,7 +53,7 @@ impl ControllerConfiguration {
         &self,
         version: KubernetesVersion,
         paths: &Paths,
-        operators: &[String],
+        extra_arguments: &[String],
     ) -> Result<Vec<String>, ArgumentError> {
         let common = self.common(paths);
         match self.kind {
@@ -71,18 +71,18 @@ impl ControllerConfiguration {
                     service_subnets: self.service_subnets.clone(),
                     cluster_name: self.cluster_name.clone(),
                 };
-                kube_controller_manager(version, &flags, operators)
+                kube_controller_manager(version, &flags, extra_arguments)
             }
-            Kind::Scheduler => kube_scheduler(version, &SchedulerFlags { common }, operators),
+            Kind::Scheduler => kube_scheduler(version, &SchedulerFlags { common }, extra_arguments),
             Kind::CloudControllerManager => {
                 let flags = CloudControllerManagerFlags { common, cluster_name: self.cluster_name.clone() };
-                cloud_controller_manager(&flags, operators)
+                cloud_controller_manager(&flags, extra_arguments)
             }
         }
     }
 
     fn common(&self, paths: &Paths) -> LeaderElectedFlags {
-        let serving = paths.leaf(self.kind.serving(), Authority::Cluster);
+        let serving = paths.tls_files(self.kind.serving(), Authority::Cluster);
         LeaderElectedFlags {
             kubeconfig: paths.configuration(KUBECONFIG),
             bind_address: self.bind_address,

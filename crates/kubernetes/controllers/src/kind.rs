@@ -1,13 +1,12 @@
-//! The table of what differs between the leader-elected components.
-//! Refuses code: a difference that is not a value here is none.
+//! The differences between the leader-elected components.
 
 use base_names::Component;
-use net_health::ReloadBehaviour::{self, NeedsRestart, Reloads, ReloadsLate};
-use pki_certificates::{Authority, KeysNeeded, Profile, SharedKeySet};
-use supervisor_lifecycle::{Configuration, GoodEndings};
-use supervisor_runtime::Needs;
+use net_health::ReloadBehavior::{self, NeedsRestart, Reloads, ReloadsLate};
+use pki_certificates::{Authority, Profile, RequiredKeys, SharedKeySet};
+use supervisor_lifecycle::{CleanExits, Configuration};
+use supervisor_runtime::Credentials;
 
-/// Which leader-elected component.
+/// A leader-elected component.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// kube-controller-manager.
@@ -18,21 +17,22 @@ pub enum Kind {
     CloudControllerManager,
 }
 
-/// Where all their leases are.
+/// The namespace of all leader Leases.
 pub(crate) const LEASE_NAMESPACE: &str = "kube-system";
 
-/// kube-controller-manager reads its root CA only at start, and all of them the CA in their kubeconfig: client-go reloads that
-/// since 1.36, and then within five minutes. All CAs are replaced in step: one restart takes up both bundles.
-const BUNDLES: &[(Authority, ReloadBehaviour)] =
+/// kube-controller-manager reads its root CA only at startup. client-go reloads a kubeconfig's CA
+/// only since 1.36, and takes up to five minutes. All CAs rotate together, so one restart loads
+/// both bundles.
+const BUNDLES: &[(Authority, ReloadBehavior)] =
     &[(Authority::Cluster, NeedsRestart), (Authority::FrontProxy, NeedsRestart)];
-/// It reads its service-account key only at start, and only signs with it.
-const CONTROLLER_MANAGER_KEYS: &[KeysNeeded] = &[
-    KeysNeeded { set: SharedKeySet::ServiceAccount, reload: NeedsRestart, files: &[SharedKeySet::SIGNING] },
-    KeysNeeded::all_of(SharedKeySet::ClusterSigning, Reloads),
+/// kube-controller-manager reads the ServiceAccount key only at startup, and only signs with it.
+const CONTROLLER_MANAGER_KEYS: &[RequiredKeys] = &[
+    RequiredKeys { set: SharedKeySet::ServiceAccount, reload: NeedsRestart, files: &[SharedKeySet::SIGNING] },
+    RequiredKeys::all_of(SharedKeySet::ClusterSigning, Reloads),
 ];
 
 impl Kind {
-    /// Which component it is elsewhere.
+    /// Returns the corresponding [`Component`].
     #[must_use]
     pub const fn component(self) -> Component {
         match self {
@@ -42,11 +42,11 @@ impl Kind {
         }
     }
 
-    /// The certificates and keys it needs.
+    /// Returns the certificates and keys that the component needs.
     #[must_use]
-    pub const fn needs(self) -> Needs {
+    pub const fn credentials(self) -> Credentials {
         match self {
-            Self::ControllerManager => Needs {
+            Self::ControllerManager => Credentials {
                 leaves: &[
                     (Profile::ControllerManagerClient, ReloadsLate),
                     (Profile::ControllerManagerServing, Reloads),
@@ -54,12 +54,12 @@ impl Kind {
                 shared_keys: CONTROLLER_MANAGER_KEYS,
                 bundles: BUNDLES,
             },
-            Self::Scheduler => Needs {
+            Self::Scheduler => Credentials {
                 leaves: &[(Profile::SchedulerClient, ReloadsLate), (Profile::SchedulerServing, Reloads)],
                 shared_keys: &[],
                 bundles: BUNDLES,
             },
-            Self::CloudControllerManager => Needs {
+            Self::CloudControllerManager => Credentials {
                 leaves: &[
                     (Profile::CloudControllerManagerClient, ReloadsLate),
                     (Profile::CloudControllerManagerServing, Reloads),
@@ -70,14 +70,14 @@ impl Kind {
         }
     }
 
-    /// How it is supervised. The controller managers do not handle SIGTERM; the scheduler does, but not in its first
-    /// milliseconds.
+    /// Returns the supervision defaults. Death by SIGTERM counts as clean: the controller managers
+    /// do not handle it, and the scheduler does not in its first milliseconds.
     #[must_use]
     pub fn policy(self) -> Configuration {
-        Configuration::new(GoodEndings::EXIT_ZERO_OR_SIGTERM)
+        Configuration::new(CleanExits::EXIT_ZERO_OR_SIGTERM)
     }
 
-    /// The identity with which it, and we, speak to the API server.
+    /// The client certificate of the component and its supervisor.
     pub(crate) const fn client(self) -> Profile {
         match self {
             Self::ControllerManager => Profile::ControllerManagerClient,
@@ -86,7 +86,7 @@ impl Kind {
         }
     }
 
-    /// The identity with which it serves.
+    /// The serving certificate.
     pub(crate) const fn serving(self) -> Profile {
         match self {
             Self::ControllerManager => Profile::ControllerManagerServing,
@@ -95,7 +95,7 @@ impl Kind {
         }
     }
 
-    /// Where it says that it lives. The controller managers know no other path (/livez and /readyz are 404).
+    /// The liveness endpoint. The controller managers return 404 for /livez and /readyz.
     pub(crate) const fn liveness_path(self) -> &'static str {
         match self {
             Self::Scheduler => "/livez",
@@ -103,7 +103,7 @@ impl Kind {
         }
     }
 
-    /// Where it says that it serves its purpose.
+    /// The readiness endpoint.
     pub(crate) const fn readiness_path(self) -> &'static str {
         match self {
             Self::Scheduler => "/readyz",
@@ -111,7 +111,7 @@ impl Kind {
         }
     }
 
-    /// Its lease's name, which `component-flags` does not let anybody change.
+    /// The name of the leader Lease. `supervisor-flags` reserves the flags that would change it.
     pub(crate) const fn lease(self) -> &'static str {
         self.component().name()
     }

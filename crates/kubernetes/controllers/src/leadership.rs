@@ -1,130 +1,122 @@
-//! Who leads, told on the board, and the lease handed on when our child is dead for certain.
-//! Refuses to clear anything when the hostname does not tell our child apart from its twins.
+//! Reports the leader in the status, and releases the Lease of a child that has exited. Releasing
+//! requires a hostname that is unique to this instance.
 
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::lease::{Clearing, LeaderLease, is_ours_to_clear};
+use crate::lease::{LeaderLease, ReleaseOutcome, is_held_by_host, own_hostname};
 use base_telemetry::error_chain;
-use base_wait::{Condition, Pace, Progress, Sighting, wait_for};
-use net_health::{State, StatusBoard};
-use tokio::task::JoinHandle;
+use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use net_health::{State, StatusRegistry};
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::hostname::own_hostname;
+/// Poll interval for the Lease. A standby itself polls every 1.0 to 2.2 s.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Fast, because a standby is waiting and failures must be logged before the timeout.
+const RELEASE_PACE: Pace =
+    Pace { longest: Duration::from_millis(500), report_every: Duration::from_secs(1), ..Pace::DEFAULT };
 
-/// How often the lease is looked at; a standby of the component itself looks every 1.0 to 2.2 s.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// A twin waits for it, and what goes wrong must be told before the time is over.
-const CLEARING: Pace =
-    Pace { longest: Duration::from_millis(500), report_every: Duration::from_secs(1), ..Pace::USUAL };
-
-/// The component's lease as its supervisor sees it.
+/// The supervisor's view of the component's leader Lease.
 pub(crate) struct Leadership {
     lease: LeaderLease,
-    board: StatusBoard,
-    /// The hostname that tells our child from others; else why leases are left alone.
-    hostname: Result<String, String>,
-}
-
-/// Ends the background looks when it is dropped.
-pub(crate) struct Observation(JoinHandle<()>);
-
-impl Drop for Observation {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
+    board: StatusRegistry,
+    /// The hostname that identifies the child, if it is unique to this instance.
+    hostname: Option<String>,
 }
 
 impl Leadership {
-    pub(crate) fn new(lease: LeaderLease, board: StatusBoard, instance: &str) -> Self {
-        let hostname = own_hostname(instance);
-        if let Err(why) = &hostname {
-            tracing::warn!(why, "leader leases are left to expire: a failover takes 15 s instead of 3 s");
-            board.detail("leaseClearing", &format!("off: {why}"));
-        }
+    pub(crate) fn new(lease: LeaderLease, board: StatusRegistry, instance: &str) -> Self {
+        let hostname = own_hostname(instance)
+            .inspect_err(|error| {
+                tracing::warn!(%error, "cannot release leader Leases; a failover takes 15 s instead of 3 s");
+                board.detail("leaseRelease", &format!("off: {error}"));
+            })
+            .ok();
         Self { lease, board, hostname }
     }
 
-    /// Looks at the lease every two seconds until the returned value is dropped. Must run in a `LocalSet`.
-    pub(crate) fn observe(self: Rc<Self>) -> Observation {
-        Observation(tokio::task::spawn_local(async move {
+    /// Polls the Lease until the handle is dropped. Must be called in a `LocalSet`.
+    pub(crate) fn observe(self: Rc<Self>) -> AbortOnDropHandle<()> {
+        AbortOnDropHandle::new(tokio::task::spawn_local(async move {
             loop {
-                self.look().await;
-                tokio::time::sleep(LOOK_EVERY).await;
+                self.poll().await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }))
     }
 
-    async fn look(&self) {
+    async fn poll(&self) {
         match self.lease.holder().await {
-            Ok(holder) => self.tell(holder.as_deref()),
+            Ok(holder) => self.publish(holder.as_deref()),
             Err(error) => {
-                tracing::debug!(error = error_chain(&error), "the lease cannot be read");
-                // Unknown is not false: somebody may still lead.
+                tracing::debug!(error = error_chain(&error), "cannot read the leader Lease");
+                // Unknown, not false: the child may still lead.
                 self.board.detail("leader", "");
             }
         }
     }
 
-    fn tell(&self, holder: Option<&str>) {
+    fn publish(&self, holder: Option<&str>) {
         let runs = self.board.document().pid.is_some();
         let leader = match (&self.hostname, holder) {
-            (Ok(hostname), Some(holder)) => Some(runs && is_ours_to_clear(holder, hostname)),
+            (Some(hostname), Some(holder)) => Some(runs && is_held_by_host(holder, hostname)),
             (_, None) => Some(false),
-            // All twins carry this hostname: the lease does not tell which of them leads.
-            (Err(_), Some(_)) => None,
+            // The replicas may share this hostname, so the Lease does not identify the leader.
+            (None, Some(_)) => None,
         };
         self.board.detail("leader", leader.map_or("", |leads| if leads { "true" } else { "false" }));
         self.board.detail("leaseHolder", holder.unwrap_or_default());
     }
 
-    /// Goes on for a while if our child leads and we are told to stop. A rollout ends all old ones within seconds: if the leader went
-    /// first, one of the others might be the next, and each new leader needs seconds until it works. Before a restart in place the
-    /// others have had their head start already, and cannot use another: the turn is ours by now.
-    pub(crate) async fn lead_on(&self, limit: Duration, progress: &dyn Progress) {
+    /// Sleeps for `max_wait` if the child leads and the supervisor is shutting down (ADR 24).
+    ///
+    /// A rollout stops all old replicas within seconds. If the leader stopped first, another old
+    /// replica could take over, and each new leader needs seconds to start working. A restart in
+    /// place is not delayed here: it has already waited, and it holds the restart lock.
+    pub(crate) async fn delay_if_leader(&self, max_wait: Duration, progress: &dyn Progress) {
         let document = self.board.document();
-        if document.state == State::Draining && document.leads() == Some(true) && !limit.is_zero() {
-            progress.waiting("those that are replaced with this leader, which go first", None);
-            tokio::time::sleep(limit).await;
+        if document.state == State::Draining && document.leads() == Some(true) && !max_wait.is_zero() {
+            progress.waiting("the standby replicas to shut down first", None);
+            tokio::time::sleep(max_wait).await;
         }
     }
 
-    /// Hands the lease on if our child, which the caller knows to be dead, held it.
-    pub(crate) async fn hand_on(&self, limit: Duration, progress: &dyn Progress) {
-        let Ok(hostname) = &self.hostname else { return };
-        let mut handed_on = HandedOn { lease: &self.lease, hostname };
-        match tokio::time::timeout(limit, wait_for(&mut handed_on, CLEARING, progress)).await {
-            Ok(Clearing::Cleared { holder }) => {
-                tracing::info!(holder, "the leader lease of our dead child is cleared");
-                self.tell(None);
+    /// Releases the Lease if the child held it. The caller must know that the child has exited.
+    pub(crate) async fn release(&self, max_wait: Duration, progress: &dyn Progress) {
+        let Some(hostname) = &self.hostname else { return };
+        let mut condition = LeaseReleased { lease: &self.lease, hostname };
+        match tokio::time::timeout(max_wait, wait_for(&mut condition, RELEASE_PACE, progress)).await {
+            Ok(ReleaseOutcome::Released { holder }) => {
+                tracing::info!(holder, "released the leader Lease of the exited child");
+                self.publish(None);
             }
-            Ok(Clearing::HeldByOther { holder }) => self.tell(Some(&holder)),
-            Ok(Clearing::Free | Clearing::Absent) => self.tell(None),
+            Ok(ReleaseOutcome::HeldByOther { holder }) => self.publish(Some(&holder)),
+            Ok(ReleaseOutcome::Free | ReleaseOutcome::Absent) => self.publish(None),
             Err(_elapsed) => {
-                tracing::warn!(?limit, "the leader lease was not cleared in time and may have to expire");
+                tracing::warn!(timeout = ?max_wait, "cannot release the leader Lease in time; it may have to expire");
             }
         }
     }
 }
 
-/// No dead child of ours holds the lease.
-struct HandedOn<'a> {
+/// The condition that no exited child of this instance holds the Lease.
+struct LeaseReleased<'a> {
     lease: &'a LeaderLease,
     hostname: &'a str,
 }
 
-impl Condition for HandedOn<'_> {
-    type Output = Clearing;
+impl Condition for LeaseReleased<'_> {
+    type Output = ReleaseOutcome;
 
     fn awaits(&self) -> String {
-        "the leader lease to be cleared if a dead child holds it".to_owned()
+        "the previous child's leader Lease to be released".to_owned()
     }
 
-    async fn look(&mut self) -> Sighting<Clearing> {
-        match self.lease.clear_if_held_by(self.hostname).await {
-            Ok(Some(clearing)) => Sighting::Holds(clearing),
-            Ok(None) => Sighting::NotYet("somebody else wrote it at the same time".to_owned()),
-            Err(error) => Sighting::NotYet(error_chain(&error)),
+    async fn check(&mut self) -> CheckResult<ReleaseOutcome> {
+        match self.lease.release_if_held_by(self.hostname).await {
+            Ok(Some(outcome)) => CheckResult::Met(outcome),
+            Ok(None) => CheckResult::NotYet("the update conflicted with another writer".to_owned()),
+            Err(error) => CheckResult::NotYet(error_chain(&error)),
         }
     }
 }
@@ -139,20 +131,20 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_leader_goes_on_when_it_is_told_to_stop() {
+    async fn only_a_leader_delays_its_shutdown() {
         let files = TlsFiles { authority: "".into(), certificate: "".into(), key: "".into() };
         let lease = LeaderLease::new("https://127.0.0.1:1".to_owned(), None, files, "kube-system", "any");
-        let board = StatusBoard::new("scheduler-0", Component::KubeScheduler, "1");
+        let board = StatusRegistry::new("scheduler-0", Component::KubeScheduler, "1");
         let leadership = Leadership::new(lease, board.clone(), "scheduler-0");
-        let took = async |leads: &str, limit| {
+        let took = async |leads: &str, max_wait| {
             board.detail("leader", leads);
             let began = Instant::now();
-            leadership.lead_on(Duration::from_secs(limit), &Silent).await;
+            leadership.delay_if_leader(Duration::from_secs(max_wait), &Silent).await;
             began.elapsed().as_secs()
         };
-        board.enter(State::Restarting, "to take up keys");
+        board.enter(State::Restarting, "to load keys");
         assert_eq!(took("true", 8).await, 0);
-        board.enter(State::Draining, "asked to stop");
+        board.enter(State::Draining, "shutdown requested");
         assert_eq!([took("true", 8).await, took("true", 0).await], [8, 0]);
         assert_eq!([took("false", 8).await, took("", 8).await], [0, 0]);
     }

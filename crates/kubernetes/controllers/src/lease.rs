@@ -1,8 +1,161 @@
-//! Whose leader lease it is, and handing it on when its holder is dead for certain, so that another leads within
-//! seconds instead of after the lease has expired. Refuses to judge whether a process lives: its caller has reaped it.
+//! Reads a component's leader Lease, and releases it after the holder has exited, so that a standby
+//! takes over within seconds.
+//!
+//! The release is an update of the object that was just read. The components' RBAC roles do not
+//! allow patches.
 
-mod decision;
-mod lease;
+mod holder;
+mod hostname;
 
-pub use decision::{LONGEST_HOSTNAME, is_ours_to_clear, released};
-pub use lease::{Clearing, LeaderLease, LeaseError};
+use std::cell::RefCell;
+
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Api, PostParams};
+use net_tls::{TlsError, TlsFiles, kubernetes_client};
+
+pub(crate) use holder::is_held_by_host;
+use holder::released;
+pub(crate) use hostname::own_hostname;
+
+/// One component's Lease, accessed with that component's client certificate.
+pub(crate) struct LeaderLease {
+    server: String,
+    server_name: Option<String>,
+    files: TlsFiles,
+    namespace: &'static str,
+    name: &'static str,
+    client: RefCell<Option<kube::Client>>,
+}
+
+/// The result of a release.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ReleaseOutcome {
+    /// The exited child held the Lease, which is now free.
+    Released { holder: String },
+    /// Another replica leads.
+    HeldByOther { holder: String },
+    /// The Lease has no holder.
+    Free,
+    /// The Lease does not exist.
+    Absent,
+}
+
+/// A failure to read or release the Lease. `lease` is its namespace and name.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LeaseError {
+    #[error("cannot create a client for the Lease {lease}")]
+    Client { lease: String, source: TlsError },
+    #[error("request to the API server at {server} failed for the Lease {lease}")]
+    Request { server: String, lease: String, source: Box<dyn std::error::Error + Send + Sync> },
+}
+
+impl LeaderLease {
+    /// If `server_name` is set, the server's certificate is verified for it instead of the URL's
+    /// host.
+    pub(crate) fn new(
+        server: String,
+        server_name: Option<String>,
+        files: TlsFiles,
+        namespace: &'static str,
+        name: &'static str,
+    ) -> Self {
+        Self { server, server_name, files, namespace, name, client: RefCell::new(None) }
+    }
+
+    /// Returns the current holder, if any.
+    pub(crate) async fn holder(&self) -> Result<Option<String>, LeaseError> {
+        let api = self.api()?;
+        let lease = self.handle_error(api.get_opt(self.name).await)?;
+        Ok(lease.as_ref().map(holder_of).filter(|holder| !holder.is_empty()).map(str::to_owned))
+    }
+
+    /// Releases the Lease if a process on `hostname` holds it. The caller must know that this
+    /// process has exited. Returns `None` on a conflict, in which case the caller retries.
+    pub(crate) async fn release_if_held_by(
+        &self,
+        hostname: &str,
+    ) -> Result<Option<ReleaseOutcome>, LeaseError> {
+        let api = self.api()?;
+        let Some(mut lease) = self.handle_error(api.get_opt(self.name).await)? else {
+            return Ok(Some(ReleaseOutcome::Absent));
+        };
+        let holder = holder_of(&lease).to_owned();
+        if holder.is_empty() {
+            return Ok(Some(ReleaseOutcome::Free));
+        }
+        if !is_held_by_host(&holder, hostname) {
+            return Ok(Some(ReleaseOutcome::HeldByOther { holder }));
+        }
+        lease.spec = lease.spec.map(|spec| released(&spec, &MicroTime(Timestamp::now())));
+        // The object carries the resourceVersion that was read, so a concurrent write causes a
+        // conflict.
+        match api.replace(self.name, &PostParams::default(), &lease).await {
+            Ok(_) => Ok(Some(ReleaseOutcome::Released { holder })),
+            Err(kube::Error::Api(status)) if status.code == 409 || status.code == 404 => Ok(None),
+            Err(error) => self.handle_error(Err(error)),
+        }
+    }
+
+    fn api(&self) -> Result<Api<Lease>, LeaseError> {
+        let mut cached = self.client.borrow_mut();
+        let client = if let Some(client) = &*cached {
+            client.clone()
+        } else {
+            let client = kubernetes_client(&self.server, self.server_name.as_deref(), &self.files)
+                .map_err(|source| LeaseError::Client { lease: self.describe(), source })?;
+            cached.insert(client).clone()
+        };
+        Ok(Api::namespaced(client, self.namespace))
+    }
+
+    /// Drops the client after a failure, because its certificate may have been renewed. A client
+    /// that was authenticated is kept: on a busy machine, new handshakes would slow down the
+    /// starting API server.
+    fn handle_error<T>(&self, response: Result<T, kube::Error>) -> Result<T, LeaseError> {
+        response.map_err(|source| {
+            if !is_authenticated(&source) {
+                self.client.borrow_mut().take();
+            }
+            LeaseError::Request { server: self.server.clone(), lease: self.describe(), source: cause(source) }
+        })
+    }
+
+    fn describe(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+}
+
+fn holder_of(lease: &Lease) -> &str {
+    lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default()
+}
+
+/// Returns whether the API server authenticated the client. An expired certificate gets 401.
+fn is_authenticated(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.code != 401)
+}
+
+/// Unwraps a kube error, whose own message repeats that of its cause.
+fn cause(error: kube::Error) -> Box<dyn std::error::Error + Send + Sync> {
+    match error {
+        kube::Error::Service(cause) => cause,
+        kube::Error::Api(status) => status,
+        other => Box::new(other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::core::Status;
+
+    use super::*;
+
+    #[test]
+    fn an_authenticated_client_is_kept_after_an_error() {
+        let responded = |code| kube::Error::Api(Box::new(Status { code, ..Status::default() }));
+        assert_eq!([403, 404, 500].map(|code| is_authenticated(&responded(code))), [true; 3]);
+        assert!(!is_authenticated(&responded(401)));
+        assert!(!is_authenticated(&kube::Error::TlsRequired));
+    }
+}

@@ -1,31 +1,32 @@
-//! The configuration file that an operator may give kube-scheduler, which ignores --kubeconfig beside it.
-//! Refuses one that does not name our kubeconfig: in a Pod the scheduler would turn to the cluster that hosts it, and never be ready.
+//! Checks that an operator's `--config` file names the supervisor's kubeconfig. With `--config`,
+//! kube-scheduler ignores `--kubeconfig`. In a Pod it would then connect to the management cluster
+//! and never become ready.
 
 use std::path::Path;
 
 use base_fs::read_limited;
 use supervisor_lifecycle::PrepareError;
 
-/// What scheduler profiles need is some KiB.
-const LONGEST: u64 = 1024 * 1024;
+/// Largest file that is checked, in bytes. Typical profiles need a few KiB.
+const MAX_FILE_SIZE: u64 = 1024 * 1024;
 
-/// Looks into the file that `argv` names, if it names one.
+/// Checks the `--config` file in `argv`, if there is one.
 pub(crate) fn names_kubeconfig(argv: &[String], kubeconfig: &Path) -> Result<(), PrepareError> {
     let Some(file) = argv.iter().rev().find_map(|argument| argument.strip_prefix("--config=")) else {
         return Ok(());
     };
-    // The scheduler itself says best why it cannot read it.
-    let Ok(content) = read_limited(Path::new(file), LONGEST) else { return Ok(()) };
-    judged(file, &String::from_utf8_lossy(&content), &kubeconfig.display().to_string())
+    // The scheduler gives the best error for an unreadable file.
+    let Ok(content) = read_limited(Path::new(file), MAX_FILE_SIZE) else { return Ok(()) };
+    check_content(file, &String::from_utf8_lossy(&content), &kubeconfig.display().to_string())
 }
 
-fn judged(file: &str, content: &str, kubeconfig: &str) -> Result<(), PrepareError> {
+fn check_content(file: &str, content: &str, kubeconfig: &str) -> Result<(), PrepareError> {
     if content.contains(kubeconfig) {
         return Ok(());
     }
     Err(PrepareError {
-        what: format!("{file} does not tell kube-scheduler how to reach its API servers"),
-        remedy: format!("add to it `clientConnection: {{kubeconfig: {kubeconfig}}}`"),
+        what: format!("{file} does not set the kubeconfig that kube-scheduler needs"),
+        remedy: format!("add `clientConnection: {{kubeconfig: {kubeconfig}}}` to it"),
         source: None,
     })
 }
@@ -35,17 +36,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_configuration_that_leads_the_scheduler_elsewhere_is_refused() {
+    fn a_configuration_without_the_kubeconfig_is_rejected() {
         let with = |connection: &str| {
             let content = format!("kind: KubeSchedulerConfiguration\nclientConnection:\n  {connection}\n");
-            judged("/profiles.yaml", &content, "/run/kubeconfig")
+            check_content("/profiles.yaml", &content, "/run/kubeconfig")
         };
         assert!(with("kubeconfig: /run/kubeconfig").is_ok());
         for elsewhere in ["qps: 50", "kubeconfig: \"\""] {
             assert_eq!(
                 with(elsewhere).unwrap_err().to_string(),
-                "/profiles.yaml does not tell kube-scheduler how to reach its API servers; \
-                 add to it `clientConnection: {kubeconfig: /run/kubeconfig}`"
+                "/profiles.yaml does not set the kubeconfig that kube-scheduler needs; \
+                 add `clientConnection: {kubeconfig: /run/kubeconfig}` to it"
             );
         }
     }

@@ -1,5 +1,4 @@
-//! The argv of kube-apiserver.
-//! Refuses the flags that tie an API server to others: where etcd is, which files, which endpoints, how it drains.
+//! The command line of kube-apiserver.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -10,21 +9,21 @@ use base_names::timings::REQUEST_TIMEOUT;
 use crate::KubernetesVersion;
 use crate::argument::{ArgumentError, Arguments, Rules};
 use crate::etcd::TlsServerFiles;
-use crate::leader_elected::{ALLOWED_FRONT_PROXY_NAME, OWNED_FILE, RequestHeader};
-use crate::peer_proxy::peer_proxy_is_on;
+use crate::leader_elected::{ALLOWED_FRONT_PROXY_NAME, RESERVED_FILE, RequestHeader};
+use crate::peer_proxy::peer_proxy_enabled;
 
-/// The PEM files by which the API server reaches etcd.
+/// The PEM files of the API server's etcd client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EtcdClientFiles {
-    /// CA of etcd's servers; a change needs a restart.
+    /// The CA of etcd's serving certificates. Read only at startup.
     pub authority: PathBuf,
-    /// The client's chain; re-read at each new connection.
+    /// The client certificate. Read again for each new connection.
     pub certificate: PathBuf,
     /// The client's key.
     pub key: PathBuf,
 }
 
-/// The PEM files with which ServiceAccount tokens are signed and checked; a change needs a restart.
+/// The PEM files that sign and verify ServiceAccount tokens. Read only at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceAccountFiles {
     /// All public keys that are trusted.
@@ -33,36 +32,37 @@ pub struct ServiceAccountFiles {
     pub signing_key: PathBuf,
 }
 
-/// All that one API server is told.
+/// The inputs of kube-apiserver's command line.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ApiserverFlags {
-    /// Client URLs of etcd; one ClusterIP Service or each member.
+    /// Client URLs of etcd: one Service, or every member.
     pub etcd_endpoints: Vec<String>,
-    /// How it proves itself to etcd.
+    /// The etcd client's files.
     pub etcd_client: EtcdClientFiles,
-    /// Where it listens.
+    /// The listen address.
     pub bind_address: IpAddr,
-    /// Where it listens.
+    /// The listen port.
     pub secure_port: u16,
-    /// Where other API servers reach this one; never published as an endpoint of the `kubernetes` Service.
+    /// The address at which other API servers reach this one. It is never published as an endpoint
+    /// of the `kubernetes` Service.
     pub advertise_address: IpAddr,
-    /// One range, or one for each IP family.
+    /// Service CIDRs, one per IP family.
     pub service_subnets: Vec<String>,
-    /// Issuers of ServiceAccount tokens that are accepted; the first one signs.
+    /// Accepted issuers of ServiceAccount tokens. New tokens use the first.
     pub service_account_issuers: Vec<String>,
     /// Keys of ServiceAccount tokens.
     pub service_account: ServiceAccountFiles,
-    /// Serving certificate, and the cluster CA that users' client certificates are checked with.
+    /// The serving certificate, and the cluster CA that verifies client certificates.
     pub serving: TlsServerFiles,
-    /// Trust in the front proxy, here itself: who may say on whose behalf a request comes.
+    /// The CA of the front proxy, which is the API server itself.
     pub request_header: RequestHeader,
-    /// The front-proxy client's chain, used towards aggregated API servers and towards peers.
+    /// The front proxy's client certificate, for aggregated API servers and peers.
     pub front_proxy_certificate: PathBuf,
     /// The front-proxy client's key.
     pub front_proxy_key: PathBuf,
-    /// The chain used towards kubelets.
+    /// The client certificate for kubelets.
     pub kubelet_client_certificate: PathBuf,
-    /// The key used towards kubelets.
+    /// The client key for kubelets.
     pub kubelet_client_key: PathBuf,
     /// CA of kubelets' serving certificates.
     pub kubelet_authority: PathBuf,
@@ -70,68 +70,68 @@ pub struct ApiserverFlags {
     pub authentication_configuration: PathBuf,
     /// The rendered `EncryptionConfiguration`.
     pub encryption_configuration: PathBuf,
-    /// From SIGTERM until new requests are refused: as long as load balancers need to notice /readyz.
+    /// Time from SIGTERM until new requests are rejected, so that load balancers notice /readyz.
     pub shutdown_delay: Duration,
-    /// How long open watches are allowed to end one after the other; without it they hold the stop for 60 s.
-    pub watch_grace: Duration,
-    /// Whether requests are answered 429 with Retry-After while draining, instead of refused connections.
+    /// Period over which open watches are closed. Without it, they delay shutdown by 60 s.
+    pub watch_grace_period: Duration,
+    /// Whether a draining server responds with 429 and Retry-After instead of refusing connections.
     pub send_retry_after: bool,
-    /// Share of requests, in 0 to 0.02, after which an HTTP/2 client is told to connect anew. None with one replica.
+    /// Fraction of requests (0 to 0.02) after which an HTTP/2 client must reconnect. `None` for a
+    /// single replica.
     pub goaway_chance: Option<f64>,
 }
 
-const OWNED_LISTEN: &str =
-    "set --bind-address, --secure-port and --advertise-address of the supervisor instead";
-const OWNED_ISSUER: &str = "set --service-account-issuer of the supervisor instead";
-const OWNED_AUTHENTICATION: &str = "the supervisor renders an AuthenticationConfiguration; give its `jwt` list by --jwt-authenticators instead";
-const OWNED_ENCRYPTION: &str =
-    "the supervisor renders the encryption configuration from the control plane's shared keys";
-const OWNED_DRAIN: &str = "the supervisor's stop budget follows from it; set --shutdown-delay and --watch-grace of the supervisor instead";
-const OWNED_REQUEST_TIMEOUT: &str =
-    "a rotation of the encryption key and the supervisor's stop budget rest on it; leave it away";
+const RESERVED_LISTEN: &str =
+    "set the supervisor's --bind-address, --secure-port and --advertise-address instead";
+const RESERVED_ISSUER: &str = "set the supervisor's --service-account-issuer instead";
+const RESERVED_AUTHENTICATION: &str = "the supervisor generates the AuthenticationConfiguration; pass its `jwt` list with --jwt-authenticators instead";
+const RESERVED_ENCRYPTION: &str =
+    "the supervisor generates the EncryptionConfiguration from the control plane's shared keys";
+const RESERVED_DRAIN: &str = "the shutdown timeout depends on it; set the supervisor's --shutdown-delay and --watch-grace-period instead";
+const RESERVED_REQUEST_TIMEOUT: &str = "encryption key rotation and the shutdown timeout depend on its value";
 
-const OWNED: &[(&str, &str)] = &[
-    ("etcd-servers", "set --etcd-endpoint of the supervisor instead"),
-    ("etcd-cafile", OWNED_FILE),
-    ("etcd-certfile", OWNED_FILE),
-    ("etcd-keyfile", OWNED_FILE),
-    ("bind-address", OWNED_LISTEN),
-    ("secure-port", OWNED_LISTEN),
-    ("advertise-address", OWNED_LISTEN),
-    ("endpoint-reconciler-type", "cluster-bootstrap keeps the endpoints of the `kubernetes` Service"),
-    ("service-cluster-ip-range", "set --service-subnet of the supervisor instead"),
-    ("service-account-issuer", OWNED_ISSUER),
-    ("service-account-key-file", OWNED_FILE),
-    ("service-account-signing-key-file", OWNED_FILE),
-    ("service-account-signing-endpoint", OWNED_FILE),
-    ("client-ca-file", OWNED_FILE),
-    ("tls-cert-file", OWNED_FILE),
-    ("tls-private-key-file", OWNED_FILE),
-    ("cert-dir", OWNED_FILE),
-    ("proxy-client-cert-file", OWNED_FILE),
-    ("proxy-client-key-file", OWNED_FILE),
-    ("kubelet-client-certificate", OWNED_FILE),
-    ("kubelet-client-key", OWNED_FILE),
-    ("kubelet-certificate-authority", OWNED_FILE),
-    ("requestheader-client-ca-file", OWNED_FILE),
-    ("requestheader-allowed-names", "only the control plane's own front proxy may speak for others"),
-    ("authentication-config", OWNED_AUTHENTICATION),
-    ("anonymous-auth", OWNED_AUTHENTICATION),
-    ("oidc-*", OWNED_AUTHENTICATION),
-    ("encryption-provider-config", OWNED_ENCRYPTION),
-    ("encryption-provider-config-automatic-reload", OWNED_ENCRYPTION),
-    ("shutdown-delay-duration", OWNED_DRAIN),
-    ("shutdown-watch-termination-grace-period", OWNED_DRAIN),
-    ("request-timeout", OWNED_REQUEST_TIMEOUT),
+const RESERVED: &[(&str, &str)] = &[
+    ("etcd-servers", "set the supervisor's --etcd-endpoint instead"),
+    ("etcd-cafile", RESERVED_FILE),
+    ("etcd-certfile", RESERVED_FILE),
+    ("etcd-keyfile", RESERVED_FILE),
+    ("bind-address", RESERVED_LISTEN),
+    ("secure-port", RESERVED_LISTEN),
+    ("advertise-address", RESERVED_LISTEN),
+    ("endpoint-reconciler-type", "cluster-bootstrap manages the endpoints of the `kubernetes` Service"),
+    ("service-cluster-ip-range", "set the supervisor's --service-subnet instead"),
+    ("service-account-issuer", RESERVED_ISSUER),
+    ("service-account-key-file", RESERVED_FILE),
+    ("service-account-signing-key-file", RESERVED_FILE),
+    ("service-account-signing-endpoint", RESERVED_FILE),
+    ("client-ca-file", RESERVED_FILE),
+    ("tls-cert-file", RESERVED_FILE),
+    ("tls-private-key-file", RESERVED_FILE),
+    ("cert-dir", RESERVED_FILE),
+    ("proxy-client-cert-file", RESERVED_FILE),
+    ("proxy-client-key-file", RESERVED_FILE),
+    ("kubelet-client-certificate", RESERVED_FILE),
+    ("kubelet-client-key", RESERVED_FILE),
+    ("kubelet-certificate-authority", RESERVED_FILE),
+    ("requestheader-client-ca-file", RESERVED_FILE),
+    ("requestheader-allowed-names", "only the control plane's own front proxy may authenticate other users"),
+    ("authentication-config", RESERVED_AUTHENTICATION),
+    ("anonymous-auth", RESERVED_AUTHENTICATION),
+    ("oidc-*", RESERVED_AUTHENTICATION),
+    ("encryption-provider-config", RESERVED_ENCRYPTION),
+    ("encryption-provider-config-automatic-reload", RESERVED_ENCRYPTION),
+    ("shutdown-delay-duration", RESERVED_DRAIN),
+    ("shutdown-watch-termination-grace-period", RESERVED_DRAIN),
+    ("request-timeout", RESERVED_REQUEST_TIMEOUT),
 ];
 
 const RULES: Rules = Rules {
-    owned: &[OWNED],
-    added_to: &["enable-admission-plugins", "authorization-mode"],
+    reserved: &[RESERVED],
+    extended: &["enable-admission-plugins", "authorization-mode"],
     supersedes: &[("authorization-config", "authorization-mode")],
 };
 
-/// The argv of an API server, without the program.
+/// Returns kube-apiserver's arguments, merged with the `user`'s extra arguments.
 pub fn kube_apiserver(
     version: KubernetesVersion,
     flags: &ApiserverFlags,
@@ -150,12 +150,12 @@ pub fn kube_apiserver(
         .set("service-cluster-ip-range", flags.service_subnets.join(","))
         .set("allow-privileged", true)
         .set("profiling", false)
-        // No kube-proxy runs where the API server runs: ClusterIPs of hosted Services mean nothing there.
+        // There is no kube-proxy where the API server runs, so hosted ClusterIPs are unreachable.
         .set("enable-aggregator-routing", true);
     serving(&mut arguments, flags);
     tokens(&mut arguments, flags);
-    towards_others(&mut arguments, flags);
-    if peer_proxy_is_on(version, user)? {
+    outbound(&mut arguments, flags);
+    if peer_proxy_enabled(version, user)? {
         arguments.file("peer-ca-file", &flags.serving.trusted_authority);
     }
     arguments
@@ -165,10 +165,10 @@ pub fn kube_apiserver(
         .set("enable-bootstrap-token-auth", true)
         .file("encryption-provider-config", &flags.encryption_configuration)
         .set("encryption-provider-config-automatic-reload", true)
-        .set("shutdown-delay-duration", seconds(flags.shutdown_delay))
+        .set("shutdown-delay-duration", go_duration(flags.shutdown_delay))
         .set("shutdown-send-retry-after", flags.send_retry_after)
-        .set("shutdown-watch-termination-grace-period", seconds(flags.watch_grace))
-        .set("request-timeout", seconds(REQUEST_TIMEOUT));
+        .set("shutdown-watch-termination-grace-period", go_duration(flags.watch_grace_period))
+        .set("request-timeout", go_duration(REQUEST_TIMEOUT));
     if let Some(chance) = flags.goaway_chance {
         arguments.set("goaway-chance", chance);
     }
@@ -197,21 +197,33 @@ fn tokens(arguments: &mut Arguments, flags: &ApiserverFlags) {
         .file("service-account-signing-key-file", &flags.service_account.signing_key);
 }
 
-fn towards_others(arguments: &mut Arguments, flags: &ApiserverFlags) {
+fn outbound(arguments: &mut Arguments, flags: &ApiserverFlags) {
     arguments
         .file("proxy-client-cert-file", &flags.front_proxy_certificate)
         .file("proxy-client-key-file", &flags.front_proxy_key)
         .file("kubelet-client-certificate", &flags.kubelet_client_certificate)
         .file("kubelet-client-key", &flags.kubelet_client_key)
         .file("kubelet-certificate-authority", &flags.kubelet_authority)
-        // Host names of nodes are rarely resolvable from where a hosted API server runs.
+        // A hosted API server can rarely resolve the hostnames of nodes.
         .set("kubelet-preferred-address-types", "InternalIP,ExternalIP,InternalDNS,ExternalDNS,Hostname");
 }
 
-/// Go's notation; milliseconds are kept so that tests can be short.
-fn seconds(duration: Duration) -> String {
-    match duration.subsec_millis() {
+/// Formats a duration for a Go flag, without loss of precision.
+fn go_duration(duration: Duration) -> String {
+    match duration.subsec_nanos() {
         0 => format!("{}s", duration.as_secs()),
-        _ => format!("{}ms", duration.as_millis()),
+        nanos if nanos % 1_000_000 == 0 => format!("{}ms", duration.as_millis()),
+        _ => format!("{}ns", duration.as_nanos()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_passed_on_exactly() {
+        let durations = [Duration::from_secs(5400), Duration::from_millis(1500), Duration::new(1, 500)];
+        assert_eq!(durations.map(go_duration), ["5400s", "1500ms", "1000000500ns"]);
     }
 }

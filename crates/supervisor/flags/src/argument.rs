@@ -1,9 +1,8 @@
-//! A list of `--flag=value` and how a user's extra arguments join it: they replace, add to, or are refused.
-//! Refuses to know any flag; each component brings its own rules.
+//! Merges the user's extra arguments into the supervisor's flags, following a component's rules.
 
 use std::collections::BTreeMap;
 
-/// Why a user's extra argument is refused. The text says what to do instead.
+/// A rejected extra argument.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ArgumentError {
     /// Not of the form `--flag`, `--flag=value` or `--flag value`.
@@ -12,27 +11,28 @@ pub enum ArgumentError {
         /// The argument as given.
         argument: String,
     },
-    /// A flag that the supervisor must choose itself.
-    #[error("--{flag} cannot be given as an extra argument: {reason}")]
-    Owned {
+    /// A flag that only the supervisor may set.
+    #[error("--{flag} is not allowed as an extra argument: {reason}")]
+    Reserved {
         /// The flag's name without dashes.
         flag: String,
-        /// A sentence that says who sets it and what to use instead.
+        /// The reason, and the alternative if there is one.
         reason: &'static str,
     },
 }
 
-/// Flags that are refused, each with the sentence that says why.
-type Owned = &'static [(&'static str, &'static str)];
+/// Reserved flags, each with its reason.
+type Reserved = &'static [(&'static str, &'static str)];
 
-/// What may happen to a flag when the user gives it too. Flags that no list names are replaced.
+/// The merge rules of a component. By default, a user's flag replaces the supervisor's.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rules {
-    /// Refused: name (or a prefix ending in `*`) and the sentence that says why.
-    pub(crate) owned: &'static [Owned],
-    /// Comma-separated lists to which the user's entries are added.
-    pub(crate) added_to: &'static [&'static str],
-    /// The first, given by the user, drops the second of ours, which the binary refuses beside it.
+    /// Reserved flags. A name that ends in `*` is a prefix.
+    pub(crate) reserved: &'static [Reserved],
+    /// Flags with comma-separated lists, to which the user's entries are added.
+    pub(crate) extended: &'static [&'static str],
+    /// If the user sets the first flag, the second is dropped, because the binary rejects both
+    /// together.
     pub(crate) supersedes: &'static [(&'static str, &'static str)],
 }
 
@@ -44,10 +44,7 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     /// Appends a flag with its value.
-    #[expect(
-        clippy::needless_pass_by_value,
-        reason = "literals and borrowed fields alike read best by value"
-    )]
+    #[expect(clippy::needless_pass_by_value, reason = "callers pass both literals and references")]
     pub(crate) fn set(&mut self, flag: &str, value: impl ToString) -> &mut Self {
         self.flags.push((flag.to_owned(), Some(value.to_string())));
         self
@@ -58,19 +55,19 @@ impl Arguments {
         self.set(flag, path.display())
     }
 
-    /// Joins the user's extra arguments and renders everything as `--flag=value`.
+    /// Merges the user's extra arguments and renders each flag as `--flag=value`.
     pub(crate) fn join(mut self, user: &[String], rules: &Rules) -> Result<Vec<String>, ArgumentError> {
         let given = parse(user)?;
         for (flag, _value) in &given {
-            if let Some(reason) = rules.reason_against(flag) {
-                return Err(ArgumentError::Owned { flag: flag.clone(), reason });
+            if let Some(reason) = rules.reserved_reason(flag) {
+                return Err(ArgumentError::Reserved { flag: flag.clone(), reason });
             }
         }
         let mut added: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         let mut rest = Vec::new();
         for (flag, value) in &given {
-            let ours = self.flags.iter().any(|(name, _)| name == flag);
-            if ours && rules.added_to.contains(&flag.as_str()) {
+            let is_set = self.flags.iter().any(|(name, _)| name == flag);
+            if is_set && rules.extended.contains(&flag.as_str()) {
                 added.entry(flag).or_default().extend(value.as_deref().unwrap_or_default().split(','));
             } else {
                 rest.push((flag.clone(), value.clone()));
@@ -81,7 +78,7 @@ impl Arguments {
             let superseded = rules
                 .supersedes
                 .iter()
-                .any(|(theirs, ours)| ours == name && given.iter().any(|(flag, _)| flag == theirs));
+                .any(|(winner, dropped)| dropped == name && given.iter().any(|(flag, _)| flag == winner));
             !replaced && !superseded
         });
         for (name, value) in &mut self.flags {
@@ -105,15 +102,12 @@ impl Arguments {
 }
 
 impl Rules {
-    fn reason_against(&self, flag: &str) -> Option<&'static str> {
+    fn reserved_reason(&self, flag: &str) -> Option<&'static str> {
         let general: &[(&str, &str)] = &[
-            (
-                "help",
-                "the supervisor runs the component, it does not ask for its usage; run the binary itself for that",
-            ),
-            ("version", "the supervisor asks for the version itself; run the binary itself to see it"),
+            ("help", "run the upstream binary directly to see its help"),
+            ("version", "run the upstream binary directly to see its version"),
         ];
-        self.owned
+        self.reserved
             .iter()
             .copied()
             .flatten()
@@ -130,9 +124,9 @@ fn matches(pattern: &str, flag: &str) -> bool {
     }
 }
 
-fn union(ours: &str, theirs: &[&str]) -> String {
-    let mut entries: Vec<&str> = ours.split(',').collect();
-    for entry in theirs {
+fn union(defaults: &str, user_value: &[&str]) -> String {
+    let mut entries: Vec<&str> = defaults.split(',').collect();
+    for entry in user_value {
         if !entry.is_empty() && !entries.contains(entry) {
             entries.push(entry);
         }
@@ -140,14 +134,14 @@ fn union(ours: &str, theirs: &[&str]) -> String {
     entries.join(",")
 }
 
-/// The entries of a comma-separated list that the user gives by this flag, once or repeatedly.
+/// Returns the entries of all comma-separated lists that the user passes with `flag`.
 pub(crate) fn entries(user: &[String], flag: &str) -> Result<Vec<String>, ArgumentError> {
     let given = parse(user)?;
     let values = given.iter().filter(|(name, _)| name == flag).filter_map(|(_, value)| value.as_deref());
     Ok(values.flat_map(|value| value.split(',')).map(|entry| entry.trim().to_owned()).collect())
 }
 
-/// Reads `--flag=value`, `--flag value`, `--flag` and the single-dash forms that Go's flag packages know.
+/// Parses `--flag=value`, `--flag value`, `--flag` and Go's single-dash forms.
 fn parse(user: &[String]) -> Result<Vec<(String, Option<String>)>, ArgumentError> {
     let mut flags: Vec<(String, Option<String>)> = Vec::new();
     for argument in user {
@@ -167,7 +161,7 @@ fn parse(user: &[String]) -> Result<Vec<(String, Option<String>)>, ArgumentError
         if !starts_like_a_name {
             return Err(ArgumentError::NotAFlag { argument: argument.clone() });
         }
-        // Kubernetes binaries take `_` for `-` in flag names; a refusal must not be dodged that way.
+        // Kubernetes binaries accept `_` for `-`, which must not bypass the reserved flags.
         flags.push((name.replace('_', "-"), value));
     }
     Ok(flags)
@@ -180,12 +174,12 @@ mod tests {
     use super::*;
 
     const RULES: Rules = Rules {
-        owned: &[&[("etcd-servers", "set --etcd-endpoint")], &[("oidc-*", "use a file")]],
-        added_to: &["enable-admission-plugins"],
+        reserved: &[&[("etcd-servers", "set --etcd-endpoint")], &[("oidc-*", "use a file")]],
+        extended: &["enable-admission-plugins"],
         supersedes: &[("authorization-config", "authorization-mode")],
     };
 
-    fn ours() -> Arguments {
+    fn defaults() -> Arguments {
         let mut arguments = Arguments::default();
         arguments
             .set("etcd-servers", "https://a")
@@ -196,11 +190,11 @@ mod tests {
     }
 
     fn join(user: &[&str]) -> Result<Vec<String>, ArgumentError> {
-        ours().join(&user.iter().map(ToString::to_string).collect::<Vec<_>>(), &RULES)
+        defaults().join(&user.iter().map(ToString::to_string).collect::<Vec<_>>(), &RULES)
     }
 
     #[test]
-    fn a_users_flag_replaces_ours_and_unknown_ones_follow_in_order() {
+    fn user_flags_replace_defaults_and_keep_their_order() {
         let argv = join(&[
             "--profiling=true",
             "--v=4",
@@ -223,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_added_to_and_a_superseding_flag_drops_ours() {
+    fn lists_are_extended_and_superseded_flags_are_dropped() {
         let argv = join(&[
             "--enable-admission-plugins=PodNodeSelector,NodeRestriction",
             "--authorization-config=/a",
@@ -240,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn owned_flags_are_refused_in_every_spelling() {
+    fn reserved_flags_are_rejected_in_every_spelling() {
         for spelling in [
             "--etcd-servers=x",
             "--etcd_servers=x",
@@ -248,16 +242,16 @@ mod tests {
             "--etcd-servers",
             "--oidc-client-id=x",
         ] {
-            assert!(matches!(join(&[spelling]), Err(ArgumentError::Owned { .. })), "{spelling}");
+            assert!(matches!(join(&[spelling]), Err(ArgumentError::Reserved { .. })), "{spelling}");
         }
         assert_eq!(
             join(&["--etcd-servers=x"]).unwrap_err().to_string(),
-            "--etcd-servers cannot be given as an extra argument: set --etcd-endpoint"
+            "--etcd-servers is not allowed as an extra argument: set --etcd-endpoint"
         );
     }
 
     #[test]
-    fn what_is_not_a_flag_is_refused() {
+    fn arguments_that_are_not_flags_are_rejected() {
         for words in [&["word"][..], &["--"], &["--v=2", "word"], &["-"], &["--=x"], &["--v", "2", "3"]] {
             assert!(matches!(join(words), Err(ArgumentError::NotAFlag { .. })), "{words:?}");
         }
@@ -265,8 +259,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn our_owned_flag_survives_whatever_the_user_gives(user in proptest::collection::vec("-{0,3}[a-z_-]{0,14}(=[a-z,]{0,4})?", 0..5)) {
-            if let Ok(argv) = ours().join(&user, &RULES) {
+        fn a_reserved_flag_survives_any_user_arguments(user in proptest::collection::vec("-{0,3}[a-z_-]{0,14}(=[a-z,]{0,4})?", 0..5)) {
+            if let Ok(argv) = defaults().join(&user, &RULES) {
                 prop_assert_eq!(argv.iter().filter(|argument| argument.starts_with("--etcd-servers")).count(), 1);
                 prop_assert!(argv.iter().all(|argument| argument.starts_with("--")));
             }

@@ -1,14 +1,16 @@
-//! The `AuthenticationConfiguration` that every API server reads: anonymous for few paths, and the user's JWT issuers.
-//! Refuses the flag --anonymous-auth: off would break joining and load balancers, on would open everything.
+//! The `AuthenticationConfiguration` of the API servers: anonymous access to a few paths, and the
+//! user's JWT issuers.
+//!
+//! `--anonymous-auth` cannot express this. Turning it off would break node joins and load balancer
+//! checks, and turning it on would apply to every path.
 
 use serde_json::{Value, json};
 
-/// The only paths that an anonymous request may ask for. `cluster-info` is what `kubeadm join` reads first.
+/// The only paths that allow anonymous requests. `kubeadm join` starts by reading `cluster-info`.
 pub const ANONYMOUS_PATHS: [&str; 4] =
     ["/livez", "/readyz", "/healthz", "/api/v1/namespaces/kube-public/configmaps/cluster-info"];
 
-/// Renders the file. `jwt` are entries of the configuration's `jwt` list as the user wrote them. The group's version v1
-/// is served by all supported Kubernetes versions.
+/// Renders the file with the user's `jwt` entries. All supported Kubernetes versions accept v1.
 #[must_use]
 pub fn authentication_configuration(jwt: &[Value]) -> Value {
     let conditions: Vec<Value> = ANONYMOUS_PATHS.iter().map(|path| json!({ "path": path })).collect();

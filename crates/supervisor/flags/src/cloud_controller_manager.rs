@@ -1,21 +1,21 @@
-//! The argv of any cloud-controller-manager that is built on k8s.io/cloud-provider.
-//! Refuses to know clouds: which one, and its configuration, are the user's extra arguments.
+//! The command line of any cloud-controller-manager built on k8s.io/cloud-provider. The user
+//! selects and configures the cloud with extra arguments.
 
 use crate::argument::{ArgumentError, Rules};
 use crate::leader_elected::{self, LeaderElectedFlags};
 
-/// All that one cloud-controller-manager is told.
+/// The inputs of a cloud-controller-manager's command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CloudControllerManagerFlags {
-    /// What all leader-elected components are told.
+    /// The inputs that all leader-elected components share.
     pub common: LeaderElectedFlags,
-    /// Name that cloud resources carry.
+    /// The cluster name used for cloud resources.
     pub cluster_name: Option<String>,
 }
 
-const RULES: Rules = Rules { owned: &[leader_elected::OWNED], added_to: &[], supersedes: &[] };
+const RULES: Rules = Rules { reserved: &[leader_elected::RESERVED], extended: &[], supersedes: &[] };
 
-/// The argv of a cloud-controller-manager, without the program.
+/// Returns the cloud-controller-manager's arguments, merged with the `user`'s extra arguments.
 pub fn cloud_controller_manager(
     flags: &CloudControllerManagerFlags,
     user: &[String],

@@ -1,5 +1,4 @@
-//! The argv of kube-controller-manager.
-//! Refuses the flags by which it would sign with other keys or hand out other ranges than the API server knows.
+//! The command line of kube-controller-manager.
 
 use std::path::PathBuf;
 
@@ -7,43 +6,47 @@ use crate::KubernetesVersion;
 use crate::argument::{ArgumentError, Rules};
 use crate::leader_elected::{self, LeaderElectedFlags};
 
-/// All that one controller-manager is told.
+/// The inputs of kube-controller-manager's command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControllerManagerFlags {
-    /// What all leader-elected components are told.
+    /// The inputs that all leader-elected components share.
     pub common: LeaderElectedFlags,
-    /// The cluster CA, published to every namespace and put into ServiceAccount Secrets; a change needs a restart.
+    /// The cluster CA, published in every namespace and in ServiceAccount Secrets. Read only at
+    /// startup.
     pub root_authority: PathBuf,
-    /// Signs legacy ServiceAccount tokens; a change needs a restart.
+    /// The key that signs legacy ServiceAccount tokens. Read only at startup.
     pub service_account_key: PathBuf,
-    /// Signs `CertificateSigningRequests`; exactly one certificate.
+    /// The CA that signs `CertificateSigningRequests`. Must be exactly one certificate.
     pub cluster_signing_certificate: PathBuf,
-    /// Its key.
+    /// The key of that CA.
     pub cluster_signing_key: PathBuf,
-    /// Ranges from which nodes get their Pod ranges; none: nodes are given none.
+    /// CIDRs from which nodes get their Pod CIDRs. If empty, none are allocated.
     pub pod_subnets: Vec<String>,
-    /// Kept free when node ranges are given out; empty: not told.
+    /// Service CIDRs, which are excluded from that allocation. May be empty.
     pub service_subnets: Vec<String>,
-    /// Name that cloud resources carry.
+    /// The cluster name used for cloud resources.
     pub cluster_name: Option<String>,
 }
 
-const OWNED_SIGNING: &str = "the supervisor obtains the signing pair from the certificate-authority";
+const RESERVED_SIGNING: &str =
+    "the supervisor obtains the signing certificate and key from the certificate authority";
 
-const RULES: Rules = Rules { owned: &[leader_elected::OWNED, OWNED], added_to: &[], supersedes: &[] };
+const RULES: Rules =
+    Rules { reserved: &[leader_elected::RESERVED, RESERVED], extended: &[], supersedes: &[] };
 
-const OWNED: &[(&str, &str)] = &[
-    ("root-ca-file", leader_elected::OWNED_FILE),
-    ("service-account-private-key-file", leader_elected::OWNED_FILE),
-    ("cluster-signing-cert-file", OWNED_SIGNING),
-    ("cluster-signing-key-file", OWNED_SIGNING),
-    ("allocate-node-cidrs", "set --pod-subnet of the supervisor instead"),
-    ("cluster-cidr", "set --pod-subnet of the supervisor instead"),
-    ("service-cluster-ip-range", "set --service-subnet of the supervisor instead"),
-    ("cluster-name", "set --cluster-name of the supervisor instead"),
+const RESERVED: &[(&str, &str)] = &[
+    ("root-ca-file", leader_elected::RESERVED_FILE),
+    ("service-account-private-key-file", leader_elected::RESERVED_FILE),
+    ("cluster-signing-cert-file", RESERVED_SIGNING),
+    ("cluster-signing-key-file", RESERVED_SIGNING),
+    ("allocate-node-cidrs", "set the supervisor's --pod-subnet instead"),
+    ("cluster-cidr", "set the supervisor's --pod-subnet instead"),
+    ("service-cluster-ip-range", "set the supervisor's --service-subnet instead"),
+    ("cluster-name", "set the supervisor's --cluster-name instead"),
 ];
 
-/// The argv of a controller-manager, without the program. All supported versions take the same.
+/// Returns kube-controller-manager's arguments, merged with the `user`'s extra arguments. They are
+/// the same for all supported versions.
 pub fn kube_controller_manager(
     _version: KubernetesVersion,
     flags: &ControllerManagerFlags,

@@ -1,5 +1,5 @@
-//! The `EncryptionConfiguration`: Secrets are sealed with secretbox, first key writes, every key reads, plain text last.
-//! Refuses malformed keys, and never shows a secret in an error or in Debug.
+//! The `EncryptionConfiguration`, which encrypts Secrets with secretbox. The first key encrypts and
+//! all keys decrypt. Key material never appears in errors or in `Debug` output.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,13 +9,13 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// Length of a secretbox key.
+/// Length of a secretbox key, in bytes.
 const KEY_BYTES: usize = 32;
 
-/// One key as the certificate-authority hands it out.
+/// One key as the certificate authority issues it.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 pub struct EncryptionKey {
-    /// Stored in front of every object sealed with it; unique.
+    /// The unique name that prefixes every object encrypted with this key.
     pub name: String,
     /// 32 bytes in base64.
     pub secret: String,
@@ -27,21 +27,21 @@ impl fmt::Debug for EncryptionKey {
     }
 }
 
-/// What is wrong with a set of keys.
+/// An invalid set of keys.
 #[derive(Debug, thiserror::Error)]
 pub enum EncryptionKeyError {
     /// Not a JSON list of keys.
     #[error(
         "the encryption keys are not a JSON list of {{\"name\", \"secret\"}} (line {line}, column {column})"
     )]
-    // serde_json's own text may quote the secret: only the position is told.
+    // serde_json's message may quote the secret, so only the position is reported.
     Unreadable {
-        /// Line of the fault, from 1.
+        /// Line of the error, starting at 1.
         line: usize,
-        /// Column of the fault, from 1.
+        /// Column of the error, starting at 1.
         column: usize,
     },
-    /// Nothing to write with.
+    /// There is no key to encrypt with.
     #[error("the list of encryption keys is empty")]
     Empty,
     /// A name is empty or used twice.
@@ -58,7 +58,7 @@ pub enum EncryptionKeyError {
     },
 }
 
-/// Reads and checks keys.json.
+/// Parses and validates `keys.json`.
 pub fn encryption_keys(bytes: &[u8]) -> Result<Vec<EncryptionKey>, EncryptionKeyError> {
     let keys: Vec<EncryptionKey> = serde_json::from_slice(bytes)
         .map_err(|error| EncryptionKeyError::Unreadable { line: error.line(), column: error.column() })?;
@@ -78,7 +78,7 @@ pub fn encryption_keys(bytes: &[u8]) -> Result<Vec<EncryptionKey>, EncryptionKey
     Ok(keys)
 }
 
-/// Renders the file. Plain text is readable last, so that objects from before encryption stay readable.
+/// Renders the file. The `identity` provider comes last, so that unencrypted objects stay readable.
 #[must_use]
 pub fn encryption_configuration(keys: &[EncryptionKey]) -> Value {
     let keys: Vec<Value> = keys.iter().map(|key| json!({ "name": key.name, "secret": key.secret })).collect();
@@ -107,9 +107,9 @@ mod tests {
     }
 
     #[test]
-    fn bad_keys_are_refused_without_showing_them() {
+    fn invalid_keys_are_rejected_without_showing_them() {
         let secret = STANDARD.encode([7_u8; KEY_BYTES]);
-        for (json, told) in [
+        for (json, message) in [
             ("[]".to_owned(), "the list of encryption keys is empty"),
             (format!(r#"{{"secret":"{secret}"}}"#), "not a JSON list"),
             (format!(r#"[{{"name":"","secret":"{secret}"}}]"#), "is empty, used twice"),
@@ -120,7 +120,7 @@ mod tests {
             ),
         ] {
             let error = encryption_keys(json.as_bytes()).unwrap_err().to_string();
-            assert!(error.contains(told), "{error}");
+            assert!(error.contains(message), "{error}");
             assert!(!error.contains(&secret));
         }
     }

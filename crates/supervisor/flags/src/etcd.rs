@@ -1,109 +1,117 @@
-//! The argv of one etcd member; the same for etcd 3.6 and 3.7.
-//! Refuses to decide whether a member founds, joins or restarts: that is given.
+//! The command line of an etcd member. It is the same for etcd 3.6 and 3.7.
 
 use std::path::PathBuf;
 
 use crate::argument::{ArgumentError, Arguments, Rules};
 
-/// All that one member is told.
+/// The inputs of etcd's command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EtcdFlags {
     /// The member's name in `initial_cluster`.
     pub name: String,
-    /// Where its data lies; the directory itself is made 0700 by the supervisor.
+    /// The data directory. The supervisor creates it with mode 0700.
     pub data_directory: PathBuf,
-    /// Where it listens for peers.
+    /// Listen URLs for peers.
     pub listen_peer_urls: Vec<String>,
-    /// How peers reach it.
+    /// URLs at which peers reach the member.
     pub advertise_peer_urls: Vec<String>,
-    /// Where it listens for gRPC clients.
+    /// Listen URLs for gRPC clients.
     pub listen_client_urls: Vec<String>,
-    /// How clients reach it.
+    /// URLs at which clients reach the member.
     pub advertise_client_urls: Vec<String>,
-    /// Where it serves /livez, /readyz and /metrics, under the same client-certificate check as gRPC.
+    /// Listen URLs for /livez, /readyz and /metrics. They require a client certificate, as gRPC
+    /// does.
     pub listen_client_http_urls: Vec<String>,
-    /// Name and peer URL of every member that founds, or that is there when this one joins; ignored once data exists.
+    /// Name and peer URL of every initial member, or of every current member when joining. etcd
+    /// ignores this once it has data.
     pub initial_cluster: Vec<(String, String)>,
-    /// Keeps members of different clusters apart; random, from the cluster record.
+    /// A random value from the cluster record that keeps clusters apart.
     pub initial_cluster_token: String,
-    /// Whether the members in `initial_cluster` found a cluster together or one of them joins.
+    /// Whether the member bootstraps a cluster or joins one.
     pub initial_cluster_state: InitialClusterState,
-    /// Certificate for clients, and the CA whose clients are let in.
+    /// The serving certificate for clients, and the CA that verifies them.
     pub client_tls: TlsServerFiles,
-    /// Certificate for peers (server and client side), and the CA of all peers.
+    /// The server and client certificate for peers, and the CA that verifies them.
     pub peer_tls: TlsServerFiles,
-    /// Size in bytes at which the member stops taking writes; none: etcd's default (2 GiB).
+    /// Database size in bytes at which the member rejects writes. `None` is etcd's default of 2
+    /// GiB.
     pub quota_backend_bytes: Option<u64>,
 }
 
-/// Whether a member without data founds or joins.
+/// Whether a member without data bootstraps a cluster or joins one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InitialClusterState {
-    /// All members of `initial_cluster` begin together.
+    /// All members of `initial_cluster` bootstrap together.
     New,
     /// The cluster runs and already lists this member.
     Existing,
 }
 
-/// The PEM files of a TLS server that demands client certificates.
+/// The PEM files of a TLS server that verifies client certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsServerFiles {
-    /// CAs that clients' certificates are checked with.
+    /// The CAs that verify client certificates.
     pub trusted_authority: PathBuf,
-    /// The server's chain.
+    /// The server's certificate chain.
     pub certificate: PathBuf,
     /// The server's key.
     pub key: PathBuf,
 }
 
-const OWNED_FILE: &str = "the supervisor obtains and renews this certificate";
-const OWNED_CLUSTER: &str =
-    "the supervisor decides from the cluster record and the live member list how this member starts";
-const OWNED_ADDRESS: &str = "set --member, --listen-address and --http-port of the supervisor instead";
+const RESERVED_FILE: &str = "the supervisor obtains and renews this certificate";
+const RESERVED_CLUSTER: &str =
+    "the supervisor chooses how this member starts, from the cluster record and the live member list";
+const RESERVED_ADDRESS: &str = "set the supervisor's --member, --listen-address and --http-port instead";
 
-const OWNED: &[(&str, &str)] = &[
-    ("name", "set --instance-name of the supervisor instead"),
-    ("data-dir", "set --data-directory of the supervisor instead"),
+const RESERVED: &[(&str, &str)] = &[
+    ("name", "set the supervisor's --instance-name instead"),
+    ("data-dir", "set the supervisor's --data-directory instead"),
     (
         "wal-dir",
-        "a lost or moved volume must be seen as one; the write-ahead log stays below --data-directory",
+        "the write-ahead log must stay under --data-directory, so that a lost or moved volume is detected",
     ),
-    ("config-file", "etcd would ignore every other argument; give single flags instead"),
-    ("listen-peer-urls", OWNED_ADDRESS),
-    ("initial-advertise-peer-urls", OWNED_ADDRESS),
-    ("listen-client-urls", OWNED_ADDRESS),
-    ("advertise-client-urls", OWNED_ADDRESS),
-    ("listen-client-http-urls", OWNED_ADDRESS),
-    ("initial-cluster*", OWNED_CLUSTER),
-    ("discovery*", OWNED_CLUSTER),
-    ("force-new-cluster", OWNED_CLUSTER),
-    ("strict-reconfig-check", "without it a change of members can cost the quorum"),
-    ("quota-backend-bytes", "set --quota-backend-bytes of the supervisor instead"),
-    ("cert-file", OWNED_FILE),
-    ("key-file", OWNED_FILE),
-    ("client-cert-file", OWNED_FILE),
-    ("client-key-file", OWNED_FILE),
-    ("trusted-ca-file", OWNED_FILE),
-    ("client-cert-auth", "without it everybody who reaches the port owns every object"),
-    ("auto-tls", OWNED_FILE),
-    ("peer-cert-file", OWNED_FILE),
-    ("peer-key-file", OWNED_FILE),
-    ("peer-client-cert-file", OWNED_FILE),
-    ("peer-client-key-file", OWNED_FILE),
-    ("peer-trusted-ca-file", OWNED_FILE),
-    ("peer-client-cert-auth", "without it everybody who reaches the port can speak raft"),
-    ("peer-auto-tls", OWNED_FILE),
-    ("peer-skip-client-san-verification", "peers change their addresses; their own CA keeps others out"),
-    ("enable-grpc-gateway", "HTTP and gRPC on one port make every stop cut all requests"),
-    ("unsafe-no-fsync", "an acknowledged write would be lost with the machine"),
+    ("config-file", "etcd would ignore every other argument; pass individual flags instead"),
+    ("listen-peer-urls", RESERVED_ADDRESS),
+    ("initial-advertise-peer-urls", RESERVED_ADDRESS),
+    ("listen-client-urls", RESERVED_ADDRESS),
+    ("advertise-client-urls", RESERVED_ADDRESS),
+    ("listen-client-http-urls", RESERVED_ADDRESS),
+    ("initial-cluster*", RESERVED_CLUSTER),
+    ("discovery*", RESERVED_CLUSTER),
+    ("force-new-cluster", RESERVED_CLUSTER),
+    ("strict-reconfig-check", "without it, a membership change can break the quorum"),
+    ("quota-backend-bytes", "set the supervisor's --quota-backend-bytes instead"),
+    ("cert-file", RESERVED_FILE),
+    ("key-file", RESERVED_FILE),
+    ("client-cert-file", RESERVED_FILE),
+    ("client-key-file", RESERVED_FILE),
+    ("trusted-ca-file", RESERVED_FILE),
+    ("client-cert-auth", "without it, any client that reaches the port can read and write every object"),
+    ("auto-tls", RESERVED_FILE),
+    ("peer-cert-file", RESERVED_FILE),
+    ("peer-key-file", RESERVED_FILE),
+    ("peer-client-cert-file", RESERVED_FILE),
+    ("peer-client-key-file", RESERVED_FILE),
+    ("peer-trusted-ca-file", RESERVED_FILE),
+    ("peer-client-cert-auth", "without it, any client that reaches the port can act as a member"),
+    ("peer-auto-tls", RESERVED_FILE),
+    (
+        "peer-skip-client-san-verification",
+        "peer addresses change, and the dedicated peer CA already authenticates peers",
+    ),
+    ("enable-grpc-gateway", "with HTTP and gRPC on one port, every shutdown aborts the requests in flight"),
+    ("unsafe-no-fsync", "a machine failure would lose acknowledged writes"),
 ];
 
-/// Of a gate that is named twice etcd takes the last word (`featureGate.Set`), which is the user's.
-const RULES: Rules = Rules { owned: &[OWNED], added_to: &["feature-gates"], supersedes: &[] };
+/// If a feature gate appears twice, etcd uses the last value (`featureGate.Set`), which is the
+/// user's.
+const RULES: Rules = Rules { reserved: &[RESERVED], extended: &["feature-gates"], supersedes: &[] };
 
-/// The argv of a member, without the program. `InitialCorruptCheck` is left to the user: members that all start at once
-/// ask each other before anyone serves, and wait 7 s for each peer. Set nothing beside it: etcd ends at once when its environment holds an
-/// `ETCD_*` variable of a flag that is also given here.
+/// Returns etcd's arguments, merged with the `user`'s extra arguments.
+///
+/// `InitialCorruptCheck` is left to the user: members that start together query each other before
+/// any of them serves, and wait 7 s for each peer. etcd exits if a flag is also set as an `ETCD_*`
+/// environment variable.
 pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentError> {
     let initial_cluster: Vec<String> =
         flags.initial_cluster.iter().map(|(name, peer_url)| format!("{name}={peer_url}")).collect();
@@ -136,9 +144,10 @@ pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentE
         .file("peer-key-file", &flags.peer_tls.key)
         .set("peer-skip-client-san-verification", true)
         .set("tls-min-version", "TLS1.2")
-        // The API server's watch cache learns from these that nothing happened; kubeadm sets the same.
+        // These notifications keep the API server's watch cache current. kubeadm uses the same
+        // value.
         .set("watch-progress-notify-interval", "5s")
-        // The leader compares what its members made of each compaction, once a minute (decision 5).
+        // The leader compares the members' compaction hashes once a minute (ADR 5).
         .set("feature-gates", "CompactHashCheck=true")
         .set("logger", "zap")
         .set("log-format", "json");

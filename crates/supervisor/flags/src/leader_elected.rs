@@ -1,5 +1,4 @@
-//! What the three leader-elected components are told alike: kubeconfigs, serving, election.
-//! Refuses the flags by which a component would elect on another lease than the one that its supervisor clears.
+//! The flags that all leader-elected components share: kubeconfigs, serving and leader election.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -10,52 +9,52 @@ use crate::etcd::TlsServerFiles;
 /// The common name in the front-proxy client's certificate.
 pub(crate) const ALLOWED_FRONT_PROXY_NAME: &str = "front-proxy-client";
 
-/// Who may say on whose behalf a request comes.
+/// Settings for request header (front proxy) authentication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestHeader {
     /// The front-proxy CA.
     pub authority: PathBuf,
 }
 
-/// What kube-controller-manager, kube-scheduler and cloud-controller-manager have in common.
+/// The inputs that kube-controller-manager, kube-scheduler and cloud-controller-manager share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaderElectedFlags {
-    /// A kubeconfig with file paths; used for everything, delegated authentication included.
+    /// The kubeconfig for all requests, including delegated authentication and authorization.
     pub kubeconfig: PathBuf,
-    /// Where it serves its health and metrics.
+    /// The listen address for health and metrics.
     pub bind_address: IpAddr,
-    /// Where it serves its health and metrics.
+    /// The listen port for health and metrics.
     pub secure_port: u16,
-    /// Serving certificate, and the cluster CA that callers' client certificates are checked with.
+    /// The serving certificate, and the cluster CA that verifies client certificates.
     pub serving: TlsServerFiles,
-    /// The front proxy that may speak for others.
+    /// The CA of the front proxy.
     pub request_header: RequestHeader,
 }
 
-/// Said of every file that a component gets from its supervisor.
-pub(crate) const OWNED_FILE: &str = "the supervisor obtains and renews this file";
-const OWNED_API_SERVER: &str = "set --api-server of the supervisor instead";
-const OWNED_LISTEN: &str = "set --bind-address and --secure-port of the supervisor instead";
-const OWNED_LEASE: &str =
-    "the supervisor clears this lease when the component is dead; all instances elect on the same one";
+/// The reason for reserving a flag that names a certificate or key.
+pub(crate) const RESERVED_FILE: &str = "the supervisor obtains and renews this file";
+const RESERVED_API_SERVER: &str = "set the supervisor's --api-server instead";
+const RESERVED_LISTEN: &str = "set the supervisor's --bind-address and --secure-port instead";
+const RESERVED_LEASE: &str =
+    "the supervisor releases the default leader Lease when the component exits, so all replicas must use it";
 
-/// What the supervisor owns in all three components.
-pub(crate) const OWNED: &[(&str, &str)] = &[
-    ("kubeconfig", OWNED_API_SERVER),
-    ("master", OWNED_API_SERVER),
-    ("authentication-kubeconfig", OWNED_API_SERVER),
-    ("authorization-kubeconfig", OWNED_API_SERVER),
-    ("bind-address", OWNED_LISTEN),
-    ("secure-port", OWNED_LISTEN),
-    ("tls-cert-file", OWNED_FILE),
-    ("tls-private-key-file", OWNED_FILE),
-    ("cert-dir", OWNED_FILE),
-    ("client-ca-file", OWNED_FILE),
-    ("requestheader-client-ca-file", OWNED_FILE),
-    ("leader-elect", OWNED_LEASE),
-    ("leader-elect-resource-lock", OWNED_LEASE),
-    ("leader-elect-resource-name", OWNED_LEASE),
-    ("leader-elect-resource-namespace", OWNED_LEASE),
+/// The flags that are reserved in all three components.
+pub(crate) const RESERVED: &[(&str, &str)] = &[
+    ("kubeconfig", RESERVED_API_SERVER),
+    ("master", RESERVED_API_SERVER),
+    ("authentication-kubeconfig", RESERVED_API_SERVER),
+    ("authorization-kubeconfig", RESERVED_API_SERVER),
+    ("bind-address", RESERVED_LISTEN),
+    ("secure-port", RESERVED_LISTEN),
+    ("tls-cert-file", RESERVED_FILE),
+    ("tls-private-key-file", RESERVED_FILE),
+    ("cert-dir", RESERVED_FILE),
+    ("client-ca-file", RESERVED_FILE),
+    ("requestheader-client-ca-file", RESERVED_FILE),
+    ("leader-elect", RESERVED_LEASE),
+    ("leader-elect-resource-lock", RESERVED_LEASE),
+    ("leader-elect-resource-name", RESERVED_LEASE),
+    ("leader-elect-resource-namespace", RESERVED_LEASE),
 ];
 
 impl LeaderElectedFlags {
@@ -76,7 +75,8 @@ impl LeaderElectedFlags {
             .set("leader-elect", true)
             .set("leader-elect-lease-duration", "15s")
             .set("leader-elect-renew-deadline", "10s")
-            // A standby looks every 1.0 to 2.2 s (default 2.0 to 4.4): another leads within 3 s of a cleared lease.
+            // A standby polls every 1.0 to 2.2 s (default: 2.0 to 4.4 s), so it takes over within 3
+            // s of a released Lease.
             .set("leader-elect-retry-period", "1s")
             .set("profiling", false);
         arguments

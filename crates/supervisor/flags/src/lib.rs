@@ -1,5 +1,7 @@
-//! The argv and configuration files of each upstream component, per Kubernetes version; pure, from typed inputs.
-//! Owns which flag is ours and which is the user's; refuses I/O and refuses a user's flag that would break the supervisor.
+//! Flags, configuration files and version skew rules of the upstream components. No I/O.
+//!
+//! Each component has a function that renders its arguments from typed inputs and merges the user's
+//! extra arguments. Flags that the supervisor depends on are reserved.
 
 mod apiserver;
 mod argument;

@@ -1,23 +1,25 @@
-//! The argv of kube-scheduler.
-//! Refuses nothing of scheduling itself: `--config` is the user's, and then carries the client connection too.
+//! The command line of kube-scheduler. A user's `--config` file must also set the client
+//! connection.
 
 use crate::KubernetesVersion;
 use crate::argument::{ArgumentError, Rules};
 use crate::leader_elected::{self, LeaderElectedFlags};
 
-/// All that one scheduler is told.
+/// The inputs of kube-scheduler's command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SchedulerFlags {
-    /// What all leader-elected components are told.
+    /// The inputs that all leader-elected components share.
     pub common: LeaderElectedFlags,
 }
 
-const OWNED: &[(&str, &str)] =
-    &[("write-config-to", "the supervisor runs the scheduler, it does not print its configuration")];
+const RESERVED: &[(&str, &str)] =
+    &[("write-config-to", "it makes the scheduler exit; run the upstream binary directly instead")];
 
-const RULES: Rules = Rules { owned: &[leader_elected::OWNED, OWNED], added_to: &[], supersedes: &[] };
+const RULES: Rules =
+    Rules { reserved: &[leader_elected::RESERVED, RESERVED], extended: &[], supersedes: &[] };
 
-/// The argv of a scheduler, without the program. All supported versions take the same.
+/// Returns kube-scheduler's arguments, merged with the `user`'s extra arguments. They are the same
+/// for all supported versions.
 pub fn kube_scheduler(
     _version: KubernetesVersion,
     flags: &SchedulerFlags,

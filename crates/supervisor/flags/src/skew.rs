@@ -1,26 +1,27 @@
-//! Which version may start: after what was run before, and beside what runs now. Pure.
-//! Owns the rules and their sentences; refuses to ask anybody, and to remember.
+//! Version skew rules: whether a version may start, given the versions that ran before and the
+//! versions that are serving now. No I/O.
 
 mod api_server;
 mod controller;
 mod etcd;
 #[cfg(test)]
-mod history;
+mod property_tests;
 
-pub use api_server::{api_server, recorded};
+pub use api_server::{api_server, version_to_record};
 pub use controller::controller;
 pub use etcd::etcd_member;
 
-/// A member of something that serves now: what people call it, and its version.
+/// The name and version of a serving API server.
 pub type Serving = (String, crate::Release);
 
-/// Whether a binary may be started. The texts are for people.
+/// Whether a binary may start. The texts are status messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Permission {
-    /// It may.
-    Granted,
-    /// Not yet: what stands against it goes by itself while an upgrade goes on.
-    Later(String),
-    /// Not with these settings; what to do is in the text. What it is compared with may change all the same.
-    Refused(String),
+pub enum SkewCheck {
+    /// The binary may start.
+    Allowed,
+    /// The binary has to wait for an upgrade that is in progress.
+    Wait(String),
+    /// The operator has to act, as the text says. The result can still change with the other
+    /// versions.
+    Rejected(String),
 }

@@ -1,35 +1,34 @@
-//! Versions as the upstream binaries print them, and which of them are supported.
-//! Refuses to run a binary; refuses guesses about versions it does not know.
+//! Parses the versions that upstream binaries print, and checks that they are supported.
 
 use std::fmt;
 
-/// Kubernetes minor versions whose flags are known here.
+/// Supported Kubernetes minor versions.
 const SUPPORTED_KUBERNETES: std::ops::RangeInclusive<u32> = 35..=37;
-/// etcd minor versions whose flags are known here.
+/// Supported etcd minor versions.
 const SUPPORTED_ETCD: std::ops::RangeInclusive<u32> = 6..=7;
 
-/// Why a version is of no use.
+/// An unreadable or unsupported version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
     /// No version in the text.
     #[error("no version in {output:?}")]
     Unreadable {
-        /// What was printed, at most 200 characters of it.
+        /// The first 200 characters of the text.
         output: String,
     },
     /// A version that is not supported.
-    #[error("{product} {found} is not supported; supported are {supported}")]
+    #[error("{product} {found} is not supported; use {supported}")]
     Unsupported {
         /// Kubernetes or etcd.
         product: &'static str,
         /// The version found.
         found: String,
-        /// The versions that are.
+        /// The supported versions.
         supported: &'static str,
     },
 }
 
-/// A version of a Kubernetes component that has been checked to be supported. Ordered by age.
+/// A supported Kubernetes version. Older versions sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KubernetesVersion {
     minor: u32,
@@ -48,13 +47,13 @@ impl KubernetesVersion {
             return Err(VersionError::Unsupported {
                 product: "Kubernetes",
                 found,
-                supported: "1.35, 1.36 and 1.37",
+                supported: "1.35, 1.36 or 1.37",
             });
         }
         Ok(Self { minor, patch })
     }
 
-    /// 37 of 1.37.2.
+    /// Returns 37 for 1.37.2.
     #[must_use]
     pub const fn minor(self) -> u32 {
         self.minor
@@ -67,7 +66,7 @@ impl fmt::Display for KubernetesVersion {
     }
 }
 
-/// A version of etcd that has been checked to be supported. Ordered by age.
+/// A supported etcd version. Older versions sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EtcdVersion {
     minor: u32,
@@ -81,7 +80,7 @@ impl EtcdVersion {
         let [major, minor, patch] = numbers(first_line)?;
         if major != 3 || !SUPPORTED_ETCD.contains(&minor) {
             let found = format!("{major}.{minor}.{patch}");
-            return Err(VersionError::Unsupported { product: "etcd", found, supported: "3.6 and 3.7" });
+            return Err(VersionError::Unsupported { product: "etcd", found, supported: "3.6 or 3.7" });
         }
         Ok(Self { minor, patch })
     }
@@ -93,7 +92,7 @@ impl fmt::Display for EtcdVersion {
     }
 }
 
-/// A version that somebody else tells or that was written down, whether it is supported here or not. Ordered by age.
+/// Any version, supported or not, such as one from a peer or a record. Older versions sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Release {
     major: u32,
@@ -102,19 +101,19 @@ pub struct Release {
 }
 
 impl Release {
-    /// Reads a bare "1.37.2", a `gitVersion` or what a binary prints.
+    /// Parses a bare "1.37.2", a `gitVersion` or the output of `--version`.
     pub fn parse(text: &str) -> Result<Self, VersionError> {
         let [major, minor, patch] = numbers(text)?;
         Ok(Self { major, minor, patch })
     }
 
-    /// 37 of 1.37.2.
+    /// Returns 37 for 1.37.2.
     #[must_use]
     pub const fn minor(self) -> u32 {
         self.minor
     }
 
-    /// "1.37" of 1.37.2.
+    /// Returns "1.37" for 1.37.2.
     #[must_use]
     pub fn series(self) -> String {
         format!("{}.{}", self.major, self.minor)
@@ -145,7 +144,7 @@ impl From<EtcdVersion> for Release {
     }
 }
 
-/// The first `X.Y.Z` of a text, whatever precedes it and whatever suffix follows.
+/// Finds the first `X.Y.Z` in a text, ignoring pre-release and build suffixes.
 fn numbers(text: &str) -> Result<[u32; 3], VersionError> {
     text.split_whitespace()
         .find_map(|word| {
@@ -165,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_binaries_print_is_read() {
+    fn parses_the_output_of_the_binaries() {
         for (output, shown) in [
             ("Kubernetes v1.37.2\n", "1.37.2"),
             ("Kubernetes v1.36.0-rc.1", "1.36.0"),
@@ -178,10 +177,10 @@ mod tests {
     }
 
     #[test]
-    fn other_versions_and_other_texts_are_errors_that_name_them() {
+    fn unsupported_versions_and_other_texts_are_errors() {
         assert_eq!(
             KubernetesVersion::parse("Kubernetes v1.34.9").unwrap_err().to_string(),
-            "Kubernetes 1.34.9 is not supported; supported are 1.35, 1.36 and 1.37"
+            "Kubernetes 1.34.9 is not supported; use 1.35, 1.36 or 1.37"
         );
         assert!(KubernetesVersion::parse("Kubernetes v1.38.0").is_err());
         assert!(matches!(
@@ -193,12 +192,12 @@ mod tests {
     }
 
     #[test]
-    fn releases_of_others_are_read_whether_supported_or_not() {
+    fn a_release_need_not_be_supported() {
         let other = Release::parse("v1.52.0-beta.1").unwrap();
         assert_eq!((other.to_string().as_str(), other.series().as_str()), ("1.52.0", "1.52"));
         assert_eq!(other.next_minor().to_string(), "1.53.0");
-        let ours = KubernetesVersion::parse("v1.37.2").unwrap();
-        assert!(Release::from(ours) < other);
+        let own = KubernetesVersion::parse("v1.37.2").unwrap();
+        assert!(Release::from(own) < other);
         assert_eq!(Release::from(EtcdVersion::parse("3.6.9").unwrap()).to_string(), "3.6.9");
         assert!(Release::parse("unknown").is_err());
     }

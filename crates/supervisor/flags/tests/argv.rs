@@ -1,6 +1,7 @@
-//! Snapshots of the whole argv of each component for each supported version, and of the rendered configuration files.
+//! Snapshots of every component's arguments for each supported version, and of the generated
+//! configuration files.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot make its inputs has failed")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -57,7 +58,7 @@ fn apiserver_flags() -> ApiserverFlags {
         authentication_configuration: path("configuration/authentication.json"),
         encryption_configuration: path("configuration/encryption.json"),
         shutdown_delay: Duration::from_secs(15),
-        watch_grace: Duration::from_secs(25),
+        watch_grace_period: Duration::from_secs(25),
         send_retry_after: true,
         goaway_chance: Some(0.001),
     }
@@ -87,7 +88,7 @@ fn controller_manager_flags() -> ControllerManagerFlags {
 }
 
 #[test]
-fn etcd_founding_and_joining() {
+fn etcd_bootstrapping_and_joining() {
     let mut flags = EtcdFlags {
         name: "etcd-0".into(),
         data_directory: path("data"),
@@ -113,7 +114,7 @@ fn etcd_founding_and_joining() {
     insta::assert_snapshot!("etcd-existing", supervisor_flags::etcd(&flags, &user).unwrap().join("\n"));
     let gates = "--feature-gates=InitialCorruptCheck=true,CompactHashCheck=false".to_owned();
     let argv = supervisor_flags::etcd(&flags, &[gates]).unwrap();
-    // The last word counts.
+    // etcd uses the last value.
     let joined = "--feature-gates=CompactHashCheck=true,InitialCorruptCheck=true,CompactHashCheck=false";
     assert!(argv.iter().any(|argument| argument == joined), "{argv:?}");
 }
@@ -176,7 +177,7 @@ fn controllers_of_every_version() {
 }
 
 #[test]
-fn a_controller_manager_without_pod_subnets_gives_out_no_node_ranges() {
+fn a_controller_manager_without_pod_subnets_allocates_no_node_cidrs() {
     let flags = ControllerManagerFlags { pod_subnets: Vec::new(), ..controller_manager_flags() };
     let argv = supervisor_flags::kube_controller_manager(version("v1.37.2"), &flags, &[]).unwrap();
     assert!(!argv.iter().any(|argument| argument.contains("cidr")));
@@ -191,13 +192,13 @@ fn cloud_controller_manager_of_any_cloud() {
 }
 
 #[test]
-fn what_the_supervisor_owns_is_refused_with_a_sentence() {
-    let refused = |flag: &str| {
+fn reserved_flags_are_rejected_with_a_reason() {
+    let rejection = |flag: &str| {
         supervisor_flags::kube_apiserver(version("v1.37.2"), &apiserver_flags(), &[flag.to_owned()])
             .unwrap_err()
             .to_string()
     };
-    let sentences = [
+    let messages = [
         "--etcd-servers=x",
         "--oidc-issuer-url=x",
         "--shutdown-delay-duration=1s",
@@ -205,9 +206,9 @@ fn what_the_supervisor_owns_is_refused_with_a_sentence() {
         "--anonymous-auth=false",
         "--version",
     ]
-    .map(refused)
+    .map(rejection)
     .join("\n");
-    insta::assert_snapshot!("refusals", sentences);
+    insta::assert_snapshot!("reserved-flags", messages);
 }
 
 #[test]

@@ -1,4 +1,8 @@
-//! Preflight checks and health probes for upstream components.
+//! Checks that a supervisor runs against upstream components.
+//!
+//! - [`preflight`]: before the child starts.
+//! - [`health`]: while the child runs.
+//! - [`api_servers`]: against the API servers that the child depends on.
 
 pub mod api_servers;
 pub mod health;

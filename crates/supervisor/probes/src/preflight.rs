@@ -1,16 +1,15 @@
-//! What is checked before an upstream component starts: is it the right binary, does it take its flags, is its port free,
-//! is there space for its configuration.
-//! Refuses to start components: what runs here ends by itself within seconds.
+//! Checks before an upstream component starts: the binary's version and flags, the listen port, and
+//! disk space for configuration files.
 
-mod ask;
-mod complaint;
+mod binary;
+mod disk_space;
 mod error;
-mod kubernetes;
 mod port;
-mod space;
+mod stderr;
+mod validate;
 
-pub use ask::{Answer, UpstreamBinary};
+pub use binary::{UpstreamBinary, VersionOutput};
+pub use disk_space::retry_while_disk_full;
 pub use error::BinaryError;
-pub use kubernetes::Checked;
-pub use port::{reached_at, wait_for_port};
-pub use space::when_there_is_space;
+pub use port::{local_address, wait_for_port};
+pub use validate::Validated;

@@ -1,5 +1,4 @@
-//! The flags that every binary of ours has, so that all of them look alike in `--help`; each is an environment variable too.
-//! Refuses component flags: those live beside the component.
+//! The flags that all supervisors and services share. Each flag has an environment variable.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -8,56 +7,60 @@ use std::time::Duration;
 use base_names::is_dns_label;
 use base_telemetry::LogArguments;
 use clap::{ArgGroup, Args};
+use humantime::parse_duration;
 use net_management_api::ManagementArguments;
 use supervisor_lifecycle::Configuration;
 
 use crate::context::ChildBinary;
-use crate::{ReplicaName, RuntimeError};
+use crate::{ReplicaService, RuntimeError};
 
-/// Who we are, where we are watched, and where certificates come from.
+/// Flags of every supervisor and service.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Instance")]
 pub struct CommonArguments {
-    /// The instance's name; the Pod's name in a cluster [default: the hostname]
+    /// Name of this instance. In a cluster, use the Pod's name [default: the hostname]
     #[arg(long, env = "PILOTHOUSE_INSTANCE_NAME", value_name = "NAME")]
     pub instance_name: Option<String>,
-    /// Address of the health endpoints: /livez /readyz /startupz /statusz /metrics
+    /// Address that serves /livez, /readyz, /startupz, /statusz and /metrics
     #[arg(long, env = "PILOTHOUSE_HEALTH_ADDRESS", default_value = "0.0.0.0:8686", value_name = "IP:PORT")]
     pub health_address: SocketAddr,
-    /// Directory for certificates, keys and rendered configuration; memory-backed in Pods
+    /// Directory for certificates, keys and generated configuration. In a Pod, use a memory-backed
+    /// volume
     #[arg(long, env = "PILOTHOUSE_RUNTIME_DIRECTORY", default_value = "/run/pilothouse", value_name = "DIR")]
     pub runtime_directory: PathBuf,
-    /// The Pod's own addresses, by which it knows itself among its replicas (repeat)
+    /// IP address of this Pod, used to exclude it from --replica-service (repeatable)
     #[arg(long, env = "PILOTHOUSE_POD_ADDRESS", value_name = "IP", value_delimiter = ',')]
     pub pod_address: Vec<IpAddr>,
     #[command(flatten)]
-    /// Where certificates come from.
+    /// Certificate flags.
     pub authority: AuthorityArguments,
     #[command(flatten)]
-    /// The cluster that hosts us; asked only where another flag names one of its objects.
+    /// Management cluster flags. The cluster is contacted only if another flag names one of its
+    /// objects.
     pub management: ManagementArguments,
     #[command(flatten)]
-    /// What is logged.
+    /// Logging flags.
     pub logs: LogArguments,
 }
 
-/// Where certificates come from.
+/// Flags for obtaining certificates.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Certificates", group(ArgGroup::new("trust").required(true).args(["trust_directory", "trust_config_map"])))]
 pub struct AuthorityArguments {
-    /// The certificate-authority
+    /// URL of the certificate authority
     #[arg(long, env = "PILOTHOUSE_AUTHORITY_URL", value_name = "URL")]
     pub authority_url: String,
-    /// File with the bearer token that proves to the certificate-authority who we are
+    /// File with the bearer token that authenticates this instance to the certificate authority
     #[arg(long, env = "PILOTHOUSE_CALLER_TOKEN_FILE", value_name = "FILE")]
     pub caller_token_file: PathBuf,
-    /// Directory where the certificate-authority publishes its trust bundles
+    /// Directory in which the certificate authority publishes its trust bundles
     #[arg(long, env = "PILOTHOUSE_TRUST_DIRECTORY", value_name = "DIR")]
     pub trust_directory: Option<PathBuf>,
-    /// ConfigMap of the management cluster where the certificate-authority publishes its trust bundles
+    /// ConfigMap in the management cluster in which the certificate authority publishes its trust
+    /// bundles
     #[arg(long, env = "PILOTHOUSE_TRUST_CONFIG_MAP", value_name = "NAME")]
     pub trust_config_map: Option<String>,
-    /// Directory shared by the replicas of this component: only one of them restarts for a certificate at a time
+    /// Directory for the lock file that lets only one replica at a time restart for new CAs or keys
     #[arg(
         long,
         env = "PILOTHOUSE_RESTART_LOCK_DIRECTORY",
@@ -65,38 +68,44 @@ pub struct AuthorityArguments {
         conflicts_with = "restart_lease"
     )]
     pub restart_lock_directory: Option<PathBuf>,
-    /// Lease of the management cluster, shared likewise; made if it does not exist
+    /// Lease in the management cluster that lets only one replica at a time restart for new CAs or
+    /// keys. Created if missing
     #[arg(long, env = "PILOTHOUSE_RESTART_LEASE", value_name = "NAME")]
     pub restart_lease: Option<String>,
 }
 
-/// How patiently the child is supervised, and the child itself.
+/// Flags that select the child process and tune its supervision.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Supervision")]
 pub struct SupervisionArguments {
-    /// Seconds a child gets to end after SIGTERM before it is killed [default: by component]
-    #[arg(long, env = "PILOTHOUSE_DRAIN_BUDGET", value_name = "SECONDS")]
-    pub drain_budget: Option<u64>,
-    /// Seconds a stop may be held back while it would do harm. The last member of etcd that leaves has a quarter of them for its
-    /// restart [default: by component]
-    #[arg(long, env = "PILOTHOUSE_HOLD_LIMIT", value_name = "SECONDS")]
-    pub hold_limit: Option<u64>,
-    /// Seconds of failing liveness after which a child counts as wedged and is killed [default: by component]
-    #[arg(long, env = "PILOTHOUSE_WEDGED_AFTER", value_name = "SECONDS")]
-    pub wedged_after: Option<u64>,
-    /// Seconds from a child's start until its liveness must have answered once [default: by component]
-    #[arg(long, env = "PILOTHOUSE_START_LIMIT", value_name = "SECONDS")]
-    pub start_limit: Option<u64>,
-    /// Crashes within the crash window that end the supervisor with the child's code
-    #[arg(long, env = "PILOTHOUSE_CRASH_LIMIT", value_name = "COUNT")]
-    pub crash_limit: Option<usize>,
-    /// The crash window in seconds
-    #[arg(long, env = "PILOTHOUSE_CRASH_WINDOW", value_name = "SECONDS")]
-    pub crash_window: Option<u64>,
-    /// Health endpoints of another replica; a restart for a certificate waits until one of them is ready (repeat)
+    /// Time the child has to exit after SIGTERM before it is killed, for example 30s [default:
+    /// depends on the component]
+    #[arg(long, env = "PILOTHOUSE_SHUTDOWN_TIMEOUT", value_name = "DURATION", value_parser = parse_duration)]
+    pub shutdown_timeout: Option<Duration>,
+    /// Longest time to delay shutdown, for example while it would break etcd's quorum [default:
+    /// depends on the component]
+    #[arg(long, env = "PILOTHOUSE_MAX_SHUTDOWN_DELAY", value_name = "DURATION", value_parser = parse_duration)]
+    pub max_shutdown_delay: Option<Duration>,
+    /// Time the liveness probe may keep failing before the child is killed and restarted [default:
+    /// depends on the component]
+    #[arg(long, env = "PILOTHOUSE_LIVENESS_TIMEOUT", value_name = "DURATION", value_parser = parse_duration)]
+    pub liveness_timeout: Option<Duration>,
+    /// Time a new child has to pass its first liveness probe [default: depends on the component]
+    #[arg(long, env = "PILOTHOUSE_STARTUP_TIMEOUT", value_name = "DURATION", value_parser = parse_duration)]
+    pub startup_timeout: Option<Duration>,
+    /// Number of crashes within --crash-window after which the supervisor exits with the child's
+    /// exit code [default: depends on the component]
+    #[arg(long, env = "PILOTHOUSE_MAX_CRASHES", value_name = "COUNT")]
+    pub max_crashes: Option<usize>,
+    /// Period over which crashes count toward --max-crashes [default: depends on the component]
+    #[arg(long, env = "PILOTHOUSE_CRASH_WINDOW", value_name = "DURATION", value_parser = parse_duration)]
+    pub crash_window: Option<Duration>,
+    /// Health URL of another replica (repeatable). A restart for new CAs or keys waits until
+    /// another replica is ready
     #[arg(long, env = "PILOTHOUSE_REPLICA_HEALTH", value_name = "URL", value_delimiter = ',')]
     pub replica_health: Vec<String>,
-    /// Name and port behind which the health endpoints of all replicas are, ready or not; the Pod's own are left out
+    /// Headless Service and health port of all replicas, ready or not. Alternative to
+    /// --replica-health
     #[arg(
         long,
         env = "PILOTHOUSE_REPLICA_SERVICE",
@@ -104,12 +113,12 @@ pub struct SupervisionArguments {
         conflicts_with = "replica_health",
         requires = "pod_address"
     )]
-    pub replica_service: Option<ReplicaName>,
-    /// UID of the Pod: what the supervisor refuses is written as an Event of it, and the supervisor stays to tell it on
-    /// /statusz for five minutes before it ends
+    pub replica_service: Option<ReplicaService>,
+    /// UID of this Pod. If set, configuration errors are reported as Events, and stay on /statusz
+    /// for five minutes before the supervisor exits
     #[arg(long, env = "PILOTHOUSE_POD_UID", value_name = "UID")]
     pub pod_uid: Option<String>,
-    /// File that gets the reason when the supervisor gives up
+    /// File to which the supervisor writes the reason when it exits with an error
     #[arg(
         long,
         env = "PILOTHOUSE_TERMINATION_MESSAGE_PATH",
@@ -117,13 +126,14 @@ pub struct SupervisionArguments {
         value_name = "FILE"
     )]
     pub termination_message_path: PathBuf,
-    /// The upstream binary, and flags of its own after it
+    /// Path of the upstream binary, followed by extra flags for it
     #[arg(last = true, required = true, value_name = "CHILD [FLAGS]")]
     pub child: Vec<String>,
 }
 
 impl CommonArguments {
-    /// The instance's name, by default the hostname; at most 63 characters, since it goes into certificates and leases.
+    /// Returns the instance name. It must be a DNS label, because it appears in certificates and
+    /// Leases.
     pub(crate) fn instance(&self) -> Result<String, RuntimeError> {
         let name = match &self.instance_name {
             Some(name) => name.clone(),
@@ -136,15 +146,15 @@ impl CommonArguments {
             Ok(name)
         } else {
             Err(RuntimeError::setting(
-                format!("the instance name `{name}` is no DNS label"),
-                "give one of 1 to 63 lower-case letters, digits and inner hyphens with --instance-name",
+                format!("the instance name `{name}` is not a DNS label"),
+                "set --instance-name to 1 to 63 lowercase letters, digits and inner hyphens",
             ))
         }
     }
 }
 
 impl SupervisionArguments {
-    /// The child and the operator's flags for it.
+    /// Returns the child binary and the operator's flags for it.
     pub(crate) fn child_binary(&self) -> ChildBinary {
         let mut words = self.child.iter();
         ChildBinary {
@@ -153,22 +163,15 @@ impl SupervisionArguments {
         }
     }
 
-    /// The component's policy with what the operator set.
+    /// Overrides the component's defaults with the flags that are set.
     pub(crate) fn apply_to(&self, mut configuration: Configuration) -> Configuration {
         let timings = &mut configuration.timings;
-        let seconds = |given: Option<u64>, target: &mut Duration| {
-            if let Some(seconds) = given {
-                *target = Duration::from_secs(seconds);
-            }
-        };
-        seconds(self.drain_budget, &mut timings.drain_budget);
-        seconds(self.hold_limit, &mut timings.hold_limit);
-        seconds(self.wedged_after, &mut timings.wedge_after);
-        seconds(self.start_limit, &mut timings.start_limit);
-        seconds(self.crash_window, &mut timings.crash_window);
-        if let Some(limit) = self.crash_limit {
-            timings.crash_limit = limit;
-        }
+        timings.shutdown_timeout = self.shutdown_timeout.unwrap_or(timings.shutdown_timeout);
+        timings.max_shutdown_delay = self.max_shutdown_delay.unwrap_or(timings.max_shutdown_delay);
+        timings.liveness_timeout = self.liveness_timeout.unwrap_or(timings.liveness_timeout);
+        timings.startup_timeout = self.startup_timeout.unwrap_or(timings.startup_timeout);
+        timings.crash_window = self.crash_window.unwrap_or(timings.crash_window);
+        timings.max_crashes = self.max_crashes.unwrap_or(timings.max_crashes);
         configuration.termination_message = Some(self.termination_message_path.clone());
         configuration
     }

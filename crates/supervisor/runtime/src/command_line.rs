@@ -1,5 +1,4 @@
-//! The command line of every binary of ours: `NAME run …`, `NAME install DIR`, `--version`; and the `main` behind it.
-//! Refuses logic of components: it parses, sets up the process and hands over.
+//! The `main` function of every supervisor and service, with the subcommands `run` and `install`.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -10,53 +9,49 @@ use base_names::Component;
 use base_process::{InstalledSignals, Signals};
 use base_telemetry::error_chain;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use supervisor_lifecycle::Supervised;
+use supervisor_lifecycle::{EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED, Supervised};
 use tokio::task::LocalSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::Credentials;
 use crate::arguments::{CommonArguments, SupervisionArguments};
 use crate::context::Context;
 use crate::error::RuntimeError;
-use crate::needs::Needs;
 use crate::run::{run_service, run_supervisor};
 
-/// `EX_CONFIG` of sysexits.h: starting again with the same settings changes nothing.
-const EXIT_CONFIGURATION: u8 = 78;
-/// 128 and SIGINT, as shells tell it.
-const EXIT_INTERRUPTED: u8 = 130;
-/// Long enough for a small file to be written.
-const HANGING_THREADS_LIMIT: Duration = Duration::from_millis(200);
+/// Time that blocking threads get at exit. Long enough to write a small file.
+const THREAD_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// A component that runs an upstream child. Implemented by the flags of its binary.
+/// A component with an upstream child process. Implemented by the flags of its supervisor.
 pub trait SupervisedComponent: Args {
-    /// Which one.
+    /// The component.
     const COMPONENT: Component;
     /// The first line of `--help`.
     const ABOUT: &'static str;
-    /// What the driver drives.
+    /// The component-specific hooks that the lifecycle calls.
     type Supervised: Supervised;
 
-    /// Certificates and keys it must hold.
-    fn needs(&self) -> Needs;
+    /// Returns the certificates, keys and trust bundles that the component needs.
+    fn credentials(&self) -> Credentials;
 
-    /// How patiently its child is supervised by default, and which endings are good.
+    /// Returns the default timeouts and the exit statuses that count as clean.
     fn policy(&self) -> supervisor_lifecycle::Configuration;
 
-    /// Makes what the driver drives; certificates may not be there yet.
+    /// Creates the lifecycle hooks. The certificates may not exist yet.
     fn supervised(self, context: Context) -> Result<Self::Supervised, RuntimeError>;
 }
 
-/// A service of ours without a child. Implemented by the flags of its binary.
+/// A Pilothouse service without a child process. Implemented by the flags of its binary.
 pub trait Service: Args {
-    /// Which one.
+    /// The component.
     const COMPONENT: Component;
     /// The first line of `--help`.
     const ABOUT: &'static str;
 
-    /// Certificates and keys it must hold.
-    fn needs(&self) -> Needs;
+    /// Returns the certificates, keys and trust bundles that the service needs.
+    fn credentials(&self) -> Credentials;
 
-    /// Serves until `stop`; certificates are there. An error ends the process.
+    /// Runs until `stop` is canceled. The certificates exist. An error terminates the process.
     fn serve(
         self,
         context: Context,
@@ -64,21 +59,21 @@ pub trait Service: Args {
     ) -> impl Future<Output = Result<(), RuntimeError>>;
 }
 
-/// What a binary can do beside `run` and `install`, once and to its end.
-pub trait FurtherCommand: Subcommand {
-    /// Does it; gives the exit code. Dropped when a stop is asked for. An error ends the process as one of `run` does.
-    fn carry_out(self) -> impl Future<Output = Result<u8, LastError>>;
+/// One-shot subcommands that a binary has in addition to `run` and `install`.
+pub trait ExtraCommand: Subcommand {
+    /// Runs the subcommand and returns the exit code. A shutdown signal drops the future.
+    fn execute(self) -> impl Future<Output = Result<u8, FatalError>>;
 }
 
-/// What a process ends with when it cannot do what it was started for.
-pub type LastError = Box<dyn std::error::Error + Send + Sync>;
+/// An error that terminates the process with exit code 78.
+pub type FatalError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Nothing.
+/// The [`ExtraCommand`] of a binary that has none.
 #[derive(Debug, Subcommand)]
-pub enum NoFurtherCommand {}
+pub enum NoExtraCommand {}
 
-impl FurtherCommand for NoFurtherCommand {
-    async fn carry_out(self) -> Result<u8, LastError> {
+impl ExtraCommand for NoExtraCommand {
+    async fn execute(self) -> Result<u8, FatalError> {
         match self {}
     }
 }
@@ -92,16 +87,16 @@ struct CommandLine<R: Args, C: Subcommand> {
 
 #[derive(Debug, Subcommand)]
 enum Action<R: Args, C: Subcommand> {
-    /// Run the component, until a stop is asked for
+    /// Run the component until SIGTERM or SIGINT
     Run(Box<R>),
-    /// Copy this binary into DIR, for an init container that equips an unmodified image
+    /// Copy this binary into DIR, so that an init container can add it to an unmodified image
     Install {
-        /// Where to
+        /// Destination directory
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },
     #[command(flatten)]
-    Further(C),
+    Extra(C),
 }
 
 #[derive(Debug, Args)]
@@ -122,41 +117,41 @@ struct ServiceRun<A: Args> {
     common: CommonArguments,
 }
 
-/// The whole of a supervisor's `main`.
+/// Runs a supervisor. Call this from `main`.
 #[must_use]
 pub fn supervisor_main<A: SupervisedComponent>() -> ExitCode {
-    supervisor_main_with::<A, NoFurtherCommand>()
+    supervisor_main_with::<A, NoExtraCommand>()
 }
 
-/// The whole of the `main` of a supervisor that can do more than run.
+/// Runs a supervisor that has extra subcommands. Call this from `main`.
 #[must_use]
-pub fn supervisor_main_with<A: SupervisedComponent, C: FurtherCommand>() -> ExitCode {
+pub fn supervisor_main_with<A: SupervisedComponent, C: ExtraCommand>() -> ExitCode {
     process_main::<SupervisorRun<A>, C, _, _>(A::COMPONENT, A::ABOUT, async |run, signals| {
-        // All of a supervisor in one type is more than the compiler lays out.
+        // Unboxed, this future exceeds the compiler's limit for type layouts.
         Box::pin(run_supervisor(run.component, run.common, run.supervision, signals)).await
     })
 }
 
-/// The whole of a service's `main`.
+/// Runs a service. Call this from `main`.
 #[must_use]
 pub fn service_main<A: Service>() -> ExitCode {
-    process_main::<ServiceRun<A>, NoFurtherCommand, _, _>(A::COMPONENT, A::ABOUT, async |run, signals| {
+    process_main::<ServiceRun<A>, NoExtraCommand, _, _>(A::COMPONENT, A::ABOUT, async |run, signals| {
         Box::pin(run_service(run.component, run.common, signals)).await
     })
 }
 
-/// The whole of a `main` whose flags `R` are none of those that every other binary has; what `run` gives is the exit code.
+/// Runs a binary that does not use the common flags. `run` returns the exit code.
 pub fn process_main<R, C, E, F>(component: Component, about: &'static str, run: F) -> ExitCode
 where
     R: Args,
-    C: FurtherCommand,
-    E: From<RuntimeError> + Into<LastError>,
+    C: ExtraCommand,
+    E: From<RuntimeError> + Into<FatalError>,
     F: AsyncFnOnce(R, Signals) -> Result<u8, E>,
 {
-    // Before anything else: a stop that comes while flags are parsed must not be lost, and PID 1 has no default handlers.
+    // First, because PID 1 has no default handlers and would lose a signal during flag parsing.
     let signals = match InstalledSignals::install() {
         Ok(signals) => signals,
-        Err(error) => return told(component, &error),
+        Err(error) => return report_fatal(component, &error),
     };
     let command = CommandLine::<R, C>::command().name(component.supervisor()).about(about);
     let matches = command.try_get_matches();
@@ -164,8 +159,8 @@ where
     let action = match parsed {
         Ok(line) => line.action,
         Err(error) => {
-            // clap prints help and version to standard output with code 0, mistakes to standard error with code 2.
-            let _nobody_reads = error.print();
+            // clap prints help and version to stdout with code 0, and errors to stderr with code 2.
+            let _ignored = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
@@ -173,35 +168,36 @@ where
         Action::Install { directory } => {
             match base_fs::install_running_binary(&directory, component.supervisor()) {
                 Ok(_path) => ExitCode::SUCCESS,
-                Err(error) => told(component, &error),
+                Err(error) => report_fatal(component, &error),
             }
         }
         Action::Run(arguments) => {
             net_tls::install_provider();
             match block_on(signals, async |signals| run(*arguments, signals).await) {
                 Ok(code) => ExitCode::from(code),
-                Err(error) => told(component, error.into().as_ref()),
+                Err(error) => report_fatal(component, error.into().as_ref()),
             }
         }
-        Action::Further(command) => {
+        Action::Extra(command) => {
             net_tls::install_provider();
-            match block_on(signals, async |signals| carry_out(command, signals).await) {
+            match block_on(signals, async |signals| execute(command, signals).await) {
                 Ok(code) => ExitCode::from(code),
-                Err(error) => told(component, error.as_ref()),
+                Err(error) => report_fatal(component, error.as_ref()),
             }
         }
     }
 }
 
-async fn carry_out<C: FurtherCommand>(command: C, signals: Signals) -> Result<u8, LastError> {
+async fn execute<C: ExtraCommand>(command: C, signals: Signals) -> Result<u8, FatalError> {
     tokio::select! {
         biased;
-        _signal = signals.stop_asked() => Ok(EXIT_INTERRUPTED),
-        carried_out = command.carry_out() => carried_out,
+        _signal = signals.stop_requested() => Ok(EXIT_CODE_INTERRUPTED),
+        result = command.execute() => result,
     }
 }
 
-/// One thread for everything: a child's death signal is tied to the thread that spawns it, and threads cost memory.
+/// Runs `run` on a single-threaded runtime. A child's parent-death signal is tied to the thread
+/// that spawned it, and threads cost memory.
 pub fn block_on<T, E, F>(signals: InstalledSignals, run: F) -> Result<T, E>
 where
     E: From<RuntimeError>,
@@ -209,22 +205,22 @@ where
 {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(RuntimeError::Process)?;
-    let ended = LocalSet::new().block_on(&runtime, async move {
-        let signals = signals.attend().map_err(RuntimeError::Signals)?;
+    let result = LocalSet::new().block_on(&runtime, async move {
+        let signals = signals.listen().map_err(RuntimeError::Signals)?;
         run(signals).await
     });
-    // A thread that hangs with a disk or a name server must not hold up the end of the process.
-    runtime.shutdown_timeout(HANGING_THREADS_LIMIT);
-    ended
+    // A thread that is blocked on a disk or on DNS must not delay the exit.
+    runtime.shutdown_timeout(THREAD_SHUTDOWN_TIMEOUT);
+    result
 }
 
-/// Tells the last error of the process, to the log if there is one and to standard error if not.
-fn told(component: Component, error: &dyn std::error::Error) -> ExitCode {
+/// Reports a fatal error to the log, or to stderr if logging is not set up.
+fn report_fatal(component: Component, error: &dyn std::error::Error) -> ExitCode {
     let chain = error_chain(error);
     if tracing::enabled!(tracing::Level::ERROR) {
-        tracing::error!(error = chain, "cannot go on");
+        tracing::error!(error = chain, "fatal error");
     } else {
-        base_telemetry::tell(&format!("{}: {chain}", component.supervisor()));
+        base_telemetry::print_stderr(&format!("{}: {chain}", component.supervisor()));
     }
-    ExitCode::from(EXIT_CONFIGURATION)
+    ExitCode::from(EXIT_CODE_CONFIG)
 }

@@ -1,57 +1,68 @@
-//! What a component is given: its name, its board, where its files lie and which child it runs.
-//! Refuses to read anything: paths only.
+//! The handles and paths that the runtime passes to a component.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base_names::files;
-use net_health::StatusBoard;
+use net_health::{ReloadBehavior, StatusRegistry};
 use net_management_api::{ManagementApi, ManagementArguments};
 use net_tls::TlsFiles;
-use pki_certificates::{Authority, Profile, RuntimeDirectory, SharedKeySet};
+use pki_certificates::{Authority, Profile, RequiredKeys, RuntimeDirectory, SharedKeySet};
 use supervisor_lifecycle::RestartReason;
 use tokio::sync::mpsc;
 
 use crate::{PodEvents, RuntimeError};
 
-/// Handed to a component when it is made.
-#[derive(Debug, Clone)]
-pub struct Context {
-    /// The instance's name: the Pod's name, or what `pilothouse up` calls it.
-    pub instance: String,
-    /// Where the component tells what only it knows.
-    pub board: StatusBoard,
-    /// Where its files lie.
-    pub paths: Paths,
-    /// The cluster that hosts us.
-    pub management: Management,
-    /// Where it tells what it refuses, beside the board.
-    pub events: PodEvents,
-    /// The directory in which the certificate-authority publishes, or its mirror.
-    pub published: PathBuf,
-    /// The upstream binary and what the operator adds to its flags.
-    pub child: ChildBinary,
-    /// For how long a stop may be held back.
-    pub hold_limit: Duration,
-    /// By which a component asks for a new child.
-    pub replacement: Replacement,
+/// The certificates, shared keys and trust bundles that a component needs before it can start, and
+/// how it reloads each of them.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Credentials {
+    /// Leaf certificates. Their private keys are generated locally.
+    pub leaves: &'static [(Profile, ReloadBehavior)],
+    /// Keys that several processes share.
+    pub shared_keys: &'static [RequiredKeys],
+    /// Trust bundles for verifying peers.
+    pub bundles: &'static [(Authority, ReloadBehavior)],
 }
 
-/// Asks the driver to end the child in order and to prepare the next one.
+/// The environment of one instance of a component.
 #[derive(Debug, Clone)]
-pub struct Replacement(pub(crate) mpsc::Sender<RestartReason>);
+pub struct Context {
+    /// The Pod's name, or the name that `pilothouse up` assigned.
+    pub instance: String,
+    /// The status that the health endpoints serve.
+    pub board: StatusRegistry,
+    /// The instance's files.
+    pub paths: Paths,
+    /// Access to the management cluster.
+    pub management: Management,
+    /// Reports rejected settings as Events.
+    pub events: PodEvents,
+    /// The directory in which the certificate authority publishes, or a mirror of its ConfigMap.
+    pub published: PathBuf,
+    /// The upstream binary and the operator's flags for it.
+    pub child: ChildBinary,
+    /// Longest time to delay shutdown.
+    pub max_shutdown_delay: Duration,
+    /// Requests a restart of the child.
+    pub replacement: RestartRequester,
+}
 
-impl Replacement {
-    /// Asks, with the reason for people. Nothing happens while there is no child, or while one is being replaced anyhow.
-    pub fn ask(&self, why: &str) {
-        // A full queue holds one that will do.
+/// Asks the lifecycle to stop the child gracefully and start a new one.
+#[derive(Debug, Clone)]
+pub struct RestartRequester(pub(crate) mpsc::Sender<RestartReason>);
+
+impl RestartRequester {
+    /// Requests a restart. Has no effect while no child runs or a restart is in progress.
+    pub fn request(&self, why: &str) {
+        // A full queue already holds a request.
         let _full = self.0.try_send(RestartReason(why.to_owned()));
     }
 }
 
-/// The cluster that hosts us: one client for whoever needs it, made when the first one does. Outside of a cluster nobody
-/// asks for it, and it may have neither address nor credentials.
+/// A shared client of the management cluster, created on first use. A local control plane has no
+/// management cluster and never creates it.
 #[derive(Debug, Clone)]
 pub struct Management {
     arguments: ManagementArguments,
@@ -63,7 +74,7 @@ impl Management {
         Self { arguments, api: Arc::default() }
     }
 
-    /// Its API; asks nobody yet. An error says what is missing for a client.
+    /// Returns the client without contacting the cluster. The error names the missing setting.
     pub fn api(&self) -> Result<ManagementApi, RuntimeError> {
         if let Some(api) = self.api.get() {
             return Ok(api.clone());
@@ -78,11 +89,11 @@ impl Management {
 pub struct ChildBinary {
     /// The program.
     pub program: PathBuf,
-    /// Extra arguments; `component-flags` decides which of them win and which are refused.
+    /// Extra arguments. `supervisor-flags` merges or rejects them.
     pub extra_arguments: Vec<String>,
 }
 
-/// Where an instance's files lie, as its component and its clients name them.
+/// The layout of an instance's runtime directory.
 #[derive(Debug, Clone)]
 pub struct Paths {
     root: PathBuf,
@@ -90,17 +101,18 @@ pub struct Paths {
 }
 
 impl Paths {
-    /// The layout below `root`, a memory-backed volume in Pods.
+    /// Returns the layout under `root`, which is a memory-backed volume in a Pod.
     #[must_use]
     pub fn new(root: PathBuf) -> Self {
         Self { runtime: RuntimeDirectory::new(&root), root }
     }
 
-    /// The leaf of `profile`, for talking to peers that `authority` vouches for.
+    /// Returns the certificate and key of `profile`, with the trust bundle of `authority` for
+    /// verifying peers.
     #[must_use]
-    pub fn leaf(&self, profile: Profile, authority: Authority) -> TlsFiles {
-        let leaf = self.runtime.leaf(profile);
-        TlsFiles { authority: self.trust(authority), certificate: leaf.certificate, key: leaf.key }
+    pub fn tls_files(&self, profile: Profile, authority: Authority) -> TlsFiles {
+        let files = self.runtime.certificate(profile);
+        TlsFiles { authority: self.trust(authority), certificate: files.certificate, key: files.key }
     }
 
     /// The trust bundle of `authority`.
@@ -115,13 +127,13 @@ impl Paths {
         self.runtime.shared_key(set, file)
     }
 
-    /// A rendered configuration file.
+    /// A generated configuration file.
     #[must_use]
     pub fn configuration(&self, file: &str) -> PathBuf {
         self.root.join(files::CONFIGURATION).join(file)
     }
 
-    /// The directory of all of them.
+    /// The root of the layout.
     #[must_use]
     pub fn runtime_directory(&self) -> &Path {
         &self.root

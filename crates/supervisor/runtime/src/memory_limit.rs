@@ -1,14 +1,13 @@
-//! The memory limit of our own cgroup (v2 and v1), from which GOMEMLIMIT of Go children follows.
-//! Refuses to guess: no limit found, none set.
+//! Derives the child's GOMEMLIMIT from the memory limit of the supervisor's cgroup (v1 or v2).
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Share of the container's limit that Go may use before its collector works harder; the rest is for us,
-/// for stacks outside Go's heap and for the kernel's share of the cgroup.
+/// Share of the container's limit that becomes Go's soft limit. The rest is for the supervisor,
+/// stacks outside Go's heap, and kernel memory.
 const SHARE_PERCENT: u64 = 90;
 
-/// The value for GOMEMLIMIT in bytes, if our cgroup has a limit.
+/// Returns GOMEMLIMIT in bytes, or `None` if the cgroup has no limit.
 pub(crate) fn go_memory_limit() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
     limit_files(&groups)
@@ -19,7 +18,8 @@ pub(crate) fn go_memory_limit() -> Option<u64> {
         .map(|limit| limit / 100 * SHARE_PERCENT)
 }
 
-/// The files that may hold our limit: our own group's and, as inside a container, the mounted root's.
+/// Returns the limit files of the process's cgroup and of the mounted root, which is the
+/// container's cgroup inside a container.
 fn limit_files(groups: &str) -> Vec<PathBuf> {
     let mut files = vec![
         PathBuf::from("/sys/fs/cgroup/memory.max"),
@@ -38,7 +38,8 @@ fn limit_files(groups: &str) -> Vec<PathBuf> {
     files
 }
 
-/// A limit in bytes; none for "max" and for cgroup v1's "no limit", which is close to 2^63.
+/// Parses a limit in bytes. Returns `None` for "max" and for cgroup v1's unlimited value, which is
+/// close to 2^63.
 fn parse_limit(text: &str) -> Option<u64> {
     text.trim().parse().ok().filter(|limit| *limit < 1 << 60)
 }
@@ -48,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_versions_of_cgroups_are_read() {
+    fn reads_cgroup_v1_and_v2() {
         assert_eq!(parse_limit("536870912\n"), Some(536_870_912));
         assert_eq!(parse_limit("max\n"), None);
         assert_eq!(parse_limit("9223372036854771712\n"), None);

@@ -1,75 +1,76 @@
-//! The life of a process of ours: name, logs, health endpoints, certificates, then the child or the service, then the exit code.
-//! Refuses decisions: those are in the supervision machine and in the components.
+//! The sequence of a supervisor or service process: set up logging and health endpoints, obtain
+//! certificates, run the child or the service, return the exit code.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use base_process::Signals;
 use base_wait::{Pace, Progress, wait_for};
-use net_health::{HealthClient, HealthServer, State, StatusBoard};
+use net_health::{HealthClient, HealthServer, State, StatusRegistry};
 use net_management_api::PodReference;
-use pki_certificates::{CertificateKeeper, FileTurns, KeeperConfiguration};
+use pki_certificates::{CertificateRenewer, FileRestartLock, RenewerConfig};
 use supervisor_lifecycle::{Configuration, RestartReason};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::Credentials;
 use crate::arguments::{AuthorityArguments, CommonArguments, SupervisionArguments};
+use crate::child::ManagedChild;
 use crate::command_line::{Service, SupervisedComponent};
-use crate::context::{ChildBinary, Context, Management, Paths, Replacement};
+use crate::context::{ChildBinary, Context, Management, Paths, RestartRequester};
 use crate::error::RuntimeError;
-use crate::in_use::InUse;
-use crate::needs::Needs;
+use crate::loaded::Loaded;
 use crate::pod_events::PodEvents;
-use crate::provisioned::Provisioned;
-use crate::replicas::Replicas;
-use crate::restart_lease::LeaseTurns;
-use crate::restart_turns::RestartTurns;
-use crate::restarts::Restarter;
+use crate::restart::Restarter;
+use crate::restart::lease::LeaseLock;
+use crate::restart::lock::AnyRestartLock;
+use crate::restart::peers::Replicas;
 use crate::trust_mirror::TrustMirror;
 
-/// Bundles that are published in a `ConfigMap` are put here, below the runtime directory.
+/// Subdirectory of the runtime directory that mirrors the trust ConfigMap.
 const PUBLISHED: &str = "published";
-/// The longest back-off of kubelets: a Pod that ended at once would be seen no more often.
-const REFUSAL_IS_TOLD: Duration = Duration::from_secs(300);
-/// The trust mirror hears of changes by itself; this is how fast a start notices.
+/// Time a configuration error stays on /statusz. It equals the kubelet's longest back-off, so
+/// exiting at once would not cause more frequent retries.
+const ERROR_LINGER: Duration = Duration::from_secs(300);
+/// The mirror watches the ConfigMap. This only sets how quickly startup notices its files.
 const MIRROR_PACE: Pace = Pace {
     first: Duration::from_millis(20),
     longest: Duration::from_millis(200),
-    look_limit: Duration::from_secs(1),
-    ..Pace::USUAL
+    probe_timeout: Duration::from_secs(1),
+    ..Pace::DEFAULT
 };
 
-/// What is set up before the child or the service, and runs beside it.
-struct Frame {
+/// The state and background tasks that surround the child or the service.
+struct Process {
     context: Context,
-    /// What the component asks for; a service asks for nothing.
+    /// Restart requests from the component. Unused by a service.
     replacements: mpsc::Receiver<RestartReason>,
-    keeper: CertificateKeeper,
+    renewer: CertificateRenewer,
     mirror: Option<TrustMirror>,
     tasks: JoinSet<()>,
     stop: CancellationToken,
 }
 
-impl Frame {
+impl Process {
     async fn set_up(
         common: &CommonArguments,
         component: base_names::Component,
-        needs: Needs,
+        credentials: Credentials,
         child: ChildBinary,
         pod_uid: Option<&str>,
-        hold_limit: Duration,
+        max_shutdown_delay: Duration,
     ) -> Result<Self, RuntimeError> {
         common.logs.install()?;
         let instance = common.instance()?;
-        let board = StatusBoard::new(&instance, component, base_telemetry::VERSION);
+        let board = StatusRegistry::new(&instance, component, base_telemetry::VERSION);
         tracing::info!(%component, instance, version = base_telemetry::VERSION, "started");
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
         let health = HealthServer::bind(common.health_address).await?;
         tasks.spawn_local(health.serve(board.clone(), stop.clone()));
         let root = &common.runtime_directory;
-        base_fs::take_volume_directory(root)?;
+        base_fs::prepare_volume_directory(root)?;
         for directory in [&root.join(base_names::files::CONFIGURATION), &root.join(PUBLISHED)] {
             base_fs::create_private_directory(directory)?;
         }
@@ -77,22 +78,22 @@ impl Frame {
         let (published_trust, mirror) = match &common.authority.trust_config_map {
             Some(name) => {
                 let directory = root.join(PUBLISHED);
-                let mirror = TrustMirror::begin(management.api()?, name, directory.clone(), board.clone());
+                let mirror = TrustMirror::start(management.api()?, name, directory.clone(), board.clone());
                 (directory, Some(mirror))
             }
-            // The command line is wrong without one of both.
+            // clap requires one of the two flags.
             None => (common.authority.trust_directory.clone().unwrap_or_default(), None),
         };
-        let keeper = CertificateKeeper::new(
-            KeeperConfiguration {
+        let renewer = CertificateRenewer::new(
+            RenewerConfig {
                 instance: instance.clone(),
                 authority_url: common.authority.authority_url.clone(),
                 caller_token_file: common.authority.caller_token_file.clone(),
                 published_trust: published_trust.clone(),
                 runtime_directory: root.clone(),
-                leaves: needs.leaves.to_vec(),
-                shared_keys: needs.shared_keys.to_vec(),
-                bundles: needs.bundles.to_vec(),
+                certificates: credentials.leaves.to_vec(),
+                shared_keys: credentials.shared_keys.to_vec(),
+                bundles: credentials.bundles.to_vec(),
             },
             board.clone(),
         );
@@ -101,35 +102,44 @@ impl Frame {
         let events = PodEvents::new(pod.map(|pod| (management.clone(), pod)), component);
         let published = published_trust;
         let (replacement, replacements) = mpsc::channel(4);
-        let replacement = Replacement(replacement);
-        let context =
-            Context { instance, board, paths, management, events, published, child, hold_limit, replacement };
-        Ok(Self { context, replacements, keeper, mirror, tasks, stop })
+        let replacement = RestartRequester(replacement);
+        let context = Context {
+            instance,
+            board,
+            paths,
+            management,
+            events,
+            published,
+            child,
+            max_shutdown_delay,
+            replacement,
+        };
+        Ok(Self { context, replacements, renewer, mirror, tasks, stop })
     }
 
-    /// Obtains everything; false if a stop was asked for first.
+    /// Obtains all credentials. Returns `false` if a shutdown signal arrives first.
     async fn bootstrap(&self, signals: &Signals) -> Result<bool, RuntimeError> {
-        let progress = BoardProgress { board: &self.context.board, state: State::Bootstrapping };
+        let progress = StatusProgress { board: &self.context.board, state: State::Bootstrapping };
         let obtain = async {
             if let Some(mirror) = &self.mirror {
-                wait_for(&mut mirror.holds(self.keeper.bundles()), MIRROR_PACE, &progress).await;
+                wait_for(&mut mirror.holds(self.renewer.bundles()), MIRROR_PACE, &progress).await;
             }
-            self.keeper.obtain(&progress).await
+            self.renewer.obtain(&progress).await
         };
         tokio::select! {
             obtained = obtain => obtained.map(|()| true).map_err(RuntimeError::from),
-            signal = signals.stop_asked() => {
-                self.context.board.enter(State::Stopped, &format!("{signal} before anything was started"));
+            signal = signals.stop_requested() => {
+                self.context.board.enter(State::Stopped, &format!("{signal} during startup"));
                 Ok(false)
             }
         }
     }
 
-    /// Lets the health endpoints say goodbye.
-    async fn end(mut self) {
+    /// Stops the health server.
+    async fn shut_down(mut self) {
         self.stop.cancel();
         let all_ended = async { while self.tasks.join_next().await.is_some() {} };
-        // An open request of a probe is worth no more than this.
+        // Probe requests in flight get a short time to finish.
         let _cut = tokio::time::timeout(Duration::from_millis(200), all_ended).await;
     }
 }
@@ -143,86 +153,89 @@ pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     let configuration = supervision.apply_to(component.policy());
     let child = supervision.child_binary();
     let pod = supervision.pod_uid.as_deref();
-    let hold_limit = configuration.timings.hold_limit;
-    let mut frame = Frame::set_up(&common, A::COMPONENT, component.needs(), child, pod, hold_limit).await?;
-    if !frame.bootstrap(&signals).await? {
-        frame.end().await;
+    let max_shutdown_delay = configuration.timings.max_shutdown_delay;
+    let mut process =
+        Process::set_up(&common, A::COMPONENT, component.credentials(), child, pod, max_shutdown_delay)
+            .await?;
+    if !process.bootstrap(&signals).await? {
+        process.shut_down().await;
         return Ok(0);
     }
-    let code = supervise(component, &mut frame, &common, &supervision, configuration, &signals).await;
-    let stays = frame.context.events.are_told()
-        && matches!(code, Ok(supervisor_lifecycle::EXIT_CODE_REFUSED) | Err(_));
-    let asked_to_stop = stays && stay_to_tell(&frame.context, code.as_ref().err(), &signals).await;
-    frame.end().await;
-    if asked_to_stop { Ok(0) } else { code }
+    let code = supervise(component, &mut process, &common, &supervision, configuration, &signals).await;
+    let stays = process.context.events.is_enabled()
+        && matches!(code, Ok(supervisor_lifecycle::EXIT_CODE_CONFIG) | Err(_));
+    let stop_requested = stays && linger_with_error(&process.context, code.as_ref().err(), &signals).await;
+    process.shut_down().await;
+    if stop_requested { Ok(0) } else { code }
 }
 
-/// Tells a refusal where people look while a change does not go on: as an Event, and on the health endpoints for as long as a
-/// kubelet would have kept the Pod from starting again. True if a stop was asked for meanwhile.
-async fn stay_to_tell(context: &Context, error: Option<&RuntimeError>, signals: &Signals) -> bool {
+/// Reports a configuration error as an Event and keeps serving it on /statusz, where operators
+/// check a stuck rollout. Returns `true` if a shutdown signal ended the wait.
+async fn linger_with_error(context: &Context, error: Option<&RuntimeError>, signals: &Signals) -> bool {
     if let Some(error) = error {
         context.board.enter(State::Stopped, &base_telemetry::error_chain(error));
     }
     let why = context.board.document().reason;
-    context.events.refused(&why);
-    tracing::error!(why, "refused; it stays to tell so before it ends");
-    tokio::time::timeout(REFUSAL_IS_TOLD, signals.stop_asked()).await.is_ok()
+    context.events.report_rejection(&why);
+    tracing::error!(why, "invalid configuration; serving the error on /statusz before exiting");
+    tokio::time::timeout(ERROR_LINGER, signals.stop_requested()).await.is_ok()
 }
 
 async fn supervise<A: SupervisedComponent>(
     component: A,
-    frame: &mut Frame,
+    process: &mut Process,
     common: &CommonArguments,
     supervision: &SupervisionArguments,
     configuration: Configuration,
     signals: &Signals,
 ) -> Result<u8, RuntimeError> {
-    let context = &frame.context;
-    let (needs, board) = (component.needs(), context.board.clone());
-    let in_use = Rc::new(InUse::of_a_child(&needs, &context.paths, &board));
-    let supervised = Provisioned {
+    let context = &process.context;
+    let (credentials, board) = (component.credentials(), context.board.clone());
+    let in_use = Rc::new(Loaded::for_child(&credentials, &context.paths, &board));
+    let supervised = ManagedChild {
         component: component.supervised(context.clone())?,
         in_use: Rc::clone(&in_use),
-        needs,
+        credentials,
         board,
     };
-    let (changes, told) = mpsc::channel(16);
-    let restart = frame.context.replacement.0.clone();
-    let restarts = std::mem::replace(&mut frame.replacements, mpsc::channel(1).1);
+    let (changes, receiver) = mpsc::channel(16);
+    let restart = process.context.replacement.0.clone();
+    let restarts = std::mem::replace(&mut process.replacements, mpsc::channel(1).1);
     let restarter = Restarter {
         component: &supervised,
-        turns: turns(&common.authority, A::COMPONENT, frame)?,
+        lock: restart_lock(&common.authority, A::COMPONENT, process)?,
         replicas: match &supervision.replica_service {
-            Some(service) => Replicas::Behind { service: service.clone(), own: common.pod_address.clone() },
+            Some(service) => Replicas::Service { service: service.clone(), own: common.pod_address.clone() },
             None => Replicas::Listed(supervision.replica_health.clone()),
         },
-        paths: frame.context.paths.clone(),
-        board: frame.context.board.clone(),
+        paths: process.context.paths.clone(),
+        board: process.context.board.clone(),
         health: HealthClient::new(Duration::from_secs(1))?,
     };
-    let run = supervisor_lifecycle::run(&supervised, configuration, &frame.context.board, signals, restarts);
+    let run =
+        supervisor_lifecycle::run(&supervised, configuration, &process.context.board, signals, restarts);
     tokio::select! {
         report = run => Ok(report.code),
-        never = frame.keeper.keep(changes) => match never {},
-        () = restarter.follow(told, restart) => Ok(1),
+        never = process.renewer.run(changes) => match never {},
+        () = restarter.follow(receiver, restart) => Ok(1),
         () = in_use.follow() => Ok(1),
     }
 }
 
-fn turns(
+fn restart_lock(
     authority: &AuthorityArguments,
     component: base_names::Component,
-    frame: &Frame,
-) -> Result<RestartTurns, RuntimeError> {
+    process: &Process,
+) -> Result<AnyRestartLock, RuntimeError> {
     if let Some(name) = &authority.restart_lease {
-        let owners = frame.mirror.as_ref().map(TrustMirror::owners);
-        let context = &frame.context;
-        let turns = LeaseTurns::new(context.management.api()?, name, &context.instance, component, owners);
-        return Ok(RestartTurns::Lease(Box::new(turns)));
+        let owners = process.mirror.as_ref().map(TrustMirror::owners);
+        let context = &process.context;
+        let lock = LeaseLock::new(context.management.api()?, name, &context.instance, component, owners);
+        return Ok(AnyRestartLock::Lease(Box::new(lock)));
     }
     Ok(match &authority.restart_lock_directory {
-        Some(directory) => RestartTurns::File(FileTurns::new(directory.join(component.name()))),
-        None => RestartTurns::None,
+        Some(directory) => AnyRestartLock::File(FileRestartLock::new(directory.join(component.name()))),
+        None => AnyRestartLock::None,
     })
 }
 
@@ -232,46 +245,46 @@ pub(crate) async fn run_service<S: Service>(
     signals: Signals,
 ) -> Result<u8, RuntimeError> {
     let child = ChildBinary { program: std::path::PathBuf::new(), extra_arguments: Vec::new() };
-    let needs = service.needs();
-    let frame = Frame::set_up(&common, S::COMPONENT, needs, child, None, Duration::ZERO).await?;
-    if !frame.bootstrap(&signals).await? {
-        frame.end().await;
+    let credentials = service.credentials();
+    let process = Process::set_up(&common, S::COMPONENT, credentials, child, None, Duration::ZERO).await?;
+    if !process.bootstrap(&signals).await? {
+        process.shut_down().await;
         return Ok(0);
     }
-    frame.context.board.enter(State::Waiting, "certificates are there; the service begins");
-    let stop = frame.stop.child_token();
-    let asked = stop.clone();
-    let board = frame.context.board.clone();
-    let (changes, mut told) = mpsc::channel(16);
-    let in_use = InUse::of_a_service(&needs, &frame.context.paths, &board);
-    let serve = service.serve(frame.context.clone(), stop);
+    process.context.board.enter(State::Waiting, "certificates obtained; starting the service");
+    let stop = process.stop.child_token();
+    let cancel = stop.clone();
+    let board = process.context.board.clone();
+    let (changes, mut receiver) = mpsc::channel(16);
+    let in_use = Loaded::for_service(&credentials, &process.context.paths, &board);
+    let serve = service.serve(process.context.clone(), stop);
     let watch = async {
-        let signal = signals.stop_asked().await;
+        let signal = signals.stop_requested().await;
         board.enter(State::Draining, &format!("{signal}"));
-        asked.cancel();
+        cancel.cancel();
         std::future::pending::<()>().await;
     };
-    // A service builds its clients anew for each round, so there is nothing to do about a change.
-    let swallow = async { while told.recv().await.is_some() {} };
+    // A service creates new clients for each pass, so it can ignore changes.
+    let discard = async { while receiver.recv().await.is_some() {} };
     let served = tokio::select! {
         served = serve => served,
         () = watch => Ok(()),
-        never = frame.keeper.keep(changes) => match never {},
-        () = swallow => Ok(()),
+        never = process.renewer.run(changes) => match never {},
+        () = discard => Ok(()),
         () = in_use.follow() => Ok(()),
     };
-    frame.context.board.enter(State::Stopped, "the service has ended");
-    frame.end().await;
+    process.context.board.enter(State::Stopped, "the service has stopped");
+    process.shut_down().await;
     served.map(|()| 0)
 }
 
-/// Tells a wait on the board.
-pub(crate) struct BoardProgress<'a> {
-    pub(crate) board: &'a StatusBoard,
+/// Shows a wait in the status registry.
+pub(crate) struct StatusProgress<'a> {
+    pub(crate) board: &'a StatusRegistry,
     pub(crate) state: State,
 }
 
-impl Progress for BoardProgress<'_> {
+impl Progress for StatusProgress<'_> {
     fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
         self.board.enter(self.state, awaits);
         if let Some(seen) = last_seen {

@@ -1,23 +1,23 @@
-//! The trust bundles of a ConfigMap of the management cluster as files, where the certificate keeper looks for them.
-//! What was seen last stays: on disk, over restarts, while the management cluster is away. Refuses to judge bundles.
+//! Mirrors the trust ConfigMap of the management cluster into files for the certificate renewer.
+//! The files stay in place across restarts and while the management API is unavailable.
 
 use std::path::{Path, PathBuf};
 
 use base_fs::{read_limited, write_public};
 use base_names::files;
-use base_wait::{Condition, Sighting};
+use base_wait::{CheckResult, Condition};
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use net_health::StatusBoard;
+use net_health::StatusRegistry;
 use net_management_api::{Followed, ManagementApi, follow};
 use pki_certificates::Authority;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-/// A bundle is at most this long; a ConfigMap holds 1 MiB in all.
-const BUNDLE_LIMIT: u64 = 256 * 1024;
+/// Largest bundle, in bytes. A ConfigMap holds 1 MiB in total.
+const MAX_BUNDLE_SIZE: u64 = 256 * 1024;
 
-/// Follows the ConfigMap until dropped.
+/// Watches the ConfigMap until dropped.
 pub(crate) struct TrustMirror {
     object: String,
     directory: PathBuf,
@@ -25,52 +25,52 @@ pub(crate) struct TrustMirror {
     _following: AbortOnDropHandle<()>,
 }
 
-/// What was last seen of the ConfigMap.
+/// The last observed state of the ConfigMap.
 #[derive(Debug, Clone, Default)]
 struct Seen {
-    told: String,
+    status: String,
     owners: Vec<OwnerReference>,
 }
 
 impl TrustMirror {
-    /// Begins to follow; `directory` exists.
-    pub(crate) fn begin(api: ManagementApi, name: &str, directory: PathBuf, board: StatusBoard) -> Self {
+    /// Starts the watch. `directory` must exist.
+    pub(crate) fn start(api: ManagementApi, name: &str, directory: PathBuf, board: StatusRegistry) -> Self {
         let object = format!("ConfigMap {}/{name}", api.namespace());
-        let (tell, seen) = watch::channel(Seen { told: "not asked yet".to_owned(), owners: Vec::new() });
-        let (name, into, described) = (name.to_owned(), directory.clone(), object.clone());
+        let (sender, seen) = watch::channel(Seen { status: "not read yet".to_owned(), owners: Vec::new() });
+        let (name, into, describe) = (name.to_owned(), directory.clone(), object.clone());
         let following = tokio::task::spawn_local(async move {
             follow::<ConfigMap>(&api, &name, |followed| {
-                take_up(followed, &described, &into, &tell);
-                board.detail("trustBundles", &format!("{described}: {}", tell.borrow().told));
+                apply_update(followed, &describe, &into, &sender);
+                board.detail("trustBundles", &format!("{describe}: {}", sender.borrow().status));
             })
             .await;
         });
         Self { object, directory, seen, _following: AbortOnDropHandle::new(following) }
     }
 
-    /// The wait until all of `bundles` lie in the directory.
+    /// Returns the condition that all of `bundles` are in the directory.
     pub(crate) fn holds<'a>(&'a self, bundles: &'a [Authority]) -> Mirrored<'a> {
         Mirrored { mirror: self, bundles }
     }
 
-    /// Who owns the ConfigMap: what is made beside it goes with it. Follows what is seen.
+    /// Returns a live view of the ConfigMap's owners, for objects that should be deleted with it.
     pub(crate) fn owners(&self) -> Owners {
         Owners(self.seen.clone())
     }
 }
 
-/// The owners of the ConfigMap as last seen.
+/// The last observed owners of the ConfigMap.
 #[derive(Debug, Clone)]
 pub(crate) struct Owners(watch::Receiver<Seen>);
 
 impl Owners {
-    /// None while it was never seen, or if nobody owns it.
+    /// Returns `None` if the ConfigMap has no owners or was never read.
     pub(crate) fn now(&self) -> Option<Vec<OwnerReference>> {
         Some(self.0.borrow().owners.clone()).filter(|owners| !owners.is_empty())
     }
 }
 
-/// Every bundle that is needed lies in the directory.
+/// The condition that all required bundles are in the directory.
 pub(crate) struct Mirrored<'a> {
     mirror: &'a TrustMirror,
     bundles: &'a [Authority],
@@ -80,43 +80,43 @@ impl Condition for Mirrored<'_> {
     type Output = ();
 
     fn awaits(&self) -> String {
-        format!("{}, where the certificate-authority publishes its trust bundles", self.mirror.object)
+        format!("the trust bundles in {}", self.mirror.object)
     }
 
-    async fn look(&mut self) -> Sighting<()> {
+    async fn check(&mut self) -> CheckResult<()> {
         let missing = |authority: &&Authority| !self.mirror.directory.join(authority.bundle()).exists();
         match self.bundles.iter().find(missing) {
-            None => Sighting::Holds(()),
-            Some(_) => Sighting::NotYet(self.mirror.seen.borrow().told.clone()),
+            None => CheckResult::Met(()),
+            Some(_) => CheckResult::NotYet(self.mirror.seen.borrow().status.clone()),
         }
     }
 }
 
-fn take_up(followed: Followed<ConfigMap>, object: &str, directory: &Path, tell: &watch::Sender<Seen>) {
-    let (told, owners) = match followed {
-        Followed::Seen(map) => {
-            let told = write_bundles(&map, directory);
-            (told, map.metadata.owner_references)
+fn apply_update(followed: Followed<ConfigMap>, object: &str, directory: &Path, sender: &watch::Sender<Seen>) {
+    let (status, owners) = match followed {
+        Followed::Present(map) => {
+            let status = write_bundles(&map, directory);
+            (status, map.metadata.owner_references)
         }
         Followed::Absent => {
-            ("it does not exist yet; the certificate-authority makes it when it starts".to_owned(), None)
+            ("does not exist yet; the certificate authority creates it at startup".to_owned(), None)
         }
-        Followed::Trouble(error) => (error.told(), None),
+        Followed::Unavailable(error) => (error.summary(), None),
     };
-    tell.send_if_modified(|seen| {
-        let news = seen.told != told;
-        if news {
-            tracing::debug!(object, told, "trust bundles");
+    sender.send_if_modified(|seen| {
+        let changed = seen.status != status;
+        if changed {
+            tracing::debug!(object, status, "trust bundles");
         }
-        seen.told = told;
+        seen.status = status;
         if let Some(owners) = owners {
             seen.owners = owners;
         }
-        news
+        changed
     });
 }
 
-/// Writes what is new and tells what there is.
+/// Writes changed bundles and returns a status line.
 fn write_bundles(map: &ConfigMap, directory: &Path) -> String {
     let data = map.data.iter().flatten();
     let mut present = Vec::new();
@@ -125,35 +125,32 @@ fn write_bundles(map: &ConfigMap, directory: &Path) -> String {
             continue;
         };
         let path = directory.join(authority.bundle());
-        if !read_limited(&path, BUNDLE_LIMIT).is_ok_and(|known| known == bundle.as_bytes())
+        if !read_limited(&path, MAX_BUNDLE_SIZE).is_ok_and(|known| known == bundle.as_bytes())
             && let Err(error) = write_public(&path, bundle.as_bytes())
         {
             let error = base_telemetry::error_chain(&error);
-            tracing::warn!(
-                error,
-                "a trust bundle cannot be kept; tried again with the next look at its ConfigMap"
-            );
+            tracing::warn!(error, "cannot write a trust bundle; retrying at the next read of the ConfigMap");
             return error;
         }
         present.push(authority.bundle());
     }
     write_generations(map, directory);
     match present.as_slice() {
-        [] => "it holds no bundle yet".to_owned(),
-        some => format!("it holds {}", some.join(", ")),
+        [] => "contains no bundles yet".to_owned(),
+        some => format!("contains {}", some.join(", ")),
     }
 }
 
-/// Without them a supervisor only hears of new shared keys later.
+/// A failure is not fatal: without this file, the supervisor only learns of new shared keys later.
 fn write_generations(map: &ConfigMap, directory: &Path) {
     let Some(generations) = map.data.as_ref().and_then(|data| data.get(files::GENERATIONS)) else { return };
     let path = directory.join(files::GENERATIONS);
-    if !read_limited(&path, BUNDLE_LIMIT).is_ok_and(|known| known == generations.as_bytes())
+    if !read_limited(&path, MAX_BUNDLE_SIZE).is_ok_and(|known| known == generations.as_bytes())
         && let Err(error) = write_public(&path, generations.as_bytes())
     {
         tracing::warn!(
             error = base_telemetry::error_chain(&error),
-            "the published generations cannot be kept"
+            "cannot write the published key generations"
         );
     }
 }
@@ -168,28 +165,28 @@ mod tests {
     }
 
     #[test]
-    fn bundles_are_written_and_nothing_else_is() {
+    fn only_known_keys_are_mirrored() {
         let directory = tempfile::tempdir().unwrap();
         let there = |name: &str| std::fs::read_to_string(directory.path().join(name)).ok();
-        let (tell, seen) = watch::channel(Seen::default());
-        let take = |followed| take_up(followed, "ConfigMap n/demo-trust", directory.path(), &tell);
+        let (sender, seen) = watch::channel(Seen::default());
+        let take = |followed| apply_update(followed, "ConfigMap n/demo-trust", directory.path(), &sender);
 
-        take(Followed::Seen(Box::new(map(&[("cluster.crt", "one"), ("../escape", "x"), ("other", "y")]))));
+        take(Followed::Present(Box::new(map(&[("cluster.crt", "one"), ("../escape", "x"), ("other", "y")]))));
         assert_eq!(there("cluster.crt").as_deref(), Some("one"));
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
-        assert_eq!(seen.borrow().told, "it holds cluster.crt");
+        assert_eq!(seen.borrow().status, "contains cluster.crt");
 
-        take(Followed::Seen(Box::new(map(&[("cluster.crt", "two"), ("etcd.crt", "three")]))));
+        take(Followed::Present(Box::new(map(&[("cluster.crt", "two"), ("etcd.crt", "three")]))));
         assert_eq!(there("cluster.crt").as_deref(), Some("two"));
         assert_eq!(there("etcd.crt").as_deref(), Some("three"));
 
-        take(Followed::Seen(Box::new(map(&[("generations.json", "{}")]))));
+        take(Followed::Present(Box::new(map(&[("generations.json", "{}")]))));
         assert_eq!(there("generations.json").as_deref(), Some("{}"));
 
-        // What is taken away, the whole map or a key, was good until now.
+        // Files outlive the removal of a key or of the whole ConfigMap.
         take(Followed::Absent);
-        take(Followed::Seen(Box::new(map(&[]))));
+        take(Followed::Present(Box::new(map(&[]))));
         assert_eq!(there("cluster.crt").as_deref(), Some("two"));
-        assert_eq!(seen.borrow().told, "it holds no bundle yet");
+        assert_eq!(seen.borrow().status, "contains no bundles yet");
     }
 }

@@ -1,54 +1,55 @@
-//! May an API server of this version start, and what is remembered once all of them run one version. Pure.
-//! Refuses to go below what all of them ever ran, to skip a minor version, and two that are further apart than one.
+//! Version skew rules for kube-apiserver. No I/O.
 
 use crate::Release;
 
-use crate::skew::{Permission, Serving};
+use crate::skew::{Serving, SkewCheck};
 
-/// How many minor versions the API servers of one control plane may be apart (Kubernetes' version skew policy).
-const APART_BY_AT_MOST: u32 = 1;
+/// Largest difference in minor version between API servers (Kubernetes version skew policy).
+const MAX_MINOR_SKEW: u32 = 1;
 
-/// Whether an API server of version `ours` may start. `record` is the highest version that all API servers ever ran
-/// together, `serving` who serves now. Without a record, those who serve one version stand for it.
+/// Checks whether an API server of version `own` may start.
+///
+/// `record` is the highest version that all API servers have run together. Without a record, the
+/// version of the `serving` API servers takes its place if they agree.
 #[must_use]
-pub fn api_server(ours: Release, record: Option<Release>, serving: &[Serving]) -> Permission {
+pub fn api_server(own: Release, record: Option<Release>, serving: &[Serving]) -> SkewCheck {
     if let Some(ran) = record.or_else(|| common(serving)) {
-        if ours.minor() < ran.minor() {
-            return Permission::Refused(format!(
-                "Kubernetes {ours} is refused: every API server of this control plane has run {ran}, and an older one may \
-                 not understand what they stored; set {} again",
+        if own.minor() < ran.minor() {
+            return SkewCheck::Rejected(format!(
+                "cannot downgrade to Kubernetes {own}: all API servers have run {ran}, and an older version may not \
+                 be able to read their data; set {} again",
                 ran.series()
             ));
         }
         let next = ran.next_minor();
-        if ours.minor() > next.minor() {
-            return Permission::Refused(format!(
-                "Kubernetes {ours} is refused: the API servers of this control plane have run {ran} so far, and no minor \
-                 version can be skipped; set {} first",
+        if own.minor() > next.minor() {
+            return SkewCheck::Rejected(format!(
+                "cannot upgrade to Kubernetes {own}: the API servers have run {ran} so far, and no minor version \
+                 can be skipped; set {} first",
                 next.series()
             ));
         }
     }
-    let apart = serving.iter().filter(|(_, theirs)| theirs.minor().abs_diff(ours.minor()) > APART_BY_AT_MOST);
-    // Always the same one of several, in whatever order they were found: what is told once must not be told of each.
+    let apart = serving.iter().filter(|(_, peer)| peer.minor().abs_diff(own.minor()) > MAX_MINOR_SKEW);
+    // Pick the same server regardless of order, so that the message is stable and is reported once.
     match apart.min() {
-        Some((server, theirs)) => Permission::Refused(format!(
-            "Kubernetes {ours} is refused while the API server at {server} runs {theirs}: API servers may be one minor \
-             version apart"
+        Some((server, peer)) => SkewCheck::Rejected(format!(
+            "cannot start Kubernetes {own} while the API server at {server} runs {peer}: API servers may \
+             differ by at most one minor version"
         )),
-        None => Permission::Granted,
+        None => SkewCheck::Allowed,
     }
 }
 
-/// What is to be written down, if anything: `serving` are all API servers that serve, one of `ours` among them, and all
-/// run the same minor version.
+/// Returns the version to write to the version record, if any. `serving` must list all serving API
+/// servers, and they must all run the minor version of `own`.
 #[must_use]
-pub fn recorded(record: Option<Release>, ours: Release, serving: &[Serving]) -> Option<Release> {
-    let lowest = common(serving).filter(|common| common.minor() == ours.minor())?;
+pub fn version_to_record(record: Option<Release>, own: Release, serving: &[Serving]) -> Option<Release> {
+    let lowest = common(serving).filter(|common| common.minor() == own.minor())?;
     (record < Some(lowest)).then_some(lowest)
 }
 
-/// The lowest version of those that serve, if all are of one minor version.
+/// Returns the lowest serving version if all have the same minor version.
 fn common(serving: &[Serving]) -> Option<Release> {
     let lowest = serving.iter().map(|(_, version)| *version).min()?;
     serving.iter().all(|(_, version)| version.minor() == lowest.minor()).then_some(lowest)
@@ -66,69 +67,69 @@ mod tests {
         versions.iter().map(|text| (format!("10.0.0.{}", text.len()), release(text))).collect()
     }
 
-    fn refused(ours: &str, record: Option<&str>, versions: &[&str]) -> String {
-        match api_server(release(ours), record.map(release), &serving(versions)) {
-            Permission::Refused(why) => why,
-            other => panic!("{ours} after {record:?} beside {versions:?}: {other:?}"),
+    fn rejection(own: &str, record: Option<&str>, versions: &[&str]) -> String {
+        match api_server(release(own), record.map(release), &serving(versions)) {
+            SkewCheck::Rejected(why) => why,
+            other => panic!("{own} after {record:?} with {versions:?}: {other:?}"),
         }
     }
 
     #[test]
-    fn what_all_ran_is_not_gone_below() {
-        let why = refused("1.36.3", Some("1.37.2"), &["1.37.2", "1.37.2"]);
-        assert!(why.contains("has run 1.37.2") && why.contains("set 1.37 again"), "{why}");
-        // Not even when nobody serves any more, or when nothing was written down.
-        refused("1.36.3", Some("1.37.2"), &[]);
-        refused("1.36.3", None, &["1.37.2"]);
+    fn a_downgrade_below_the_record_is_rejected() {
+        let why = rejection("1.36.3", Some("1.37.2"), &["1.37.2", "1.37.2"]);
+        assert!(why.contains("have run 1.37.2") && why.contains("set 1.37 again"), "{why}");
+        // Also without a serving API server, and without a record.
+        rejection("1.36.3", Some("1.37.2"), &[]);
+        rejection("1.36.3", None, &["1.37.2"]);
     }
 
     #[test]
     fn no_minor_version_is_skipped() {
-        let why = refused("1.37.2", Some("1.35.4"), &["1.36.3", "1.35.4"]);
+        let why = rejection("1.37.2", Some("1.35.4"), &["1.36.3", "1.35.4"]);
         assert!(why.contains("1.35.4 so far") && why.contains("set 1.36 first"), "{why}");
-        refused("1.37.2", None, &["1.35.4"]);
+        rejection("1.37.2", None, &["1.35.4"]);
     }
 
     #[test]
-    fn a_half_done_upgrade_goes_both_ways() {
+    fn a_partial_upgrade_can_be_finished_or_rolled_back() {
         let mixed = serving(&["1.36.3", "1.37.2"]);
-        for ours in ["1.36.3", "1.37.2", "1.37.0"] {
-            assert_eq!(api_server(release(ours), Some(release("1.36.3")), &mixed), Permission::Granted);
+        for own in ["1.36.3", "1.37.2", "1.37.0"] {
+            assert_eq!(api_server(release(own), Some(release("1.36.3")), &mixed), SkewCheck::Allowed);
         }
-        // Only the new one serves, and not yet for long enough to count.
+        // Only the new version serves, but it is not recorded yet.
         let new = serving(&["1.37.2"]);
-        assert_eq!(api_server(release("1.36.3"), Some(release("1.36.3")), &new), Permission::Granted);
+        assert_eq!(api_server(release("1.36.3"), Some(release("1.36.3")), &new), SkewCheck::Allowed);
     }
 
     #[test]
-    fn patch_releases_go_both_ways_and_a_first_start_needs_nobody() {
-        assert_eq!(api_server(release("1.37.1"), Some(release("1.37.2")), &[]), Permission::Granted);
-        assert_eq!(api_server(release("1.35.0"), None, &[]), Permission::Granted);
+    fn patch_downgrades_and_first_starts_are_allowed() {
+        assert_eq!(api_server(release("1.37.1"), Some(release("1.37.2")), &[]), SkewCheck::Allowed);
+        assert_eq!(api_server(release("1.35.0"), None, &[]), SkewCheck::Allowed);
     }
 
     #[test]
-    fn those_of_an_abandoned_upgrade_must_be_gone() {
-        let why = refused("1.37.0", Some("1.36.0"), &["1.35.9", "1.36.0"]);
+    fn a_server_two_minor_versions_behind_blocks_the_start() {
+        let why = rejection("1.37.0", Some("1.36.0"), &["1.35.9", "1.36.0"]);
         assert!(why.contains("while the API server at") && why.contains("1.35.9"), "{why}");
     }
 
     #[test]
-    fn a_sentence_does_not_depend_on_the_order_in_which_api_servers_were_found() {
+    fn the_message_does_not_depend_on_the_order_of_api_servers() {
         let of = |names: [&str; 2]| names.map(|name| (name.to_owned(), release("1.35.9")));
-        let ours = |serving: [Serving; 2]| api_server(release("1.37.0"), Some(release("1.36.0")), &serving);
-        assert_eq!(ours(of(["a", "b"])), ours(of(["b", "a"])));
+        let own = |serving: [Serving; 2]| api_server(release("1.37.0"), Some(release("1.36.0")), &serving);
+        assert_eq!(own(of(["a", "b"])), own(of(["b", "a"])));
     }
 
     #[test]
-    fn what_is_recorded_is_the_lowest_of_what_all_run() {
-        let ours = release("1.37.2");
+    fn the_lowest_common_version_is_recorded() {
+        let own = release("1.37.2");
         let all = serving(&["1.37.2", "1.37.1"]);
-        assert_eq!(recorded(None, ours, &all), Some(release("1.37.1")));
-        assert_eq!(recorded(Some(release("1.36.9")), ours, &all), Some(release("1.37.1")));
-        assert_eq!(recorded(Some(release("1.37.1")), ours, &all), None);
-        assert_eq!(recorded(Some(release("1.38.0")), ours, &all), None);
-        assert_eq!(recorded(None, ours, &serving(&["1.37.2", "1.36.0"])), None);
-        assert_eq!(recorded(None, ours, &serving(&["1.36.0"])), None);
-        assert_eq!(recorded(None, ours, &[]), None);
+        assert_eq!(version_to_record(None, own, &all), Some(release("1.37.1")));
+        assert_eq!(version_to_record(Some(release("1.36.9")), own, &all), Some(release("1.37.1")));
+        assert_eq!(version_to_record(Some(release("1.37.1")), own, &all), None);
+        assert_eq!(version_to_record(Some(release("1.38.0")), own, &all), None);
+        assert_eq!(version_to_record(None, own, &serving(&["1.37.2", "1.36.0"])), None);
+        assert_eq!(version_to_record(None, own, &serving(&["1.36.0"])), None);
+        assert_eq!(version_to_record(None, own, &[]), None);
     }
 }

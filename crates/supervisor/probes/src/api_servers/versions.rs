@@ -1,23 +1,35 @@
-//! The version of each API server that serves, asked at /version with a client certificate.
-//! Refuses to count who does not answer: it serves nobody, and its own start will tell.
+//! Queries /version on each API server, with a client certificate.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use net_tls::TlsFiles;
 use serde::Deserialize;
-use supervisor_flags::Release;
+use supervisor_flags::{Release, VersionError};
+use supervisor_runtime::ResolveError;
 use tokio::task::JoinSet;
 
 use crate::api_servers::{ApiServer, ServingApiServers};
 
-/// What those said that were asked.
+/// The versions of the API servers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AnsweredVersions {
-    /// Who answered, in order, with the version.
-    pub answered: Vec<(String, Release)>,
-    /// How many did not answer.
-    pub silent: usize,
+pub struct ServerVersions {
+    /// The name and version of each API server that responded, sorted.
+    pub versions: Vec<(String, Release)>,
+    /// The number of API servers that did not respond. They serve no clients, and check the version
+    /// skew themselves when they start.
+    pub unresponsive: usize,
+}
+
+/// A failure to query the API servers' versions.
+#[derive(Debug, thiserror::Error)]
+pub enum VersionQueryError {
+    /// The API servers' name does not resolve.
+    #[error(transparent)]
+    Resolve(#[from] ResolveError),
+    /// The API server in the first field sent something other than a version.
+    #[error("the API server at {0} reported an invalid version")]
+    Invalid(String, #[source] VersionError),
 }
 
 #[derive(Deserialize)]
@@ -27,69 +39,73 @@ struct VersionDocument {
 }
 
 impl ServingApiServers {
-    /// Asks all of them at once, each for at most `limit`; the error says why nobody can be asked, or who says something
-    /// that is no version.
-    pub async fn versions(&self, files: &TlsFiles, limit: Duration) -> Result<AnsweredVersions, String> {
-        self.ask_all(files, limit, None).await
+    /// Queries all API servers concurrently, each with this `timeout`.
+    pub async fn versions(
+        &self,
+        files: &TlsFiles,
+        timeout: Duration,
+    ) -> Result<ServerVersions, VersionQueryError> {
+        self.query_all(files, timeout, None).await
     }
 
-    /// The same of those that are ready. The others serve nobody yet, or nobody new any more: they count as silent, and so do
-    /// the `lost`, who are not asked. An API server that starts may take a connection two seconds before it answers.
+    /// Queries only ready API servers. The others count as unresponsive, and so do the `lost`
+    /// addresses, which are skipped: a starting API server can accept a connection two seconds
+    /// before it responds.
     pub async fn versions_of_ready(
         &self,
         lost: &[SocketAddr],
         files: &TlsFiles,
-        limit: Duration,
-    ) -> Result<AnsweredVersions, String> {
-        self.ask_all(files, limit, Some(lost)).await
+        timeout: Duration,
+    ) -> Result<ServerVersions, VersionQueryError> {
+        self.query_all(files, timeout, Some(lost)).await
     }
 
-    async fn ask_all(
+    async fn query_all(
         &self,
         files: &TlsFiles,
-        limit: Duration,
-        ready_beside: Option<&[SocketAddr]>,
-    ) -> Result<AnsweredVersions, String> {
-        let mut servers = self.now().await?;
-        let asked_of = servers.len();
-        let only_ready = ready_beside.is_some();
-        let lost = ready_beside.unwrap_or_default();
+        timeout: Duration,
+        ready_except: Option<&[SocketAddr]>,
+    ) -> Result<ServerVersions, VersionQueryError> {
+        let mut servers = self.list().await?;
+        let total = servers.len();
+        let only_ready = ready_except.is_some();
+        let lost = ready_except.unwrap_or_default();
         servers.retain(|server| !server.known_address().is_some_and(|address| lost.contains(&address)));
-        let mut asked = JoinSet::new();
+        let mut queries = JoinSet::new();
         for server in servers {
             let files = files.clone();
-            asked.spawn(async move {
-                let client = server.client(&files, limit).ok()?;
+            queries.spawn(async move {
+                let client = server.client(&files, timeout).ok()?;
                 if only_ready {
-                    answered(&client, &server, "/readyz").await?;
+                    get(&client, &server, "/readyz").await?;
                 }
-                let answer = version(&client, &server).await?;
-                Some((server.described(), answer))
+                let version_result = version(&client, &server).await?;
+                Some((server.describe(), version_result))
             });
         }
-        let mut answered = Vec::new();
-        while let Some(finished) = asked.join_next().await {
-            if let Ok(Some((server, answer))) = finished {
-                answered.push((server, answer?));
+        let mut versions = Vec::new();
+        while let Some(finished) = queries.join_next().await {
+            if let Ok(Some((server, version_result))) = finished {
+                versions.push((server, version_result?));
             }
         }
-        answered.sort();
-        Ok(AnsweredVersions { silent: asked_of - answered.len(), answered })
+        versions.sort();
+        Ok(ServerVersions { unresponsive: total - versions.len(), versions })
     }
 }
 
-/// None when it does not answer, or not well.
-async fn answered(client: &reqwest::Client, server: &ApiServer, path: &str) -> Option<reqwest::Response> {
+/// Returns the response if it is a success.
+async fn get(client: &reqwest::Client, server: &ApiServer, path: &str) -> Option<reqwest::Response> {
     let response = client.get(format!("{}{path}", server.url())).send().await.ok()?;
     response.status().is_success().then_some(response)
 }
 
-/// None when it does not answer; an error when what it says is no version.
-async fn version(client: &reqwest::Client, server: &ApiServer) -> Option<Result<Release, String>> {
-    let response = answered(client, server, "/version").await?;
+/// Returns `None` if the API server does not respond.
+async fn version(client: &reqwest::Client, server: &ApiServer) -> Option<Result<Release, VersionQueryError>> {
+    let response = get(client, server, "/version").await?;
     let document: VersionDocument = response.json().await.ok()?;
     let version = Release::parse(&document.git_version);
-    Some(version.map_err(|error| format!("{}: {error}", server.described())))
+    Some(version.map_err(|source| VersionQueryError::Invalid(server.describe(), source)))
 }
 
 #[cfg(test)]
@@ -100,9 +116,9 @@ mod tests {
 
     use super::*;
 
-    /// A certificate that is its own authority.
+    /// Returns a self-signed identity.
     fn identity(directory: &std::path::Path) -> TlsFiles {
-        let made = rcgen::generate_simple_self_signed(["somebody".to_owned()]).unwrap();
+        let made = rcgen::generate_simple_self_signed(["client".to_owned()]).unwrap();
         let [certificate, key] = ["tls.crt", "tls.key"].map(|name| directory.join(name));
         write_private(&certificate, made.cert.pem().as_bytes()).unwrap();
         write_private(&key, made.signing_key.serialize_pem().as_bytes()).unwrap();
@@ -110,19 +126,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_takes_connections_and_does_not_answer_holds_nobody_up_once_it_is_lost() {
+    async fn a_lost_api_server_is_not_awaited() {
         let directory = tempfile::tempdir().unwrap();
         let files = identity(directory.path());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let starting = ServingApiServers::Listed(vec![format!("https://{address}")]);
-        let limit = Duration::from_secs(2);
+        let timeout = Duration::from_secs(2);
         for (lost, is_waited_for) in [(&[][..], true), (&[address], false)] {
             let began = Instant::now();
-            let versions = starting.versions_of_ready(lost, &files, limit).await.unwrap();
-            assert_eq!(versions, AnsweredVersions { answered: Vec::new(), silent: 1 });
-            // A part of it is for the connection, and over first.
-            assert_eq!(began.elapsed() >= limit / 4, is_waited_for, "{lost:?}: {:?}", began.elapsed());
+            let versions = starting.versions_of_ready(lost, &files, timeout).await.unwrap();
+            assert_eq!(versions, ServerVersions { versions: Vec::new(), unresponsive: 1 });
+            // The connect timeout is a fraction of the request timeout and expires first.
+            assert_eq!(began.elapsed() >= timeout / 4, is_waited_for, "{lost:?}: {:?}", began.elapsed());
         }
     }
 }

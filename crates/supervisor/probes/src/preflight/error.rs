@@ -1,52 +1,51 @@
-//! Why a binary is of no use as it is, and what the operator can do about it.
-//! Refuses temporary trouble: a system that cannot fork now is asked again.
+//! Permanent problems with an upstream binary, and their remedies.
 
 use std::path::PathBuf;
 
 use supervisor_flags::{ArgumentError, KubernetesVersion, VersionError};
 use supervisor_lifecycle::PrepareError;
 
-/// Asking again would give the same answer.
+/// A problem that a retry would not fix.
 #[derive(Debug, thiserror::Error)]
 pub enum BinaryError {
-    /// It cannot be executed at all.
+    /// The binary cannot be executed.
     #[error("cannot run {}", program.display())]
     Run {
         /// The binary.
         program: PathBuf,
-        /// What the kernel says.
+        /// The operating system's error.
         #[source]
         source: base_process::CaptureError,
     },
-    /// It runs, but is not the binary that is meant.
-    #[error("{} --version says: {complaint}", program.display())]
+    /// The binary runs but does not print a version.
+    #[error("{} --version failed: {message}", program.display())]
     NoVersion {
         /// The binary.
         program: PathBuf,
-        /// What it printed.
-        complaint: String,
+        /// The binary's error message.
+        message: String,
     },
-    /// It has a version that is not supported.
+    /// The binary's version is not supported.
     #[error("{} is not a supported binary", program.display())]
     Version {
         /// The binary.
         program: PathBuf,
-        /// Which, and which are supported.
+        /// The version found and the supported versions.
         #[source]
         source: VersionError,
     },
-    /// An extra argument is refused by us.
-    #[error("an extra argument after -- is refused")]
+    /// The supervisor rejects an extra argument.
+    #[error("invalid extra argument after --")]
     Argument(#[source] ArgumentError),
-    /// It refuses its flags.
-    #[error("{}{} refuses its flags: {complaint}", program.display(), in_version(*version))]
+    /// The binary rejects its flags.
+    #[error("{}{} rejected its flags: {message}", program.display(), in_version(*version))]
     Flags {
         /// The binary.
         program: PathBuf,
-        /// Its version, where one is demanded.
+        /// The binary's version, for Kubernetes components.
         version: Option<KubernetesVersion>,
-        /// What it printed.
-        complaint: String,
+        /// The binary's error message.
+        message: String,
         /// Whether the flag was among the operator's extra arguments.
         from_operator: bool,
     },
@@ -59,13 +58,15 @@ fn in_version(version: Option<KubernetesVersion>) -> String {
 impl BinaryError {
     fn remedy(&self) -> &'static str {
         match self {
-            Self::Run { .. } => "give the path of the upstream binary after --, executable for this user",
-            Self::NoVersion { .. } => "give the path of the upstream binary after --",
-            Self::Version { .. } => "use a supported release of it",
+            Self::Run { .. } => {
+                "pass the path of the upstream binary after --, and make it executable for this user"
+            }
+            Self::NoVersion { .. } => "pass the path of the upstream binary after --",
+            Self::Version { .. } => "use a supported release",
             Self::Argument(_) => "remove it from the arguments after --",
             Self::Flags { from_operator: true, .. } => "correct or remove that argument after --",
             Self::Flags { from_operator: false, .. } => {
-                "it is a flag of this supervisor's own: use an unmodified upstream binary of a supported release"
+                "the supervisor sets this flag; use an unmodified upstream binary of a supported release"
             }
         }
     }

@@ -1,26 +1,26 @@
-//! Is the port free that the component will listen on. A taken one is waited for and said, not crashed into.
-//! Refuses to name who holds it: that needs rights that a supervisor does not have.
+//! Waits for the child's listen port to be free, so that a port in use is a status and not a crash.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 
-use base_wait::{Condition, Pace, Progress, Sighting, wait_for};
+use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use supervisor_lifecycle::PrepareError;
 
-/// Waits until `address` can be listened on; an address that never can be is an error.
+/// Waits until `address` can be bound. An address that can never be bound is an error.
 pub async fn wait_for_port(address: SocketAddr, progress: &dyn Progress) -> Result<(), PrepareError> {
-    // The usual case says nothing: a wait that is over at once would only blink on the board.
+    // Try once first, so that the status does not show a wait in the usual case.
     match try_listen(address) {
         Ok(()) => Ok(()),
-        Err(error) if is_permanent(&error) => Err(refused(address, error)),
+        Err(error) if is_permanent(&error) => Err(bind_error(address, error)),
         Err(_) => wait_for(&mut PortIsFree(address), Pace::default(), progress).await,
     }
 }
 
-/// Where a component that listens on `bind_address` is reached from its own host: loopback, unless it listens on one
-/// address only, which its serving certificate must then hold.
+/// Returns the address at which a component is reachable from its own host. That is loopback,
+/// unless the component binds one specific address, which its serving certificate must then
+/// include.
 #[must_use]
-pub fn reached_at(bind_address: IpAddr, port: u16) -> SocketAddr {
+pub fn local_address(bind_address: IpAddr, port: u16) -> SocketAddr {
     let address = match bind_address {
         IpAddr::V4(address) if address.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(address) if address.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
@@ -38,19 +38,20 @@ impl Condition for PortIsFree {
         format!("{} to be free", self.0)
     }
 
-    async fn look(&mut self) -> Sighting<Self::Output> {
+    async fn check(&mut self) -> CheckResult<Self::Output> {
         match try_listen(self.0) {
-            Ok(()) => Sighting::Holds(Ok(())),
-            Err(error) if is_permanent(&error) => Sighting::Holds(Err(refused(self.0, error))),
+            Ok(()) => CheckResult::Met(Ok(())),
+            Err(error) if is_permanent(&error) => CheckResult::Met(Err(bind_error(self.0, error))),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                Sighting::NotYet("another process listens on it".to_owned())
+                CheckResult::NotYet("another process is listening on it".to_owned())
             }
-            Err(error) => Sighting::NotYet(error.to_string()),
+            Err(error) => CheckResult::NotYet(error.to_string()),
         }
     }
 }
 
-/// Listens for an instant. std sets `SO_REUSEADDR`, as Go does: connections of an earlier child do not count.
+/// Binds and closes the port. Like Go, std sets `SO_REUSEADDR`, so lingering connections of a
+/// previous child do not matter.
 fn try_listen(address: SocketAddr) -> io::Result<()> {
     TcpListener::bind(address).map(drop)
 }
@@ -62,7 +63,7 @@ fn is_permanent(error: &io::Error) -> bool {
     )
 }
 
-fn refused(address: SocketAddr, error: io::Error) -> PrepareError {
+fn bind_error(address: SocketAddr, error: io::Error) -> PrepareError {
     PrepareError {
         what: format!("cannot listen on {address}"),
         remedy: "choose another address or port with --bind-address and --secure-port".to_owned(),
@@ -87,12 +88,12 @@ mod tests {
 
     #[test]
     fn a_component_on_every_address_is_reached_on_loopback() {
-        let reached = |bind: &str| reached_at(bind.parse().unwrap(), 1).to_string();
+        let reached = |bind: &str| local_address(bind.parse().unwrap(), 1).to_string();
         assert_eq!(["0.0.0.0", "::", "192.0.2.1"].map(reached), ["127.0.0.1:1", "[::1]:1", "192.0.2.1:1"]);
     }
 
     #[tokio::test]
-    async fn a_taken_port_is_waited_for_and_said() {
+    async fn a_port_in_use_is_awaited_and_reported() {
         let holder = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = holder.local_addr().unwrap();
         let recorder = Recorder::default();
@@ -106,7 +107,7 @@ mod tests {
             recorder.0.into_inner(),
             [
                 format!("{address} to be free: -"),
-                format!("{address} to be free: another process listens on it")
+                format!("{address} to be free: another process is listening on it")
             ]
         );
     }

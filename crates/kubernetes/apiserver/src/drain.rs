@@ -1,0 +1,84 @@
+//! Detects a futile drain. Without an etcd quorum, a draining API server cannot serve requests and
+//! can hang for minutes.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+/// Time without a quorum after which the drain is futile. An election takes one to two seconds.
+const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the reason once `read` has not succeeded for ten seconds.
+///
+/// Never returns before `delay` has passed. Until then, Services may still send clients here, and
+/// they should wait for etcd instead of being refused.
+pub(crate) async fn no_quorum(delay: Duration, mut read: impl AsyncFnMut() -> Result<(), String>) -> String {
+    sleep(delay.saturating_sub(NO_QUORUM_TIMEOUT)).await;
+    loop {
+        let mut why = "request timed out".to_owned();
+        let responded = async {
+            while let Err(seen) = read().await {
+                why = seen;
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        if timeout(NO_QUORUM_TIMEOUT, responded).await.is_err() {
+            return format!("etcd has had no quorum for {NO_QUORUM_TIMEOUT:?} ({why})");
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_reads_still_count_as_a_quorum() {
+        let slow = async || {
+            sleep(Duration::from_secs(4)).await;
+            Ok(())
+        };
+        timeout(Duration::from_secs(80), no_quorum(Duration::ZERO, slow)).await.unwrap_err();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_shutdown_delay_is_never_cut_short() {
+        let (began, delay) = (Instant::now(), Duration::from_secs(30));
+        no_quorum(delay, async || Err("no leader".to_owned())).await;
+        assert_eq!(began.elapsed(), delay);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn ten_seconds_without_quorum_are_enough() {
+        let began = Instant::now();
+        let why = no_quorum(Duration::ZERO, async || Err("connection refused".to_owned())).await;
+        assert_eq!(why, "etcd has had no quorum for 10s (connection refused)");
+        assert!((10..13).contains(&began.elapsed().as_secs()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_that_hangs_is_no_quorum() {
+        let began = Instant::now();
+        let why = no_quorum(Duration::ZERO, async || std::future::pending().await).await;
+        assert!(why.contains("request timed out"));
+        assert!((10..16).contains(&began.elapsed().as_secs()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_successful_read_resets_the_timeout() {
+        let began = Instant::now();
+        let reads = Cell::new(0);
+        let flapping = async || {
+            reads.set(reads.get() + 1);
+            if reads.get() % 8 == 0 && reads.get() < 40 { Ok(()) } else { Err("no leader".to_owned()) }
+        };
+        no_quorum(Duration::ZERO, flapping).await;
+        assert!(began.elapsed().as_secs() >= 40);
+    }
+}

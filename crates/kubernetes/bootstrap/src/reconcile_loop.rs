@@ -1,0 +1,142 @@
+//! The reconcile loop. It retries forever and reports its state in the status registry.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use base_telemetry::error_chain;
+use base_wait::Backoff;
+use net_health::{State, StatusRegistry};
+use tokio::time::{Instant, interval, sleep};
+
+use crate::{EndpointSource, HostedObjects, Outcome, Reconciler};
+
+/// Drift is repaired within this time.
+const ROUND_INTERVAL: Duration = Duration::from_secs(5);
+/// Longest pause after a failed round, before jitter. It is short because the usual cause is an API
+/// server that is starting.
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
+/// Number of consecutive rounds with rejections after which retries slow to the normal interval. A
+/// starting API server rejects objects briefly, until its namespaces exist. Longer rejections and
+/// missing addresses can last for days.
+const FAST_RETRY_ROUNDS: u32 = 20;
+/// The service is ready if its last successful round is at most this old.
+const READY_FOR: Duration = Duration::from_secs(30);
+/// The status registry treats readiness as stale after 2 s.
+const READINESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Reconciles all objects forever, with endpoint addresses from `source`. The future can be dropped
+/// at any time.
+pub async fn reconcile_forever(
+    reconciler: &Reconciler,
+    source: &EndpointSource,
+    api_server_port: u16,
+    board: &StatusRegistry,
+) {
+    let last = RefCell::new(Last { good: None, error: "the first round has not finished".to_owned() });
+    let rounds = async {
+        let mut pauses = RetryDelays::new();
+        loop {
+            let addresses = source.addresses().await;
+            let objects = HostedObjects {
+                // Without an address the endpoints stay as they are.
+                api_server_addresses: addresses.clone().unwrap_or_default(),
+                api_server_port,
+            }
+            .desired();
+            let (failure, responded) = match (reconciler.round(&objects).await, addresses) {
+                (Ok(outcomes), Ok(_)) => {
+                    succeeded(&last, board, &outcomes);
+                    pauses = RetryDelays::new();
+                    sleep(ROUND_INTERVAL).await;
+                    continue;
+                }
+                (Ok(_), Err(lacking)) => (lacking, true),
+                (Err(error), _) => (error_chain(&error), error.is_rejection()),
+            };
+            let changed = last.borrow().error != failure;
+            if changed {
+                tracing::info!(failure, "reconciliation failed; retrying");
+                board.observed(&failure);
+            }
+            last.borrow_mut().error = failure;
+            sleep(pauses.next(responded)).await;
+        }
+    };
+    let reporting = async {
+        let mut ticks = interval(READINESS_INTERVAL);
+        loop {
+            ticks.tick().await;
+            board.readiness(last.borrow().readiness());
+        }
+    };
+    tokio::join!(rounds, reporting, source.watch());
+}
+
+/// The back-off after failed rounds.
+struct RetryDelays {
+    backoff: Backoff,
+    /// Consecutive failed rounds in which the API server responded.
+    responded: u32,
+}
+
+impl RetryDelays {
+    fn new() -> Self {
+        Self { backoff: Backoff::new(Duration::from_millis(200), MAX_BACKOFF), responded: 0 }
+    }
+
+    fn next(&mut self, responded: bool) -> Duration {
+        self.responded = if responded { self.responded.saturating_add(1) } else { 0 };
+        if self.responded > FAST_RETRY_ROUNDS { ROUND_INTERVAL } else { self.backoff.next_delay() }
+    }
+}
+
+struct Last {
+    good: Option<Instant>,
+    error: String,
+}
+
+impl Last {
+    fn readiness(&self) -> Result<(), String> {
+        match self.good {
+            Some(good) if good.elapsed() <= READY_FOR => Ok(()),
+            _ => Err(self.error.clone()),
+        }
+    }
+}
+
+fn succeeded(last: &RefCell<Last>, board: &StatusRegistry, outcomes: &[Outcome]) {
+    let mut last = last.borrow_mut();
+    last.good = Some(Instant::now());
+    last.error.clear();
+    board.enter(State::Running, &format!("all {} objects are reconciled", outcomes.len()));
+    board.readiness(Ok(()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retries_are_fast_during_startup_and_slow_after_repeated_rejections() {
+        let mut pauses = RetryDelays::new();
+        for _round in 0..100 {
+            assert!(pauses.next(false) <= 2 * MAX_BACKOFF);
+        }
+        for _round in 0..FAST_RETRY_ROUNDS {
+            assert!(pauses.next(true) <= 2 * MAX_BACKOFF);
+        }
+        assert_eq!(pauses.next(true), ROUND_INTERVAL);
+        assert!(pauses.next(false) <= 2 * MAX_BACKOFF);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_successful_round_keeps_the_service_ready_for_thirty_seconds() {
+        let mut last = Last { good: None, error: "not yet".to_owned() };
+        assert_eq!(last.readiness(), Err("not yet".to_owned()));
+        last.good = Some(Instant::now());
+        tokio::time::advance(Duration::from_secs(30)).await;
+        assert_eq!(last.readiness(), Ok(()));
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert!(last.readiness().is_err());
+    }
+}

@@ -1,0 +1,111 @@
+//! Validates the version and flags of each kind of upstream binary. This covers flag parsing only.
+//! A flag that fails later shows up as a crash.
+
+use base_wait::Progress;
+use supervisor_flags::{ArgumentError, EtcdVersion, KubernetesVersion};
+
+use crate::preflight::stderr::rejected_flag;
+use crate::preflight::{BinaryError, UpstreamBinary, VersionOutput};
+
+/// The result of a successful validation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Validated {
+    /// The binary's version.
+    pub version: KubernetesVersion,
+    /// The argv for this version.
+    pub argv: Vec<String>,
+}
+
+impl UpstreamBinary {
+    /// Renders the argv for a Kubernetes binary's version and checks that the binary accepts it.
+    /// The result is cached until the file or the argv changes.
+    pub async fn validate(
+        &self,
+        render: impl Fn(KubernetesVersion) -> Result<Vec<String>, ArgumentError>,
+        extra_arguments: &[String],
+        progress: &dyn Progress,
+    ) -> Result<Validated, BinaryError> {
+        // Most binaries have the newest version. Guessing it saves one run, about 80 ms per start.
+        let guess = render(KubernetesVersion::NEWEST).map_err(BinaryError::Argument)?;
+        if let Some(validated) = self.cached(&guess) {
+            return Ok(validated);
+        }
+        let answer = self.run_version(&guess, progress).await?;
+        let version = match &answer {
+            VersionOutput::Version(printed) => self.parse(printed)?,
+            VersionOutput::Rejected(_) => self.version(progress).await?,
+        };
+        let argv = render(version).map_err(BinaryError::Argument)?;
+        let answer = if argv == guess { answer } else { self.run_version(&argv, progress).await? };
+        match answer {
+            VersionOutput::Version(_) => {
+                let validated = Validated { version, argv };
+                self.cache(guess, validated.clone());
+                Ok(validated)
+            }
+            VersionOutput::Rejected(message) => {
+                Err(self.flags_error(Some(version), message, extra_arguments))
+            }
+        }
+    }
+
+    /// Checks that a binary of any version accepts `argv`. A binary without `--version` passes.
+    pub async fn validate_flags(
+        &self,
+        argv: &[String],
+        extra_arguments: &[String],
+        progress: &dyn Progress,
+    ) -> Result<(), BinaryError> {
+        match self.run_version(argv, progress).await? {
+            VersionOutput::Version(_) => Ok(()),
+            VersionOutput::Rejected(message) if message.contains("--version") => {
+                tracing::debug!(program = %self.program().display(), message, "the binary has no --version; skipping flag validation");
+                Ok(())
+            }
+            VersionOutput::Rejected(message) => Err(self.flags_error(None, message, extra_arguments)),
+        }
+    }
+
+    /// Checks that etcd accepts `argv`, and returns its version.
+    pub async fn validate_etcd(
+        &self,
+        argv: &[String],
+        extra_arguments: &[String],
+        progress: &dyn Progress,
+    ) -> Result<EtcdVersion, BinaryError> {
+        match self.run_version(argv, progress).await? {
+            VersionOutput::Version(printed) => EtcdVersion::parse(&printed)
+                .map_err(|source| BinaryError::Version { program: self.program().to_owned(), source }),
+            VersionOutput::Rejected(message) => Err(self.flags_error(None, message, extra_arguments)),
+        }
+    }
+
+    /// Returns the version of a Kubernetes binary.
+    pub async fn version(&self, progress: &dyn Progress) -> Result<KubernetesVersion, BinaryError> {
+        match self.run_version(&[], progress).await? {
+            VersionOutput::Version(printed) => self.parse(&printed),
+            VersionOutput::Rejected(message) => {
+                Err(BinaryError::NoVersion { program: self.program().to_owned(), message })
+            }
+        }
+    }
+
+    fn parse(&self, printed: &str) -> Result<KubernetesVersion, BinaryError> {
+        KubernetesVersion::parse(printed)
+            .map_err(|source| BinaryError::Version { program: self.program().to_owned(), source })
+    }
+
+    fn flags_error(
+        &self,
+        version: Option<KubernetesVersion>,
+        message: String,
+        extra_arguments: &[String],
+    ) -> BinaryError {
+        BinaryError::Flags {
+            program: self.program().to_owned(),
+            version,
+            from_operator: rejected_flag(&message, extra_arguments).is_some(),
+            message,
+        }
+    }
+}

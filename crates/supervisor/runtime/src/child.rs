@@ -1,0 +1,98 @@
+//! Adds common behavior to a component's lifecycle hooks: GOMEMLIMIT, tracking of loaded keys and
+//! CAs, and a readiness check of the serving certificates.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base_names::environment::GOMEMLIMIT;
+use base_wait::Progress;
+use net_health::StatusRegistry;
+use pki_certificates::Usage;
+use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
+
+use crate::Credentials;
+use crate::loaded::Loaded;
+use crate::memory_limit::go_memory_limit;
+
+#[derive(Debug)]
+pub(crate) struct ManagedChild<S> {
+    pub(crate) component: S,
+    pub(crate) in_use: Rc<Loaded>,
+    pub(crate) credentials: Credentials,
+    pub(crate) board: StatusRegistry,
+}
+
+impl<S: Supervised> Supervised for ManagedChild<S> {
+    async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
+        let mut command = self.component.prepare(progress).await?;
+        let inherited = std::env::var_os(GOMEMLIMIT).is_some();
+        limit_memory(&mut command.environment, inherited, go_memory_limit());
+        // No child runs now, and the next one is spawned immediately.
+        self.in_use.child_starts();
+        Ok(command)
+    }
+
+    async fn health(&self) -> Health {
+        let Health { alive, ready } = self.component.health().await;
+        // Probes reuse a connection whose certificate was verified when it opened. If the
+        // certificate is no longer valid, new clients reject it, or the clock is wrong and the
+        // child rejects their certificates (ADR 28).
+        let leaves = self.credentials.leaves.iter().map(|(profile, _)| profile);
+        let mut serving = leaves.filter(|profile| profile.row().usages.contains(&Usage::Server));
+        Health {
+            alive,
+            ready: serving.try_for_each(|profile| self.board.check_validity(profile.name())).and(ready),
+        }
+    }
+
+    async fn can_restart(&self) -> Result<(), String> {
+        self.component.can_restart().await
+    }
+
+    fn leader_restart_delay(&self) -> Duration {
+        self.component.leader_restart_delay()
+    }
+
+    async fn delay_shutdown(&self, progress: &dyn Progress) {
+        self.component.delay_shutdown(progress).await;
+    }
+
+    fn restart_after_crash(&self, exit: ChildExit) -> bool {
+        self.component.restart_after_crash(exit)
+    }
+
+    async fn shutdown_is_futile(&self) -> String {
+        self.component.shutdown_is_futile().await
+    }
+
+    async fn on_exit(&self, exit: ChildExit, stopping: bool) {
+        self.component.on_exit(exit, stopping).await;
+    }
+}
+
+/// Sets GOMEMLIMIT unless the component sets it or the child inherits it.
+fn limit_memory(environment: &mut BTreeMap<String, String>, inherited: bool, limit: Option<u64>) {
+    if !inherited && let Some(limit) = limit {
+        environment.entry(GOMEMLIMIT.to_owned()).or_insert_with(|| limit.to_string());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_memory_limit_does_not_override_an_existing_one() {
+        let resulting = |by_component: Option<&str>, inherited, limit| {
+            let mut environment: BTreeMap<_, _> =
+                by_component.map(|value| (GOMEMLIMIT.to_owned(), value.to_owned())).into_iter().collect();
+            limit_memory(&mut environment, inherited, limit);
+            environment.remove(GOMEMLIMIT)
+        };
+        assert_eq!(resulting(None, false, Some(900)).as_deref(), Some("900"));
+        assert_eq!(resulting(None, false, None), None);
+        assert_eq!(resulting(None, true, Some(900)), None);
+        assert_eq!(resulting(Some("1GiB"), false, Some(900)).as_deref(), Some("1GiB"));
+    }
+}

@@ -1,0 +1,65 @@
+//! Publishes on `/statusz` which shared keys and CAs a process has loaded. The certificate
+//! authority reads this to advance a rotation.
+
+mod authorities;
+mod keys;
+
+use std::time::Duration;
+
+use net_health::StatusRegistry;
+
+use self::authorities::LoadedAuthorities;
+pub(crate) use self::authorities::bundle_on_disk;
+use self::keys::LoadedKeys;
+use crate::{Credentials, Paths};
+
+/// Short compared with a rotation, which takes minutes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The shared keys and CAs that one process has loaded.
+#[derive(Debug)]
+pub(crate) struct Loaded {
+    keys: LoadedKeys,
+    authorities: LoadedAuthorities,
+    board: StatusRegistry,
+}
+
+impl Loaded {
+    /// Returns a tracker for a supervisor's child.
+    pub(crate) fn for_child(credentials: &Credentials, paths: &Paths, board: &StatusRegistry) -> Self {
+        Self {
+            keys: LoadedKeys::new(credentials.shared_keys, paths.clone(), board.clone()),
+            authorities: LoadedAuthorities::new(credentials, paths.clone(), board.clone()),
+            board: board.clone(),
+        }
+    }
+
+    /// Returns a tracker for a service, which has no shared keys.
+    pub(crate) fn for_service(credentials: &Credentials, paths: &Paths, board: &StatusRegistry) -> Self {
+        Self {
+            keys: LoadedKeys::new(&[], paths.clone(), board.clone()),
+            authorities: LoadedAuthorities::for_service(credentials, paths.clone(), board.clone()),
+            board: board.clone(),
+        }
+    }
+
+    /// Marks the files on disk as loaded. Call this while no child runs: the next child reads these
+    /// files or newer ones.
+    pub(crate) fn child_starts(&self) {
+        self.keys.child_starts();
+        self.authorities.child_starts();
+    }
+
+    /// Polls the files forever, also while no child runs.
+    pub(crate) async fn follow(&self) {
+        loop {
+            if self.board.document().pid.is_none() {
+                self.child_starts();
+            } else {
+                self.keys.poll();
+                self.authorities.poll();
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! A DNS name with one address per replica, such as a headless Service. Addresses are never cached,
+//! because Pods come and go.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::str::FromStr;
+use std::time::Duration;
+
+const DNS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// `HOST:PORT`, where the host has one address per replica.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicaService {
+    host: String,
+    port: u16,
+}
+
+/// The text is not of the form `HOST:PORT`.
+#[derive(Debug, thiserror::Error)]
+#[error("expected HOST:PORT")]
+pub struct InvalidReplicaService;
+
+/// A failed DNS lookup of the host in the first field.
+#[derive(Debug, thiserror::Error)]
+pub enum ResolveError {
+    /// The name does not resolve. This is normal before the first Pod exists.
+    #[error("{0} has no address yet")]
+    NoAddress(String, #[source] Option<std::io::Error>),
+    /// The resolver did not respond.
+    #[error("DNS lookup of {0} timed out after {timeout:?}", timeout = DNS_TIMEOUT)]
+    Timeout(String),
+}
+
+impl FromStr for ReplicaService {
+    type Err = InvalidReplicaService;
+
+    fn from_str(text: &str) -> Result<Self, InvalidReplicaService> {
+        let parts = text.rsplit_once(':').filter(|(host, _)| !host.is_empty());
+        let parts = parts.and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        match parts {
+            Some((host, port)) if port > 0 && !host.contains('/') => Ok(Self { host: host.to_owned(), port }),
+            _ => Err(InvalidReplicaService),
+        }
+    }
+}
+
+impl fmt::Display for ReplicaService {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}", self.host, self.port)
+    }
+}
+
+impl ReplicaService {
+    /// Returns the current addresses, sorted and deduplicated. There is at least one.
+    pub async fn resolve(&self) -> Result<Vec<SocketAddr>, ResolveError> {
+        let host = self.host.trim_start_matches('[').trim_end_matches(']');
+        let found = tokio::time::timeout(DNS_TIMEOUT, tokio::net::lookup_host((host, self.port))).await;
+        let mut addresses: Vec<SocketAddr> = match found {
+            Ok(Ok(addresses)) => addresses.collect(),
+            Ok(Err(error)) => return Err(ResolveError::NoAddress(host.to_owned(), Some(error))),
+            Err(_elapsed) => return Err(ResolveError::Timeout(host.to_owned())),
+        };
+        addresses.sort();
+        addresses.dedup();
+        if addresses.is_empty() { Err(ResolveError::NoAddress(host.to_owned(), None)) } else { Ok(addresses) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_only_host_and_port() {
+        let name: ReplicaService = "replicas.n.svc:6443".parse().unwrap();
+        assert_eq!(name, ReplicaService { host: "replicas.n.svc".into(), port: 6443 });
+        assert_eq!(name.to_string(), "replicas.n.svc:6443");
+        for wrong in ["replicas.n.svc", ":6443", "a:0", "a:b", "https://a:x", "https://a:1"] {
+            assert!(wrong.parse::<ReplicaService>().is_err(), "{wrong}");
+        }
+    }
+
+    #[tokio::test]
+    async fn resolves_both_address_families_and_reports_a_missing_name() {
+        for address in ["127.0.0.7:6443", "[::1]:8686"] {
+            let name: ReplicaService = address.parse().unwrap();
+            assert_eq!(name.resolve().await.unwrap(), [address.parse().unwrap()]);
+        }
+        // A label of 64 characters fails without a DNS query.
+        let missing: ReplicaService = format!("{}.invalid:1", "n".repeat(64)).parse().unwrap();
+        let why = missing.resolve().await.unwrap_err().to_string();
+        assert!(why.contains("has no address yet"), "{why}");
+    }
+}

@@ -1,0 +1,453 @@
+//! Restarts the child to load CAs and keys that it cannot reload.
+//!
+//! Replicas restart one at a time, the leader last. A restart waits while the component is needed
+//! for a quorum or is the last ready replica. If the lifecycle postpones a restart, it is requested
+//! again.
+
+pub(crate) mod lease;
+pub(crate) mod lock;
+pub(crate) mod peers;
+mod pending;
+
+use std::time::Duration;
+
+use base_wait::Progress;
+use net_health::{HealthClient, RESTART_DETAIL, State, StatusDocument, StatusRegistry};
+use pki_certificates::{Change, acquire_restart_lock};
+use supervisor_lifecycle::{RestartReason, Supervised};
+use tokio::sync::mpsc;
+
+use crate::Paths;
+use crate::restart::lock::{AnyRestartLock, RestartGuard};
+use crate::restart::peers::{PeerMonitor, PeerState, Replicas, Trusted};
+use crate::restart::pending::PendingRestart;
+
+/// Poll interval for the child and the other replicas while a restart is pending.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The restart lock is released after this time even if the child is not ready again.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
+/// Longest time a leader waits for the others to restart. Four of five etcd members take one to two
+/// minutes.
+const MAX_LEADER_WAIT: Duration = Duration::from_secs(300);
+
+/// The local state that decides whether a restart may proceed.
+#[derive(Debug, Clone)]
+struct LocalState {
+    /// The component's own check. For example, etcd cannot restart while the others lack a quorum.
+    can_restart: Result<(), String>,
+    /// Whether the child is ready.
+    ready: bool,
+    /// Whether the child leads and still waits for outdated replicas.
+    defers_to_peers: bool,
+    /// Whether the leader's fixed delay still runs. It applies when no other replicas are known.
+    in_leader_delay: bool,
+}
+
+/// Returns whether a pending restart may proceed, or the reason to wait. There is no deadline,
+/// because an old CA or key is retired only when no instance uses it.
+fn may_restart(own: LocalState, others: PeerState) -> Result<(), String> {
+    own.can_restart.map_err(|why| format!("this replica is needed: {why}"))?;
+    // Restarting an unready child costs nothing and may repair it.
+    if !own.ready {
+        return Ok(());
+    }
+    match others {
+        // Every change of leader can fail a few requests, so leadership should move only once.
+        PeerState::SomeReady { outdated: true } if own.defers_to_peers => {
+            Err("this replica is the leader, and another replica has not restarted yet".to_owned())
+        }
+        PeerState::None if own.in_leader_delay => {
+            Err("this replica is the leader and restarts last".to_owned())
+        }
+        PeerState::None | PeerState::SomeReady { .. } => Ok(()),
+        PeerState::NoneReady => Err("no other replica is ready".to_owned()),
+    }
+}
+
+/// Shows the reason for a pending restart on /statusz until dropped.
+#[derive(Debug)]
+struct PendingStatus<'a> {
+    board: &'a StatusRegistry,
+    pending: String,
+}
+
+impl<'a> PendingStatus<'a> {
+    fn new(board: &'a StatusRegistry, pending: &PendingRestart) -> Self {
+        Self { board, pending: pending.describe() }
+    }
+
+    fn set(&self, why: &str) {
+        self.board.detail(RESTART_DETAIL, &format!("to load {}, waiting: {why}", self.pending));
+    }
+}
+
+impl Progress for PendingStatus<'_> {
+    fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
+        // There is no reason to show before the first check.
+        if let Some(observe) = last_seen {
+            self.set(&format!("{awaits}: {observe}"));
+        }
+    }
+}
+
+impl Drop for PendingStatus<'_> {
+    fn drop(&mut self) {
+        self.board.detail(RESTART_DETAIL, "");
+    }
+}
+
+/// The result of a requested restart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    /// A new child is running or will be started.
+    Restarted,
+    /// The old child keeps running.
+    Postponed,
+}
+
+/// Follows a restart through the supervisor's own status.
+#[derive(Debug)]
+struct RestartTracker {
+    /// The PID of the old child.
+    before: Option<u32>,
+    began: bool,
+}
+
+impl RestartTracker {
+    /// Returns `None` while the restart is in progress.
+    fn observe(&mut self, document: &StatusDocument) -> Option<Outcome> {
+        if document.pid != self.before {
+            return document.ready.then_some(Outcome::Restarted);
+        }
+        self.began |= document.state == State::Restarting;
+        let survived = self.began && matches!(document.state, State::Starting | State::Running);
+        survived.then_some(Outcome::Postponed)
+    }
+
+    /// Returns the outcome after a timeout.
+    fn after_timeout(&self, document: &StatusDocument) -> Outcome {
+        match self.before {
+            Some(pid) if document.pid == Some(pid) => Outcome::Postponed,
+            _ => Outcome::Restarted,
+        }
+    }
+}
+
+/// Turns certificate and key changes into restarts.
+pub(crate) struct Restarter<'a, S> {
+    pub(crate) component: &'a S,
+    pub(crate) lock: AnyRestartLock,
+    pub(crate) replicas: Replicas,
+    pub(crate) paths: Paths,
+    pub(crate) board: StatusRegistry,
+    pub(crate) health: HealthClient,
+}
+
+impl<S: Supervised> Restarter<'_, S> {
+    pub(crate) async fn follow(
+        mut self,
+        mut changes: mpsc::Receiver<Change>,
+        restarts: mpsc::Sender<RestartReason>,
+    ) {
+        while let Some(change) = changes.recv().await {
+            let Some(mut pending) = PendingRestart::by(&change) else { continue };
+            let mut monitor = PeerMonitor::new(self.replicas.clone(), self.health.clone());
+            // A child that has restarted in the meantime, for any reason, already has the new
+            // files.
+            while !self.is_loaded(&pending) {
+                let board = self.board.clone();
+                let status = PendingStatus::new(&board, &pending);
+                self.until_allowed(&pending, &mut monitor, &status).await;
+                if self.is_loaded(&pending) {
+                    break;
+                }
+                let guard = acquire_restart_lock(&mut self.lock, &status).await;
+                drop(status);
+                while let Ok(further) = changes.try_recv() {
+                    pending.add(&further);
+                }
+                if self.is_loaded(&pending) || self.allowed(&pending, &mut monitor).await.is_err() {
+                    // The replica that this one waits for may need the lock to become ready.
+                    release(guard).await;
+                    continue;
+                }
+                let mut tracker = RestartTracker { before: self.board.document().pid, began: false };
+                let reason = format!("to load {}", pending.describe());
+                if restarts.send(RestartReason(reason)).await.is_err() {
+                    return;
+                }
+                let outcome = self.outcome(&mut tracker).await;
+                release(guard).await;
+                if outcome == Outcome::Restarted {
+                    break;
+                }
+                tracing::info!("the restart was postponed; requesting it again");
+            }
+        }
+    }
+
+    async fn outcome(&self, tracker: &mut RestartTracker) -> Outcome {
+        let known = async {
+            loop {
+                if let Some(outcome) = tracker.observe(&self.board.document()) {
+                    return outcome;
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        if let Ok(outcome) = tokio::time::timeout(RESTART_TIMEOUT, known).await {
+            return outcome;
+        }
+        tracing::warn!(timeout = ?RESTART_TIMEOUT, "the child is not ready after a restart; releasing the restart lock");
+        tracker.after_timeout(&self.board.document())
+    }
+
+    fn is_loaded(&self, pending: &PendingRestart) -> bool {
+        pending.is_loaded(&self.board.document(), &self.paths)
+    }
+
+    /// Waits until the restart is allowed or no longer needed.
+    async fn until_allowed(
+        &self,
+        pending: &PendingRestart,
+        monitor: &mut PeerMonitor,
+        status: &PendingStatus<'_>,
+    ) {
+        let mut last = String::new();
+        while !self.is_loaded(pending) {
+            match self.allowed(pending, monitor).await {
+                Ok(()) => return,
+                Err(reason) if reason != last => {
+                    status.set(&reason);
+                    tracing::info!(reason, "a restart is pending");
+                    last = reason;
+                }
+                Err(_unchanged) => {}
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn allowed(&self, pending: &PendingRestart, monitor: &mut PeerMonitor) -> Result<(), String> {
+        let document = self.board.document();
+        let defers_to_peers = document.leads() == Some(true) && pending.since.elapsed() < MAX_LEADER_WAIT;
+        let expected = if defers_to_peers { pending.trusted(&self.paths) } else { Trusted::new() };
+        let others = monitor.poll(&expected).await;
+        let in_leader_delay =
+            defers_to_peers && pending.since.elapsed() < self.component.leader_restart_delay();
+        let can_restart = self.component.can_restart().await;
+        may_restart(
+            LocalState { can_restart, ready: document.ready, defers_to_peers, in_leader_delay },
+            others,
+        )
+    }
+}
+
+async fn release(guard: Option<RestartGuard>) {
+    if let Some(guard) = guard {
+        guard.release().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::{Path, PathBuf};
+
+    use base_fs::FileLock;
+    use base_process::ChildExit;
+    use net_health::ReloadBehavior;
+    use pki_certificates::{Authority, Changed, FileRestartLock};
+    use supervisor_lifecycle::{ChildCommand, Health, PrepareError};
+
+    use super::*;
+
+    /// A component that can always restart.
+    struct Restartable;
+
+    impl Supervised for Restartable {
+        async fn prepare(&self, _: &dyn Progress) -> Result<ChildCommand, PrepareError> {
+            std::future::pending().await
+        }
+
+        async fn health(&self) -> Health {
+            std::future::pending().await
+        }
+
+        async fn can_restart(&self) -> Result<(), String> {
+            Ok(())
+        }
+
+        fn leader_restart_delay(&self) -> Duration {
+            Duration::from_secs(8)
+        }
+
+        async fn delay_shutdown(&self, _: &dyn Progress) {}
+
+        async fn shutdown_is_futile(&self) -> String {
+            std::future::pending().await
+        }
+
+        async fn on_exit(&self, _: ChildExit, _: bool) {}
+    }
+
+    const SERVES: LocalState =
+        LocalState { can_restart: Ok(()), ready: true, defers_to_peers: false, in_leader_delay: false };
+    const LEADS: LocalState = LocalState { defers_to_peers: true, ..SERVES };
+    const READY: PeerState = PeerState::SomeReady { outdated: false };
+    const OUTDATED: PeerState = PeerState::SomeReady { outdated: true };
+    const BUNDLE: Change =
+        Change { what: Changed::Bundle(Authority::Etcd), reload: ReloadBehavior::NeedsRestart };
+
+    /// Returns one of two replicas. The other replica's port is closed.
+    fn restarter(root: &Path, lock_file: PathBuf, board: &StatusRegistry) -> Restarter<'static, Restartable> {
+        Restarter {
+            component: &Restartable,
+            lock: AnyRestartLock::File(FileRestartLock::new(lock_file)),
+            replicas: Replicas::Listed(vec!["http://127.0.0.1:1".to_owned()]),
+            paths: Paths::new(root.to_owned()),
+            board: board.clone(),
+            health: HealthClient::new(Duration::from_secs(1)).unwrap(),
+        }
+    }
+
+    #[test]
+    fn the_last_ready_replica_stays_unless_it_is_the_only_one() {
+        assert!(may_restart(SERVES, PeerState::NoneReady).is_err());
+        assert!(may_restart(SERVES, READY).is_ok());
+        assert!(may_restart(SERVES, PeerState::None).is_ok());
+    }
+
+    #[test]
+    fn an_unready_child_restarts_immediately() {
+        let own = || LocalState { ready: false, ..LEADS };
+        assert!(may_restart(own(), PeerState::NoneReady).is_ok());
+        assert!(may_restart(own(), OUTDATED).is_ok());
+    }
+
+    #[test]
+    fn a_replica_that_the_quorum_needs_does_not_restart() {
+        let own = LocalState { can_restart: Err("1 of the 2 members needed would remain".into()), ..SERVES };
+        let why = may_restart(own, READY).unwrap_err();
+        assert_eq!(why, "this replica is needed: 1 of the 2 members needed would remain");
+    }
+
+    #[test]
+    fn a_postponed_restart_differs_from_one_that_has_not_started() {
+        let board = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
+        let is = |state, pid, ready: bool| {
+            board.enter(state, "test");
+            board.child(pid);
+            board.readiness(if ready { Ok(()) } else { Err("no".into()) });
+            board.document()
+        };
+        let mut tracker = RestartTracker { before: Some(1), began: false };
+        assert_eq!(tracker.observe(&is(State::Running, Some(1), true)), None, "not started yet");
+        assert_eq!(tracker.observe(&is(State::Restarting, Some(1), true)), None, "delayed");
+        assert_eq!(tracker.observe(&is(State::Running, Some(1), true)), Some(Outcome::Postponed));
+        assert_eq!(tracker.after_timeout(&is(State::Restarting, Some(1), true)), Outcome::Postponed);
+
+        let mut tracker = RestartTracker { before: Some(1), began: false };
+        assert_eq!(tracker.observe(&is(State::Restarting, None, false)), None);
+        assert_eq!(tracker.observe(&is(State::Starting, Some(2), false)), None);
+        assert_eq!(tracker.after_timeout(&is(State::Starting, Some(2), false)), Outcome::Restarted);
+        assert_eq!(tracker.observe(&is(State::Running, Some(2), true)), Some(Outcome::Restarted));
+
+        let mut missing = RestartTracker { before: None, began: false };
+        assert_eq!(missing.observe(&is(State::Waiting, None, false)), None);
+        assert_eq!(missing.after_timeout(&is(State::Waiting, None, false)), Outcome::Restarted);
+    }
+
+    #[test]
+    fn the_leader_goes_last() {
+        assert!(may_restart(LEADS, OUTDATED).is_err());
+        assert!(may_restart(LEADS, READY).is_ok());
+        assert!(may_restart(SERVES, OUTDATED).is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_without_known_replicas_waits_for_a_fixed_delay() {
+        net_tls::install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let board = StatusRegistry::new("scheduler-0", base_names::Component::KubeScheduler, "1");
+        let restarter = restarter(directory.path(), directory.path().join("lock"), &board);
+        let mut monitor = PeerMonitor::new(Replicas::Listed(Vec::new()), restarter.health.clone());
+        let pending = PendingRestart::by(&BUNDLE).unwrap();
+        for (later, leads, may) in
+            [(0, "false", true), (0, "true", false), (7, "true", false), (1, "true", true)]
+        {
+            tokio::time::advance(Duration::from_secs(later)).await;
+            board.readiness(Ok(()));
+            board.detail("leader", leads);
+            assert_eq!(
+                restarter.allowed(&pending, &mut monitor).await.is_ok(),
+                may,
+                "{:?}",
+                pending.since.elapsed()
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn the_status_shows_why_a_restart_is_pending() {
+        net_tls::install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let lock_file = directory.path().join("lock");
+        let board = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
+        board.child(Some(1));
+        let restarter = restarter(directory.path(), lock_file.clone(), &board);
+        let (sender, changed) = mpsc::channel(1);
+        let (restarts, mut requests) = mpsc::channel::<RestartReason>(1);
+        let status = async |readiness: Result<(), String>, pending: &str| {
+            let status = async {
+                while board.document().details.get(RESTART_DETAIL).map(String::as_str) != Some(pending) {
+                    board.readiness(readiness.clone());
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            };
+            let limit = Duration::from_secs(10);
+            tokio::time::timeout(limit, status).await.unwrap_or_else(|_| panic!("{:?}", board.document()));
+        };
+        let test = async {
+            let guard = FileLock::acquire(&lock_file).unwrap();
+            sender.send(BUNDLE).await.unwrap();
+            status(Ok(()), "to load the trust bundle etcd.crt, waiting: no other replica is ready").await;
+            // The child is unready, so only the lock delays the restart.
+            let waiting_for_lock = format!(
+                "to load the trust bundle etcd.crt, waiting: the restart lock {}: process {} is restarting its child",
+                lock_file.display(),
+                std::process::id()
+            );
+            status(Err("test".to_owned()), &waiting_for_lock).await;
+            drop(guard);
+            let restart = requests.recv().await.unwrap();
+            assert_eq!(restart.0, "to load the trust bundle etcd.crt");
+            assert!(!board.document().details.contains_key(RESTART_DETAIL), "{:?}", board.document());
+        };
+        tokio::select! {
+            () = restarter.follow(changed, restarts) => panic!("the restarter returned"),
+            () = test => {}
+        }
+    }
+
+    #[tokio::test]
+    async fn a_change_without_a_running_child_needs_no_lock_and_no_restart() {
+        net_tls::install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let lock_file = directory.path().join("lock");
+        let board = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
+        let restarter = restarter(directory.path(), lock_file.clone(), &board);
+        let (sender, changed) = mpsc::channel(1);
+        let (restarts, mut requests) = mpsc::channel(1);
+        let all_taken = async {
+            // More changes than the channel holds, so a blocked restarter fails the test.
+            for _ in 0..5 {
+                sender.send(BUNDLE).await.unwrap();
+            }
+        };
+        tokio::select! {
+            () = restarter.follow(changed, restarts) => panic!("the restarter returned"),
+            taken = tokio::time::timeout(Duration::from_secs(10), all_taken) => taken.unwrap(),
+        }
+        assert!(requests.try_recv().is_err() && !lock_file.exists());
+    }
+}

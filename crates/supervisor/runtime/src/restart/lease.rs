@@ -1,0 +1,325 @@
+//! The restart lock as a Lease in the management cluster. The holder renews it, and it expires if
+//! the holder stops. It cannot be acquired while the management API is unavailable.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base_names::labels::recommended;
+use base_names::{Component, ReleaseObjects};
+use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::ObjectMeta;
+use net_management_api::{Creation, ManagementApi, ManagementError, create_only, find, replace};
+use pki_certificates::RestartLock;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::trust_mirror::Owners;
+
+/// Longest wait for a holder that exited without releasing the Lease.
+const LEASE_SECONDS: u16 = 300;
+/// Allows three renewal attempts before the Lease expires.
+const RENEW_INTERVAL: Duration = Duration::from_secs(LEASE_SECONDS as u64 / 4);
+/// A Lease that cannot be released in this time is left to expire.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The next step in acquiring the Lease.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Action {
+    /// The Lease does not exist.
+    Create,
+    /// The Lease is free, expired, or held by an earlier process of this instance.
+    Acquire,
+    /// Another instance holds the Lease.
+    Held(String),
+}
+
+/// `unchanged_for` comes from the local clock, because the clocks of two nodes can differ by more
+/// than the lease duration.
+fn next_action(lease: Option<&Lease>, identity: &str, unchanged_for: Duration) -> Action {
+    let Some(lease) = lease else { return Action::Create };
+    let Some(spec) = &lease.spec else { return Action::Acquire };
+    let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+    let lasts = Duration::from_secs(seconds.unwrap_or(LEASE_SECONDS.into()));
+    match spec.holder_identity.as_deref().filter(|holder| !holder.is_empty()) {
+        Some(holder) if holder != identity && unchanged_for < lasts => Action::Held(holder.to_owned()),
+        _ => Action::Acquire,
+    }
+}
+
+/// Returns the Lease with `identity` as its holder.
+fn acquired(mut lease: Lease, identity: &str, now: &MicroTime) -> Lease {
+    let before = lease.spec.take().unwrap_or_default();
+    let moves =
+        before.holder_identity.as_deref().is_some_and(|holder| !holder.is_empty() && holder != identity);
+    lease.spec = Some(LeaseSpec {
+        holder_identity: Some(identity.to_owned()),
+        lease_duration_seconds: Some(LEASE_SECONDS.into()),
+        acquire_time: Some(now.clone()),
+        renew_time: Some(now.clone()),
+        lease_transitions: Some(before.lease_transitions.unwrap_or(0) + i32::from(moves)),
+        ..LeaseSpec::default()
+    });
+    lease
+}
+
+/// Returns the Lease without a holder.
+fn released(mut lease: Lease, now: &MicroTime) -> Lease {
+    if let Some(spec) = &mut lease.spec {
+        spec.holder_identity = None;
+        spec.renew_time = Some(now.clone());
+    }
+    lease
+}
+
+/// A restart lock backed by one Lease.
+pub(crate) struct LeaseLock {
+    api: ManagementApi,
+    name: String,
+    identity: String,
+    component: Component,
+    owners: Option<Owners>,
+    /// Field manager, unique to this process, so that concurrent creations conflict.
+    creator: String,
+    watched: Option<(Option<String>, Instant)>,
+}
+
+/// A held Lease, renewed until it is released.
+pub(crate) struct LeaseGuard {
+    api: ManagementApi,
+    name: String,
+    identity: String,
+    lost: Rc<Cell<bool>>,
+    renewing: AbortOnDropHandle<()>,
+}
+
+impl LeaseLock {
+    /// A Lease that this lock creates gets the owners of the trust ConfigMap, so that both are
+    /// deleted together.
+    pub(crate) fn new(
+        api: ManagementApi,
+        name: &str,
+        identity: &str,
+        component: Component,
+        owners: Option<Owners>,
+    ) -> Self {
+        let creator = format!("{identity}-{:016x}", rand::random::<u64>());
+        Self {
+            api,
+            name: name.to_owned(),
+            identity: identity.to_owned(),
+            component,
+            owners,
+            creator,
+            watched: None,
+        }
+    }
+
+    /// Returns how long the Lease has had this resource version, by the local clock.
+    fn unchanged_for(&mut self, lease: Option<&Lease>) -> Duration {
+        let version = lease.and_then(|lease| lease.metadata.resource_version.clone());
+        match &self.watched {
+            Some((known, since)) if *known == version => since.elapsed(),
+            _ => {
+                self.watched = Some((version, Instant::now()));
+                Duration::ZERO
+            }
+        }
+    }
+
+    /// Tries to acquire the Lease. Returns `false` on a write conflict.
+    async fn take(&mut self) -> Result<bool, AcquireError> {
+        let found = find::<Lease>(&self.api, &self.name).await?;
+        let unchanged_for = self.unchanged_for(found.as_ref());
+        let now = MicroTime(Timestamp::now());
+        match next_action(found.as_ref(), &self.identity, unchanged_for) {
+            Action::Held(holder) => Err(AcquireError::Held(holder)),
+            Action::Create => {
+                let metadata = ObjectMeta {
+                    name: Some(self.name.clone()),
+                    namespace: Some(self.api.namespace().to_owned()),
+                    labels: Some(recommended(
+                        ReleaseObjects::of_restart_lease(&self.name, self.component).as_ref(),
+                        self.component,
+                    )),
+                    owner_references: self.owners.as_ref().and_then(Owners::now),
+                    ..ObjectMeta::default()
+                };
+                let lease = acquired(Lease { metadata, spec: None }, &self.identity, &now);
+                Ok(create_only(&self.api, &self.creator, &lease).await? == Creation::Created)
+            }
+            Action::Acquire => {
+                match replace(&self.api, &acquired(found.unwrap_or_default(), &self.identity, &now)).await {
+                    Ok(_) => Ok(true),
+                    Err(error) if error.is_conflict() => Ok(false),
+                    Err(error) => Err(error.into()),
+                }
+            }
+        }
+    }
+}
+
+enum AcquireError {
+    Held(String),
+    Api(ManagementError),
+}
+
+impl From<ManagementError> for AcquireError {
+    fn from(error: ManagementError) -> Self {
+        Self::Api(error)
+    }
+}
+
+impl RestartLock for LeaseLock {
+    type Guard = LeaseGuard;
+
+    fn describe(&self) -> String {
+        format!("Lease {}/{}", self.api.namespace(), self.name)
+    }
+
+    /// No timeout is needed: the Lease of a dead holder expires, and during an API outage every
+    /// replica keeps running as it is.
+    fn timeout(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn try_acquire(&mut self) -> Result<LeaseGuard, String> {
+        match self.take().await {
+            Ok(true) => Ok(LeaseGuard::begin(self.api.clone(), self.name.clone(), self.identity.clone())),
+            Ok(false) => Err("another replica has just acquired it".to_owned()),
+            Err(AcquireError::Held(holder)) => Err(format!("{holder} is restarting its child")),
+            Err(AcquireError::Api(error)) => Err(error.summary()),
+        }
+    }
+}
+
+impl LeaseGuard {
+    fn begin(api: ManagementApi, name: String, identity: String) -> Self {
+        let lost = Rc::new(Cell::new(false));
+        let renewing =
+            tokio::task::spawn_local(renew(api.clone(), name.clone(), identity.clone(), Rc::clone(&lost)));
+        Self { api, name, identity, lost, renewing: AbortOnDropHandle::new(renewing) }
+    }
+
+    /// Releases the Lease if the management API is available.
+    pub(crate) async fn release(self) {
+        drop(self.renewing);
+        if self.lost.get() {
+            return;
+        }
+        let result = tokio::time::timeout(RELEASE_TIMEOUT, async {
+            loop {
+                let lease = find::<Lease>(&self.api, &self.name).await?;
+                let Some(lease) = lease.filter(|lease| holder(lease) == Some(self.identity.as_str())) else {
+                    return Ok(());
+                };
+                match replace(&self.api, &released(lease, &MicroTime(Timestamp::now()))).await {
+                    Err(error) if error.is_conflict() => {}
+                    other => return other.map(drop),
+                }
+            }
+        });
+        let why = match result.await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.summary(),
+            Err(_elapsed) => format!("no response within {RELEASE_TIMEOUT:?}"),
+        };
+        tracing::info!(lease = self.name, why, "cannot release the restart Lease; it will expire");
+    }
+}
+
+/// Renews the Lease until the task is aborted or another replica takes it over.
+async fn renew(api: ManagementApi, name: String, identity: String, lost: Rc<Cell<bool>>) {
+    loop {
+        tokio::time::sleep(RENEW_INTERVAL).await;
+        match find::<Lease>(&api, &name).await {
+            Ok(Some(mut lease)) if holder(&lease) == Some(identity.as_str()) => {
+                if let Some(spec) = &mut lease.spec {
+                    spec.renew_time = Some(MicroTime(Timestamp::now()));
+                }
+                if let Err(error) = replace(&api, &lease).await {
+                    tracing::debug!(lease = name, error = error.summary(), "cannot renew the restart Lease");
+                }
+            }
+            Ok(_) => {
+                lost.set(true);
+                tracing::warn!(
+                    lease = name,
+                    "another replica took over the restart Lease before the child was ready again"
+                );
+                return;
+            }
+            Err(error) => {
+                tracing::debug!(lease = name, error = error.summary(), "cannot renew the restart Lease");
+            }
+        }
+    }
+}
+
+fn holder(lease: &Lease) -> Option<&str> {
+    lease.spec.as_ref()?.holder_identity.as_deref()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const LASTS: Duration = Duration::from_secs(LEASE_SECONDS as u64);
+
+    fn held_by(holder: Option<&str>) -> Lease {
+        let spec = LeaseSpec {
+            holder_identity: holder.map(str::to_owned),
+            lease_duration_seconds: Some(LEASE_SECONDS.into()),
+            lease_transitions: Some(7),
+            ..LeaseSpec::default()
+        };
+        Lease { spec: Some(spec), ..Lease::default() }
+    }
+
+    #[test]
+    fn free_own_and_expired_leases_are_acquired() {
+        assert_eq!(next_action(None, "a", Duration::ZERO), Action::Create);
+        assert_eq!(next_action(Some(&Lease::default()), "a", Duration::ZERO), Action::Acquire);
+        for holder in [None, Some(""), Some("a")] {
+            assert_eq!(
+                next_action(Some(&held_by(holder)), "a", Duration::ZERO),
+                Action::Acquire,
+                "{holder:?}"
+            );
+        }
+        let other = held_by(Some("b"));
+        assert_eq!(next_action(Some(&other), "a", Duration::from_secs(299)), Action::Held("b".into()));
+        assert_eq!(next_action(Some(&other), "a", LASTS), Action::Acquire);
+    }
+
+    proptest! {
+        #[test]
+        fn a_lease_has_one_holder_until_it_is_released(
+            holder in proptest::option::of("[abc]"), unchanged in 0_u64..600,
+        ) {
+            let lease = held_by(holder.as_deref());
+            let now = MicroTime(Timestamp::UNIX_EPOCH);
+            for identity in ["a", "b"] {
+                if next_action(Some(&lease), identity, Duration::from_secs(unchanged)) == Action::Acquire {
+                    let mine = acquired(lease.clone(), identity, &now);
+                    let other = if identity == "a" { "b" } else { "a" };
+                    prop_assert_eq!(next_action(Some(&mine), other, Duration::ZERO), Action::Held(identity.to_owned()));
+                    prop_assert_eq!(next_action(Some(&released(mine, &now)), other, Duration::ZERO), Action::Acquire);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn transitions_count_changes_of_holder() {
+        let now = MicroTime(Timestamp::UNIX_EPOCH);
+        let transitions = |holder| acquired(held_by(holder), "a", &now).spec.unwrap().lease_transitions;
+        assert_eq!(transitions(Some("b")), Some(8));
+        assert_eq!(transitions(Some("a")), Some(7));
+        assert_eq!(transitions(None), Some(7));
+    }
+}

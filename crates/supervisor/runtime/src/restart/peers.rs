@@ -1,0 +1,212 @@
+//! Polls the other replicas of a component while a restart is pending.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use net_health::{HealthClient, StatusDocument};
+use tokio::time::Instant;
+
+use crate::ReplicaService;
+
+/// A replica that is being replaced has no address for a while, and DNS lags. A replica therefore
+/// counts as the only one after it has seen no others for this long.
+const ALONE_AFTER: Duration = Duration::from_secs(5 * 60);
+
+/// The source of the other replicas' addresses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Replicas {
+    /// A fixed list of health URLs.
+    Listed(Vec<String>),
+    /// The addresses of a name that lists all replicas, ready or not.
+    Service {
+        /// The name. A dual-stack Pod has two addresses.
+        service: ReplicaService,
+        /// This Pod's addresses, which are excluded.
+        own: Vec<IpAddr>,
+    },
+}
+
+/// The state of the other replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PeerState {
+    /// There are none.
+    None,
+    /// None of them is ready.
+    NoneReady,
+    /// At least one is ready.
+    SomeReady {
+        /// A ready replica has not loaded the new trust bundles yet.
+        outdated: bool,
+    },
+}
+
+/// The expected fingerprints of each trust bundle, by CA name.
+pub(crate) type Trusted = BTreeMap<&'static str, Vec<String>>;
+
+/// Polls the other replicas.
+pub(crate) struct PeerMonitor {
+    replicas: Replicas,
+    health: HealthClient,
+    /// Total time without other replicas, excluding DNS outages.
+    alone_for: Duration,
+    /// The time of the last poll, if it found no other replica.
+    alone_at: Option<Instant>,
+}
+
+impl PeerMonitor {
+    pub(crate) fn new(replicas: Replicas, health: HealthClient) -> Self {
+        Self { replicas, health, alone_for: Duration::ZERO, alone_at: None }
+    }
+
+    /// Returns the state of the other replicas, comparing their trust bundles with `expected`.
+    pub(crate) async fn poll(&mut self, expected: &Trusted) -> PeerState {
+        let endpoints = match &self.replicas {
+            Replicas::Listed(endpoints) if endpoints.is_empty() => return PeerState::None,
+            Replicas::Listed(endpoints) => endpoints.clone(),
+            Replicas::Service { service, own } => {
+                let Some(others) = resolve(service, own).await else {
+                    // The name includes this Pod, so a failed lookup says nothing about the others.
+                    self.alone_at = None;
+                    return PeerState::NoneReady;
+                };
+                others
+            }
+        };
+        if endpoints.is_empty() {
+            let now = Instant::now();
+            self.alone_for += now.duration_since(self.alone_at.replace(now).unwrap_or(now));
+            return if self.alone_for >= ALONE_AFTER { PeerState::None } else { PeerState::NoneReady };
+        }
+        (self.alone_for, self.alone_at) = (Duration::ZERO, None);
+        let mut others = PeerState::NoneReady;
+        for endpoint in &endpoints {
+            if !self.health.is_ready(endpoint).await {
+                continue;
+            }
+            let outdated = !expected.is_empty() && self.is_outdated(endpoint, expected).await;
+            others = PeerState::SomeReady { outdated };
+            if outdated || expected.is_empty() {
+                break;
+            }
+        }
+        others
+    }
+
+    /// A replica that does not respond does not count as outdated.
+    async fn is_outdated(&self, endpoint: &str, expected: &Trusted) -> bool {
+        self.health.status(endpoint).await.is_ok_and(|document| differs(&document, expected))
+    }
+}
+
+fn differs(document: &StatusDocument, expected: &Trusted) -> bool {
+    let in_use = |authority: &str| document.authorities.get(authority).map(|in_use| &in_use.trusted);
+    expected.iter().any(|(authority, trusted)| in_use(authority) != Some(trusted))
+}
+
+/// Returns the health URLs of the other replicas, or `None` if the lookup failed.
+async fn resolve(service: &ReplicaService, own: &[IpAddr]) -> Option<Vec<String>> {
+    match service.resolve().await {
+        Ok(addresses) => {
+            let is_own = |ip: IpAddr| own.iter().any(|local| local.to_canonical() == ip.to_canonical());
+            let others = addresses.iter().filter(|address| !is_own(address.ip()));
+            Some(others.map(|address| format!("http://{address}")).collect())
+        }
+        Err(error) => {
+            tracing::debug!(%service, error = base_telemetry::error_chain(&error), "cannot resolve the replicas");
+            None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base_names::Component;
+    use net_health::{AuthorityInUse, StatusRegistry};
+
+    use super::*;
+
+    fn service(name: &str, own: &[&str]) -> Replicas {
+        let own = own.iter().map(|address| address.parse().unwrap()).collect();
+        Replicas::Service { service: name.parse().unwrap(), own }
+    }
+
+    fn monitor(replicas: Replicas) -> PeerMonitor {
+        net_tls::install_provider();
+        PeerMonitor::new(replicas, HealthClient::new(Duration::from_secs(1)).unwrap())
+    }
+
+    #[tokio::test]
+    async fn all_own_addresses_are_excluded() {
+        for (service, others) in [
+            ("127.0.0.1:8686", vec![]),
+            ("[::1]:8686", vec![]),
+            ("127.0.0.2:8686", vec!["http://127.0.0.2:8686".to_owned()]),
+            ("[::2]:8686", vec!["http://[::2]:8686".to_owned()]),
+        ] {
+            for own in [["127.0.0.1", "::1"], ["::1", "::ffff:127.0.0.1"]] {
+                let own: [IpAddr; 2] = own.map(|address| address.parse().unwrap());
+                let found = resolve(&service.parse().unwrap(), &own).await;
+                assert_eq!(found.as_ref(), Some(&others), "{service} {own:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_replica_with_another_bundle_or_none_is_outdated() {
+        let board = StatusRegistry::new("etcd-1", Component::Etcd, "1");
+        let expected = Trusted::from([("etcd", vec!["old".to_owned(), "new".to_owned()])]);
+        assert!(differs(&board.document(), &expected));
+        let trusts = |trusted: &[&str]| AuthorityInUse {
+            trusted: trusted.iter().map(ToString::to_string).collect(),
+            signed_by: Vec::new(),
+        };
+        board.authority("etcd", trusts(&["old"]));
+        assert!(differs(&board.document(), &expected));
+        board.authority("etcd", trusts(&["old", "new"]));
+        assert!(!differs(&board.document(), &expected));
+        assert!(!differs(&board.document(), &Trusted::new()));
+    }
+
+    /// The connection is refused, as it is by a replica whose supervisor is in a crash loop.
+    #[tokio::test(start_paused = true)]
+    async fn an_unready_replica_is_awaited_indefinitely() {
+        let mut monitor = monitor(service("127.0.0.1:1", &["127.0.0.2"]));
+        assert_eq!(monitor.poll(&Trusted::new()).await, PeerState::NoneReady);
+        tokio::time::advance(Duration::from_secs(3600)).await;
+        assert_eq!(monitor.poll(&Trusted::new()).await, PeerState::NoneReady);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_is_alone_after_five_minutes_without_others() {
+        let mut monitor = monitor(service("127.0.0.1:1", &["127.0.0.1"]));
+        assert_eq!(monitor.poll(&Trusted::new()).await, PeerState::NoneReady);
+        tokio::time::advance(Duration::from_secs(299)).await;
+        assert_eq!(monitor.poll(&Trusted::new()).await, PeerState::NoneReady);
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(monitor.poll(&Trusted::new()).await, PeerState::None);
+    }
+
+    /// An occasional failed lookup does not reset the time either, or a single replica could wait
+    /// forever.
+    #[tokio::test(start_paused = true)]
+    async fn a_dns_outage_does_not_count_as_time_alone() {
+        let alone = || service("127.0.0.1:1", &["127.0.0.1"]);
+        // A label of 64 characters fails without a DNS query.
+        let without_dns = || service(&format!("{}.invalid:1", "n".repeat(64)), &["127.0.0.1"]);
+        let mut monitor = monitor(alone());
+        for (replicas, seconds, others) in [
+            (without_dns(), 3600, PeerState::NoneReady),
+            (without_dns(), 0, PeerState::NoneReady),
+            (alone(), 299, PeerState::NoneReady),
+            (alone(), 0, PeerState::NoneReady),
+            (without_dns(), 3600, PeerState::NoneReady),
+            (alone(), 1, PeerState::NoneReady),
+            (alone(), 0, PeerState::None),
+        ] {
+            monitor.replicas = replicas;
+            assert_eq!(monitor.poll(&Trusted::new()).await, others);
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+        }
+    }
+}
