@@ -50,7 +50,6 @@ fn client(
     let url: http::Uri = server.parse().map_err(|error| failed(Box::new(error)))?;
     let mut configuration = Config::new(url);
     // An empty bundle is accepted. It trusts no server, and is enough for a plain HTTP URL.
-    let bundle = crate::files::read(authority)?;
     let roots = CertificateDer::pem_slice_iter(&read(authority)?)
         .map(|certificate| certificate.map(|certificate| certificate.to_vec()))
         .collect::<Result<_, _>>()
