@@ -30,14 +30,16 @@ pub(crate) struct EtcdArguments {
     /// Volume for etcd's data directory and the supervisor's own files
     #[arg(long, env = "PILOTHOUSE_DATA_DIRECTORY", value_name = "DIR")]
     data_directory: PathBuf,
-    /// File that stores the cluster record, which prevents a second bootstrap. All members must share it
+    /// File that stores the cluster record, which prevents a second bootstrap. All members must
+    /// share it
     #[arg(long, env = "PILOTHOUSE_CLUSTER_RECORD", value_name = "FILE")]
     cluster_record: Option<PathBuf>,
-    /// Store the cluster record in this ConfigMap of the management cluster instead. It is created at bootstrap
+    /// Store the cluster record in this ConfigMap of the management cluster instead. It is created
+    /// at bootstrap
     #[arg(long, env = "PILOTHOUSE_CLUSTER_RECORD_CONFIG_MAP", value_name = "NAME")]
     cluster_record_config_map: Option<String>,
-    /// A member of the cluster. Repeat for every member, including this one. In the environment variable, separate
-    /// members with `;`
+    /// A member of the cluster. Repeat for every member, including this one. In the environment
+    /// variable, separate members with `;`
     #[arg(
         long = "member",
         env = "PILOTHOUSE_MEMBER",
@@ -52,7 +54,8 @@ pub(crate) struct EtcdArguments {
     /// DNS name of the StatefulSet's headless Service. Members are reached at POD.DOMAIN
     #[arg(long, env = "PILOTHOUSE_PEER_DOMAIN", value_name = "DOMAIN", requires = "stateful_set")]
     peer_domain: Option<String>,
-    /// Base URL of the health endpoints of another member's supervisor. Repeat for every other member
+    /// Base URL of the health endpoints of another member's supervisor. Repeat for every other
+    /// member
     #[arg(
         long,
         env = "PILOTHOUSE_PEER_HEALTH",
@@ -71,8 +74,8 @@ pub(crate) struct EtcdArguments {
     /// Database size at which etcd rejects writes [default: etcd's default, 2 GiB]
     #[arg(long, env = "PILOTHOUSE_QUOTA_BACKEND_BYTES", value_name = "BYTES")]
     quota_backend_bytes: Option<u64>,
-    /// Time for which all other members must be healthy before a rolling update evicts the next Pod. It lets API
-    /// servers find the previous Pod through DNS. At least 8s
+    /// Time for which all other members must be healthy before a rolling update evicts the next
+    /// Pod. It lets API servers find the previous Pod through DNS. At least 8s
     #[arg(
         long,
         env = "PILOTHOUSE_UPDATE_SETTLE_TIME",
@@ -81,11 +84,12 @@ pub(crate) struct EtcdArguments {
         value_name = "DURATION"
     )]
     update_settle_time: humantime::Duration,
-    /// Whether to defragment members automatically, one at a time. A database that has reached its quota is always
-    /// defragmented
+    /// Whether to defragment members automatically, one at a time. A database that has reached its
+    /// quota is always defragmented
     #[arg(long, env = "PILOTHOUSE_DEFRAGMENT", default_value = "auto", value_name = "WHEN")]
     defragment: Defragment,
-    /// Minimum reclaimable share of a database that triggers defragmentation. Above 80% of the quota, 10% is enough
+    /// Minimum reclaimable share of a database that triggers defragmentation. Above 80% of the
+    /// quota, 10% is enough
     #[arg(
         long,
         env = "PILOTHOUSE_DEFRAGMENT_MIN_FREE_PERCENT",
@@ -178,14 +182,15 @@ impl EtcdArguments {
 pub(crate) enum EtcdCommand {
     /// Create a new cluster from one member or a snapshot after a majority is permanently lost
     ///
-    /// Run this next to the running supervisor of the member that becomes the new cluster. Without --yes, it only
-    /// prints the plan and what may be lost. It is rejected while the cluster has a quorum, or while a member that
-    /// is not named with --lost could still come back.
+    /// Run this next to the running supervisor of the member that becomes the new cluster. Without
+    /// --yes, it only prints the plan and what may be lost. It is rejected while the cluster has a
+    /// quorum, or while a member that is not named with --lost could still come back.
     Recover(Recover),
     /// Write a snapshot of the local etcd member to stdout
     ///
-    /// The format is that of `etcdctl snapshot save`. The exit code is 0 only if the snapshot is complete. To back
-    /// up a Pod, run: kubectl exec POD -- /pilothouse/etcd-supervisor snapshot > backup.db
+    /// The format is that of `etcdctl snapshot save`. The exit code is 0 only if the snapshot is
+    /// complete. To back up a Pod, run: kubectl exec POD -- /pilothouse/etcd-supervisor snapshot >
+    /// backup.db
     Snapshot(Save),
 }
 
@@ -216,7 +221,8 @@ pub(crate) struct Recover {
     /// Start an empty cluster. Use this when all volumes are lost and there is no snapshot
     #[arg(long, conflicts_with = "snapshot")]
     force_new_empty_cluster: bool,
-    /// Number of revisions to skip. It must cover all writes that are lost, or clients will see revisions reused
+    /// Number of revisions to skip. It must cover all writes that are lost, or clients will see
+    /// revisions reused
     #[arg(long, default_value_t = DEFAULT_BUMP_REVISION, value_name = "COUNT")]
     bump_revision: u64,
     /// Carry out the recovery instead of only printing the plan

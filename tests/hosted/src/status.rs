@@ -70,7 +70,7 @@ impl Status {
             ["status", "--release", release, "--namespace", namespace, "--kubeconfig", kubeconfig.as_str()];
         let spawn = Spawn::new(binary("pilothouse")).arguments(line.iter().chain(more)).allow_any_thread();
         let captured = capture(&spawn, TIMEOUT).await.expect("`pilothouse status` exits before the timeout");
-        let ChildExit::Exited(code) = captured.ending else { panic!("{captured:?}") };
+        let ChildExit::Exited(code) = captured.exit else { panic!("{captured:?}") };
         let output = String::from_utf8(captured.stdout).unwrap();
         Self {
             code,
@@ -110,9 +110,7 @@ impl Status {
     /// Returns the message of a member that has no quorum and asks for `members` replicas, if any.
     #[must_use]
     pub fn scale_up_remedy(&self, members: usize) -> Option<String> {
-        self.not_ready()
-            .into_iter()
-            .find(|reported| reported.contains(&format!("etcd.replicas) to {members},")))
+        self.not_ready().into_iter().find(|reported| reported.contains(&format!("etcd.replicas={members},")))
     }
 
     /// Returns the rotation status of each key set, from the replica that is furthest behind.

@@ -23,7 +23,8 @@ pub enum EtcdError {
         endpoint: String,
         /// The request, as a verb phrase.
         action: &'static str,
-        /// The underlying error. It is not a `source`, because gRPC errors print all their metadata.
+        /// The underlying error. It is not a `source`, because gRPC errors print all their
+        /// metadata.
         cause: Box<etcd_client::Error>,
     },
     /// etcd did not respond in time.

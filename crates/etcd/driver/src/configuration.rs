@@ -38,7 +38,7 @@ pub struct EtcdConfiguration {
 /// The certificates that etcd needs. It reloads certificates on each handshake, but reads trust
 /// bundles only at startup.
 pub const CREDENTIALS: Credentials = Credentials {
-    leaves: &[
+    certificates: &[
         (Profile::EtcdServer, Reloads),
         (Profile::EtcdPeer, Reloads),
         (Profile::EtcdMemberClient, OwnClient),
@@ -77,9 +77,10 @@ mod tests {
         assert!(mib_per_second < 5, "{mib_per_second}");
     }
 
-    /// A restart waits as long as it would break the quorum, and the certificate could expire first.
+    /// A restart waits as long as it would break the quorum, and the certificate could expire
+    /// first.
     #[test]
     fn no_certificate_renewal_needs_a_restart() {
-        assert!(CREDENTIALS.leaves.iter().all(|(_, reload)| *reload != NeedsRestart));
+        assert!(CREDENTIALS.certificates.iter().all(|(_, reload)| *reload != NeedsRestart));
     }
 }

@@ -1,5 +1,6 @@
 //! The leader's background task that manages database space (ADR 17). It compacts the history,
-//! defragments one member at a time and clears the NOSPACE alarm. It also reports the CORRUPT alarm.
+//! defragments one member at a time and clears the NOSPACE alarm. It also reports the CORRUPT
+//! alarm.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -139,7 +140,7 @@ impl SpaceManager<'_> {
                 result?;
             }
             DefragmentationAction::Defragment(id) => {
-                Box::pin(self.defragment(&etcd, &view, &listed, id)).await
+                Box::pin(self.defragment(&etcd, &view, &listed, id)).await;
             }
             DefragmentationAction::Disarm => {
                 for id in alarms.no_space {
@@ -238,7 +239,8 @@ impl SpaceManager<'_> {
         let Some(target) = view.members.iter().find(|space| space.id == id) else {
             return self.planner.canceled();
         };
-        // This blocks new evictions. One that has already begun shows in `evicting` or `pod_change`.
+        // This blocks new evictions. One that has already begun shows in `evicting` or
+        // `pod_change`.
         let maintenance = &self.child.maintenance;
         maintenance.borrow_mut().defragmenting = Some(target.name.clone());
         let client = match self.find(listed, id) {

@@ -50,8 +50,8 @@ impl Member {
         Ok(Self {
             name: context.instance.clone(),
             addresses,
-            status: context.board.clone(),
-            peer_status: PeerStatusPublisher::new(context.board.clone()),
+            status: context.registry.clone(),
+            peer_status: PeerStatusPublisher::new(context.registry.clone()),
             volume: VolumeFiles::new(configuration.data_directory.clone()),
             record: configuration.cluster_record.clone(),
             etcd: LocalEtcd::new(addresses, client_tls.clone(), peer_tls),

@@ -69,7 +69,8 @@ struct Rollout<'a> {
 }
 
 impl Rollout<'_> {
-    /// Called while the member is not known to lead, so that a new leader waits the full settle time.
+    /// Called while the member is not known to lead, so that a new leader waits the full settle
+    /// time.
     fn reset(&mut self) {
         self.planner = RolloutPlanner::new(self.member.configuration.update_settle_time);
         self.next_read = Instant::now();
@@ -210,7 +211,8 @@ fn uses_on_delete(set: &StatefulSet) -> bool {
     set.spec.update_strategy.kind == "OnDelete"
 }
 
-/// The revision that Pods should have, once the StatefulSet controller has observed the latest spec.
+/// The revision that Pods should have, once the StatefulSet controller has observed the latest
+/// spec.
 fn update_revision(set: &StatefulSet) -> Option<String> {
     let StatefulSet { metadata, status, .. } = set;
     let observed = status.observed_generation? >= metadata.generation?;

@@ -42,7 +42,7 @@ impl EtcdSupervisor {
         Ok(Self {
             binary: UpstreamBinary::new(context.child.program.clone()),
             member: Rc::new(Member::new(configuration, &context)?),
-            recovery: Rc::new(Recovery::new(context.replacement.clone(), &context.child.program)),
+            recovery: Rc::new(Recovery::new(context.restart_requester.clone(), &context.child.program)),
             volume_lock: RefCell::default(),
             child: RefCell::default(),
             tasks: RefCell::default(),
@@ -136,15 +136,15 @@ impl Supervised for EtcdSupervisor {
     }
 
     async fn health(&self) -> Health {
-        health::probe(&self.member, &self.child()).await
+        Box::pin(health::probe(&self.member, &self.child())).await
     }
 
     async fn can_restart(&self) -> Result<(), String> {
-        shutdown::check_restart(&self.member, &self.child()).await
+        Box::pin(shutdown::check_restart(&self.member, &self.child())).await
     }
 
     async fn delay_shutdown(&self, progress: &dyn Progress) {
-        shutdown::delay(&self.member, &self.child(), progress).await;
+        Box::pin(shutdown::delay(&self.member, &self.child(), progress)).await;
     }
 
     /// Restarts a member that crashes before it has left the cluster. The kubelet restarts nothing
@@ -179,7 +179,7 @@ impl Supervised for EtcdSupervisor {
             status.restarting_to_leave = self.restart_to_leave.get();
         });
         if stopping {
-            shutdown::confirm_new_leader(member, child.member_id()).await;
+            Box::pin(shutdown::confirm_new_leader(member, child.member_id())).await;
         } else if is_crash(exit) || child.abandoned.get() {
             // A crash makes the planner query the peers before the next start. A member of an
             // abandoned cluster must do that too, whatever the record says by then.

@@ -478,8 +478,8 @@ pub(crate) async fn run_to_exit(mut process: Child, input: Vec<u8>) -> (i32, Str
             let _unread = std::io::Write::write_all(&mut stdin, &input);
         }
         let output = process.wait_with_output().unwrap();
-        let output = [output.stdout, output.stderr].concat();
-        (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&output).into_owned())
+        let text = [output.stdout, output.stderr].concat();
+        (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())
     })
     .await
     .unwrap()

@@ -231,7 +231,8 @@ async fn four_removed_members_return_together_and_join_the_remaining_one() {
     for member in (1..5).rev() {
         let id = u64::from_str_radix(&cluster.member_id(member).await, 16).unwrap();
         if member == 1 {
-            // With two voters, both must agree. Its supervisor would rejoin immediately, so freeze it.
+            // With two voters, both must agree. Its supervisor would rejoin immediately, so freeze
+            // it.
             cluster.signal_supervisor(member, Signal::SIGSTOP);
         } else {
             cluster.kill_supervisor(member);

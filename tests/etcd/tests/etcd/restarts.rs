@@ -22,7 +22,8 @@ async fn restarts_for_new_cas_wait_for_a_dead_member_and_run_one_at_a_time() {
     let writer = Writer::start(&cluster).await;
     cluster.kill_supervisor(2);
     cluster.trust_next_cas();
-    // Changes are batched for 2 s. A shutdown would proceed after the maximum delay; a restart must not.
+    // Changes are batched for 2 s. A shutdown would proceed after the maximum delay; a restart must
+    // not.
     let until = tokio::time::Instant::now() + Duration::from_secs(2) + 3 * MAX_SHUTDOWN_DELAY;
     while tokio::time::Instant::now() < until {
         let statuses = cluster.statuses().await;

@@ -86,7 +86,8 @@ async fn exceeded_quota_on_full_volumes_is_reported_until_space_is_freed() {
     assert_eq!(pids(&all), before, "{}", cluster.logs());
     let defragmented = |it: &StatusDocument| it.details.contains_key("lastDefragmentation");
     assert!(!all.iter().any(defragmented), "{all:#?}");
-    // Delete first. With only more space, a futile defragmentation would delay the next by a minute.
+    // Delete first. With only more space, a futile defragmentation would delay the next by a
+    // minute.
     client.delete("distinct/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
     (0..3).for_each(|member| cluster.enlarge_volume(member, 3 * SMALL_VOLUME_MIB));
     let enlarged = Instant::now();

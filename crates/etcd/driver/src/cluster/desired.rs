@@ -103,7 +103,8 @@ impl StatefulSetMembers {
         ordinals.map(|ordinal| self.pod(format!("{}-{ordinal}", self.name))).collect()
     }
 
-    /// The ordinal and endpoints of a listed member, desired or not. `None` if it is not in this set.
+    /// The ordinal and endpoints of a listed member, desired or not. `None` if it is not in this
+    /// set.
     pub(crate) fn resolve(&self, listed: &ListedMember) -> Option<(u32, KnownMember)> {
         let ordinal = ordinal_of_listed(&self.name, listed)?;
         Some((ordinal, self.pod(format!("{}-{ordinal}", self.name))))
@@ -362,7 +363,11 @@ impl DesiredMembers {
                 let included = set.ordinal(&self.me.name).is_some_and(|mine| ordinals.contains(&mine));
                 let size = ordinals.len();
                 self.replace(set.pods(ordinals));
-                if included { Lookup::Included } else { Lookup::Excluded(format!("it has {size} replicas")) }
+                if included {
+                    Lookup::Included
+                } else {
+                    Lookup::Excluded(format!("its replica count is {size}"))
+                }
             }
         }
     }
@@ -433,7 +438,8 @@ mod tests {
         assert_eq!(ordinal_of_listed("demo-etcd", &listed("demo-etcd-04", "https://10.0.0.1:2380")), None);
     }
 
-    /// Runs `test` against a fake API that responds with `codes` in order and then repeats the last.
+    /// Runs `test` against a fake API that responds with `codes` in order and then repeats the
+    /// last.
     async fn with_fake_api(codes: &'static [u16], test: impl AsyncFnOnce(DesiredMembers)) {
         net_tls::install_provider();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

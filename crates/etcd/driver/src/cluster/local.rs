@@ -51,7 +51,8 @@ struct Clients {
 }
 
 impl LocalEtcd {
-    /// `files` holds the supervisor's client certificate and `peer_files` the member's peer certificate.
+    /// `files` holds the supervisor's client certificate and `peer_files` the member's peer
+    /// certificate.
     pub(crate) fn new(addresses: Addresses, files: TlsFiles, peer_files: TlsFiles) -> Self {
         Self {
             client_url: local_url(addresses.client),
@@ -89,8 +90,8 @@ impl LocalEtcd {
         String::from_utf8(read_body(response).await?).ok()
     }
 
-    /// The member list stored in etcd's data. etcd serves it on the peer port from the start, whereas
-    /// the client port responds only after the member has had a quorum.
+    /// The member list stored in etcd's data. etcd serves it on the peer port from the start,
+    /// whereas the client port responds only after the member has had a quorum.
     pub(crate) async fn stored_member_list(&self) -> Option<Vec<ListedMember>> {
         let files = &self.peer_files;
         let client = http_client(&files.authority, Some(files), HTTP_TIMEOUT).ok()?;

@@ -48,7 +48,8 @@ impl Peers {
         LiveView { quorum: quorums.into_iter().flatten().next(), peers }
     }
 
-    /// Returns how many peers have a quorum, and the largest number of voters that any of them lists.
+    /// Returns how many peers have a quorum, and the largest number of voters that any of them
+    /// lists.
     pub(crate) async fn count_serving(&self, timeout: Duration) -> (usize, usize) {
         let query =
             move |peer: Peer| async move { Some(peer.connect().await?.quorum(timeout).await.ok()?.voters()) };
@@ -62,8 +63,8 @@ impl Peers {
         self.query(members, query).await.into_iter().collect()
     }
 
-    /// The client URLs of the peers that serve a linearizable read. Other reachable peers may belong
-    /// to an abandoned cluster.
+    /// The client URLs of the peers that serve a linearizable read. Other reachable peers may
+    /// belong to an abandoned cluster.
     pub(crate) async fn serving_urls(&self) -> Vec<String> {
         let query = async |peer: Peer| peer.serving_client().await.map(|_| peer.member.client_url);
         self.query(self.desired.others_and_surplus(), query).await
@@ -184,7 +185,8 @@ impl Peer {
         matches!(tokio::time::timeout(REQUEST_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
     }
 
-    /// A client, if the port is open. The client library would retry a closed port until its timeout.
+    /// A client, if the port is open. The client library would retry a closed port until its
+    /// timeout.
     async fn connect(&self) -> Option<MemberClient> {
         if !self.is_listening().await {
             return None;
@@ -237,8 +239,8 @@ fn peer_state(name: String, document: Option<&StatusDocument>) -> PeerState {
         State::Restarting if runs => PeerIntent::Restarts,
         _ => PeerIntent::Stays,
     };
-    // A peer that delays its shutdown is still probed and stays ready. It is unready from the moment
-    // SIGTERM is sent, although etcd runs for a few more seconds.
+    // A peer that delays its shutdown is still probed and stays ready. It is unready from the
+    // moment SIGTERM is sent, although etcd runs for a few more seconds.
     PeerState { name, serves: document.ready, intent }
 }
 

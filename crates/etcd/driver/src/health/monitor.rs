@@ -102,9 +102,10 @@ impl Monitor<'_> {
         }
         let already_known = std::mem::replace(&mut child.health.borrow_mut().data_deleted, true);
         if already_known {
-            // Keep etcd running: it may hold the last copy, or a vote that is needed to replace other
-            // members. This waits for the second check, because the deletion may still be running
-            // and would fail on directories that reappear. On failure, etcd only exits sooner.
+            // Keep etcd running: it may hold the last copy, or a vote that is needed to replace
+            // other members. This waits for the second check, because the deletion may still be
+            // running and would fail on directories that reappear. On failure, etcd only exits
+            // sooner.
             let _recreated = member.volume.blocking(VolumeFiles::recreate_directories).await;
             return;
         }
@@ -159,8 +160,8 @@ impl Monitor<'_> {
     /// Whether etcd is alive and still a learner.
     ///
     /// etcd responds on its peer port from the start. It responds to clients and on `/livez` only
-    /// once it has all of the leader's data, which can take longer than any other start. The role is
-    /// read from the peers, because etcd's own list shows it as a voter until then.
+    /// once it has all of the leader's data, which can take longer than any other start. The role
+    /// is read from the peers, because etcd's own list shows it as a voter until then.
     async fn is_receiving_data(&self) -> bool {
         let member = self.member;
         if self.child.has_served() {
@@ -190,8 +191,9 @@ impl Monitor<'_> {
         check()
     }
 
-    /// If several data directories were deleted, the member with the lowest name goes first. An order
-    /// is needed because all supervisors notice in the same second, and each sees the others serve.
+    /// If several data directories were deleted, the member with the lowest name goes first. An
+    /// order is needed because all supervisors notice in the same second, and each sees the others
+    /// serve.
     async fn peer_is_replaced_first(&self) -> bool {
         if !self.child.health.borrow().data_deleted {
             return false;

@@ -65,8 +65,8 @@ struct Reconciler<'a> {
 impl Reconciler<'_> {
     async fn round(&mut self, now: Duration) -> Result<(), EtcdError> {
         let member = self.member;
-        // The rollout task reads the list more often, but only on the leader. Followers need to know
-        // their peers too, especially when their etcd hangs.
+        // The rollout task reads the list more often, but only on the leader. Followers need to
+        // know their peers too, especially when their etcd hangs.
         member.desired.refresh_if_stale(member.record.poll_interval()).await;
         let etcd = member.etcd.grpc().await?;
         let status = etcd.status(REQUEST_TIMEOUT).await?;
@@ -118,7 +118,7 @@ impl Reconciler<'_> {
         match self.member.volume.blocking(move |volume| volume.write_identity(&to_write)).await {
             Ok(()) => self.stored_identity = Some(identity),
             Err(error) => {
-                tracing::warn!(error = error_chain(&error), "failed to store the member's identity")
+                tracing::warn!(error = error_chain(&error), "failed to store the member's identity");
             }
         }
     }
@@ -195,7 +195,8 @@ impl Reconciler<'_> {
         }
     }
 
-    /// Once the member votes, its quarantined data is no longer a last copy and only takes up space.
+    /// Once the member votes, its quarantined data is no longer a last copy and only takes up
+    /// space.
     ///
     /// The data is kept if the cluster was abandoned. It is also kept if the cluster came from a
     /// recovery or the record is unknown, because a recovery may have started from older data.

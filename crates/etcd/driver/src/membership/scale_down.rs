@@ -12,7 +12,8 @@ use crate::cluster::{KnownMember, StatefulSetMembers, count_voters};
 use crate::member::Member;
 use crate::status_line::StatusLine;
 
-/// Takes at most one step toward removing the surplus members. `me` is the local member, which leads.
+/// Takes at most one step toward removing the surplus members. `me` is the local member, which
+/// leads.
 pub(crate) async fn remove_surplus(
     member: &Member,
     set: &StatefulSetMembers,

@@ -81,7 +81,8 @@ pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progres
     }
 }
 
-/// After etcd has stopped, waits briefly for the remaining members to report a leader other than `me`.
+/// After etcd has stopped, waits briefly for the remaining members to report a leader other than
+/// `me`.
 pub(crate) async fn confirm_new_leader(member: &Member, me: Option<MemberId>) {
     let new_leader = async {
         loop {
@@ -98,7 +99,7 @@ pub(crate) async fn confirm_new_leader(member: &Member, me: Option<MemberId>) {
         Ok(Some(leader)) => tracing::info!(%leader, "the remaining members have a leader"),
         Ok(None) => tracing::info!("no other member remains"),
         Err(_elapsed) => {
-            tracing::warn!(timeout = ?NEW_LEADER_TIMEOUT, "the remaining members reported no leader")
+            tracing::warn!(timeout = ?NEW_LEADER_TIMEOUT, "the remaining members reported no leader");
         }
     }
 }

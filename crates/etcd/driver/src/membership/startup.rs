@@ -205,7 +205,7 @@ async fn execute(member: &Member, step: Step, observation: &Observation) -> Resu
                 .await?;
         }
         Step::RewriteRecord => {
-            create_record(member, &member.replacement_record(volume_id.as_deref())).await?
+            create_record(member, &member.replacement_record(volume_id.as_deref())).await?;
         }
         Step::WriteRecordEntry => {
             let entry = MemberEntry { volume_id: volume_id.clone(), started: false };

@@ -83,7 +83,8 @@ enum CommandError {
 }
 
 impl RecoverCommand {
-    /// Runs the command. Returns exit code 0 if the plan is valid or was carried out, and 1 otherwise.
+    /// Runs the command. Returns exit code 0 if the plan is valid or was carried out, and 1
+    /// otherwise.
     pub async fn execute(self) -> u8 {
         match self.run().await {
             Ok(code) => code,

@@ -10,7 +10,8 @@ use etcd_planner::recovery::SnapshotContent;
 use serde::Deserialize;
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
-/// etcdutl copies and reads the whole database: up to 8 GiB (etcd's suggested maximum) on a slow disk.
+/// etcdutl copies and reads the whole database: up to 8 GiB (etcd's suggested maximum) on a slow
+/// disk.
 const WORK_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A failed run of etcdutl.

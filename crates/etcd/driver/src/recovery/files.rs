@@ -140,8 +140,8 @@ impl VolumeFiles {
         self.remove_copies(SNAPSHOT)
     }
 
-    /// Removes the copies left by killed commands, unless a recovery is running. They may occupy the
-    /// space that the next copy needs, and the image has no shell to delete them with.
+    /// Removes the copies left by killed commands, unless a recovery is running. They may occupy
+    /// the space that the next copy needs, and the image has no shell to delete them with.
     pub(crate) fn remove_stale_snapshots(&self) -> Result<(), VolumeError> {
         if self.recovery_checkpoint()?.is_some() { Ok(()) } else { self.remove_recovery_snapshots() }
     }

@@ -7,7 +7,8 @@ use supervisor_runtime::RestartRequester;
 
 use super::etcdutl::Etcdutl;
 
-/// Shared by the recovery monitor, which runs with etcd, and the steps, which run between processes.
+/// Shared by the recovery monitor, which runs with etcd, and the steps, which run between
+/// processes.
 pub(crate) struct Recovery {
     pub(super) restart: RestartRequester,
     pub(super) etcdutl: Etcdutl,

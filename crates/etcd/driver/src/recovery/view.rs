@@ -89,8 +89,8 @@ pub(super) async fn record_state(member: &Member) -> RecordState {
     }
 }
 
-/// Reads the revision from the database file. A running etcd locks the file, so etcdutl gets a copy.
-/// The copy is consistent, because an etcd without a quorum is idle.
+/// Reads the revision from the database file. A running etcd locks the file, so etcdutl gets a
+/// copy. The copy is consistent, because an etcd without a quorum is idle.
 async fn read_position(
     member: &Member,
     etcdutl: &Etcdutl,

@@ -164,8 +164,8 @@ impl VolumeFiles {
     }
 
     /// Deletes the partial databases that a killed etcd leaves from a defragmentation or a snapshot
-    /// transfer. etcd deletes them at startup (`cleanupSnapdir`, `bootstrapSnapshot`), but the start
-    /// may be waiting for the space that they occupy.
+    /// transfer. etcd deletes them at startup (`cleanupSnapdir`, `bootstrapSnapshot`), but the
+    /// start may be waiting for the space that they occupy.
     pub(crate) fn remove_partial_databases(&self) -> Result<(), VolumeError> {
         let is_partial = |name: &str| name.starts_with(DEFRAG_FILE) || name.starts_with("tmp");
         remove_files(&self.data().join(SNAPSHOTS), is_partial)
@@ -242,14 +242,14 @@ impl VolumeFiles {
         }
     }
 
-    /// Describes the shortage if the disk has too little space for etcd to run. A disk that does not
-    /// report its free space is assumed to have enough.
+    /// Describes the shortage if the disk has too little space for etcd to run. A disk that does
+    /// not report its free space is assumed to have enough.
     pub(crate) fn space_shortage(&self) -> Result<Option<String>, VolumeError> {
         let needed = if self.has_data()? { MIN_FREE_BYTES } else { MIN_FREE_BYTES + LOG_SEGMENT_BYTES };
         let too_little = self.free_bytes().filter(|free| *free < needed);
         Ok(too_little.map(|free| {
             format!(
-                "the disk of {} is full: {} MiB are free and etcd needs {} MiB; free up space or enlarge the volume",
+                "the disk of {} is full: {} MiB are free and etcd needs {} MiB; expand the volume or free space on it",
                 self.root.display(),
                 free / MIB,
                 needed / MIB
@@ -262,14 +262,16 @@ impl VolumeFiles {
         self.free_bytes().is_some_and(|free| free < MIN_FREE_BYTES + LOG_SEGMENT_BYTES)
     }
 
-    /// Total size of the database (`snapshotter.SaveDBFrom`) and log files received from the leader.
+    /// Total size of the database (`snapshotter.SaveDBFrom`) and log files received from the
+    /// leader.
     pub(crate) fn received_bytes(&self) -> u64 {
         let files = [SNAPSHOTS, LOG].map(|directory| std::fs::read_dir(self.data().join(directory)));
         let files = files.into_iter().flatten().flatten().flatten();
         files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
     }
 
-    /// Modification time (since the Unix epoch) of a defragmentation's temporary file, if it exists.
+    /// Modification time (since the Unix epoch) of a defragmentation's temporary file, if it
+    /// exists.
     pub(crate) fn defrag_file_modified(&self) -> Option<Duration> {
         let files = std::fs::read_dir(self.data().join(SNAPSHOTS)).ok()?.flatten();
         let new = files.filter(|file| file.file_name().to_string_lossy().starts_with(DEFRAG_FILE));
@@ -431,10 +433,7 @@ mod tests {
         assert_eq!(files.space_shortage().unwrap().is_some(), free < MIN_FREE_BYTES + LOG_SEGMENT_BYTES);
         // /proc has no blocks at all.
         let shortage = VolumeFiles::new("/proc".into()).space_shortage().unwrap().unwrap();
-        assert!(
-            shortage.contains("/proc is full: 0 MiB") && shortage.contains("free up space"),
-            "{shortage}"
-        );
+        assert!(shortage.contains("/proc is full: 0 MiB") && shortage.contains("free space"), "{shortage}");
     }
 
     #[test]

@@ -29,11 +29,11 @@ impl EtcdTest<'_> {
             })
             .await
         };
-        println!("blocked by the budget: {}", reported("its eviction is refused: 429").await);
+        println!("blocked by the budget: {}", reported("eviction denied: 429").await);
         self.plane.cluster.stop_api_server().await.unwrap();
-        println!("management API down: {}", reported("cannot be read").await);
+        println!("management API down: {}", reported("paused: cannot read").await);
         self.plane.cluster.start_api_server().await.unwrap();
-        println!("management API back: {}", reported("its eviction is refused: 429").await);
+        println!("management API back: {}", reported("eviction denied: 429").await);
         let uids = |pods: Vec<_>| -> Vec<String> {
             pods.into_iter().map(|pod: hosted_tests::PodView| pod.uid).collect()
         };
