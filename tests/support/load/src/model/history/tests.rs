@@ -281,7 +281,12 @@ proptest! {
         let GeneratedRead { object, ended, .. } = scenario.reads[read];
         let begun = scenario.objects[object as usize - 1].iter().filter(|it| it.begun <= ended).count() as u32;
         scenario.reads[read].found = Some(begun + 1 + ahead);
-        prop_assert_eq!(faults(scenario.check()), [0, 0, 0, 0, 1]);
+        // The checker discards deleted objects. It reports any later value of one as a stale read.
+        let deleted = scenario.objects[object as usize - 1].iter().any(|it| {
+            it.step == Step::Deleted && it.result == DONE && it.ended < scenario.reads[read].begun
+        });
+        let found = faults(scenario.check());
+        prop_assert!(found == [0, 0, 0, 0, 1] || (deleted && found == [0, 0, 1, 0, 0]), "{:?}", found);
     }
 
     #[test]
