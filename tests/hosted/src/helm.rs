@@ -58,7 +58,7 @@ impl Helm {
         }
         let captured = capture(&spawn, timeout).await.expect("helm exits before the timeout");
         HelmOutput {
-            succeeded: captured.ending == ChildExit::Exited(0),
+            succeeded: captured.exit == ChildExit::Exited(0),
             output: String::from_utf8_lossy(&captured.stdout).into_owned(),
             errors: String::from_utf8_lossy(&captured.stderr).into_owned(),
             took: started.elapsed(),

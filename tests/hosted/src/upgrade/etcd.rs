@@ -61,7 +61,7 @@ impl Upgrade<'_> {
     pub async fn check_etcd_downgrade_rejected(&self) {
         let load = self.load().await;
         self.set(&[&etcd_version(self.older)]).await;
-        let message = format!("etcd {} is refused: its cluster has gone over to", self.older.etcd);
+        let message = format!("cannot downgrade to etcd {}: the cluster version is", self.older.etcd);
         let row = self
             .row_of(Component::Etcd, "the downgrade is rejected", |row| {
                 row.state == "Waiting" && last_observation(row).contains(&message)

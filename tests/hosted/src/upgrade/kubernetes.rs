@@ -61,7 +61,7 @@ impl Upgrade<'_> {
         for component in [Component::KubeApiserver].into_iter().chain(CONTROLLERS) {
             self.until_rejected(
                 component,
-                &[&beyond.kubernetes, "is refused", &self.older.kubernetes, &message],
+                &[&beyond.kubernetes, "cannot upgrade to", &self.older.kubernetes, &message],
             )
             .await;
         }
@@ -80,8 +80,7 @@ impl Upgrade<'_> {
         self.pause(true).await;
         for component in CONTROLLERS {
             let row = self.row_of(component, "controllers wait for API servers", |row| {
-                row.state == "Waiting"
-                    && last_observation(row).contains("it starts once all API servers are upgraded")
+                row.state == "Waiting" && last_observation(row).contains("upgrade all API servers first")
             });
             print_row(&row.await);
         }
@@ -142,7 +141,7 @@ impl Upgrade<'_> {
     pub async fn check_downgrade_rejected(&self) {
         let load = self.load().await;
         self.set(&[&kubernetes_version(self.older)]).await;
-        let message = format!("every API server of this control plane has run {}", self.newer.kubernetes);
+        let message = format!("all API servers have run {}", self.newer.kubernetes);
         let row = self.until_rejected(Component::KubeApiserver, &[&message]).await;
         let pod = self.plane.pods_of(Component::KubeApiserver).await;
         let pod = pod.into_iter().find(|pod| pod.name == row.name).expect("it waits");

@@ -192,7 +192,7 @@ impl EtcdTest<'_> {
         let reported = eventually("the leader reports the stuck member", TIMEOUT, async || {
             let leader = self.leader().await.map_err(|rows| format!("{rows:?}"))?;
             let reported = leader.details.get("update").cloned().unwrap_or_default();
-            if reported.contains(&format!("waits for {stuck} to serve")) {
+            if reported.contains(&format!("waiting for {stuck} to serve")) {
                 Ok(reported)
             } else {
                 Err(reported)

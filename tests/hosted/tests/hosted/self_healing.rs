@@ -264,7 +264,7 @@ async fn status_names_the_dead_node(plane: &HostedControlPlane<'_>, tenant: &Ten
     eventually("status names the dead node", READY_TIMEOUT, async || {
         let status = Status::of(plane.release, tenant.kubeconfig()).await;
         let there = |row: &&StatusRow| row.node.as_deref() == Some(&node) && row.state == "NodeLost";
-        let message = format!("its node {node} does not report any more");
+        let message = format!("node {node} has stopped reporting");
         let reported =
             status.rows.iter().filter(there).any(|row| !row.ready && row.reason.starts_with(&message));
         if reported { Ok(()) } else { Err(status.not_ready()) }

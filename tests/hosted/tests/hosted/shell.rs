@@ -48,7 +48,7 @@ impl Shell {
             .allow_any_thread();
         let captured = capture(&spawn, TIMEOUT).await.expect("the commands exit before the timeout");
         let output = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
-        assert_eq!(captured.ending, ChildExit::Exited(0), "{commands}\n{output}");
+        assert_eq!(captured.exit, ChildExit::Exited(0), "{commands}\n{output}");
         output
     }
 }

@@ -50,7 +50,7 @@ pub(crate) async fn with_all_options(
     let helm_3 = Helm::new(helm_3_binary(), tenant.kubeconfig());
     let release = Release::new(tenant, &helm_3, "demo", &borrowed);
     let platform = Platform::new(tenant, helm, &cluster.node_states()[0].address).await;
-    let neighbor = Tenant::new(&cluster.kubeconfig(), "neighbour").await;
+    let neighbor = Tenant::new(&cluster.kubeconfig(), "neighbor").await;
     let neighbor_helm = Helm::new(helm_binary(), neighbor.kubeconfig());
     let example = custom_chart::release(&neighbor, &neighbor_helm);
 

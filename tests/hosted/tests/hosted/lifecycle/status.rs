@@ -132,7 +132,9 @@ async fn rejected(release: &Release<'_>, kubeconfig: &Path, message: &str) {
 async fn check_unknown_release(tenant: &Tenant, release: &Release<'_>) {
     let status = Status::run("other", release.namespace(), tenant.kubeconfig(), &[]).await;
     assert_eq!(status.code, FAILED);
-    let message =
-        format!("there is no control plane other in namespace {}; there is demo", release.namespace());
+    let message = format!(
+        "there is no control plane other in namespace {}; set --release to one of: demo",
+        release.namespace()
+    );
     assert!(status.errors.contains(&message), "{}", status.errors);
 }
