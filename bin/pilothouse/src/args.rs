@@ -44,13 +44,13 @@ Exit codes:
 pub(crate) enum Action {
     /// Start a control plane, creating it if necessary
     ///
-    /// The first start downloads the official Kubernetes and etcd binaries, unless you set --components.
-    /// Without --detach, the control plane runs until you press Ctrl-C.
+    /// The first start downloads the official Kubernetes and etcd binaries, unless you set
+    /// --components. Without --detach, the control plane runs until you press Ctrl-C.
     ///
-    /// Replica counts, network options, the upstream binaries and the cloud controller manager are saved
-    /// for later starts. You cannot change --etcd or --service-subnet later. To clear a saved
-    /// --advertise-address, --pod-subnet, --certificate-name or --cloud-controller-manager, set it to
-    /// `none`.
+    /// Replica counts, network options, the upstream binaries and the cloud controller manager are
+    /// saved for later starts. You cannot change --etcd or --service-subnet later. To clear a saved
+    /// --advertise-address, --pod-subnet, --certificate-name or --cloud-controller-manager, set it
+    /// to `none`.
     Up(Box<UpArguments>),
     /// Print shell commands that set KUBECONFIG and PATH
     ///
@@ -71,8 +71,8 @@ pub(crate) enum Action {
     /// Create the credentials that a node needs to join the cluster
     ///
     /// The control plane must be running. The output directory gets kubelet.kubeconfig,
-    /// kube-proxy.kubeconfig, their certificates and keys, kubelet-serving.crt, kubelet-serving.key and
-    /// cluster.crt (the kubelet's clientCAFile). Copy the whole directory to the node.
+    /// kube-proxy.kubeconfig, their certificates and keys, kubelet-serving.crt, kubelet-serving.key
+    /// and cluster.crt (the kubelet's clientCAFile). Copy the whole directory to the node.
     ///
     /// The certificates are valid for one year. Run the command again to renew them.
     NodeCredentials(NodeCredentialsArguments),
@@ -82,16 +82,16 @@ pub(crate) enum Action {
     /// Components restart one replica at a time. An interrupted rotation resumes at the next start.
     ///
     /// A CA rotation affects external clients. Give them the new kubeconfig or CA bundle within the
-    /// overlap period (see `up --certificate-authority-overlap`). Then give them new certificates within
-    /// a second period of the same length.
+    /// overlap period (see `up --certificate-authority-overlap`). Then give them new certificates
+    /// within a second period of the same length.
     Rotate(RotateArguments),
     /// Stop a control plane and keep its data
     Down(DownArguments),
     /// Download the Kubernetes and etcd binaries and print their directory
     ///
     /// Each file is verified against its published SHA-256 checksum. Files are cached in
-    /// `$PILOTHOUSE_CACHE/downloads`, by default `~/.cache/pilothouse/downloads`. Downloads use the proxy in
-    /// `HTTPS_PROXY`, if it is set.
+    /// `$PILOTHOUSE_CACHE/downloads`, by default `~/.cache/pilothouse/downloads`. Downloads use the
+    /// proxy in `HTTPS_PROXY`, if it is set.
     Download(DownloadArguments),
     /// Print a shell completion script
     ///
@@ -185,8 +185,8 @@ struct Addresses {
 struct Binaries {
     #[command(flatten)]
     download: DownloadArguments,
-    /// Use etcd, kube-apiserver, kube-controller-manager and kube-scheduler from this directory instead
-    /// of downloading them
+    /// Use etcd, kube-apiserver, kube-controller-manager and kube-scheduler from this directory
+    /// instead of downloading them
     #[arg(long, env = "PILOTHOUSE_COMPONENTS", value_name = "DIR", conflicts_with = "kubernetes")]
     components: Option<PathBuf>,
     /// Directory of the Pilothouse supervisor binaries [default: the directory of pilothouse]
@@ -254,8 +254,8 @@ struct Certificates {
     /// longest token lifetime [default: 25h]
     #[arg(long, value_name = "DURATION")]
     service_account_key_overlap: Option<String>,
-    /// Time that external clients get for each of the two steps of a CA rotation: trusting the new CAs,
-    /// and replacing their certificates [default: 7d]
+    /// Time that external clients get for each of the two steps of a CA rotation: trusting the new
+    /// CAs, and replacing their certificates [default: 7d]
     #[arg(long, value_name = "DURATION")]
     certificate_authority_overlap: Option<String>,
 }
@@ -358,7 +358,8 @@ pub(crate) struct RotateArguments {
 pub(crate) enum Target {
     /// The key that signs service account tokens. The old key stays trusted until its tokens expire
     ServiceAccountKey,
-    /// The key that encrypts Secrets in etcd. All Secrets are re-encrypted before the old key is removed
+    /// The key that encrypts Secrets in etcd. All Secrets are re-encrypted before the old key is
+    /// removed
     EncryptionKey,
     /// The cluster, etcd, etcd peer and front proxy CAs
     CertificateAuthorities,
@@ -497,7 +498,12 @@ impl UpArguments {
 impl DownloadArguments {
     pub(crate) fn download(self) -> Result<Download> {
         let release = self.kubernetes.unwrap_or_default();
-        Ok(Download { release, mirror: self.mirror, cache: cli_download::cache_directory()? })
+        Ok(Download {
+            release,
+            mirror: self.mirror,
+            cache: cli_download::cache_directory()?,
+            report: base_telemetry::print_stderr,
+        })
     }
 }
 

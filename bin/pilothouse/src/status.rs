@@ -34,7 +34,8 @@ pub(crate) async fn run(arguments: &StatusArguments, signals: &Signals) -> Resul
                 }
                 code
             }
-            // A watch that has worked once continues through errors, which are common during a rollout.
+            // A watch that has worked once continues through errors, which are common during a
+            // rollout.
             Err(error) if last_code.is_some() => {
                 print_error(format_args!("{error:#}"));
                 NOT_READY

@@ -38,13 +38,14 @@ fn interrupt(command: &Killed) {
 }
 
 /// Interrupts the command and returns its exit status and the time it took to exit.
-fn exit(command: &mut Killed) -> (ExitStatus, Duration) {
+fn interrupt_and_wait(command: &mut Killed) -> (ExitStatus, Duration) {
     let begun = Instant::now();
     interrupt(command);
     (command.0.wait().unwrap(), begun.elapsed())
 }
 
-/// Creates a state directory, and a listener that stands in for an unresponsive certificate authority.
+/// Creates a state directory, and a listener that stands in for an unresponsive certificate
+/// authority.
 fn with_unresponsive_authority(home: &TempDir) -> (StatePaths, TcpListener) {
     let paths = StatePaths::new(home.path().join("state"));
     let requested = Requested { components: Some("/components".into()), ..Requested::default() };
@@ -68,21 +69,21 @@ fn with_unresponsive_authority(home: &TempDir) -> (StatePaths, TcpListener) {
 #[test]
 fn a_waiting_rotate_can_be_interrupted() {
     let home = TempDir::new().unwrap();
-    let (paths, silent) = with_unresponsive_authority(&home);
+    let (paths, listener) = with_unresponsive_authority(&home);
     let mut rotate = pilothouse(paths.root(), &["rotate", "encryption-key"]);
     // Once the request arrives, the command is waiting for the response.
-    let _request = silent.accept().unwrap();
-    let (ended, after) = exit(&mut rotate);
-    assert_eq!(ended.code(), Some(130));
+    let _request = listener.accept().unwrap();
+    let (status, after) = interrupt_and_wait(&mut rotate);
+    assert_eq!(status.code(), Some(130));
     // The request would time out after five seconds.
     assert!(after < Duration::from_secs(3), "{after:?}");
-    assert!(!paths.wanted_keys().exists());
+    assert!(!paths.desired_keys().exists());
 }
 
 #[test]
 fn a_waiting_down_can_be_interrupted() {
     let home = TempDir::new().unwrap();
-    let (paths, _silent) = with_unresponsive_authority(&home);
+    let (paths, _listener) = with_unresponsive_authority(&home);
     // This script stands in for a slow `up`: it holds the lock, writes its pid there and ignores
     // SIGTERM. The output of tail is redirected because tail exits when its reader does.
     let holds = "trap '' TERM; : >\"$0\"; exec 9<>\"$0\"; flock 9; echo $$ >&9; echo held; exec tail -f /dev/null >/dev/null";
@@ -102,8 +103,8 @@ fn a_waiting_down_can_be_interrupted() {
     while !lines.last().is_some_and(|line: &String| line.starts_with("Stopping the control plane local")) {
         lines.push(output.next().unwrap_or_else(|| panic!("down exited early: {lines:?}")).unwrap());
     }
-    let (ended, after) = exit(&mut down);
-    assert_eq!(ended.code(), Some(130));
+    let (status, after) = interrupt_and_wait(&mut down);
+    assert_eq!(status.code(), Some(130));
     assert!(after < Duration::from_secs(10), "{after:?}");
     let errors = std::io::read_to_string(down.0.stderr.take().unwrap()).unwrap();
     assert!(errors.contains("shutdown continues; run `pilothouse down --purge --state-dir "), "{errors}");
@@ -113,7 +114,7 @@ fn a_waiting_down_can_be_interrupted() {
 #[test]
 fn a_closed_pipe_stops_a_watch_without_an_error() {
     let home = TempDir::new().unwrap();
-    let (paths, _silent) = with_unresponsive_authority(&home);
+    let (paths, _listener) = with_unresponsive_authority(&home);
     let mut watch = pilothouse(paths.root(), &["status", "--watch"]);
     let mut first = String::new();
     BufReader::new(watch.0.stdout.take().unwrap()).read_line(&mut first).unwrap();

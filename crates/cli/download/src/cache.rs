@@ -12,7 +12,7 @@ use futures_util::future::try_join_all;
 
 use crate::client::Client;
 use crate::error::DownloadError;
-use crate::release::{ETCD_BINARIES, KUBERNETES_BINARIES, Mirror, Release};
+use crate::release::{Artifact, ETCD_BINARIES, KUBERNETES_BINARIES, Mirror, Release};
 
 /// The longest wait for another process that downloads the same release: 400 MB at 1 Mbit/s.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -36,6 +36,8 @@ pub struct Download {
     pub mirror: Option<Mirror>,
     /// The cache, usually [`cache_directory`].
     pub cache: PathBuf,
+    /// Receives a line of text for each step.
+    pub report: fn(&str),
 }
 
 impl Download {
@@ -45,7 +47,7 @@ impl Download {
         self.cache.join(self.release.directory_name())
     }
 
-    /// Downloads the release unless it is cached, and reports progress on stderr.
+    /// Downloads the release unless it is cached. A terminal on stderr shows progress bars.
     ///
     /// A cache hit sends no request. Dropping the future removes the files downloaded so far.
     pub async fn run(&self) -> Result<(), DownloadError> {
@@ -59,7 +61,7 @@ impl Download {
         let (client, mirror) = (Client::new(self.mirror.as_ref())?, self.mirror.as_ref());
         let binaries = KUBERNETES_BINARIES.map(|name| self.release.kubernetes_binary(name, mirror));
         let archive = self.release.etcd_archive(mirror);
-        base_telemetry::print_stderr(&format!("Downloading {} to {}.", self.release, self.cache.display()));
+        (self.report)(&format!("Downloading {} to {}.", self.release, self.cache.display()));
         // Fetching all checksums first detects an unreachable host before any large transfer.
         let (checksums, archive_checksum) = tokio::try_join!(
             try_join_all(binaries.iter().map(|binary| client.checksum(binary))),
@@ -67,13 +69,25 @@ impl Download {
         )?;
         let staging = Staging::create(self.directory().with_added_extension("partial"))?;
         for (binary, checksum) in binaries.iter().zip(&checksums) {
-            staging.add(&binary.name, &mut client.verified(binary, checksum).await?.as_slice())?;
+            staging.add(&binary.name, &mut self.fetch(&client, binary, checksum).await?.as_slice())?;
         }
-        staging.unpack_etcd(&client.verified(&archive, &archive_checksum).await?, &archive.url)?;
+        staging.unpack_etcd(&self.fetch(&client, &archive, &archive_checksum).await?, &archive.url)?;
         // The directory exists only if a user has deleted some of its binaries.
         remove_directory(&self.directory())?;
         fs::rename(&staging.0, self.directory())
             .map_err(|source| DownloadError::Cache { path: self.directory(), source })
+    }
+
+    async fn fetch(
+        &self,
+        client: &Client,
+        file: &Artifact,
+        checksum: &str,
+    ) -> Result<Vec<u8>, DownloadError> {
+        let content = client.verified(file, checksum).await?;
+        let size = indicatif::HumanBytes(content.len() as u64);
+        (self.report)(&format!("{}: downloaded and verified ({size})", file.name));
+        Ok(content)
     }
 
     fn is_cached(&self) -> bool {
@@ -86,10 +100,7 @@ impl Download {
         let path = self.directory().with_added_extension("lock");
         match FileLock::acquire(&path) {
             Err(FileError::Locked { .. }) => {
-                base_telemetry::print_stderr(&format!(
-                    "Waiting for another process to download {}.",
-                    self.release
-                ));
+                (self.report)(&format!("Waiting for another process to download {}.", self.release));
                 FileLock::acquire_within(&path, LOCK_TIMEOUT).await
             }
             result => result,

@@ -1,4 +1,4 @@
-//! Fetches release files over HTTP, shows progress on stderr and verifies checksums.
+//! Fetches release files over HTTP, shows a progress bar on a terminal and verifies checksums.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -70,8 +70,6 @@ impl Client {
             let (url, expected) = (artifact.url.clone(), expected.to_owned());
             return Err(DownloadError::ChecksumMismatch { url, expected, actual });
         }
-        let size = indicatif::HumanBytes(body.len() as u64);
-        base_telemetry::print_stderr(&format!("{}: downloaded and verified ({size})", artifact.name));
         Ok(body)
     }
 

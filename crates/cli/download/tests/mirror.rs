@@ -128,7 +128,8 @@ impl Fixture {
             }
         });
         let cache = TempDir::new().unwrap();
-        let download = Download { release: Release::default(), mirror, cache: cache.path().to_owned() };
+        let download =
+            Download { release: Release::default(), mirror, cache: cache.path().to_owned(), report: |_| {} };
         Self { server, download, cache }
     }
 

@@ -1,6 +1,7 @@
 //! Writes the admin kubeconfig, with embedded credentials.
 //!
-//! The certificate is renewed at half its lifetime and when a CA is rotated. Failed writes are retried.
+//! The certificate is renewed at half its lifetime and when a CA is rotated. Failed writes are
+//! retried.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

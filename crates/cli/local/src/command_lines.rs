@@ -52,7 +52,7 @@ fn certificate_authority(line: &mut Line<'_>) {
     line.repeated("--certificate-name", settings.advertise_address.as_slice());
     line.repeated("--certificate-name", &settings.certificate_names);
     line.repeated("--lifetime", &line.inputs.options.lifetimes);
-    line.path("--desired-keys-file", &paths.wanted_keys());
+    line.path("--desired-keys-file", &paths.desired_keys());
     line.path("--kubeconfig", &paths.kubeconfig());
     for component in Component::ALL.into_iter().filter(|known| *known != Component::CertificateAuthority) {
         for ordinal in 0..count(settings, component) {

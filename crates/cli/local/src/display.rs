@@ -259,13 +259,18 @@ impl<W: Write> Renderer<W> {
     }
 
     fn draw(&mut self, now: Instant) {
+        // Later components wait for the first one that is not ready, so their details add nothing.
+        let mut rows = self.instances.iter().map(|tracked| &tracked.row);
+        let first_unready = rows.find(|row| row.phase == Phase::NotReady).map(|row| row.component);
+        let is_relevant = |row: &Row| row.phase != Phase::NotReady || Some(row.component) == first_unready;
         for instances in self.instances.chunk_by_mut(|one, next| one.row.component == next.row.component) {
             let component = instances[0].row.component;
             let line = self.lines.entry(component).or_default();
             let previous = line.state;
             (line.state, line.text) = summarize(instances, previous);
+            let mut relevant = instances.iter_mut().filter(|tracked| is_relevant(&tracked.row));
             if let Some(terminal) = &self.terminal {
-                if let Some(slow) = instances.iter().find(|tracked| tracked.needs_details(now)) {
+                if let Some(slow) = relevant.find(|tracked| tracked.needs_details(now)) {
                     line.text = format!("{}  {}: {}", line.text, slow.row.name, slow.row.detail);
                 }
                 if self.is_live {
@@ -281,7 +286,7 @@ impl<W: Write> Renderer<W> {
                 if line.state != previous && line.state != "running" {
                     let _ = writeln!(self.output, "{component}: {}", line.text);
                 }
-                for report in instances.iter_mut().filter_map(|tracked| tracked.take_report(now)) {
+                for report in relevant.filter_map(|tracked| tracked.take_report(now)) {
                     let _ = writeln!(self.output, "{report}");
                 }
             }
@@ -308,10 +313,10 @@ fn summarize(instances: &[Tracked], previous: &str) -> (&'static str, String) {
     let (ready, total) = (count(Phase::Ready), instances.len());
     let state = if count(Phase::Stopped) == total {
         "stopped"
-    } else if count(Phase::Stopped) + count(Phase::Stopping) > 0 || previous == "stopping" {
-        "stopping"
-    } else if count(Phase::Queued) > 0 {
+    } else if count(Phase::Queued) == total {
         "running"
+    } else if count(Phase::Stopped) + count(Phase::Stopping) + count(Phase::Queued) == total {
+        "stopping"
     } else if ready == total {
         return ("ready", format!("ready ({ready}/{total})"));
     } else if matches!(previous, "ready" | "not ready") {
@@ -369,10 +374,30 @@ mod tests {
     }
 
     #[test]
+    fn only_the_first_slow_component_is_reported() {
+        let (mut renderer, start) = (Renderer::new(Vec::new(), false), Instant::now());
+        let rows = [Component::Etcd, Component::KubeApiserver].map(|component| Row {
+            name: component.instance(0),
+            component,
+            phase: NotReady,
+            detail: "slow".to_owned(),
+        });
+        renderer.update(rows.to_vec(), start);
+        renderer.draw(start + SLOW_AFTER);
+        assert_eq!(renderer.output, b"etcd: starting\nkube-apiserver: starting\netcd-0: slow\n");
+    }
+
+    #[test]
     fn a_failure_is_reported_at_once() {
         let lines =
             rendered(&[(0, [Ready, Ready], ""), (1, [Failed, Ready], "crashed"), (2, [Ready, Ready], "")]);
         assert_eq!(lines[1..], ["etcd: not ready (1/2 ready)", "etcd-0: crashed", "etcd: ready (2/2)"]);
+    }
+
+    #[test]
+    fn replacing_one_hung_instance_does_not_look_like_a_shutdown() {
+        let lines = rendered(&[(0, [Ready, Ready], ""), (1, [Stopping, Ready], ""), (2, [Ready, Ready], "")]);
+        assert_eq!(lines[1..], ["etcd: not ready (1/2 ready)", "etcd: ready (2/2)"]);
     }
 
     #[test]

@@ -55,7 +55,8 @@ const MARGIN: Duration = Duration::from_secs(15);
 /// The longest wait for the lock holder's pid file, which the holder writes right after locking.
 const PID_FILE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Stops the control plane and any leftover processes. With `purge`, also removes the state directory.
+/// Stops the control plane and any leftover processes. With `purge`, also removes the state
+/// directory.
 pub async fn down(
     paths: &StatePaths,
     name: &ClusterName,
@@ -100,8 +101,9 @@ pub async fn down(
     Ok(())
 }
 
-/// Finds the process that holds the lock through its pid file. The pid in the lock file is not enough:
-/// if the holder runs in a container or on another machine, that pid is an unrelated process here.
+/// Finds the process that holds the lock through its pid file. The pid in the lock file is not
+/// enough: if the holder runs in a container or on another machine, that pid is an unrelated
+/// process here.
 async fn holder(paths: &StatePaths) -> Result<Option<ProcessHandle>, DownError> {
     let lock = paths.lock();
     let named = async {

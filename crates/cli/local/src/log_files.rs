@@ -230,7 +230,8 @@ impl Log {
         Ok(lines.saturating_sub(whole))
     }
 
-    /// Opens the log at the offset, or at the start after a rotation. Returns `None` if it is missing.
+    /// Opens the log at the offset, or at the start after a rotation. Returns `None` if it is
+    /// missing.
     fn open(&mut self) -> Result<Option<BufReader<File>>, LogError> {
         let mut file = match File::open(&self.path) {
             Ok(file) => file,

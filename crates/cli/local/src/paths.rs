@@ -14,7 +14,8 @@ pub struct StatePaths {
 }
 
 impl StatePaths {
-    /// Creates the layout under `root`, which should be absolute because supervisors receive the paths.
+    /// Creates the layout under `root`, which should be absolute because supervisors receive the
+    /// paths.
     #[must_use]
     pub fn new(root: PathBuf) -> Self {
         Self { root, flags: String::new() }
@@ -93,8 +94,8 @@ impl StatePaths {
 
     /// The desired key numbers, which `pilothouse rotate` writes.
     #[must_use]
-    pub fn wanted_keys(&self) -> PathBuf {
-        self.root.join("wanted-keys.json")
+    pub fn desired_keys(&self) -> PathBuf {
+        self.root.join("desired-keys.json")
     }
 
     /// The admin kubeconfig.

@@ -1,5 +1,6 @@
 //! The steps of `up` before the first supervisor starts: validating flags, downloading and checking
-//! binaries, locking the state directory, stopping leftover processes, choosing ports and issuing tokens.
+//! binaries, locking the state directory, stopping leftover processes, choosing ports and issuing
+//! tokens.
 
 use std::path::PathBuf;
 
@@ -147,7 +148,8 @@ fn recorded(request: &UpRequest) -> Result<Option<Manifest>, StateError> {
     }
 }
 
-/// Merges the flags with the stored settings, validates the result and then downloads missing binaries.
+/// Merges the flags with the stored settings, validates the result and then downloads missing
+/// binaries.
 async fn resolve_settings(
     request: &UpRequest,
     recorded: Option<&Manifest>,
@@ -164,6 +166,7 @@ async fn resolve_settings(
         release: request.kubernetes.unwrap_or_default(),
         mirror: request.mirror.clone(),
         cache: cli_download::cache_directory()?,
+        report: base_telemetry::print_stderr,
     };
     requested.components = Some(download.directory());
     let settings = requested.resolve(recorded.map(|manifest| &manifest.settings))?;

@@ -26,7 +26,8 @@ pub(crate) async fn probe_until_hung(instance: &Instance, client: &HealthClient,
     loop {
         let alive = client.is_alive(&base).await;
         let ready = alive && client.is_ready(&base).await;
-        // The status document of an instance that stays ready is not needed, so it is not fetched again.
+        // The status document of an instance that stays ready is not needed, so it is not fetched
+        // again.
         let known = views
             .view(&instance.name)
             .is_some_and(|view| view.document.is_some_and(|document| document.ready));

@@ -112,9 +112,9 @@ mod tests {
             for (alive, pause) in probes {
                 now += pause;
                 if alive { last_answer = now; }
-                let ended = policy.is_hung_after(alive, Duration::from_millis(now));
-                prop_assert!(!ended || now - last_answer >= 30_000);
-                if ended { break; }
+                let hung = policy.is_hung_after(alive, Duration::from_millis(now));
+                prop_assert!(!hung || now - last_answer >= 30_000);
+                if hung { break; }
             }
         }
     }

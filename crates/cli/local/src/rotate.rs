@@ -1,4 +1,5 @@
-//! Implements `pilothouse rotate`: raises the desired key number that the certificate authority reads.
+//! Implements `pilothouse rotate`: raises the desired key number that the certificate authority
+//! reads.
 
 use std::path::Path;
 use std::time::Duration;
@@ -50,7 +51,7 @@ pub enum RotateError {
         paths: StatePaths,
     },
     /// The previous rotation has not finished.
-    #[error("a rotation is already in progress: {stage}{}", waiting_for.as_ref().map_or_else(String::new, |what| format!("; waiting for {what}")))]
+    #[error("a rotation is already in progress: {stage}{}", waiting_for.as_ref().map_or_else(String::new, |target| format!("; waiting for {target}")))]
     InProgress {
         /// The current stage.
         stage: String,
@@ -66,7 +67,7 @@ pub enum RotateError {
 pub async fn rotate(
     paths: &StatePaths,
     name: &ClusterName,
-    what: RotationTarget,
+    target: RotationTarget,
 ) -> Result<u64, RotateError> {
     let plan = Plan::load(paths, name)?;
     let health = HealthClient::new(RESPONSE_TIMEOUT)?;
@@ -79,27 +80,28 @@ pub async fn rotate(
         }
         rotations = document.rotations;
     }
-    let rotation = rotations.into_iter().find(|rotation| rotation.key_set == what.name());
-    let rotation = rotation.ok_or_else(|| RotateError::Unsupported { target: what, paths: paths.clone() })?;
+    let rotation = rotations.into_iter().find(|rotation| rotation.key_set == target.name());
+    let rotation = rotation.ok_or_else(|| RotateError::Unsupported { target, paths: paths.clone() })?;
     if rotation.in_progress {
         return Err(RotateError::InProgress { stage: rotation.stage, waiting_for: rotation.waiting_for });
     }
     let number = rotation.key + 1;
-    request_key(&paths.wanted_keys(), what, number).await?;
+    request_key(&paths.desired_keys(), target, number).await?;
     Ok(number)
 }
 
 /// Updates one number in the file of desired keys. The lock protects concurrent updates of others.
-async fn request_key(path: &Path, what: RotationTarget, number: u64) -> Result<(), FileError> {
+async fn request_key(path: &Path, target: RotationTarget, number: u64) -> Result<(), FileError> {
     let _held = FileLock::acquire_within(&path.with_extension("lock"), LOCK_TIMEOUT).await?;
-    let wanted: DesiredKeys = match read_limited(path, MAX_BYTES) {
-        // An invalid file is replaced. The certificate authority reports it and keeps the current keys.
+    let desired: DesiredKeys = match read_limited(path, MAX_BYTES) {
+        // An invalid file is replaced. The certificate authority reports it and keeps the current
+        // keys.
         Ok(content) => serde_json::from_slice(&content).unwrap_or_default(),
         Err(error) if error.is_not_found() => DesiredKeys::default(),
         Err(error) => return Err(error),
     };
     // Numbers cannot fail to serialize.
-    let content = serde_json::to_vec(&wanted.with(what, number)).unwrap_or_default();
+    let content = serde_json::to_vec(&desired.with(target, number)).unwrap_or_default();
     write_private(path, &content)
 }
 
@@ -139,7 +141,7 @@ mod tests {
         let asking = async {
             let rejected = rotate(&paths, &name, RotationTarget::Encryption).await;
             assert!(matches!(rejected, Err(RotateError::Stopped { .. })), "{rejected:?}");
-            assert!(!paths.wanted_keys().exists());
+            assert!(!paths.desired_keys().exists());
             base_fs::create_private_directory(&paths.run()).unwrap();
             let process = ProcessIdentity::own().unwrap();
             PidFile { process, restarts: 0, ready: true }.write(&paths, "certificate-authority-0").unwrap();
@@ -152,16 +154,16 @@ mod tests {
     #[test]
     fn concurrent_requests_are_both_recorded() {
         let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("wanted-keys.json");
+        let path = directory.path().join("desired-keys.json");
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let both_begin = Barrier::new(2);
         for number in 1..=100 {
             std::thread::scope(|scope| {
-                for what in [RotationTarget::ServiceAccount, RotationTarget::Encryption] {
+                for target in [RotationTarget::ServiceAccount, RotationTarget::Encryption] {
                     let (path, both_begin) = (&path, &both_begin);
                     scope.spawn(move || {
                         both_begin.wait();
-                        runtime().block_on(request_key(path, what, number)).unwrap();
+                        runtime().block_on(request_key(path, target, number)).unwrap();
                     });
                 }
             });

@@ -1,4 +1,5 @@
-//! Runs one supervisor process: starts it, restarts it when it exits or hangs, and stops it on request.
+//! Runs one supervisor process: starts it, restarts it when it exits or hangs, and stops it on
+//! request.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -252,7 +252,8 @@ pub fn read_manifest(paths: &StatePaths, name: &ClusterName) -> Result<Manifest,
     serde_json::from_slice(&bytes).map_err(damaged)
 }
 
-/// Reads the manifests of the other control planes in the same parent directory, to avoid their ports.
+/// Reads the manifests of the other control planes in the same parent directory, to avoid their
+/// ports.
 pub(crate) fn sibling_manifests(paths: &StatePaths) -> Vec<Manifest> {
     let Some(parent) = paths.root().parent() else { return Vec::new() };
     let Ok(entries) = fs::read_dir(parent) else { return Vec::new() };

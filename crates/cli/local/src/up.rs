@@ -157,7 +157,8 @@ fn start(instance: &Instance, context: &RunnerContext) -> Running {
     Running { instance, stop, runner }
 }
 
-/// Starts the tasks that rotate tokens and logs and renew the kubeconfig until the last instance stops.
+/// Starts the tasks that rotate tokens and logs and renew the kubeconfig until the last instance
+/// stops.
 fn start_tasks(
     plan: &Rc<Plan>,
     paths: &StatePaths,

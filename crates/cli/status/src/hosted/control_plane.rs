@@ -78,7 +78,8 @@ impl HostedControlPlane {
             let Ok((name, answer)) = answered else { continue };
             let answer = match answer {
                 Ok(document) => Ok(Box::new(document)),
-                // kube uses GET. Since 1.35, the API server also requires `create`, as for SPDY's POST.
+                // kube uses GET. Since 1.35, the API server also requires `create`, as for SPDY's
+                // POST.
                 Err(FetchError::Forbidden) => {
                     return Err(self.forbidden("get and create", "pods/portforward"));
                 }

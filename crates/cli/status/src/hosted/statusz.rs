@@ -1,6 +1,7 @@
 //! Fetches a Pod's `/statusz` like `kubectl port-forward`, through the API server and the kubelet.
 //!
-//! This works regardless of NetworkPolicy and without a route to the Pod. The caller sets the timeout.
+//! This works regardless of NetworkPolicy and without a route to the Pod. The caller sets the
+//! timeout.
 
 use bytes::Bytes;
 use http::{Request, StatusCode, header};

@@ -153,7 +153,7 @@ fn unscheduled(pod: &Pod) -> Option<PodState> {
 }
 
 fn on_lost_node(pod: &Pod, component: Component) -> Option<PodState> {
-    let silent = lost_node_condition(pod)?;
+    let lost = lost_node_condition(pod)?;
     let consequence = if component == Component::Etcd {
         "the Pod's volume ties it to that node; if the node is dead, delete the Node object, or taint it \
          node.kubernetes.io/out-of-service"
@@ -161,7 +161,7 @@ fn on_lost_node(pod: &Pod, component: Component) -> Option<PodState> {
         "another Pod will replace this one soon"
     };
     let reason = format!("{} has stopped reporting; {consequence}", node(pod));
-    Some(PodState::new("NodeLost", reason, since(silent)))
+    Some(PodState::new("NodeLost", reason, since(lost)))
 }
 
 /// Detects a lost node by the mark of the node controller: the Pod is not ready, has no reason, and

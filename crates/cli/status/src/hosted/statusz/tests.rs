@@ -14,8 +14,8 @@ async fn a_supervisors_document_is_read() {
     let asked = async {
         let server = HealthServer::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = server.address();
-        let board = StatusRegistry::new("demo-etcd-0", Component::Etcd, "0.1.0");
-        tokio::task::spawn_local(server.serve(board, CancellationToken::new()));
+        let registry = StatusRegistry::new("demo-etcd-0", Component::Etcd, "0.1.0");
+        tokio::task::spawn_local(server.serve(registry, CancellationToken::new()));
         document(TcpStream::connect(address).await.unwrap()).await.unwrap()
     };
     let reported = LocalSet::new().run_until(asked).await;
