@@ -56,7 +56,7 @@ impl Service for ClusterBootstrapArguments {
 
     fn credentials(&self) -> Credentials {
         Credentials {
-            leaves: &[(Profile::ClusterBootstrapClient, OwnClient)],
+            certificates: &[(Profile::ClusterBootstrapClient, OwnClient)],
             shared_keys: &[],
             bundles: &[(Authority::Cluster, OwnClient)],
         }
@@ -79,10 +79,10 @@ impl Service for ClusterBootstrapArguments {
         let identity = context.paths.tls_files(Profile::ClusterBootstrapClient, Authority::Cluster);
         let reconciler = Reconciler::new(self.api_server.clone(), identity.clone());
         let reencryptor =
-            Reencryptor::new(self.api_server, identity, context.published, context.board.clone());
+            Reencryptor::new(self.api_server, identity, context.published, context.registry.clone());
         let keep = Box::pin(async {
             tokio::join!(
-                reconcile_forever(&reconciler, &source, self.endpoint_port, &context.board),
+                reconcile_forever(&reconciler, &source, self.endpoint_port, &context.registry),
                 reencryptor.run(),
             )
         });

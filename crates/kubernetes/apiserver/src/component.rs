@@ -68,8 +68,8 @@ impl Apiserver {
     pub fn new(configuration: ApiserverConfiguration, context: Context) -> Result<Self, RuntimeError> {
         let paths = &context.paths;
         let etcd_client = paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
-        let board = context.board.clone();
-        let report = move |line: &str| board.detail("etcdMembers", line);
+        let registry = context.registry.clone();
+        let report = move |line: &str| registry.detail("etcdMembers", line);
         let serving = Rc::default();
         let proxy = configuration.etcd.proxy(&etcd_client, Rc::clone(&serving), report)?;
         let bundle = paths.trust(Authority::Cluster);
@@ -82,7 +82,7 @@ impl Apiserver {
             health: HealthClient::new(SUPERVISOR_TIMEOUT)?,
             files: paths.tls_files(Profile::ApiserverKubeletClient, Authority::Cluster),
             note: paths.configuration(ALLOWED_VERSION),
-            board: context.board.clone(),
+            registry: context.registry.clone(),
             events: context.events.clone(),
         };
         let etcd = EtcdQuorum {
@@ -107,7 +107,7 @@ impl Apiserver {
                 &base,
                 bundle.clone(),
                 paths.tls_files(Profile::ApiserverKubeletClient, Authority::Cluster),
-                context.board.clone(),
+                context.registry.clone(),
                 context.events.clone(),
             ),
             livez: HealthProbe::new(format!("{base}/livez?exclude=etcd"), bundle.clone()),
@@ -172,7 +172,7 @@ impl Supervised for Apiserver {
         if self.prepared_with.get() != self.serving.get() {
             // The child's caches may hold objects that the new cluster never had, at revisions that
             // the new cluster will reuse.
-            self.context.replacement.request("etcd's cluster ID has changed");
+            self.context.restart_requester.request("etcd's cluster ID has changed");
         }
         let (livez, readyz) = tokio::join!(self.livez.poll(PROBE_WAIT), self.readyz.poll(PROBE_WAIT));
         if let (Some(response), Some(cluster)) = (&readyz, self.prepared_with.get()) {

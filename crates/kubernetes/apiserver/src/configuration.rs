@@ -57,7 +57,7 @@ pub struct ApiserverConfiguration {
 /// keeps the startup copy of the cluster bundle for verifying peers and, before 1.36, kubelets. All
 /// CAs rotate together, so one restart loads all bundles.
 pub const CREDENTIALS: Credentials = Credentials {
-    leaves: &[
+    certificates: &[
         (Profile::ApiserverServing, Reloads),
         (Profile::ApiserverEtcdClient, Reloads),
         (Profile::ApiserverKubeletClient, ReloadsLate),

@@ -56,7 +56,7 @@ struct ReloadState {
     loaded: RefCell<FileHashes>,
     /// The hash of the desired authenticators, and when they were written.
     desired: RefCell<(String, Instant)>,
-    board: StatusRegistry,
+    registry: StatusRegistry,
     events: PodEvents,
 }
 
@@ -66,14 +66,14 @@ impl ReloadTracker {
         base: &str,
         authority: PathBuf,
         identity: TlsFiles,
-        board: StatusRegistry,
+        registry: StatusRegistry,
         events: PodEvents,
     ) -> Self {
         Self {
             metrics: format!("{base}/metrics"),
             authority,
             identity,
-            state: Rc::new(ReloadState::new(board, events)),
+            state: Rc::new(ReloadState::new(registry, events)),
             last_scrape: Cell::new(None),
             in_progress: RefCell::new(None),
         }
@@ -137,9 +137,9 @@ impl Drop for ReloadTracker {
 }
 
 impl ReloadState {
-    fn new(board: StatusRegistry, events: PodEvents) -> Self {
+    fn new(registry: StatusRegistry, events: PodEvents) -> Self {
         let desired = RefCell::new((String::new(), Instant::now()));
-        Self { loaded: RefCell::default(), desired, board, events }
+        Self { loaded: RefCell::default(), desired, registry, events }
     }
 
     /// Returns whether the child may still use other keys.
@@ -159,7 +159,7 @@ impl ReloadState {
         let mut desired = self.desired.borrow_mut();
         if desired.0 != files.authentication {
             *desired = (files.authentication.clone(), Instant::now());
-            self.board.detail(AUTHENTICATORS_DETAIL, "");
+            self.registry.detail(AUTHENTICATORS_DETAIL, "");
         }
         self.loaded.borrow().authentication != files.authentication
     }
@@ -178,10 +178,10 @@ impl ReloadState {
         match loaded_last(metrics, AUTHENTICATION_METRIC, &files.authentication) {
             Some(true) => self.authenticators_loaded(files),
             Some(false) if self.desired.borrow().1.elapsed() >= REJECTED_AFTER => {
-                if !self.board.document().details.contains_key(AUTHENTICATORS_DETAIL) {
+                if !self.registry.document().details.contains_key(AUTHENTICATORS_DETAIL) {
                     tracing::warn!("{REJECTED}");
                 }
-                self.board.detail(AUTHENTICATORS_DETAIL, REJECTED);
+                self.registry.detail(AUTHENTICATORS_DETAIL, REJECTED);
                 self.events.report_rejection(REJECTED);
             }
             // Not a rejection: the reload is not overdue, or the metric is absent.
@@ -204,19 +204,19 @@ impl ReloadState {
         let mut loaded = self.loaded.borrow_mut();
         loaded.generation = files.generation;
         loaded.encryption.clone_from(&files.encryption);
-        self.board.key_generation(KEY_SET, files.generation);
+        self.registry.key_generation(KEY_SET, files.generation);
         self.set_keys_detail("");
     }
 
     fn authenticators_loaded(&self, files: &FileHashes) {
         self.loaded.borrow_mut().authentication.clone_from(&files.authentication);
         // A reload can succeed late, for example after an outage of the issuer.
-        self.board.detail(AUTHENTICATORS_DETAIL, "");
+        self.registry.detail(AUTHENTICATORS_DETAIL, "");
     }
 
     /// Shows why the loaded keys are not confirmed.
     fn set_keys_detail(&self, what: &str) {
-        self.board.detail(KEYS_DETAIL, what);
+        self.registry.detail(KEYS_DETAIL, what);
     }
 }
 
@@ -270,12 +270,12 @@ mod tests {
         let (store, paths) = (RuntimeDirectory::new(root.path()), Paths::new(root.path().to_owned()));
         store.create().unwrap();
         base_fs::create_private_directory(&paths.configuration("")).unwrap();
-        let board = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0");
+        let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0");
         let loaded = ReloadTracker::new(
             "https://127.0.0.1:1",
             root.path().to_owned(),
             TlsFiles { authority: "a".into(), certificate: "c".into(), key: "k".into() },
-            board.clone(),
+            registry.clone(),
             PodEvents::disabled(Component::KubeApiserver),
         );
         let config_files = ConfigFiles::new(&paths, None);
@@ -285,7 +285,7 @@ mod tests {
                 let files = [(SharedKeySet::ENCRYPTION.to_owned(), key.to_owned())].into();
                 store.write_keys(SharedKeySet::Encryption, &SharedKeys { generation, files }).unwrap();
                 tokio::time::sleep(REFRESH_INTERVAL * 2).await;
-                assert_eq!(board.document().key_generations.get(KEY_SET), Some(&generation));
+                assert_eq!(registry.document().key_generations.get(KEY_SET), Some(&generation));
             }
         };
         tokio::select! {
@@ -296,14 +296,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn rejected_authenticators_are_reported_until_they_are_replaced_or_loaded() {
-        let board = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0");
-        let state = ReloadState::new(board.clone(), PodEvents::disabled(Component::KubeApiserver));
+        let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0");
+        let state = ReloadState::new(registry.clone(), PodEvents::disabled(Component::KubeApiserver));
         let files = |authentication: &str| FileHashes {
             authentication: authentication.into(),
             ..FileHashes::default()
         };
         let metrics = |hash| line(AUTHENTICATION_METRIC, "1d", hash);
-        let reported = || board.document().details.contains_key(AUTHENTICATORS_DETAIL);
+        let reported = || registry.document().details.contains_key(AUTHENTICATORS_DETAIL);
         state.authenticators_loaded(&files("good"));
         assert!(!state.awaits_authenticators(&files("good")));
 
@@ -328,6 +328,6 @@ mod tests {
         assert!(reported());
         state.apply_metrics(&metrics("wrong"), &wrong, false);
         assert!(!reported() && !state.awaits_authenticators(&wrong), "a late reload clears the report");
-        assert_eq!(board.document().details.get(KEYS_DETAIL), None, "the keys never changed");
+        assert_eq!(registry.document().details.get(KEYS_DETAIL), None, "the keys never changed");
     }
 }

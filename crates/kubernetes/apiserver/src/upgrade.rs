@@ -44,7 +44,7 @@ pub(crate) struct Upgrades {
     /// A local file with the version that this instance was allowed to start. It permits a restart
     /// while the record is unavailable.
     pub(crate) note: PathBuf,
-    pub(crate) board: StatusRegistry,
+    pub(crate) registry: StatusRegistry,
     pub(crate) events: PodEvents,
 }
 
@@ -67,7 +67,7 @@ impl Recording {
 impl Upgrades {
     /// Waits until the version `own` may start.
     pub(crate) async fn until_allowed(&self, own: Release, progress: &dyn Progress) {
-        self.board.detail(VERSION_DETAIL, &own.to_string());
+        self.registry.detail(VERSION_DETAIL, &own.to_string());
         wait_for(&mut Allowed { upgrades: self, own }, Pace::EAGER, progress).await;
     }
 
@@ -89,7 +89,7 @@ impl Upgrades {
         match timeout(max_wait, record.read()).await {
             Ok(Ok(version)) => {
                 let status = version.map(|version| format!("all API servers have run {version}"));
-                self.board.detail(RECORD_DETAIL, &status.unwrap_or_default());
+                self.registry.detail(RECORD_DETAIL, &status.unwrap_or_default());
                 Ok(version)
             }
             Ok(Err(error)) => Err(base_telemetry::error_chain(&error)),
@@ -158,7 +158,7 @@ impl Upgrades {
         let mut settled: Option<(Release, Instant)> = None;
         loop {
             tokio::time::sleep(RECORD_INTERVAL).await;
-            if !self.board.document().ready {
+            if !self.registry.document().ready {
                 settled = None;
                 continue;
             }
@@ -242,7 +242,7 @@ mod tests {
             health: HealthClient::new(RESTART_REQUEST_TIMEOUT).unwrap(),
             files: TlsFiles { authority: file("a"), certificate: file("c"), key: file("k") },
             note: file("note"),
-            board: StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0"),
+            registry: StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0"),
             events: PodEvents::disabled(Component::KubeApiserver),
         }
     }
@@ -260,7 +260,7 @@ mod tests {
         let why = upgrades.check_version(release("1.36.3")).await.unwrap_err();
         assert!(why.contains("have run 1.37.2"), "{why}");
         assert_eq!(upgrades.check_version(release("1.37.0")).await, Ok(()));
-        let status = upgrades.board.document().details;
+        let status = upgrades.registry.document().details;
         assert_eq!(status.get(RECORD_DETAIL).unwrap(), "all API servers have run 1.37.2");
     }
 
@@ -281,17 +281,17 @@ mod tests {
         let server = HealthServer::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let supervisors = Some(server.address().to_string().parse().unwrap());
         let upgrades = Upgrades { supervisors, ..upgrades(&directory) };
-        let (board, stop) =
+        let (registry, stop) =
             (StatusRegistry::new("old-one", Component::KubeApiserver, "0"), CancellationToken::new());
         let assertions = async {
             assert_eq!(upgrades.none_is_older(release("1.37.2")).await, Ok(()), "no version is reported yet");
-            board.detail(VERSION_DETAIL, "1.36.3");
+            registry.detail(VERSION_DETAIL, "1.36.3");
             let why = upgrades.none_is_older(release("1.37.2")).await.unwrap_err();
             assert_eq!(why, "old-one still runs 1.36.3");
             assert_eq!(upgrades.none_is_older(release("1.36.9")).await, Ok(()));
             stop.cancel();
         };
-        tokio::join!(server.serve(board.clone(), stop.clone()), assertions);
+        tokio::join!(server.serve(registry.clone(), stop.clone()), assertions);
         assert_eq!(upgrades.none_is_older(release("1.37.2")).await, Ok(()), "the supervisor has exited");
     }
 }

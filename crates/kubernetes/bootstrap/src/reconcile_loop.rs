@@ -30,7 +30,7 @@ pub async fn reconcile_forever(
     reconciler: &Reconciler,
     source: &EndpointSource,
     api_server_port: u16,
-    board: &StatusRegistry,
+    registry: &StatusRegistry,
 ) {
     let last = RefCell::new(Last { good: None, error: "the first round has not finished".to_owned() });
     let rounds = async {
@@ -45,7 +45,7 @@ pub async fn reconcile_forever(
             .desired();
             let (failure, responded) = match (reconciler.round(&objects).await, addresses) {
                 (Ok(outcomes), Ok(_)) => {
-                    succeeded(&last, board, &outcomes);
+                    succeeded(&last, registry, &outcomes);
                     pauses = RetryDelays::new();
                     sleep(ROUND_INTERVAL).await;
                     continue;
@@ -56,7 +56,7 @@ pub async fn reconcile_forever(
             let changed = last.borrow().error != failure;
             if changed {
                 tracing::info!(failure, "reconciliation failed; retrying");
-                board.observed(&failure);
+                registry.observed(&failure);
             }
             last.borrow_mut().error = failure;
             sleep(pauses.next(responded)).await;
@@ -66,7 +66,7 @@ pub async fn reconcile_forever(
         let mut ticks = interval(READINESS_INTERVAL);
         loop {
             ticks.tick().await;
-            board.readiness(last.borrow().readiness());
+            registry.readiness(last.borrow().readiness());
         }
     };
     tokio::join!(rounds, reporting, source.watch());
@@ -104,12 +104,12 @@ impl Last {
     }
 }
 
-fn succeeded(last: &RefCell<Last>, board: &StatusRegistry, outcomes: &[Outcome]) {
+fn succeeded(last: &RefCell<Last>, registry: &StatusRegistry, outcomes: &[Outcome]) {
     let mut last = last.borrow_mut();
     last.good = Some(Instant::now());
     last.error.clear();
-    board.enter(State::Running, &format!("all {} objects are reconciled", outcomes.len()));
-    board.readiness(Ok(()));
+    registry.enter(State::Running, &format!("all {} objects are reconciled", outcomes.len()));
+    registry.readiness(Ok(()));
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ pub struct Reencryptor {
     server: String,
     identity: TlsFiles,
     published: PathBuf,
-    board: StatusRegistry,
+    registry: StatusRegistry,
 }
 
 /// One pass over all Secrets. It resumes after a failure.
@@ -54,8 +54,8 @@ impl Reencryptor {
     /// Returns a re-encryptor for the API server at `server`. The certificate authority publishes
     /// its requests in the directory `published`.
     #[must_use]
-    pub fn new(server: String, identity: TlsFiles, published: PathBuf, board: StatusRegistry) -> Self {
-        Self { server, identity, published, board }
+    pub fn new(server: String, identity: TlsFiles, published: PathBuf, registry: StatusRegistry) -> Self {
+        Self { server, identity, published, registry }
     }
 
     /// Runs forever. The future can be dropped at any time, and the next process starts a new pass.
@@ -72,8 +72,8 @@ impl Reencryptor {
                     Ok(()) => {
                         let count = pass.written;
                         tracing::info!(generation, count, "re-encrypted all Secrets");
-                        self.board.key_generation(PublishedGenerations::REWRITTEN, generation);
-                        self.board.detail(DETAIL, "");
+                        self.registry.key_generation(PublishedGenerations::REWRITTEN, generation);
+                        self.registry.detail(DETAIL, "");
                         done = requested;
                         in_progress = None;
                         backoff.reset();
@@ -85,7 +85,7 @@ impl Reencryptor {
                             backoff.reset();
                         }
                         pass.last_failure = Some(why);
-                        self.board.detail(DETAIL, &pass.summary());
+                        self.registry.detail(DETAIL, &pass.summary());
                         tokio::time::sleep(backoff.next_delay()).await;
                     }
                 }
@@ -107,7 +107,7 @@ impl Reencryptor {
     }
 
     async fn reencrypt_with(&self, client: &kube::Client, pass: &mut Pass) -> Result<(), ReconcileError> {
-        self.board.detail(DETAIL, &pass.summary());
+        self.registry.detail(DETAIL, &pass.summary());
         if !pass.listed {
             pass.left = self.names(client).await?;
             pass.listed = true;
@@ -119,7 +119,7 @@ impl Reencryptor {
             written?;
             pass.left.pop_back();
             pass.written += 1;
-            self.board.detail(DETAIL, &pass.summary());
+            self.registry.detail(DETAIL, &pass.summary());
         }
         Ok(())
     }
@@ -272,8 +272,8 @@ mod tests {
         let fake = Rc::clone(fake);
         let answer = move |request: &Request| fake.borrow_mut().answer(request);
         fake_api_server::against(answer, async |server, client| {
-            let board = StatusRegistry::new("cluster-bootstrap-0", Component::ClusterBootstrap, "0");
-            test(Reencryptor::new(server, unused_files(), PathBuf::new(), board), client).await;
+            let registry = StatusRegistry::new("cluster-bootstrap-0", Component::ClusterBootstrap, "0");
+            test(Reencryptor::new(server, unused_files(), PathBuf::new(), registry), client).await;
         })
         .await;
     }

@@ -77,7 +77,7 @@ impl Controller {
             LEASE_NAMESPACE,
             kind.lease(),
         );
-        let leadership = Rc::new(Leadership::new(lease, context.board.clone(), &context.instance));
+        let leadership = Rc::new(Leadership::new(lease, context.registry.clone(), &context.instance));
         let own_readiness = kind.readiness_path() != kind.liveness_path();
         Ok(Self {
             binary: UpstreamBinary::new(context.child.program.clone()),
@@ -124,13 +124,15 @@ impl Controller {
     /// The child would keep renewing its Lease over an existing connection while its controllers
     /// cannot connect, which blocks the standbys.
     async fn restart_if_locked_out(&self) {
-        let Err(why) = self.context.board.check_validity(self.configuration.kind.client().name()) else {
+        let Err(why) = self.context.registry.check_validity(self.configuration.kind.client().name()) else {
             return;
         };
         // The next start waits for the same condition, so this restarts the child only once.
         let check = tokio::time::timeout(PROBE_WAIT, self.ready_api_server().check()).await;
         if let Ok(CheckResult::NotYet(_)) = check {
-            self.context.replacement.request(&format!("cannot open new connections to an API server: {why}"));
+            self.context
+                .restart_requester
+                .request(&format!("cannot open new connections to an API server: {why}"));
         }
     }
 
@@ -172,8 +174,8 @@ fn proxy(
     }
     let servers =
         ApiServerBackends { servers: configuration.serving_api_servers.clone(), files: identity.clone() };
-    let board = context.board.clone();
-    let report = move |line: &str| board.detail("apiServers", line);
+    let registry = context.registry.clone();
+    let report = move |line: &str| registry.detail("apiServers", line);
     Proxy::start("API server", servers, DISCONNECT_AFTER, report).map(Some).map_err(RuntimeError::proxy_port)
 }
 
@@ -197,7 +199,7 @@ impl Supervised for Controller {
         let ((arguments, version), ()) = tokio::try_join!(self.validated(), ready)?;
         if let Some(version) = version {
             let own = Release::from(version);
-            self.context.board.detail("kubernetesVersion", &own.to_string());
+            self.context.registry.detail("kubernetesVersion", &own.to_string());
             let mut servers = NewEnoughApiServers {
                 servers: &self.configuration.serving_api_servers,
                 proxy: self.proxy.as_ref().map(Proxy::watch),

@@ -47,7 +47,7 @@ impl Kind {
     pub const fn credentials(self) -> Credentials {
         match self {
             Self::ControllerManager => Credentials {
-                leaves: &[
+                certificates: &[
                     (Profile::ControllerManagerClient, ReloadsLate),
                     (Profile::ControllerManagerServing, Reloads),
                 ],
@@ -55,12 +55,15 @@ impl Kind {
                 bundles: BUNDLES,
             },
             Self::Scheduler => Credentials {
-                leaves: &[(Profile::SchedulerClient, ReloadsLate), (Profile::SchedulerServing, Reloads)],
+                certificates: &[
+                    (Profile::SchedulerClient, ReloadsLate),
+                    (Profile::SchedulerServing, Reloads),
+                ],
                 shared_keys: &[],
                 bundles: BUNDLES,
             },
             Self::CloudControllerManager => Credentials {
-                leaves: &[
+                certificates: &[
                     (Profile::CloudControllerManagerClient, ReloadsLate),
                     (Profile::CloudControllerManagerServing, Reloads),
                 ],

@@ -19,20 +19,20 @@ const RELEASE_PACE: Pace =
 /// The supervisor's view of the component's leader Lease.
 pub(crate) struct Leadership {
     lease: LeaderLease,
-    board: StatusRegistry,
+    registry: StatusRegistry,
     /// The hostname that identifies the child, if it is unique to this instance.
     hostname: Option<String>,
 }
 
 impl Leadership {
-    pub(crate) fn new(lease: LeaderLease, board: StatusRegistry, instance: &str) -> Self {
+    pub(crate) fn new(lease: LeaderLease, registry: StatusRegistry, instance: &str) -> Self {
         let hostname = own_hostname(instance)
             .inspect_err(|error| {
                 tracing::warn!(%error, "cannot release leader Leases; a failover takes 15 s instead of 3 s");
-                board.detail("leaseRelease", &format!("off: {error}"));
+                registry.detail("leaseRelease", &format!("off: {error}"));
             })
             .ok();
-        Self { lease, board, hostname }
+        Self { lease, registry, hostname }
     }
 
     /// Polls the Lease until the handle is dropped. Must be called in a `LocalSet`.
@@ -51,21 +51,21 @@ impl Leadership {
             Err(error) => {
                 tracing::debug!(error = error_chain(&error), "cannot read the leader Lease");
                 // Unknown, not false: the child may still lead.
-                self.board.detail("leader", "");
+                self.registry.detail("leader", "");
             }
         }
     }
 
     fn publish(&self, holder: Option<&str>) {
-        let runs = self.board.document().pid.is_some();
+        let runs = self.registry.document().pid.is_some();
         let leader = match (&self.hostname, holder) {
             (Some(hostname), Some(holder)) => Some(runs && is_held_by_host(holder, hostname)),
             (_, None) => Some(false),
             // The replicas may share this hostname, so the Lease does not identify the leader.
             (None, Some(_)) => None,
         };
-        self.board.detail("leader", leader.map_or("", |leads| if leads { "true" } else { "false" }));
-        self.board.detail("leaseHolder", holder.unwrap_or_default());
+        self.registry.detail("leader", leader.map_or("", |leads| if leads { "true" } else { "false" }));
+        self.registry.detail("leaseHolder", holder.unwrap_or_default());
     }
 
     /// Sleeps for `max_wait` if the child leads and the supervisor is shutting down (ADR 24).
@@ -74,7 +74,7 @@ impl Leadership {
     /// replica could take over, and each new leader needs seconds to start working. A restart in
     /// place is not delayed here: it has already waited, and it holds the restart lock.
     pub(crate) async fn delay_if_leader(&self, max_wait: Duration, progress: &dyn Progress) {
-        let document = self.board.document();
+        let document = self.registry.document();
         if document.state == State::Draining && document.leads() == Some(true) && !max_wait.is_zero() {
             progress.waiting("the standby replicas to shut down first", None);
             tokio::time::sleep(max_wait).await;
@@ -134,17 +134,17 @@ mod tests {
     async fn only_a_leader_delays_its_shutdown() {
         let files = TlsFiles { authority: "".into(), certificate: "".into(), key: "".into() };
         let lease = LeaderLease::new("https://127.0.0.1:1".to_owned(), None, files, "kube-system", "any");
-        let board = StatusRegistry::new("scheduler-0", Component::KubeScheduler, "1");
-        let leadership = Leadership::new(lease, board.clone(), "scheduler-0");
+        let registry = StatusRegistry::new("scheduler-0", Component::KubeScheduler, "1");
+        let leadership = Leadership::new(lease, registry.clone(), "scheduler-0");
         let took = async |leads: &str, max_wait| {
-            board.detail("leader", leads);
+            registry.detail("leader", leads);
             let began = Instant::now();
             leadership.delay_if_leader(Duration::from_secs(max_wait), &Silent).await;
             began.elapsed().as_secs()
         };
-        board.enter(State::Restarting, "to load keys");
+        registry.enter(State::Restarting, "to load keys");
         assert_eq!(took("true", 8).await, 0);
-        board.enter(State::Draining, "shutdown requested");
+        registry.enter(State::Draining, "shutdown requested");
         assert_eq!([took("true", 8).await, took("true", 0).await], [8, 0]);
         assert_eq!([took("false", 8).await, took("", 8).await], [0, 0]);
     }

@@ -20,7 +20,7 @@ pub(crate) struct ManagedChild<S> {
     pub(crate) component: S,
     pub(crate) in_use: Rc<Loaded>,
     pub(crate) credentials: Credentials,
-    pub(crate) board: StatusRegistry,
+    pub(crate) registry: StatusRegistry,
 }
 
 impl<S: Supervised> Supervised for ManagedChild<S> {
@@ -38,11 +38,11 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
         // Probes reuse a connection whose certificate was verified when it opened. If the
         // certificate is no longer valid, new clients reject it, or the clock is wrong and the
         // child rejects their certificates (ADR 28).
-        let leaves = self.credentials.leaves.iter().map(|(profile, _)| profile);
-        let mut serving = leaves.filter(|profile| profile.row().usages.contains(&Usage::Server));
+        let certificates = self.credentials.certificates.iter().map(|(profile, _)| profile);
+        let mut serving = certificates.filter(|profile| profile.row().usages.contains(&Usage::Server));
         Health {
             alive,
-            ready: serving.try_for_each(|profile| self.board.check_validity(profile.name())).and(ready),
+            ready: serving.try_for_each(|profile| self.registry.check_validity(profile.name())).and(ready),
         }
     }
 

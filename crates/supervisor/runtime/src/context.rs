@@ -19,7 +19,7 @@ use crate::{PodEvents, RuntimeError};
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Credentials {
     /// Leaf certificates. Their private keys are generated locally.
-    pub leaves: &'static [(Profile, ReloadBehavior)],
+    pub certificates: &'static [(Profile, ReloadBehavior)],
     /// Keys that several processes share.
     pub shared_keys: &'static [RequiredKeys],
     /// Trust bundles for verifying peers.
@@ -32,7 +32,7 @@ pub struct Context {
     /// The Pod's name, or the name that `pilothouse up` assigned.
     pub instance: String,
     /// The status that the health endpoints serve.
-    pub board: StatusRegistry,
+    pub registry: StatusRegistry,
     /// The instance's files.
     pub paths: Paths,
     /// Access to the management cluster.
@@ -46,7 +46,7 @@ pub struct Context {
     /// Longest time to delay shutdown.
     pub max_shutdown_delay: Duration,
     /// Requests a restart of the child.
-    pub replacement: RestartRequester,
+    pub restart_requester: RestartRequester,
 }
 
 /// Asks the lifecycle to stop the child gracefully and start a new one.

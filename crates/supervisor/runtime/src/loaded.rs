@@ -21,25 +21,25 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Loaded {
     keys: LoadedKeys,
     authorities: LoadedAuthorities,
-    board: StatusRegistry,
+    registry: StatusRegistry,
 }
 
 impl Loaded {
     /// Returns a tracker for a supervisor's child.
-    pub(crate) fn for_child(credentials: &Credentials, paths: &Paths, board: &StatusRegistry) -> Self {
+    pub(crate) fn for_child(credentials: &Credentials, paths: &Paths, registry: &StatusRegistry) -> Self {
         Self {
-            keys: LoadedKeys::new(credentials.shared_keys, paths.clone(), board.clone()),
-            authorities: LoadedAuthorities::new(credentials, paths.clone(), board.clone()),
-            board: board.clone(),
+            keys: LoadedKeys::new(credentials.shared_keys, paths.clone(), registry.clone()),
+            authorities: LoadedAuthorities::new(credentials, paths.clone(), registry.clone()),
+            registry: registry.clone(),
         }
     }
 
     /// Returns a tracker for a service, which has no shared keys.
-    pub(crate) fn for_service(credentials: &Credentials, paths: &Paths, board: &StatusRegistry) -> Self {
+    pub(crate) fn for_service(credentials: &Credentials, paths: &Paths, registry: &StatusRegistry) -> Self {
         Self {
-            keys: LoadedKeys::new(&[], paths.clone(), board.clone()),
-            authorities: LoadedAuthorities::for_service(credentials, paths.clone(), board.clone()),
-            board: board.clone(),
+            keys: LoadedKeys::new(&[], paths.clone(), registry.clone()),
+            authorities: LoadedAuthorities::for_service(credentials, paths.clone(), registry.clone()),
+            registry: registry.clone(),
         }
     }
 
@@ -53,7 +53,7 @@ impl Loaded {
     /// Polls the files forever, also while no child runs.
     pub(crate) async fn follow(&self) {
         loop {
-            if self.board.document().pid.is_none() {
+            if self.registry.document().pid.is_none() {
                 self.child_starts();
             } else {
                 self.keys.poll();

@@ -67,17 +67,17 @@ fn may_restart(own: LocalState, others: PeerState) -> Result<(), String> {
 /// Shows the reason for a pending restart on /statusz until dropped.
 #[derive(Debug)]
 struct PendingStatus<'a> {
-    board: &'a StatusRegistry,
+    registry: &'a StatusRegistry,
     pending: String,
 }
 
 impl<'a> PendingStatus<'a> {
-    fn new(board: &'a StatusRegistry, pending: &PendingRestart) -> Self {
-        Self { board, pending: pending.describe() }
+    fn new(registry: &'a StatusRegistry, pending: &PendingRestart) -> Self {
+        Self { registry, pending: pending.describe() }
     }
 
     fn set(&self, why: &str) {
-        self.board.detail(RESTART_DETAIL, &format!("to load {}, waiting: {why}", self.pending));
+        self.registry.detail(RESTART_DETAIL, &format!("to load {}, waiting: {why}", self.pending));
     }
 }
 
@@ -92,7 +92,7 @@ impl Progress for PendingStatus<'_> {
 
 impl Drop for PendingStatus<'_> {
     fn drop(&mut self) {
-        self.board.detail(RESTART_DETAIL, "");
+        self.registry.detail(RESTART_DETAIL, "");
     }
 }
 
@@ -139,7 +139,7 @@ pub(crate) struct Restarter<'a, S> {
     pub(crate) lock: AnyRestartLock,
     pub(crate) replicas: Replicas,
     pub(crate) paths: Paths,
-    pub(crate) board: StatusRegistry,
+    pub(crate) registry: StatusRegistry,
     pub(crate) health: HealthClient,
 }
 
@@ -155,8 +155,8 @@ impl<S: Supervised> Restarter<'_, S> {
             // A child that has restarted in the meantime, for any reason, already has the new
             // files.
             while !self.is_loaded(&pending) {
-                let board = self.board.clone();
-                let status = PendingStatus::new(&board, &pending);
+                let registry = self.registry.clone();
+                let status = PendingStatus::new(&registry, &pending);
                 self.until_allowed(&pending, &mut monitor, &status).await;
                 if self.is_loaded(&pending) {
                     break;
@@ -171,7 +171,7 @@ impl<S: Supervised> Restarter<'_, S> {
                     release(guard).await;
                     continue;
                 }
-                let mut tracker = RestartTracker { before: self.board.document().pid, began: false };
+                let mut tracker = RestartTracker { before: self.registry.document().pid, began: false };
                 let reason = format!("to load {}", pending.describe());
                 if restarts.send(RestartReason(reason)).await.is_err() {
                     return;
@@ -189,7 +189,7 @@ impl<S: Supervised> Restarter<'_, S> {
     async fn outcome(&self, tracker: &mut RestartTracker) -> Outcome {
         let known = async {
             loop {
-                if let Some(outcome) = tracker.observe(&self.board.document()) {
+                if let Some(outcome) = tracker.observe(&self.registry.document()) {
                     return outcome;
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -199,11 +199,11 @@ impl<S: Supervised> Restarter<'_, S> {
             return outcome;
         }
         tracing::warn!(timeout = ?RESTART_TIMEOUT, "the child is not ready after a restart; releasing the restart lock");
-        tracker.after_timeout(&self.board.document())
+        tracker.after_timeout(&self.registry.document())
     }
 
     fn is_loaded(&self, pending: &PendingRestart) -> bool {
-        pending.is_loaded(&self.board.document(), &self.paths)
+        pending.is_loaded(&self.registry.document(), &self.paths)
     }
 
     /// Waits until the restart is allowed or no longer needed.
@@ -229,7 +229,7 @@ impl<S: Supervised> Restarter<'_, S> {
     }
 
     async fn allowed(&self, pending: &PendingRestart, monitor: &mut PeerMonitor) -> Result<(), String> {
-        let document = self.board.document();
+        let document = self.registry.document();
         let defers_to_peers = document.leads() == Some(true) && pending.since.elapsed() < MAX_LEADER_WAIT;
         let expected = if defers_to_peers { pending.trusted(&self.paths) } else { Trusted::new() };
         let others = monitor.poll(&expected).await;
@@ -299,13 +299,17 @@ mod tests {
         Change { what: Changed::Bundle(Authority::Etcd), reload: ReloadBehavior::NeedsRestart };
 
     /// Returns one of two replicas. The other replica's port is closed.
-    fn restarter(root: &Path, lock_file: PathBuf, board: &StatusRegistry) -> Restarter<'static, Restartable> {
+    fn restarter(
+        root: &Path,
+        lock_file: PathBuf,
+        registry: &StatusRegistry,
+    ) -> Restarter<'static, Restartable> {
         Restarter {
             component: &Restartable,
             lock: AnyRestartLock::File(FileRestartLock::new(lock_file)),
             replicas: Replicas::Listed(vec!["http://127.0.0.1:1".to_owned()]),
             paths: Paths::new(root.to_owned()),
-            board: board.clone(),
+            registry: registry.clone(),
             health: HealthClient::new(Duration::from_secs(1)).unwrap(),
         }
     }
@@ -333,12 +337,12 @@ mod tests {
 
     #[test]
     fn a_postponed_restart_differs_from_one_that_has_not_started() {
-        let board = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
+        let registry = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
         let is = |state, pid, ready: bool| {
-            board.enter(state, "test");
-            board.child(pid);
-            board.readiness(if ready { Ok(()) } else { Err("no".into()) });
-            board.document()
+            registry.enter(state, "test");
+            registry.child(pid);
+            registry.readiness(if ready { Ok(()) } else { Err("no".into()) });
+            registry.document()
         };
         let mut tracker = RestartTracker { before: Some(1), began: false };
         assert_eq!(tracker.observe(&is(State::Running, Some(1), true)), None, "not started yet");
@@ -368,16 +372,16 @@ mod tests {
     async fn a_leader_without_known_replicas_waits_for_a_fixed_delay() {
         net_tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
-        let board = StatusRegistry::new("scheduler-0", base_names::Component::KubeScheduler, "1");
-        let restarter = restarter(directory.path(), directory.path().join("lock"), &board);
+        let registry = StatusRegistry::new("scheduler-0", base_names::Component::KubeScheduler, "1");
+        let restarter = restarter(directory.path(), directory.path().join("lock"), &registry);
         let mut monitor = PeerMonitor::new(Replicas::Listed(Vec::new()), restarter.health.clone());
         let pending = PendingRestart::by(&BUNDLE).unwrap();
         for (later, leads, may) in
             [(0, "false", true), (0, "true", false), (7, "true", false), (1, "true", true)]
         {
             tokio::time::advance(Duration::from_secs(later)).await;
-            board.readiness(Ok(()));
-            board.detail("leader", leads);
+            registry.readiness(Ok(()));
+            registry.detail("leader", leads);
             assert_eq!(
                 restarter.allowed(&pending, &mut monitor).await.is_ok(),
                 may,
@@ -392,20 +396,20 @@ mod tests {
         net_tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let lock_file = directory.path().join("lock");
-        let board = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
-        board.child(Some(1));
-        let restarter = restarter(directory.path(), lock_file.clone(), &board);
+        let registry = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
+        registry.child(Some(1));
+        let restarter = restarter(directory.path(), lock_file.clone(), &registry);
         let (sender, changed) = mpsc::channel(1);
         let (restarts, mut requests) = mpsc::channel::<RestartReason>(1);
         let status = async |readiness: Result<(), String>, pending: &str| {
             let status = async {
-                while board.document().details.get(RESTART_DETAIL).map(String::as_str) != Some(pending) {
-                    board.readiness(readiness.clone());
+                while registry.document().details.get(RESTART_DETAIL).map(String::as_str) != Some(pending) {
+                    registry.readiness(readiness.clone());
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             };
             let limit = Duration::from_secs(10);
-            tokio::time::timeout(limit, status).await.unwrap_or_else(|_| panic!("{:?}", board.document()));
+            tokio::time::timeout(limit, status).await.unwrap_or_else(|_| panic!("{:?}", registry.document()));
         };
         let test = async {
             let guard = FileLock::acquire(&lock_file).unwrap();
@@ -421,7 +425,7 @@ mod tests {
             drop(guard);
             let restart = requests.recv().await.unwrap();
             assert_eq!(restart.0, "to load the trust bundle etcd.crt");
-            assert!(!board.document().details.contains_key(RESTART_DETAIL), "{:?}", board.document());
+            assert!(!registry.document().details.contains_key(RESTART_DETAIL), "{:?}", registry.document());
         };
         tokio::select! {
             () = restarter.follow(changed, restarts) => panic!("the restarter returned"),
@@ -434,8 +438,8 @@ mod tests {
         net_tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let lock_file = directory.path().join("lock");
-        let board = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
-        let restarter = restarter(directory.path(), lock_file.clone(), &board);
+        let registry = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
+        let restarter = restarter(directory.path(), lock_file.clone(), &registry);
         let (sender, changed) = mpsc::channel(1);
         let (restarts, mut requests) = mpsc::channel(1);
         let all_taken = async {

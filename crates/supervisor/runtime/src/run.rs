@@ -45,7 +45,7 @@ const MIRROR_PACE: Pace = Pace {
 struct Process {
     context: Context,
     /// Restart requests from the component. Unused by a service.
-    replacements: mpsc::Receiver<RestartReason>,
+    restart_requests: mpsc::Receiver<RestartReason>,
     renewer: CertificateRenewer,
     mirror: Option<TrustMirror>,
     tasks: JoinSet<()>,
@@ -63,12 +63,12 @@ impl Process {
     ) -> Result<Self, RuntimeError> {
         common.logs.install()?;
         let instance = common.instance()?;
-        let board = StatusRegistry::new(&instance, component, base_telemetry::VERSION);
+        let registry = StatusRegistry::new(&instance, component, base_telemetry::VERSION);
         tracing::info!(%component, instance, version = base_telemetry::VERSION, "started");
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
         let health = HealthServer::bind(common.health_address).await?;
-        tasks.spawn_local(health.serve(board.clone(), stop.clone()));
+        tasks.spawn_local(health.serve(registry.clone(), stop.clone()));
         let root = &common.runtime_directory;
         base_fs::prepare_volume_directory(root)?;
         for directory in [&root.join(base_names::files::CONFIGURATION), &root.join(PUBLISHED)] {
@@ -78,7 +78,7 @@ impl Process {
         let (published_trust, mirror) = match &common.authority.trust_config_map {
             Some(name) => {
                 let directory = root.join(PUBLISHED);
-                let mirror = TrustMirror::start(management.api()?, name, directory.clone(), board.clone());
+                let mirror = TrustMirror::start(management.api()?, name, directory.clone(), registry.clone());
                 (directory, Some(mirror))
             }
             // clap requires one of the two flags.
@@ -91,35 +91,35 @@ impl Process {
                 caller_token_file: common.authority.caller_token_file.clone(),
                 published_trust: published_trust.clone(),
                 runtime_directory: root.clone(),
-                certificates: credentials.leaves.to_vec(),
+                certificates: credentials.certificates.to_vec(),
                 shared_keys: credentials.shared_keys.to_vec(),
                 bundles: credentials.bundles.to_vec(),
             },
-            board.clone(),
+            registry.clone(),
         );
         let paths = Paths::new(root.clone());
         let pod = pod_uid.map(|uid| PodReference { name: instance.clone(), uid: uid.to_owned() });
         let events = PodEvents::new(pod.map(|pod| (management.clone(), pod)), component);
         let published = published_trust;
-        let (replacement, replacements) = mpsc::channel(4);
-        let replacement = RestartRequester(replacement);
+        let (restart_requester, restart_requests) = mpsc::channel(4);
+        let restart_requester = RestartRequester(restart_requester);
         let context = Context {
             instance,
-            board,
+            registry,
             paths,
             management,
             events,
             published,
             child,
             max_shutdown_delay,
-            replacement,
+            restart_requester,
         };
-        Ok(Self { context, replacements, renewer, mirror, tasks, stop })
+        Ok(Self { context, restart_requests, renewer, mirror, tasks, stop })
     }
 
     /// Obtains all credentials. Returns `false` if a shutdown signal arrives first.
     async fn bootstrap(&self, signals: &Signals) -> Result<bool, RuntimeError> {
-        let progress = StatusProgress { board: &self.context.board, state: State::Bootstrapping };
+        let progress = StatusProgress { registry: &self.context.registry, state: State::Bootstrapping };
         let obtain = async {
             if let Some(mirror) = &self.mirror {
                 wait_for(&mut mirror.holds(self.renewer.bundles()), MIRROR_PACE, &progress).await;
@@ -129,7 +129,7 @@ impl Process {
         tokio::select! {
             obtained = obtain => obtained.map(|()| true).map_err(RuntimeError::from),
             signal = signals.stop_requested() => {
-                self.context.board.enter(State::Stopped, &format!("{signal} during startup"));
+                self.context.registry.enter(State::Stopped, &format!("{signal} during startup"));
                 Ok(false)
             }
         }
@@ -173,9 +173,9 @@ pub(crate) async fn run_supervisor<A: SupervisedComponent>(
 /// check a stuck rollout. Returns `true` if a shutdown signal ended the wait.
 async fn linger_with_error(context: &Context, error: Option<&RuntimeError>, signals: &Signals) -> bool {
     if let Some(error) = error {
-        context.board.enter(State::Stopped, &base_telemetry::error_chain(error));
+        context.registry.enter(State::Stopped, &base_telemetry::error_chain(error));
     }
-    let why = context.board.document().reason;
+    let why = context.registry.document().reason;
     context.events.report_rejection(&why);
     tracing::error!(why, "invalid configuration; serving the error on /statusz before exiting");
     tokio::time::timeout(ERROR_LINGER, signals.stop_requested()).await.is_ok()
@@ -190,17 +190,17 @@ async fn supervise<A: SupervisedComponent>(
     signals: &Signals,
 ) -> Result<u8, RuntimeError> {
     let context = &process.context;
-    let (credentials, board) = (component.credentials(), context.board.clone());
-    let in_use = Rc::new(Loaded::for_child(&credentials, &context.paths, &board));
+    let (credentials, registry) = (component.credentials(), context.registry.clone());
+    let in_use = Rc::new(Loaded::for_child(&credentials, &context.paths, &registry));
     let supervised = ManagedChild {
         component: component.supervised(context.clone())?,
         in_use: Rc::clone(&in_use),
         credentials,
-        board,
+        registry,
     };
     let (changes, receiver) = mpsc::channel(16);
-    let restart = process.context.replacement.0.clone();
-    let restarts = std::mem::replace(&mut process.replacements, mpsc::channel(1).1);
+    let restart = process.context.restart_requester.0.clone();
+    let restarts = std::mem::replace(&mut process.restart_requests, mpsc::channel(1).1);
     let restarter = Restarter {
         component: &supervised,
         lock: restart_lock(&common.authority, A::COMPONENT, process)?,
@@ -209,11 +209,11 @@ async fn supervise<A: SupervisedComponent>(
             None => Replicas::Listed(supervision.replica_health.clone()),
         },
         paths: process.context.paths.clone(),
-        board: process.context.board.clone(),
+        registry: process.context.registry.clone(),
         health: HealthClient::new(Duration::from_secs(1))?,
     };
     let run =
-        supervisor_lifecycle::run(&supervised, configuration, &process.context.board, signals, restarts);
+        supervisor_lifecycle::run(&supervised, configuration, &process.context.registry, signals, restarts);
     tokio::select! {
         report = run => Ok(report.code),
         never = process.renewer.run(changes) => match never {},
@@ -251,16 +251,16 @@ pub(crate) async fn run_service<S: Service>(
         process.shut_down().await;
         return Ok(0);
     }
-    process.context.board.enter(State::Waiting, "certificates obtained; starting the service");
+    process.context.registry.enter(State::Waiting, "certificates obtained; starting the service");
     let stop = process.stop.child_token();
     let cancel = stop.clone();
-    let board = process.context.board.clone();
+    let registry = process.context.registry.clone();
     let (changes, mut receiver) = mpsc::channel(16);
-    let in_use = Loaded::for_service(&credentials, &process.context.paths, &board);
+    let in_use = Loaded::for_service(&credentials, &process.context.paths, &registry);
     let serve = service.serve(process.context.clone(), stop);
     let watch = async {
         let signal = signals.stop_requested().await;
-        board.enter(State::Draining, &format!("{signal}"));
+        registry.enter(State::Draining, &format!("{signal}"));
         cancel.cancel();
         std::future::pending::<()>().await;
     };
@@ -273,22 +273,22 @@ pub(crate) async fn run_service<S: Service>(
         () = discard => Ok(()),
         () = in_use.follow() => Ok(()),
     };
-    process.context.board.enter(State::Stopped, "the service has stopped");
+    process.context.registry.enter(State::Stopped, "the service has stopped");
     process.shut_down().await;
     served.map(|()| 0)
 }
 
 /// Shows a wait in the status registry.
 pub(crate) struct StatusProgress<'a> {
-    pub(crate) board: &'a StatusRegistry,
+    pub(crate) registry: &'a StatusRegistry,
     pub(crate) state: State,
 }
 
 impl Progress for StatusProgress<'_> {
     fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
-        self.board.enter(self.state, awaits);
+        self.registry.enter(self.state, awaits);
         if let Some(seen) = last_seen {
-            self.board.observed(seen);
+            self.registry.observed(seen);
         }
     }
 }

@@ -34,14 +34,19 @@ struct Seen {
 
 impl TrustMirror {
     /// Starts the watch. `directory` must exist.
-    pub(crate) fn start(api: ManagementApi, name: &str, directory: PathBuf, board: StatusRegistry) -> Self {
+    pub(crate) fn start(
+        api: ManagementApi,
+        name: &str,
+        directory: PathBuf,
+        registry: StatusRegistry,
+    ) -> Self {
         let object = format!("ConfigMap {}/{name}", api.namespace());
         let (sender, seen) = watch::channel(Seen { status: "not read yet".to_owned(), owners: Vec::new() });
         let (name, into, describe) = (name.to_owned(), directory.clone(), object.clone());
         let following = tokio::task::spawn_local(async move {
             follow::<ConfigMap>(&api, &name, |followed| {
                 apply_update(followed, &describe, &into, &sender);
-                board.detail("trustBundles", &format!("{describe}: {}", sender.borrow().status));
+                registry.detail("trustBundles", &format!("{describe}: {}", sender.borrow().status));
             })
             .await;
         });

@@ -23,10 +23,10 @@ const MAX_FILE_SIZE: u64 = 256 * 1024;
 /// The CAs that one process has loaded.
 #[derive(Debug)]
 pub(crate) struct LoadedAuthorities {
-    leaves: Vec<(Profile, ReloadBehavior)>,
+    certificates: Vec<(Profile, ReloadBehavior)>,
     bundles: Vec<(Authority, ReloadBehavior)>,
     paths: Paths,
-    board: StatusRegistry,
+    registry: StatusRegistry,
     trusted: RefCell<BTreeMap<Authority, Vec<String>>>,
     issuers: RefCell<BTreeMap<Profile, Issuers>>,
 }
@@ -42,25 +42,35 @@ struct Issuers {
 
 impl LoadedAuthorities {
     /// Returns a tracker for a supervisor's child.
-    pub(crate) fn new(credentials: &Credentials, paths: Paths, board: StatusRegistry) -> Self {
+    pub(crate) fn new(credentials: &Credentials, paths: Paths, registry: StatusRegistry) -> Self {
         let mut bundles = credentials.bundles.to_vec();
         // The supervisor itself reads these on every change, to verify and to request certificates.
-        let own =
-            credentials.leaves.iter().map(|(profile, _)| profile.authority()).chain([Authority::Cluster]);
+        let own = credentials
+            .certificates
+            .iter()
+            .map(|(profile, _)| profile.authority())
+            .chain([Authority::Cluster]);
         for authority in own {
             if !bundles.iter().any(|(known, _)| *known == authority) {
                 bundles.push((authority, ReloadBehavior::OwnClient));
             }
         }
-        let leaves = credentials.leaves.to_vec();
-        Self { leaves, bundles, paths, board, trusted: RefCell::default(), issuers: RefCell::default() }
+        let certificates = credentials.certificates.to_vec();
+        Self {
+            certificates,
+            bundles,
+            paths,
+            registry,
+            trusted: RefCell::default(),
+            issuers: RefCell::default(),
+        }
     }
 
     /// Returns a tracker for a service. A service reads every file itself.
-    pub(crate) fn for_service(credentials: &Credentials, paths: Paths, board: StatusRegistry) -> Self {
-        let mut all = Self::new(credentials, paths, board);
+    pub(crate) fn for_service(credentials: &Credentials, paths: Paths, registry: StatusRegistry) -> Self {
+        let mut all = Self::new(credentials, paths, registry);
         all.bundles.iter_mut().for_each(|(_, reload)| *reload = ReloadBehavior::OwnClient);
-        all.leaves.iter_mut().for_each(|(_, reload)| *reload = ReloadBehavior::OwnClient);
+        all.certificates.iter_mut().for_each(|(_, reload)| *reload = ReloadBehavior::OwnClient);
         all
     }
 
@@ -69,7 +79,7 @@ impl LoadedAuthorities {
         for (authority, _) in &self.bundles {
             self.trust(*authority);
         }
-        for (profile, _) in &self.leaves {
+        for (profile, _) in &self.certificates {
             self.observe(*profile, Some(Duration::ZERO));
         }
         self.publish();
@@ -81,7 +91,7 @@ impl LoadedAuthorities {
                 self.trust(*authority);
             }
         }
-        for (profile, reload) in &self.leaves {
+        for (profile, reload) in &self.certificates {
             self.observe(*profile, reload_delay(*profile, *reload));
         }
         self.publish();
@@ -121,13 +131,13 @@ impl LoadedAuthorities {
     fn publish(&self) {
         let issuers = self.issuers.borrow();
         for (authority, _) in &self.bundles {
-            let leaves = issuers.iter().filter(|(profile, _)| profile.authority() == *authority);
-            let signers: BTreeSet<&String> = leaves.flat_map(|(_, issuers)| &issuers.in_use).collect();
+            let certificates = issuers.iter().filter(|(profile, _)| profile.authority() == *authority);
+            let signers: BTreeSet<&String> = certificates.flat_map(|(_, issuers)| &issuers.in_use).collect();
             let in_use = AuthorityInUse {
                 trusted: self.trusted.borrow().get(authority).cloned().unwrap_or_default(),
                 signed_by: signers.into_iter().cloned().collect(),
             };
-            self.board.authority(authority.name(), in_use);
+            self.registry.authority(authority.name(), in_use);
         }
     }
 }
@@ -175,7 +185,7 @@ mod tests {
     }
 
     const CREDENTIALS: Credentials = Credentials {
-        leaves: &[
+        certificates: &[
             (Profile::SchedulerClient, ReloadBehavior::ReloadsLate),
             (Profile::SchedulerServing, ReloadBehavior::Reloads),
         ],
@@ -198,15 +208,16 @@ mod tests {
             let certificate = CertificateParams::default().signed_by(&key, &ca.issuer).unwrap();
             store.write_certificate(profile, &certificate.pem(), &key.serialize_pem()).unwrap();
         };
-        let board = StatusRegistry::new("scheduler-0", Component::KubeScheduler, "1");
-        let tracked = LoadedAuthorities::new(&CREDENTIALS, Paths::new(root.path().to_owned()), board.clone());
-        let reported = |name: &str| board.document().authorities.remove(name).unwrap();
+        let registry = StatusRegistry::new("scheduler-0", Component::KubeScheduler, "1");
+        let tracked =
+            LoadedAuthorities::new(&CREDENTIALS, Paths::new(root.path().to_owned()), registry.clone());
+        let reported = |name: &str| registry.document().authorities.remove(name).unwrap();
         let of = |cas: &[&Ca]| cas.iter().map(|ca| ca.fingerprint.clone()).collect::<Vec<_>>();
 
         for authority in [Authority::Cluster, Authority::FrontProxy] {
             publish(authority, &[&one]);
         }
-        for (profile, _) in CREDENTIALS.leaves {
+        for (profile, _) in CREDENTIALS.certificates {
             issue(*profile, &one);
         }
         tracked.child_starts();
@@ -224,7 +235,7 @@ mod tests {
             "the child reads this bundle only at startup"
         );
 
-        for (profile, _) in CREDENTIALS.leaves {
+        for (profile, _) in CREDENTIALS.certificates {
             issue(*profile, &two);
         }
         tracked.poll();

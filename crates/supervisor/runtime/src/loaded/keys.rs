@@ -18,7 +18,7 @@ const MAX_FILE_SIZE: u64 = 256 * 1024;
 pub(crate) struct LoadedKeys {
     required: Vec<RequiredKeys>,
     paths: Paths,
-    board: StatusRegistry,
+    registry: StatusRegistry,
     started_with: RefCell<BTreeMap<SharedKeySet, KeyVersion>>,
 }
 
@@ -30,10 +30,10 @@ struct KeyVersion {
 }
 
 impl LoadedKeys {
-    pub(crate) fn new(required: &[RequiredKeys], paths: Paths, board: StatusRegistry) -> Self {
+    pub(crate) fn new(required: &[RequiredKeys], paths: Paths, registry: StatusRegistry) -> Self {
         let required =
             required.iter().filter(|it| it.reload == ReloadBehavior::NeedsRestart).copied().collect();
-        Self { required, paths, board, started_with: RefCell::default() }
+        Self { required, paths, registry, started_with: RefCell::default() }
     }
 
     /// Marks the keys on disk as loaded.
@@ -41,7 +41,7 @@ impl LoadedKeys {
         for required in &self.required {
             if let Some(taken) = self.on_disk(required) {
                 self.started_with.borrow_mut().insert(required.set, taken);
-                self.board.key_generation(required.set.name(), taken.generation);
+                self.registry.key_generation(required.set.name(), taken.generation);
             }
         }
     }
@@ -55,7 +55,7 @@ impl LoadedKeys {
             }
             if let Some(taken) = self.on_disk(required).filter(|taken| taken.content == known.content) {
                 self.started_with.borrow_mut().insert(required.set, taken);
-                self.board.key_generation(required.set.name(), taken.generation);
+                self.registry.key_generation(required.set.name(), taken.generation);
             }
         }
     }
@@ -97,14 +97,14 @@ mod tests {
             let files = [file(SharedKeySet::VERIFY, verify), file(SharedKeySet::SIGNING, signing)].into();
             store.write_keys(SharedKeySet::ServiceAccount, &SharedKeys { generation, files }).unwrap();
         };
-        let board = StatusRegistry::new("kcm-0", Component::KubeControllerManager, "1");
+        let registry = StatusRegistry::new("kcm-0", Component::KubeControllerManager, "1");
         let required = RequiredKeys {
             set: SharedKeySet::ServiceAccount,
             reload: ReloadBehavior::NeedsRestart,
             files: &[SharedKeySet::SIGNING],
         };
-        let keys = LoadedKeys::new(&[required], Paths::new(root.path().to_owned()), board.clone());
-        let reported = || board.document().key_generations.get("service-account").copied();
+        let keys = LoadedKeys::new(&[required], Paths::new(root.path().to_owned()), registry.clone());
+        let reported = || registry.document().key_generations.get("service-account").copied();
         keys.poll();
         assert_eq!(reported(), None);
         write(1, "a", "a");

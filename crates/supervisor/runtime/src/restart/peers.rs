@@ -154,18 +154,18 @@ mod tests {
 
     #[test]
     fn a_replica_with_another_bundle_or_none_is_outdated() {
-        let board = StatusRegistry::new("etcd-1", Component::Etcd, "1");
+        let registry = StatusRegistry::new("etcd-1", Component::Etcd, "1");
         let expected = Trusted::from([("etcd", vec!["old".to_owned(), "new".to_owned()])]);
-        assert!(differs(&board.document(), &expected));
+        assert!(differs(&registry.document(), &expected));
         let trusts = |trusted: &[&str]| AuthorityInUse {
             trusted: trusted.iter().map(ToString::to_string).collect(),
             signed_by: Vec::new(),
         };
-        board.authority("etcd", trusts(&["old"]));
-        assert!(differs(&board.document(), &expected));
-        board.authority("etcd", trusts(&["old", "new"]));
-        assert!(!differs(&board.document(), &expected));
-        assert!(!differs(&board.document(), &Trusted::new()));
+        registry.authority("etcd", trusts(&["old"]));
+        assert!(differs(&registry.document(), &expected));
+        registry.authority("etcd", trusts(&["old", "new"]));
+        assert!(!differs(&registry.document(), &expected));
+        assert!(!differs(&registry.document(), &Trusted::new()));
     }
 
     /// The connection is refused, as it is by a replica whose supervisor is in a crash loop.

@@ -107,22 +107,22 @@ mod tests {
         let files = set.files().iter().map(|name| ((*name).to_owned(), "key".to_owned())).collect();
         store.write_keys(set, &SharedKeys { generation: 2, files }).unwrap();
 
-        let board = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
+        let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
         let mut pending = PendingRestart::by(&needs_restart(Changed::Bundle(Authority::Etcd))).unwrap();
         pending.add(&needs_restart(Changed::Keys(set)));
-        let is_loaded = |pending: &PendingRestart| pending.is_loaded(&board.document(), &paths);
+        let is_loaded = |pending: &PendingRestart| pending.is_loaded(&registry.document(), &paths);
         assert!(is_loaded(&pending), "the next child reads the current files");
 
-        board.child(Some(7));
-        board.key_generation(set.name(), 2);
+        registry.child(Some(7));
+        registry.key_generation(set.name(), 2);
         assert!(!is_loaded(&pending), "the trusted CAs are unknown");
         let trusted = bundle_on_disk(&paths, Authority::Etcd).unwrap();
-        board.authority(Authority::Etcd.name(), AuthorityInUse { trusted, signed_by: Vec::new() });
+        registry.authority(Authority::Etcd.name(), AuthorityInUse { trusted, signed_by: Vec::new() });
         assert!(is_loaded(&pending));
-        board.key_generation(set.name(), 1);
+        registry.key_generation(set.name(), 1);
         assert!(!is_loaded(&pending), "the child started with the previous keys");
 
-        board.key_generation(set.name(), 2);
+        registry.key_generation(set.name(), 2);
         pending.add(&needs_restart(Changed::Certificate(Profile::SchedulerClient)));
         assert!(!is_loaded(&pending), "the loaded certificate is unknown");
     }
