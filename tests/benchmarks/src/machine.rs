@@ -1,12 +1,12 @@
-//! What machine the numbers are from, and how busy it is with other things.
+//! Describes the machine and measures its CPU use.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 
-/// One line about processor, memory, kernel and versions.
+/// Returns one line with the CPU, memory and kernel version.
 pub(crate) fn describe() -> String {
-    let processors = std::thread::available_parallelism().map_or(0, usize::from);
+    let cpus = std::thread::available_parallelism().map_or(0, usize::from);
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let field = |text: &str, name: &str| {
         let line = text.lines().find(|line| line.starts_with(name)).unwrap_or_default();
@@ -20,19 +20,19 @@ pub(crate) fn describe() -> String {
         .unwrap_or_default();
     let kernel = read("/proc/sys/kernel/osrelease");
     format!(
-        "{processors} cores ({}), {:.0} GiB of memory, Linux {}",
-        if model.is_empty() { "unnamed" } else { &model },
+        "{cpus} cores ({}), {:.0} GiB of memory, Linux {}",
+        if model.is_empty() { "unknown model" } else { &model },
         memory / f64::from(1 << 20),
         kernel.trim()
     )
 }
 
-/// How busy all processors are, in percent, watched for a while.
-pub(crate) async fn busy(watched: Duration) -> Result<f64> {
-    Ok(busy_during(tokio::time::sleep(watched)).await?.1)
+/// Returns the use of all CPUs over the next `period`, in percent.
+pub(crate) async fn busy(period: Duration) -> Result<f64> {
+    Ok(busy_during(tokio::time::sleep(period)).await?.1)
 }
 
-/// What some work gives, and how busy all processors were meanwhile, in percent.
+/// Returns the result of `work` and the use of all CPUs while it ran, in percent.
 pub(crate) async fn busy_during<T>(work: impl Future<Output = T>) -> Result<(T, f64)> {
     let (idle_before, all_before) = ticks()?;
     let done = work.await;
@@ -40,36 +40,36 @@ pub(crate) async fn busy_during<T>(work: impl Future<Output = T>) -> Result<(T, 
     Ok((done, 100.0 * (1.0 - (idle - idle_before) / (all - all_before))))
 }
 
-/// Seconds that all processors together have worked so far; not what other machines took of them.
-pub(crate) fn worked() -> Result<f64> {
+/// Returns the CPU seconds that the machine has used so far, excluding steal time.
+pub(crate) fn cpu_seconds() -> Result<f64> {
     let [user, nice, system, _idle, _waiting, interrupts, soft_interrupts, _stolen] = times()?;
     Ok(seconds(user + nice + system + interrupts + soft_interrupts))
 }
 
-/// Seconds that one process has worked so far, without its children.
-pub(crate) fn worked_by(pid: u32) -> Result<f64> {
+/// Returns the CPU seconds that a process has used so far, excluding its children.
+pub(crate) fn process_cpu_seconds(pid: u32) -> Result<f64> {
     let file = format!("/proc/{pid}/stat");
     let text = std::fs::read_to_string(&file).with_context(|| format!("cannot read {file}"))?;
-    // A name may contain anything; utime and stime are the 12th and 13th field behind it.
+    // The name may contain any character. utime and stime are the 12th and 13th fields after it.
     let fields = text.rsplit_once(')').map(|(_, fields)| fields.split_whitespace()).with_context(|| file)?;
     Ok(seconds(fields.skip(11).take(2).flat_map(str::parse::<f64>).sum()))
 }
 
-/// Idle and all ticks of all processors so far.
+/// Returns the idle and total ticks of all CPUs.
 fn ticks() -> Result<(f64, f64)> {
     let times = times()?;
     Ok((times[3] + times[4], times.iter().sum()))
 }
 
-/// user, nice, system, idle, iowait, irq, softirq, steal; what follows in the file is counted in user already.
+/// Returns user, nice, system, idle, iowait, irq, softirq and steal. Later fields are part of user.
 fn times() -> Result<[f64; 8]> {
     let text = std::fs::read_to_string("/proc/stat").context("cannot read /proc/stat")?;
     let line = text.lines().next().unwrap_or_default();
     let times: Vec<f64> = line.split_whitespace().skip(1).take(8).flat_map(str::parse).collect();
-    times.try_into().map_err(|_other| anyhow!("/proc/stat begins with {line:?}"))
+    times.try_into().map_err(|_other| anyhow!("cannot parse the first line of /proc/stat: {line:?}"))
 }
 
-/// The kernel tells hundredths, whatever it counts itself (`USER_HZ`).
+/// /proc reports ticks of 1/100 s (`USER_HZ`).
 fn seconds(ticks: f64) -> f64 {
     ticks / 100.0
 }

@@ -1,52 +1,55 @@
-//! `cargo xtask bench`: measures beside a floor without supervisors, interleaved, and makes a page and pictures of it.
-//! Refuses to judge: it measures and writes down.
-#![allow(clippy::print_stdout, reason = "a command for people speaks through standard output")]
+//! `cargo xtask bench`: compares Pilothouse with a baseline without supervisors, and writes the
+//! results as pages and plots.
+#![allow(clippy::print_stdout, reason = "this command prints its progress and results")]
 
-mod bounded;
+mod baseline;
+mod cleanup;
 mod disruption;
-mod floor;
 mod hosted;
 mod machine;
 mod memory;
 mod page;
-mod picture;
-mod removal;
+mod plot;
 mod sample;
 mod start;
+mod timeout;
 
 use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-/// Measures control planes under Pilothouse beside the same components without supervisors.
+/// Compares Pilothouse with the same components without supervisors.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Directory for the page and its pictures
+    /// Directory for the page and its plots
     #[arg(long)]
     output: PathBuf,
     #[command(subcommand)]
-    what: What,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
-    /// A start on this machine
+enum Command {
+    /// Measure the start time and overhead on this machine
     Start(start::Arguments),
-    /// `helm install` on three nodes
+    /// Measure `helm install` on three nodes
     Hosted(hosted::Arguments),
-    /// What clients notice while a control plane changes
+    /// Measure the effect of changes and failures on clients
     Disruption(disruption::Arguments),
+    /// Render the disruption page from its saved results, without measuring
+    Render,
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 1)]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     net_tls::install_provider();
-    let page = match &arguments.what {
-        What::Start(what) => start::run(what).await?,
-        What::Hosted(what) => hosted::run(what, &arguments.output).await?,
-        What::Disruption(what) => disruption::run(what, &arguments.output).await?,
+    let page = match &arguments.command {
+        Command::Start(options) => start::run(options).await?,
+        Command::Hosted(options) => hosted::run(options, &arguments.output).await?,
+        Command::Disruption(options) => disruption::run(options, &arguments.output).await?,
+        Command::Render => disruption::render_saved(&arguments.output)?,
     };
     page.write(&arguments.output)?;
     println!("{}", page.markdown);

@@ -1,13 +1,13 @@
-//! Resident memory of a process, by its kinds.
+//! Reads the resident memory of a process.
 
 use anyhow::{Context as _, Result};
 
-/// Pages that are a process's own: program code from files is shared and can be dropped.
+/// Pages that no file backs. File-backed pages are shared, and the kernel can drop them.
 pub(crate) const OWN: [&str; 2] = ["RssAnon:", "RssShmem:"];
 /// All resident pages.
 pub(crate) const ALL: [&str; 1] = ["VmRSS:"];
 
-/// MiB in the named lines of /proc/PID/status.
+/// Returns the sum of the named lines of /proc/PID/status, in MiB.
 pub(crate) fn resident(pid: u32, lines: &[&str]) -> Result<f64> {
     let file = format!("/proc/{pid}/status");
     let status = std::fs::read_to_string(&file).with_context(|| format!("cannot read {file}"))?;

@@ -1,4 +1,4 @@
-//! A page and its pictures, on their way to the documentation.
+//! Writes a benchmark page and its plots.
 
 use std::path::Path;
 
@@ -6,25 +6,23 @@ use anyhow::Result;
 
 use crate::sample::Sample;
 
-/// What is written.
+/// A Markdown page with its plots.
 pub(crate) struct Page {
-    /// Its file name.
+    /// The file name.
     pub(crate) name: &'static str,
-    /// Its text.
     pub(crate) markdown: String,
     /// SVG plots by file name. A plot that cannot be rendered is skipped with a warning.
-    pub(crate) pictures: Vec<(&'static str, Result<String>)>,
+    pub(crate) plots: Vec<(&'static str, Result<String>)>,
 }
 
 impl Page {
-    /// Writes page and pictures below `directory`.
+    /// Writes the page and its plots to `directory`.
     pub(crate) fn write(&self, directory: &Path) -> Result<()> {
-        let pictures = directory.join("pictures");
-        std::fs::create_dir_all(&pictures)?;
+        std::fs::create_dir_all(directory)?;
         base_fs::write_public(&directory.join(self.name), self.markdown.as_bytes())?;
-        for (name, picture) in &self.pictures {
-            match picture {
-                Ok(svg) => base_fs::write_public(&pictures.join(name), svg.as_bytes())?,
+        for (name, plot) in &self.plots {
+            match plot {
+                Ok(svg) => base_fs::write_public(&directory.join(name), svg.as_bytes())?,
                 Err(error) => println!("warning: cannot render {name}: {error:#}"),
             }
         }
@@ -32,8 +30,8 @@ impl Page {
     }
 }
 
-/// `median unit (least to most)`.
+/// Formats a sample as `median unit (minimum to maximum)`.
 pub(crate) fn range(sample: &Sample, decimals: usize, unit: &str) -> String {
-    let (median, least, most) = (sample.median(), sample.least(), sample.most());
-    format!("{median:.decimals$} {unit} ({least:.decimals$} to {most:.decimals$})")
+    let (median, min, max) = (sample.median(), sample.min(), sample.max());
+    format!("{median:.decimals$} {unit} ({min:.decimals$} to {max:.decimals$})")
 }

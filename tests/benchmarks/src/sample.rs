@@ -1,15 +1,15 @@
-//! Measured starts and what is said about many of them: median and range.
+//! Samples of measurements and their statistics. No I/O.
 
 /// One measured start, in seconds since the first process was started.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Start {
-    /// Until the first API server answered /readyz with 200.
+    /// Until the first API server responded to /readyz with 200.
     pub(crate) api_ready: f64,
-    /// Until the controller-manager's and the scheduler's lease were both held.
+    /// Until the controller manager and the scheduler both held their leases.
     pub(crate) leases_held: f64,
 }
 
-/// Many of them.
+/// The times of several starts.
 #[derive(Debug, Default)]
 pub(crate) struct Starts {
     pub(crate) api_ready: Sample,
@@ -23,7 +23,7 @@ impl Starts {
     }
 }
 
-/// Numbers of one kind.
+/// Repeated measurements of one quantity.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Sample(pub(crate) Vec<f64>);
 
@@ -39,7 +39,7 @@ impl Sample {
         }
     }
 
-    /// The smallest value that at least `percent` of all do not exceed.
+    /// Returns the percentile by the nearest-rank method.
     pub(crate) fn percentile(&self, percent: f64) -> f64 {
         let mut sorted = self.0.clone();
         sorted.sort_by(f64::total_cmp);
@@ -47,11 +47,11 @@ impl Sample {
         sorted.get(rank.max(1) - 1).copied().unwrap_or(f64::NAN)
     }
 
-    pub(crate) fn least(&self) -> f64 {
+    pub(crate) fn min(&self) -> f64 {
         self.0.iter().copied().fold(f64::INFINITY, f64::min)
     }
 
-    pub(crate) fn most(&self) -> f64 {
+    pub(crate) fn max(&self) -> f64 {
         self.0.iter().copied().fold(f64::NEG_INFINITY, f64::max)
     }
 }
@@ -61,13 +61,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_the_middle() {
+    fn computes_the_median_of_odd_and_even_samples() {
         assert!((Sample(vec![3.0, 1.0, 2.0]).median() - 2.0).abs() < f64::EPSILON);
         assert!((Sample(vec![4.0, 1.0, 2.0, 3.0]).median() - 2.5).abs() < f64::EPSILON);
     }
 
     #[test]
-    fn of_ten_the_99th_percentile_is_the_slowest() {
+    fn p99_of_ten_values_is_the_maximum() {
         let ten = Sample((1..=10).rev().map(f64::from).collect());
         assert!((ten.percentile(99.0) - 10.0).abs() < f64::EPSILON);
         assert!((ten.percentile(50.0) - 5.0).abs() < f64::EPSILON);

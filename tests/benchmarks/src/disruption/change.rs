@@ -1,4 +1,4 @@
-//! The changes, what tables call them, and to whom they are made. How is told in `making`.
+//! The measured changes, their names and their targets. `actions` applies them.
 
 use anyhow::Result;
 use base_names::Component;
@@ -7,69 +7,67 @@ use serde::{Deserialize, Serialize};
 
 use super::side::{Kind, Side};
 
-/// What is done.
+/// A change or failure that is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Change {
-    /// From the minor version before to this one, by one value of the chart; to plain Pods with `kubectl set image`, API
-    /// servers first.
+    /// An upgrade from the previous minor version. Plain Pods use `kubectl set image`.
     MinorUpgrade,
-    /// Nothing, to see what the machine alone does to clients.
+    /// No change, as a control.
     Nothing,
     /// `kubectl rollout restart` of the API servers.
     ApiServersRolled,
-    /// The same with `apiServer.shutdown.sendRetryAfter`, which is not the default.
+    /// An API server rollout with `apiServer.shutdown.sendRetryAfter`, which is off by default.
     ApiServersRolledWithRetryAfter,
-    /// The same with the default, twenty times the watches, and a twentieth of the requests: as many events.
+    /// An API server rollout with 20 times the watches and 1/20 of the requests.
     ManyWatchesMoved,
     /// `kubectl rollout restart` of both controllers.
     ControllersRolled,
     /// `kubectl rollout restart` of etcd.
     EtcdRolled,
-    /// `kubectl drain` of a node with an API server and without etcd's leader.
+    /// `kubectl drain` of a node with an API server and without the etcd leader.
     NodeDrained,
-    /// SIGKILL of the controller-manager that leads.
+    /// SIGKILL of the leading controller manager.
     ControllerKilled,
-    /// SIGKILL of its whole container, supervisor included: what the kernel does to a group that is out of memory.
+    /// SIGKILL of the leading controller manager and its supervisor, as in an OOM kill.
     ControllerContainerKilled,
     /// SIGKILL of an API server.
     ApiServerKilled,
-    /// `kubectl rollout restart` of the API server where there is one only.
+    /// `kubectl rollout restart` of a single API server.
     OnlyApiServerRolled,
-    /// SIGKILL of the API server where there is one only.
+    /// SIGKILL of a single API server.
     OnlyApiServerKilled,
-    /// `kubectl delete pod` of etcd's leader.
+    /// `kubectl delete pod` of the etcd leader.
     EtcdLeaderStopped,
-    /// SIGKILL of etcd's leader.
+    /// SIGKILL of the etcd leader.
     EtcdLeaderKilled,
-    /// SIGSTOP of etcd's leader, and SIGCONT after 20 s: its kernel goes on acknowledging what clients send.
+    /// SIGSTOP of the etcd leader for 20 s. The kernel keeps acknowledging TCP packets.
     EtcdLeaderFrozen,
-    /// etcd from three members to five, back to three, to one and to three again, each by one value of the chart.
+    /// Scaling etcd from three members to five, three, one and three.
     EtcdScaled,
-    /// Another service-account key, by one value of the chart.
+    /// A rotation of the service account key.
     ServiceAccountKeyReplaced,
-    /// Another encryption key, and every Secret written anew, by one value of the chart.
+    /// A rotation of the encryption key, which re-encrypts every Secret.
     EncryptionKeyReplaced,
-    /// All four CAs, by one value of the chart; clients are given their new kubeconfig.
+    /// A rotation of all four CAs. Clients receive the new kubeconfig.
     CertificateAuthoritiesReplaced,
-    /// Every certificate in use replaced by a younger one, as comes to pass by itself; plain Pods are restarted for it, as
-    /// kubeadm says after `kubeadm certs renew all`.
+    /// Automatic renewal of every certificate. Plain Pods are restarted, as kubeadm requires.
     CertificatesRenewed,
 }
 
-/// To whom.
+/// The Pod or node that a change affects.
 #[derive(Debug, Clone)]
-pub(crate) enum Victim {
-    Nobody,
+pub(crate) enum Target {
+    None,
     Pod(PodView),
     Node(u8),
 }
 
-impl Victim {
-    /// The node on which something is going to be missing.
+impl Target {
+    /// Returns the affected node.
     pub(crate) fn node(&self) -> Option<u8> {
         match self {
-            Self::Nobody => None,
+            Self::None => None,
             Self::Pod(pod) => Some(node_of(pod)),
             Self::Node(node) => Some(*node),
         }
@@ -77,9 +75,9 @@ impl Victim {
 }
 
 impl Change {
-    /// All of them, the gentle ones first.
+    /// All changes, in the order in which they are measured.
     pub(crate) const ALL: [Self; 21] = [
-        // The first: all others are made to the newest version.
+        // This comes first, so that all other changes run on the newest version.
         Self::MinorUpgrade,
         Self::Nothing,
         Self::ApiServersRolled,
@@ -103,33 +101,33 @@ impl Change {
         Self::CertificatesRenewed,
     ];
 
-    /// By how many times there are more watches, and fewer requests, than usually.
-    pub(crate) fn times_the_watches(self) -> u8 {
+    /// Returns the factor by which watches are multiplied and the request rate is divided.
+    pub(crate) fn watch_factor(self) -> u8 {
         if self == Self::ManyWatchesMoved { 20 } else { 1 }
     }
 
-    /// Whether there is one API server only while it is made.
-    pub(crate) fn is_of_one_api_server(self) -> bool {
+    /// Returns whether the change runs with a single API server.
+    pub(crate) fn uses_single_api_server(self) -> bool {
         matches!(self, Self::OnlyApiServerRolled | Self::OnlyApiServerKilled)
     }
 
-    /// Whether there is a way to make it; the page tells why where there is none.
-    pub(crate) fn can_be_made_to(self, kind: Kind) -> bool {
+    /// Returns whether the change applies to `kind`. The page explains the exceptions.
+    pub(crate) fn applies_to(self, kind: Kind) -> bool {
         match self {
             Self::EtcdScaled
             | Self::ServiceAccountKeyReplaced
             | Self::EncryptionKeyReplaced
             | Self::CertificateAuthoritiesReplaced
             | Self::ControllerContainerKilled
-            | Self::ApiServersRolledWithRetryAfter => kind == Kind::Ours,
+            | Self::ApiServersRolledWithRetryAfter => kind == Kind::Pilothouse,
             _ => true,
         }
     }
 
-    /// As tables call it.
+    /// Returns the name in tables and plots.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Nothing => "nothing, 20 s",
+            Self::Nothing => "no change for 20 s",
             Self::ApiServersRolled => "API servers rolled",
             Self::ApiServersRolledWithRetryAfter => "API servers rolled, Retry-After",
             Self::ManyWatchesMoved => "API servers rolled, many watches",
@@ -137,24 +135,24 @@ impl Change {
             Self::EtcdRolled => "etcd rolled",
             Self::NodeDrained => "node drained",
             Self::ControllerKilled => "leading controller killed",
-            Self::ControllerContainerKilled => "its whole container killed",
+            Self::ControllerContainerKilled => "leading controller's container killed",
             Self::ApiServerKilled => "API server killed",
-            Self::OnlyApiServerRolled => "the only API server rolled",
-            Self::OnlyApiServerKilled => "the only API server killed",
-            Self::EtcdLeaderStopped => "etcd's leader stopped",
-            Self::EtcdLeaderKilled => "etcd's leader killed",
-            Self::EtcdLeaderFrozen => "etcd's leader frozen, 20 s",
+            Self::OnlyApiServerRolled => "single API server rolled",
+            Self::OnlyApiServerKilled => "single API server killed",
+            Self::EtcdLeaderStopped => "etcd leader stopped",
+            Self::EtcdLeaderKilled => "etcd leader killed",
+            Self::EtcdLeaderFrozen => "etcd leader frozen for 20 s",
             Self::EtcdScaled => "etcd scaled 3-5-3-1-3",
-            Self::ServiceAccountKeyReplaced => "service-account key replaced",
-            Self::EncryptionKeyReplaced => "encryption key replaced",
-            Self::CertificateAuthoritiesReplaced => "all CAs replaced",
+            Self::ServiceAccountKeyReplaced => "service account key rotated",
+            Self::EncryptionKeyReplaced => "encryption key rotated",
+            Self::CertificateAuthoritiesReplaced => "all CAs rotated",
             Self::MinorUpgrade => "minor version upgraded",
             Self::CertificatesRenewed => "all certificates renewed",
         }
     }
 
-    /// Chooses before the load begins.
-    pub(crate) async fn victim(self, side: &Side<'_>) -> Result<Victim> {
+    /// Chooses the target. Call this before the load starts.
+    pub(crate) async fn target(self, side: &Side<'_>) -> Result<Target> {
         Ok(match self {
             Self::MinorUpgrade
             | Self::Nothing
@@ -168,16 +166,16 @@ impl Change {
             | Self::ServiceAccountKeyReplaced
             | Self::EncryptionKeyReplaced
             | Self::CertificateAuthoritiesReplaced
-            | Self::CertificatesRenewed => Victim::Nobody,
-            Self::NodeDrained => Victim::Node(side.node_to_drain().await?),
+            | Self::CertificatesRenewed => Target::None,
+            Self::NodeDrained => Target::Node(side.node_to_drain().await?),
             Self::ControllerKilled | Self::ControllerContainerKilled => {
-                Victim::Pod(side.plane.leader(1, Component::KubeControllerManager).await)
+                Target::Pod(side.plane.leader(1, Component::KubeControllerManager).await)
             }
             Self::ApiServerKilled | Self::OnlyApiServerKilled => {
-                Victim::Pod(side.plane.pods_of(Component::KubeApiserver).await.remove(0))
+                Target::Pod(side.plane.pods_of(Component::KubeApiserver).await.remove(0))
             }
             Self::EtcdLeaderStopped | Self::EtcdLeaderKilled | Self::EtcdLeaderFrozen => {
-                Victim::Pod(side.etcd_leader().await?)
+                Target::Pod(side.etcd_leader().await?)
             }
         })
     }

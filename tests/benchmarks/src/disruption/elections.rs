@@ -1,5 +1,5 @@
-//! How often etcd's leadership moved: raft begins a term for each election, and members keep it over restarts. Asked as an API
-//! server asks etcd, before and after the load, so that nobody is disturbed.
+//! Counts etcd elections by the Raft term, which increases with each election and survives
+//! restarts. The term is read before and after the load, with an API server's client certificate.
 
 use std::fs;
 use std::time::Duration;
@@ -11,20 +11,20 @@ use hosted_tests::NetworkNamespace;
 use serde_json::Value;
 use test_harness::{component, eventually};
 
-use super::WHOLE_LIMIT;
+use super::HEALTHY_TIMEOUT;
 use super::side::Side;
 
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The highest term that any member tells, of plain Pods as of ours.
+/// Returns the highest term that any member reports.
 pub(crate) async fn term(side: &Side<'_>) -> u64 {
-    eventually("members of etcd tell raft's term", WHOLE_LIMIT, async || {
-        asked(side).await.map_err(|error| format!("{error:#}"))
+    eventually("the etcd members report their Raft term", HEALTHY_TIMEOUT, async || {
+        query_term(side).await.map_err(|error| format!("{error:#}"))
     })
     .await
 }
 
-async fn asked(side: &Side<'_>) -> Result<u64> {
+async fn query_term(side: &Side<'_>) -> Result<u64> {
     let members = side.plane.pods_of(Component::Etcd).await;
     let endpoints: Vec<String> = members
         .iter()
@@ -35,7 +35,7 @@ async fn asked(side: &Side<'_>) -> Result<u64> {
     let line = fs::read_to_string(format!("/proc/{server}/cmdline"))?;
     let spawn = Spawn::new(component("etcdctl"))
         .arguments(["endpoint", "status", "--write-out=json", "--command-timeout=10s"])
-        // Members are asked by the addresses of their Pods, which are not in every certificate.
+        // Not every certificate lists the Pod IP address.
         .arguments(["--insecure-skip-tls-verify".to_owned(), format!("--endpoints={}", endpoints.join(","))])
         .arguments([
             format!("--cert={}", file_of(server, &line, "--etcd-certfile=")?),
@@ -43,22 +43,23 @@ async fn asked(side: &Side<'_>) -> Result<u64> {
         ])
         .allow_any_thread();
     let network = NetworkNamespace::enter(side.plane.cluster, 1);
-    let captured = network.run(async move { capture(&spawn, LIMIT).await }).await?;
-    ensure!(captured.ending == ChildExit::Exited(0), "{}", String::from_utf8_lossy(&captured.stderr));
+    let captured = network.run(async move { capture(&spawn, TIMEOUT).await }).await?;
+    ensure!(captured.exit == ChildExit::Exited(0), "{}", String::from_utf8_lossy(&captured.stderr));
     highest_term(&captured.stdout)
 }
 
-/// A file that a flag of a process names, as it is seen from here.
+/// Returns the host path of the file that `flag` names in the command line of `process`.
 fn file_of(process: u32, line: &str, flag: &str) -> Result<String> {
     let path = line.split('\0').find_map(|given| given.strip_prefix(flag));
     let path = path.with_context(|| format!("process {process} runs without {flag}"))?;
     Ok(format!("/proc/{process}/root{path}"))
 }
 
-fn highest_term(answer: &[u8]) -> Result<u64> {
-    let members: Vec<Value> = serde_json::from_slice(answer).context("etcdctl answers in JSON")?;
+fn highest_term(response: &[u8]) -> Result<u64> {
+    let members: Vec<Value> =
+        serde_json::from_slice(response).context("cannot parse the output of etcdctl")?;
     let terms = members.iter().map(|member| member["Status"]["raftTerm"].as_u64());
-    terms.max().flatten().context("no member tells a term")
+    terms.max().flatten().context("no member reported a term")
 }
 
 #[cfg(test)]
@@ -66,18 +67,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_highest_term_counts_since_a_member_that_was_away_may_not_know_it_yet() {
-        // As etcdctl 3.7.3 writes it, shortened.
-        let answer = br#"[
+    fn uses_the_highest_term_because_a_member_may_lag() {
+        // Shortened output of etcdctl 3.7.3.
+        let response = br#"[
             {"Endpoint":"https://10.0.0.1:2379","Status":{"header":{"raft_term":4},"version":"3.7.3","raftTerm":4}},
             {"Endpoint":"https://10.0.0.2:2379","Status":{"header":{"raft_term":4},"version":"3.7.3","raftTerm":5}}
         ]"#;
-        assert_eq!(highest_term(answer).unwrap(), 5);
+        assert_eq!(highest_term(response).unwrap(), 5);
         assert!(highest_term(b"[]").is_err() && highest_term(b"").is_err());
     }
 
     #[test]
-    fn files_are_found_where_the_process_sees_them() {
+    fn resolves_files_in_the_root_of_the_process() {
         let line = "kube-apiserver\0--etcd-certfile=/run/some/tls.crt\0--etcd-keyfile=/run/some/tls.key\0";
         assert_eq!(file_of(7, line, "--etcd-keyfile=").unwrap(), "/proc/7/root/run/some/tls.key");
         assert!(file_of(7, line, "--etcd-cafile=").is_err());

@@ -1,5 +1,5 @@
-//! One control plane that is installed, measured and removed.
-//! Refuses to have two on the nodes at once: one that does nothing takes a fifth of two cores.
+//! Installs, measures and removes one control plane. Only one is installed at a time, because even
+//! an idle control plane uses a fifth of two cores.
 
 use std::cell::{Cell, RefCell};
 
@@ -8,50 +8,50 @@ use hosted_tests::{Helm, HostedApi, HostedControlPlane, Release, Tenant, helm_bi
 use management_cluster::{ComponentVersions, ManagementCluster};
 
 use super::side::{Kind, Side};
-use super::{API_SERVERS, WHOLE_LIMIT};
-use crate::floor::{self, Floor};
-use crate::removal::remove;
+use super::{API_SERVERS, HEALTHY_TIMEOUT};
+use crate::baseline::{self, Baseline};
+use crate::cleanup::remove;
 
-/// 3 etcd, 2 API servers, 2 and 2 controllers, 2 certificate-authorities, 1 cluster-bootstrap.
+/// 3 etcd members, 2 API servers, 4 controllers, 2 certificate authorities and cluster-bootstrap.
 const PODS: usize = 12;
 
-/// What is installed, of either kind.
+/// The settings of an install, for the baseline or Pilothouse.
 pub(crate) struct Installation<'a> {
     pub(crate) cluster: &'a ManagementCluster,
     pub(crate) begin: ComponentVersions,
-    /// What an upgrade goes to.
+    /// The target versions of an upgrade.
     pub(crate) newest: &'a ComponentVersions,
-    /// Of our chart, as `KEY=VALUE`.
+    /// Chart values as `KEY=VALUE`.
     pub(crate) values: Vec<String>,
 }
 
 impl Installation<'_> {
-    /// Installs it in a namespace whose name ends with `number`, for as long as `work` takes.
-    pub(crate) async fn alone(
+    /// Installs the control plane in a namespace that ends in `number`, runs `work` and removes it.
+    pub(crate) async fn run(
         &self,
         kind: Kind,
         number: &str,
         work: impl AsyncFnOnce(&Side<'_>) -> Result<()>,
     ) -> Result<()> {
         let administrators = self.cluster.kubeconfig();
-        let name = if kind == Kind::Floor { "floor" } else { "ours" };
+        let name = if kind == Kind::Baseline { "baseline" } else { "pilothouse" };
         let tenant = Tenant::new(&administrators, &format!("{name}-{number}")).await;
         let helm = Helm::new(helm_binary(), tenant.kubeconfig());
         let prepared;
         let (release, pods) = match kind {
-            Kind::Floor => {
-                let images = floor::Images::loaded(tenant.administrator(), &self.begin).await?;
-                prepared = Floor::prepare(&tenant, &images).await?;
-                (prepared.release(&tenant, &helm), floor::PODS)
+            Kind::Baseline => {
+                let images = baseline::Images::loaded(tenant.administrator(), &self.begin).await?;
+                prepared = Baseline::prepare(&tenant, &images).await?;
+                (prepared.release(&tenant, &helm), baseline::PODS)
             }
-            Kind::Ours => {
+            Kind::Pilothouse => {
                 let values = self.arguments();
                 let values: Vec<&str> = values.iter().map(String::as_str).collect();
                 (Release::new(&tenant, &helm, "demo", &values), PODS)
             }
         };
         release.install().await;
-        let hosted = HostedApi::new(self.cluster, &tenant, &release, WHOLE_LIMIT).await;
+        let hosted = HostedApi::new(self.cluster, &tenant, &release, HEALTHY_TIMEOUT).await;
         let side = Side {
             kind,
             tenant: &tenant,
@@ -60,17 +60,17 @@ impl Installation<'_> {
             values: RefCell::default(),
             api_servers: Cell::new(API_SERVERS),
         };
-        side.until_at_work().await?;
+        side.until_controllers_work().await?;
         work(&side).await?;
         remove(&[&tenant]).await
     }
 
-    /// For helm, of our chart.
+    /// Returns the Helm arguments for the Pilothouse chart.
     fn arguments(&self) -> Vec<String> {
         let always = [
             format!("kubernetesVersion={}", self.begin.kubernetes),
             format!("etcd.version={}", self.begin.etcd),
-            // The volumes of the management cluster are as large as the floor wants them.
+            // The management cluster's volumes have the size that the baseline requests.
             "etcd.storage.size=1Gi".to_owned(),
             "etcd.quota=512Mi".to_owned(),
         ];

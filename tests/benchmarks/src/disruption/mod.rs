@@ -1,11 +1,10 @@
-//! What clients of a control plane notice while it changes, beside the same changes made to plain Pods without supervisors.
-//! Refuses to hide what it counts: every measurement is on the page, the bad ones too.
+//! Measures the effect of changes and failures on clients, for Pilothouse and the baseline.
 
+mod actions;
 mod change;
 mod elections;
 mod installation;
-mod making;
-mod measured;
+mod measurement;
 mod page;
 mod results;
 mod side;
@@ -14,86 +13,86 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use hosted_tests::TestNodes;
 use management_cluster::ComponentVersions;
 
-use crate::bounded::bounded;
 use crate::machine;
 use crate::page::Page;
+use crate::timeout::with_timeout;
 use change::Change;
 use installation::Installation;
-use measured::Measured;
-use results::{Occasion, Results};
+use measurement::Measurement;
+use results::{Results, Run};
 use side::{Kind, Side};
 
-/// The load of all that is published.
+/// The load of all published results.
 const CLIENTS: usize = 20;
 const RATE: f64 = 200.0;
 const WATCHES: usize = 50;
 
-/// How often and how much.
+/// Options of the disruption benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// How often each change is measured
+    /// Number of measurements of each change
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Which changes, separated by commas; all if none is named
+    /// Changes to measure, separated by commas [default: all]
     #[arg(long, value_delimiter = ',')]
     changes: Vec<Change>,
-    /// Clients; one in ten makes a new connection for every request
+    /// Number of clients. One in ten opens a new connection for every request
     #[arg(long, default_value_t = CLIENTS)]
     clients: usize,
-    /// Requests per second of all clients together
+    /// Total requests per second
     #[arg(long, default_value_t = RATE)]
     rate: f64,
-    /// Watches
+    /// Number of watches
     #[arg(long, default_value_t = WATCHES)]
     watches: usize,
-    /// Values of our chart, as helm takes them, to compare settings of ours (repeat)
+    /// Chart value to set, as in `helm --set`. Can be repeated
     #[arg(long)]
     set: Vec<String>,
-    /// Leave the plain Pods out
+    /// Do not measure the plain Pods
     #[arg(long)]
-    without_floor: bool,
+    without_baseline: bool,
 }
 
-/// How much load there is, and on what.
+/// The load and chart values of a run.
 #[derive(Debug, Clone)]
-pub(crate) struct Much {
+pub(crate) struct LoadOptions {
     pub(crate) clients: usize,
     pub(crate) rate: f64,
     pub(crate) watches: usize,
-    /// Values of our chart that are not the defaults.
+    /// Chart values that differ from the defaults.
     pub(crate) set: Vec<String>,
 }
 
-/// Of its nodes, cgroups and directory.
+/// The name of the nodes, cgroups and state directory.
 const NAME: &str = "disruption";
-/// On either side.
+/// For both the baseline and Pilothouse.
 const API_SERVERS: usize = 2;
-/// A change is over long before.
-const WHOLE_LIMIT: Duration = Duration::from_secs(300);
-/// What one measurement usually takes, and when a run is given up.
-const USUALLY: Duration = Duration::from_secs(75);
-const AT_MOST: Duration = Duration::from_secs(240);
-const SETTING_UP: Duration = Duration::from_secs(240);
-/// What certificates take more than other changes: they are waited for.
+/// Much longer than any change takes.
+const HEALTHY_TIMEOUT: Duration = Duration::from_secs(300);
+/// The typical and the maximum duration of one measurement.
+const TYPICAL_DURATION: Duration = Duration::from_secs(75);
+const MAX_DURATION: Duration = Duration::from_secs(240);
+const SETUP_TIME: Duration = Duration::from_secs(240);
+/// The extra time to wait for certificate renewal.
 const RENEWAL: Duration = Duration::from_secs(480);
 
 impl Arguments {
-    fn much(&self) -> Much {
+    fn options(&self) -> LoadOptions {
         let Self { clients, rate, watches, .. } = *self;
-        Much { clients, rate, watches, set: self.set.clone() }
+        LoadOptions { clients, rate, watches, set: self.set.clone() }
     }
 
-    /// Whether its measurements may stand beside those of other runs.
-    fn is_usual(&self) -> bool {
+    /// Returns whether the results are comparable with the published ones.
+    fn is_standard(&self) -> bool {
         let load = (self.clients, self.rate.to_bits(), self.watches);
-        load == (CLIENTS, RATE.to_bits(), WATCHES) && self.set.is_empty() && !self.without_floor
+        load == (CLIENTS, RATE.to_bits(), WATCHES) && self.set.is_empty() && !self.without_baseline
     }
 
-    /// The changes that are made to the same control plane, by the values that it is installed with.
+    /// Groups the changes by their chart values. Each group runs on one control plane.
     fn groups(&self) -> BTreeMap<Vec<String>, Vec<Change>> {
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let wanted = |change: &Change| self.changes.is_empty() || self.changes.contains(change);
@@ -103,49 +102,64 @@ impl Arguments {
         groups
     }
 
-    /// Ours is the last.
+    /// Pilothouse comes last.
     fn kinds(&self) -> &'static [Kind] {
-        if self.without_floor { &[Kind::Ours] } else { &[Kind::Floor, Kind::Ours] }
+        if self.without_baseline { &[Kind::Pilothouse] } else { &[Kind::Baseline, Kind::Pilothouse] }
     }
 
     fn times(&self, one: Duration) -> Duration {
         let changes: Vec<Change> = self.groups().into_values().flatten().collect();
         let renewal = if changes.contains(&Change::CertificatesRenewed) { RENEWAL } else { Duration::ZERO };
         let each: Duration = changes.iter().map(|_| one * 2).sum();
-        SETTING_UP + (renewal + each).saturating_mul(self.rounds)
+        SETUP_TIME + (renewal + each).saturating_mul(self.rounds)
     }
 }
 
-/// Measures, and writes into `output` what is measured after every measurement.
+/// Renders the page from the saved results in `output`, without measuring.
+pub(crate) fn render_saved(output: &Path) -> Result<Page> {
+    let results = Results::read(output)?;
+    ensure!(results.changes().next().is_some(), "{} has no saved results", output.display());
+    Ok(page::render(
+        &results,
+        &LoadOptions { clients: CLIENTS, rate: RATE, watches: WATCHES, set: Vec::new() },
+    ))
+}
+
+/// Runs the benchmark and returns its page. Updates `output` after every measurement.
 pub(crate) async fn run(arguments: &Arguments, output: &Path) -> Result<Page> {
-    let (usually, at_most) = (arguments.times(USUALLY), arguments.times(AT_MOST));
-    let results = bounded(usually, at_most, measure(arguments, output)).await?;
-    Ok(page::render(&results, &arguments.much()))
+    let (typical, max_duration) = (arguments.times(TYPICAL_DURATION), arguments.times(MAX_DURATION));
+    let results = with_timeout(typical, max_duration, measure(arguments, output)).await?;
+    Ok(page::render(&results, &arguments.options()))
 }
 
 async fn measure(arguments: &Arguments, output: &Path) -> Result<Results> {
-    let mut results = if arguments.is_usual() { Results::read(output)? } else { Results::default() };
+    let mut results = if arguments.is_standard() { Results::read(output)? } else { Results::default() };
     let (nodes, versions) = TestNodes::for_upgrade_in_state_directory(NAME).await;
     let [.., older, newest] = versions.as_slice() else {
-        bail!("there is no version to begin with: {versions:?}")
+        bail!("the benchmark needs two Kubernetes versions, but found {versions:?}")
     };
-    let much = arguments.much();
+    let options = arguments.options();
     let (day, machine) = (time::OffsetDateTime::now_utc().date().to_string(), machine::describe());
-    let mut occasions: BTreeMap<Change, Occasion> = BTreeMap::new();
-    let mut keep = |change: Change, kind: Kind, measured: Measured| {
-        let nothing = || Occasion { day: day.clone(), machine: machine.clone(), measured: BTreeMap::new() };
-        let occasion = occasions.entry(change).or_insert_with(nothing);
-        occasion.measured.entry(kind).or_default().push(measured);
-        // Both sides of a change are from one run.
-        if kind == Kind::Floor {
+    let mut runs: BTreeMap<Change, Run> = BTreeMap::new();
+    let mut keep = |change: Change, kind: Kind, measured: Measurement| {
+        let nothing = || Run {
+            day: day.clone(),
+            machine: machine.clone(),
+            notes: Vec::new(),
+            measured: BTreeMap::new(),
+        };
+        let run = runs.entry(change).or_insert_with(nothing);
+        run.measured.entry(kind).or_default().push(measured);
+        // Publish a change only once both sides are measured, so that they come from one run.
+        if kind == Kind::Baseline {
             return Ok(());
         }
-        results.replace(change, occasion.clone());
-        // What was measured in another way is no row that a later run may keep.
-        if arguments.is_usual() {
+        results.replace(change, run.clone());
+        // Later runs must not reuse results that were measured with other settings.
+        if arguments.is_standard() {
             results.write(output)?;
         }
-        page::render(&results, &much).write(output)
+        page::render(&results, &options).write(output)
     };
     for round in 1..=arguments.rounds {
         for (group, (values, changes)) in arguments.groups().into_iter().enumerate() {
@@ -158,22 +172,38 @@ async fn measure(arguments: &Arguments, output: &Path) -> Result<Results> {
             };
             for &kind in arguments.kinds() {
                 let possible: Vec<Change> =
-                    changes.iter().copied().filter(|it| it.can_be_made_to(kind)).collect();
+                    changes.iter().copied().filter(|it| it.applies_to(kind)).collect();
                 if possible.is_empty() {
                     continue;
                 }
                 let all = async |side: &Side<'_>| {
                     for change in possible {
-                        let measured = side.measure(change, &much).await?;
+                        let measured = side.measure(change, &options).await?;
                         println!("round {round}: {:10} {:24} {measured}", kind.name(), change.name());
                         keep(change, kind, measured)?;
                     }
                     Ok(())
                 };
-                installation.alone(kind, &format!("{round}-{group}"), all).await?;
+                installation.run(kind, &format!("{round}-{group}"), all).await?;
             }
         }
     }
     nodes.cluster.down().await?;
     Ok(results)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_committed_page_matches_the_saved_results() {
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/benchmarks");
+        let page = render_saved(&directory).unwrap();
+        assert!(
+            std::fs::read_to_string(directory.join(page.name)).unwrap() == page.markdown,
+            "disruption.md is out of date; run \
+             `cargo run -p benchmarks --features plots -- --output docs/benchmarks render`"
+        );
+    }
 }

@@ -1,170 +1,230 @@
-//! The page docs/benchmarks-disruption.md and its picture, from the results alone.
+//! Renders disruption.md and its plot. No I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::Much;
+use super::LoadOptions;
 use super::change::Change;
-use super::measured::Measured;
+use super::measurement::Measurement;
 use super::results::Results;
 use super::side::Kind;
 use crate::page::Page;
-use crate::picture::{self, Group, Row};
+use crate::plot::{self, Group, Row};
 use crate::sample::Sample;
 
-/// At most so many examples of broken promises are on the page.
-const MOST_SHOWN: usize = 10;
+/// The maximum number of problems that the page lists per change and side.
+const MAX_PROBLEMS: usize = 10;
 
-/// Renders the page, of measurements under so much load.
-pub(crate) fn render(results: &Results, much: &Much) -> Page {
-    let mut text = String::from(PREFACE);
-    let _infallible = write!(
-        text,
-        "{} clients, {} requests/s (75 % reads and lists, 25 % writes and deletions), {} watches, each of a tenth of the objects.\n\
-         Several times: by turns; median (least to most) where they differ.{} Machines, shared by three nodes, their control plane,\n\
-         the hosted control plane and the clients:\n\n{}\n\n",
-        much.clients,
-        much.rate,
-        much.watches,
-        if much.set.is_empty() {
-            String::new()
-        } else {
-            format!(" Of ours: `--set {}`.", much.set.join(","))
-        },
-        machines(results)
-    );
-    table(&mut text, results);
-    elections(&mut text, results);
-    failures(&mut text, results);
-    broken(&mut text, results);
-    text.push_str(AFTERWORD);
-    Page {
-        name: "benchmarks-disruption.md",
-        markdown: text,
-        pictures: vec![("disruption-pauses.svg", picture(results))],
-    }
+/// A heading, the number of decimals and the value.
+type Column = (&'static str, usize, fn(&Measurement) -> f64);
+
+/// A table with one row per change. Each cell shows both sides.
+struct Table {
+    title: &'static str,
+    legend: &'static str,
+    columns: &'static [Column],
 }
 
-fn machines(results: &Results) -> String {
-    let mut days: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for (_, occasion) in results.changes() {
-        days.entry(&occasion.machine).or_default().insert(&occasion.day);
-    }
-    let line = |(machine, days): (&str, BTreeSet<&str>)| {
-        format!("- {}: {machine}", days.into_iter().collect::<Vec<_>>().join(", "))
-    };
-    days.into_iter().map(line).collect::<Vec<_>>().join("\n")
-}
+const TABLES: [Table; 6] = [
+    Table {
+        title: "Failed requests",
+        legend: "\
+A *retryable* request was not processed, and the server asked the client to send it again: an HTTP/2
+GOAWAY, a 429 with Retry-After, or a 503 with Retry-After during a shutdown. It does not count as
+failed.",
+        columns: &[
+            ("Failed reads", 0, |it| it.failed_reads),
+            ("Failed writes", 0, |it| it.failed_writes),
+            ("Retryable", 0, |it| it.retryable),
+        ],
+    },
+    Table {
+        title: "Gaps and recovery time",
+        legend: "\
+A *gap* is the longest time in which no client had a successful read or write. *Healthy after* is
+the time from the start of the change until it is complete and all Pods are Ready.",
+        columns: &[
+            ("Read gap (s)", 1, |it| it.read_gap),
+            ("Write gap (s)", 1, |it| it.write_gap),
+            ("Healthy after (s)", 0, |it| it.healthy_after),
+        ],
+    },
+    Table {
+        title: "Controllers",
+        legend: "\
+*Lease pause* is the longest time without a renewal of a leader lease. *Controller wait* is the
+longest time until a controller processed a new object. The clients create a Deployment and a Pod
+every second to measure it. A new leader must fill its caches first, so the wait can be much longer
+than the pause.
 
-type Column = (&'static str, usize, fn(&Measured) -> f64);
-
-const COLUMNS: [Column; 15] = [
-    ("requests/s", 0, |it| it.rate),
-    ("processors busy, %", 0, |it| it.busy),
-    ("failed reads", 0, |it| it.failed_reads),
-    ("failed writes", 0, |it| it.failed_writes),
-    ("told to retry", 0, |it| it.retryable),
-    ("longest gap of reads, s", 1, |it| it.gap_of_reads),
-    ("of writes, s", 1, |it| it.gap_of_writes),
-    ("watch breaks", 0, |it| it.watch_breaks),
-    ("at most in one second", 0, |it| it.watch_breaks_at_once),
-    ("relists", 0, |it| it.relists),
-    ("missed events", 0, |it| it.missed_events),
-    ("lost writes", 0, |it| it.lost_writes),
-    ("controllers paused, s", 1, |it| it.controller_pause),
-    ("waited for, s", 1, |it| it.wait_for_controllers),
-    ("whole after, s", 0, |it| it.whole_after),
+![Lease pauses](disruption.svg)",
+        columns: &[
+            ("Lease pause (s)", 1, |it| it.controller_pause),
+            ("Controller wait (s)", 1, |it| it.controller_wait),
+        ],
+    },
+    Table {
+        title: "Watches",
+        legend: "\
+A watch *breaks* when its stream closes. It *relists* if it cannot resume from its last event.
+Events that a relist replaces are not checked.",
+        columns: &[
+            ("Breaks", 0, |it| it.watch_breaks),
+            ("Most breaks in one second", 0, |it| it.max_watch_breaks_per_second),
+            ("Relists", 0, |it| it.relists),
+        ],
+    },
+    Table {
+        title: "etcd elections",
+        legend: "Elections are counted by the Raft term. Writes in progress can fail during an election.",
+        columns: &[("Elections", 0, |it| it.elections)],
+    },
+    Table {
+        title: "Achieved load",
+        legend: "Each client waits for its response, so a busy machine sends fewer requests than planned.",
+        columns: &[("Requests per second", 0, |it| it.rate), ("CPU use (%)", 0, |it| it.busy)],
+    },
 ];
 
-fn table(text: &mut String, results: &Results) {
-    let headings = COLUMNS.map(|(name, ..)| name).join(" | ");
-    let _infallible =
-        write!(text, "| change | measured | | {headings} |\n|---|---|---|{}\n", "---|".repeat(COLUMNS.len()));
-    for (change, occasion) in results.changes() {
-        let when = match occasion.rounds() {
-            1 => occasion.day.clone(),
-            rounds => format!("{}, {rounds} times", occasion.day),
-        };
-        for (kind, measured) in &occasion.measured {
-            let cells = COLUMNS
-                .map(|(_, decimals, value)| shown(&Sample(measured.iter().map(value).collect()), decimals));
-            let is_first = occasion.measured.keys().next() == Some(kind);
-            let (name, when) = if is_first { (change.name(), when.as_str()) } else { ("", "") };
-            let _infallible = writeln!(text, "| {name} | {when} | {} | {} |", kind.name(), cells.join(" | "));
-        }
+/// Renders the page for results that were measured with the given load.
+pub(crate) fn render(results: &Results, options: &LoadOptions) -> Page {
+    let mut text = String::from(PREFACE);
+    conditions(&mut text, results);
+    for table in &TABLES {
+        table.render(&mut text, results);
     }
-    text.push_str("\n![Pauses](pictures/disruption-pauses.svg)\n\n");
-}
-
-/// Where a write may fail, since nobody leads for a moment.
-fn elections(text: &mut String, results: &Results) {
-    text.push_str(
-        "## Where etcd's leadership moved\n\n| change | | elections, by raft's term | failed writes | for each |\n\
-         |---|---|---|---|---|\n",
+    consistency(&mut text, results);
+    errors(&mut text, results);
+    let _infallible = write!(
+        text,
+        "## Method\n\n\
+         {} clients on one node send {} requests per second through the Service and never retry a failure. 75% of the\n\
+         requests are reads and lists, and 25% are writes and deletions. There are {} watches, each on a\n\
+         tenth of the objects.\n\n",
+        options.clients, options.rate, options.watches,
     );
-    for (change, occasion) in results.changes() {
-        for (kind, measured) in &occasion.measured {
-            let elections: f64 = measured.iter().map(|it| it.elections).sum();
-            let failed: f64 = measured.iter().map(|it| it.failed_writes).sum();
-            if elections > 0.0 {
-                let (change, kind, each) = (change.name(), kind.name(), failed / elections);
-                let _infallible =
-                    writeln!(text, "| {change} | {kind} | {elections} | {failed} | {each:.1} |");
+    if !options.set.is_empty() {
+        let _infallible =
+            write!(text, "Pilothouse was installed with `--set {}`.\n\n", options.set.join(","));
+    }
+    text.push_str(METHOD);
+    Page { name: "disruption.md", markdown: text, plots: vec![("disruption.svg", plot(results))] }
+}
+
+/// Lists the dates, machines, repetitions and notes, each with the changes that it applies to.
+fn conditions(text: &mut String, results: &Results) {
+    let mut facts: Vec<(String, Vec<&str>)> = Vec::new();
+    for (change, run) in results.changes() {
+        let machine = format!("Measured on {} with {}.", run.day, run.machine);
+        let rounds = (run.rounds() > 1).then(|| format!("Measured {} times.", run.rounds()));
+        for fact in [machine].into_iter().chain(rounds).chain(run.notes.iter().cloned()) {
+            match facts.iter_mut().find(|(known, _)| *known == fact) {
+                Some((_, changes)) => changes.push(change.name()),
+                None => facts.push((fact, vec![change.name()])),
             }
         }
+    }
+    for (fact, changes) in facts {
+        let is_all = changes.len() == results.changes().count();
+        let scope = if is_all { "All rows".to_owned() } else { format!("*{}*", changes.join("*, *")) };
+        let _infallible = writeln!(text, "- {scope}: {fact}");
     }
     text.push('\n');
 }
 
-fn shown(sample: &Sample, decimals: usize) -> String {
+impl Table {
+    /// Omits the changes for which the whole row is zero.
+    fn render(&self, text: &mut String, results: &Results) {
+        let headings: Vec<&str> = self.columns.iter().map(|(heading, ..)| *heading).collect();
+        let _infallible = write!(
+            text,
+            "## {}\n\n{}\n\n| Change (plain Pods / Pilothouse) | {} |\n|---|{}\n",
+            self.title,
+            self.legend,
+            headings.join(" | "),
+            "---|".repeat(headings.len())
+        );
+        let mut omitted = false;
+        for (change, run) in results.changes() {
+            let is_zero = |it: &Measurement| self.columns.iter().all(|(.., value)| value(it) == 0.0);
+            if run.measured.values().flatten().all(is_zero) {
+                omitted = true;
+                continue;
+            }
+            let _infallible = write!(text, "| {} |", change.name());
+            for &(_, decimals, value) in self.columns {
+                let [plain, supervised] =
+                    [Kind::Baseline, Kind::Pilothouse].map(|kind| match run.measured.get(&kind) {
+                        Some(rounds) => summary(&Sample(rounds.iter().map(value).collect()), decimals),
+                        None => "n/a".to_owned(),
+                    });
+                let _infallible = write!(text, " {plain} / {supervised} |");
+            }
+            text.push('\n');
+        }
+        text.push_str(if omitted { "\nThese values are 0 for all other changes.\n\n" } else { "\n" });
+    }
+}
+
+/// Formats the median, and the range if the rounds differ.
+fn summary(sample: &Sample, decimals: usize) -> String {
     let text = |value: f64| format!("{value:.decimals$}");
-    let (median, least, most) = (text(sample.median()), text(sample.least()), text(sample.most()));
-    if least == most { median } else { format!("{median} ({least} to {most})") }
+    let (median, min, max) = (text(sample.median()), text(sample.min()), text(sample.max()));
+    if min == max { median } else { format!("{median} ({min} to {max})") }
 }
 
-/// All of all rounds.
-fn failures(text: &mut String, results: &Results) {
-    text.push_str("## How requests failed\n\n| change | | in all |\n|---|---|---|\n");
-    for (change, occasion) in results.changes() {
-        for (kind, measured) in &occasion.measured {
-            let mut sums: BTreeMap<&str, u64> = BTreeMap::new();
-            for (how, count) in measured.iter().flat_map(|it| &it.failures) {
-                *sums.entry(how).or_default() += count;
+/// Lists the failed requests by error, summed over all rounds and operations.
+fn errors(text: &mut String, results: &Results) {
+    text.push_str(
+        "## Errors\n\nFailed requests by error, summed over all runs. This includes failed attempts to start a watch.\n\n\
+         | Change | Error | Count (plain Pods / Pilothouse) |\n|---|---|---|\n",
+    );
+    for (change, run) in results.changes() {
+        let mut counts: BTreeMap<&str, BTreeMap<Kind, u64>> = BTreeMap::new();
+        for (kind, rounds) in &run.measured {
+            for (failure, count) in rounds.iter().flat_map(|it| &it.failures) {
+                let error = failure.split_once(' ').map_or(failure.as_str(), |(_operation, error)| error);
+                *counts.entry(error).or_default().entry(*kind).or_default() += count;
             }
-            let sums: Vec<String> = sums.iter().map(|(how, count)| format!("{count} {how}")).collect();
-            if !sums.is_empty() {
-                let _infallible =
-                    writeln!(text, "| {} | {} | {} |", change.name(), kind.name(), sums.join(", "));
-            }
+        }
+        for (error, counts) in counts {
+            let [plain, supervised] = [Kind::Baseline, Kind::Pilothouse].map(|kind| {
+                let count = counts.get(&kind).copied().unwrap_or_default();
+                if run.measured.contains_key(&kind) { count.to_string() } else { "n/a".to_owned() }
+            });
+            let _infallible = writeln!(text, "| {} | {error} | {plain} / {supervised} |", change.name());
         }
     }
     text.push('\n');
 }
 
-fn broken(text: &mut String, results: &Results) {
-    text.push_str("## Consistency violations and invalid runs\n\n");
+fn consistency(text: &mut String, results: &Results) {
+    text.push_str(CONSISTENCY);
     let mut any = false;
-    for (change, occasion) in results.changes() {
-        for (kind, measured) in &occasion.measured {
-            let found: Vec<&String> = measured.iter().flat_map(|it| &it.problems).collect();
-            any |= !found.is_empty();
-            for broken in found.iter().take(MOST_SHOWN) {
-                let _infallible = writeln!(text, "- {}, {}: {broken}", kind.name(), change.name());
+    for (change, run) in results.changes() {
+        for (kind, rounds) in &run.measured {
+            let label = format!("- {}, {}", kind.name(), change.name());
+            let lost: f64 = rounds.iter().map(|it| it.lost_writes).sum();
+            let missed: f64 = rounds.iter().map(|it| it.missed_events).sum();
+            let problems: Vec<&String> = rounds.iter().flat_map(|it| &it.problems).collect();
+            if lost + missed == 0.0 && problems.is_empty() {
+                continue;
             }
-            if let Some(more @ 1..) = found.len().checked_sub(MOST_SHOWN) {
-                let _infallible = writeln!(text, "- {}, {}: {more} more", kind.name(), change.name());
+            any = true;
+            let _infallible = writeln!(text, "{label}: {lost} lost writes, {missed} missed events");
+            for problem in problems.iter().take(MAX_PROBLEMS) {
+                let _infallible = writeln!(text, "{label}: {problem}");
+            }
+            if let Some(more @ 1..) = problems.len().checked_sub(MAX_PROBLEMS) {
+                let _infallible = writeln!(text, "{label}: {more} more");
             }
         }
     }
-    if !any {
-        text.push_str("None, on either side.\n");
-    }
-    text.push('\n');
+    text.push_str(if any { "\n" } else { "No run had a violation, on either side.\n\n" });
 }
 
-/// Where the two differ most: nobody hands the lease of a controller on that is gone.
-fn picture(results: &Results) -> anyhow::Result<String> {
-    let pauses = |measured: &Vec<Measured>| Sample(measured.iter().map(|it| it.controller_pause).collect());
+fn plot(results: &Results) -> anyhow::Result<String> {
+    let pauses = |rounds: &Vec<Measurement>| Sample(rounds.iter().map(|it| it.controller_pause).collect());
     let samples: Vec<(Change, Vec<(Kind, Sample)>)> = results
         .changes()
         .map(|(change, it)| (change, it.measured.iter().map(|(kind, it)| (*kind, pauses(it))).collect()))
@@ -176,51 +236,61 @@ fn picture(results: &Results) -> anyhow::Result<String> {
             rows: kinds
                 .iter()
                 .map(|(kind, sample)| match kind {
-                    Kind::Floor => Row::floor(kind.name(), sample),
-                    Kind::Ours => Row::ours(sample),
+                    Kind::Baseline => Row::baseline(kind.name(), sample),
+                    Kind::Pilothouse => Row::pilothouse(sample),
                 })
                 .collect(),
         })
         .collect();
-    picture::dots(
-        "longest pause of the controllers during each change, in seconds",
-        "Longest pause of the controllers during each change, plain Pods and Pilothouse",
-        &groups,
-    )
+    plot::dots("seconds (dots are runs, lines are medians)", "Longest time without a lease renewal", &groups)
 }
 
-const PREFACE: &str = "# What clients notice while a control plane changes
+const PREFACE: &str = "# Disruption during changes and failures
 
-Made by `cargo xtask bench disruption`; repeat it with the same words (as root: it makes three nodes on this machine and removes
-them), or with `--changes` for some rows alone: the others keep what was measured before. Machines
-are noisy: compare the two lines of a change, not the seconds with yours. Installs and memory:
-[benchmarks-hosted.md](benchmarks-hosted.md).
+This benchmark applies the same changes to plain Pods and to Pilothouse while clients use the API.
 
-Two highly available control planes take turns on the same three nodes (three etcd on volumes, two API servers, two
-controller-managers, two schedulers). *Plain Pods* are StatefulSet and Deployments with the flags and probes that kubeadm
-renders, without supervisors. *Pilothouse* is `values-ha.yaml`. The same changes are made to one and then to the other, while
-clients on a node read, list, write, delete and watch through the Service, without any retry of their own. *Told to retry* is
-what the protocol itself asks to do again, and nothing was done: GOAWAY, 429 with Retry-After, 503 with Retry-After of an API
-server that shuts down. *Requests/s* are those really sent: a client waits for each answer, and a full machine answers late. A *gap* is
-a time in which no client had a success. *Relists* are watches that could not go on where they were: a list took the place of events,
-which are not looked for then. *Controllers paused* is the longest time in which a leader's lease was not renewed. They are *waited
-for* until they do something again: a new Deployment and a new Pod are shown to them every second, and a new leader fills its caches
-before it looks.
+To repeat it and regenerate this page, run `cargo xtask bench disruption` as root. It creates three
+nodes on the machine and removes them afterwards. Add `--changes NAMES` to measure only some rows.
+The raw results are in [disruption.json](disruption.json).
 
-*Minor version upgraded* is 1.36 to 1.37 by one value of the chart; the plain Pods get it by `kubectl set image`, API servers first
-by hand. *All certificates renewed* is what happens by itself in the middle of a certificate's life, here of 12 minutes; plain Pods
-are restarted for it, as kubeadm says after `kubeadm certs renew all`. *All CAs replaced* is one value of the chart; clients use
-the kubeconfig as its Secret has it. *The only API server* is the same with `apiServer.replicas=1`: with one replica the shortest
-gap possible, measured. The node that is *drained* has an API server, and not the leader of etcd. *Many watches* are twenty times as many,
-under a twentieth of the requests: enough to see at what pace they are moved ([decision 22](decisions/0022-watches-are-not-spread.md)).
-
-There are no plain Pods in some rows: members of etcd know each other by their flags, so that each would have to be added and
-removed by hand, and keys and CAs are in the hands of many, so that nobody would replace them by one command; without a supervisor
-a container is one process, which is killed in another row; and Retry-After was measured to choose our default.
+Each cell shows *plain Pods / Pilothouse*. Times depend on the machine, so compare the two values.
+A row is a single run unless noted. Repeated rows show the median (minimum to maximum).
 
 ";
 
-const AFTERWORD: &str = "Lost are acknowledged writes that a read-back afterwards does not find; missed are events that a watch \
-should have shown. Also counted there: doubled events, reads that are stale, go back or show what nobody wrote, refused writes that \
-were done, two leaders at once.
+const CONSISTENCY: &str = "## Consistency
+
+Every run checks for these violations:
+
+- An acknowledged write is lost, or a rejected write is applied.
+- A watch misses an event or delivers it twice.
+- A read is stale, goes back in time, or returns a value that was never written.
+- A controller has two leaders at once.
+
+";
+
+const METHOD: &str = "\
+Each control plane has three etcd members on volumes, two API servers, two controller managers and
+two schedulers. Only one control plane is installed at a time. The three nodes, the management
+cluster and the clients share one machine.
+
+- *Plain Pods* are a StatefulSet and Deployments with kubeadm's flags and probes, without
+  supervisors.
+- *Pilothouse* uses `values-ha.yaml`.
+
+| Change | How it is made |
+|---|---|
+| minor version upgraded | From the previous minor version. Pilothouse changes one chart value. Plain Pods use `kubectl set image`, API servers first. |
+| rolled | `kubectl rollout restart`. |
+| stopped, killed, frozen | `kubectl delete pod`, SIGKILL and SIGSTOP. |
+| Retry-After | With `apiServer.shutdown.sendRetryAfter=true`, which is not the default (ADR 30). |
+| many watches | With 20 times the watches and 1/20 of the requests (ADR 22). |
+| node drained | The node has an API server, but not the etcd leader. |
+| single API server | With one replica instead of two. |
+| scaled, rotated | One chart value per step. Clients reload their kubeconfig from its Secret. |
+| all certificates renewed | Pilothouse renews 12-minute certificates automatically. Plain Pods are restarted, as `kubeadm certs renew all` requires. |
+
+Some rows show n/a for plain Pods. They have no single command to scale etcd or to rotate keys and
+CAs. Their containers have only one process, so killing the container equals killing the controller.
+The Retry-After row only compares two Pilothouse settings.
 ";

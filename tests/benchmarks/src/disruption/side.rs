@@ -1,5 +1,4 @@
-//! One of the two control planes that the same changes are made to, and one measurement of one change.
-//! Refuses to treat them differently, but for where each says that it is whole.
+//! One side of the comparison: a running control plane, and the measurement of one change to it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -16,66 +15,68 @@ use tokio::time::{Instant, sleep};
 
 use super::change::Change;
 use super::elections;
-use super::measured::Measured;
-use super::{API_SERVERS, Much, WHOLE_LIMIT};
-use crate::{floor, machine};
+use super::measurement::Measurement;
+use super::{API_SERVERS, HEALTHY_TIMEOUT, LoadOptions};
+use crate::{baseline, machine};
 
-/// Clients begin with seventy handshakes and nothing but writes: what is killed in that second is killed under another load.
-const LEAD_IN: Duration = Duration::from_secs(3);
-/// What may still come of a change when all is whole again: endpoints that are told late, leases that run out.
-const AFTERMATH: Duration = Duration::from_secs(5);
-/// Of one run of the load, which ends by itself.
-const LOAD_LIMIT: Duration = Duration::from_secs(700);
-/// At the usual rate 50 writes a second, for which failed ones are limited (issue 5).
+/// Skips the start of the load, which consists of 70 TLS handshakes and only writes.
+const WARM_UP: Duration = Duration::from_secs(3);
+/// Covers late effects of a change, such as endpoint updates and expiring leases.
+const COOL_DOWN: Duration = Duration::from_secs(5);
+/// The maximum duration of one load run.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(700);
+/// Gives 50 writes per second at the default rate. The bounds on failed writes assume that rate
+/// (issue 5).
 const MIX: Mix = Mix { reads: 70, lists: 5, writes: 21, deletes: 4 };
 
-/// Whose control plane.
+/// The two compared control planes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {
     /// Plain Pods.
-    Floor,
-    /// Under our supervisors.
-    Ours,
+    Baseline,
+    /// Pods with supervisors.
+    Pilothouse,
 }
 
 impl Kind {
-    /// As tables call it.
+    /// Returns the name in tables and plots.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Floor => "plain Pods",
-            Self::Ours => "Pilothouse",
+            Self::Baseline => "plain Pods",
+            Self::Pilothouse => "Pilothouse",
         }
     }
 }
 
-/// A control plane.
+/// A running control plane.
 pub(crate) struct Side<'a> {
     pub(crate) kind: Kind,
     pub(crate) tenant: &'a Tenant,
     pub(crate) plane: HostedControlPlane<'a>,
-    /// What an upgrade goes to.
+    /// The target versions of an upgrade.
     pub(crate) newest: &'a ComponentVersions,
-    /// Values that earlier changes have set: each upgrade repeats them.
+    /// Chart values from earlier changes. Every upgrade repeats them.
     pub(crate) values: RefCell<BTreeMap<String, String>>,
-    /// How many of its Pods are API servers, now.
+    /// The current number of API servers.
     pub(crate) api_servers: Cell<usize>,
 }
 
 impl Side<'_> {
-    /// Waits until all its Pods are Ready.
-    pub(crate) async fn until_healthy(&self, limit: Duration) {
+    /// Waits until all Pods are Ready.
+    pub(crate) async fn until_healthy(&self, timeout: Duration) {
         let pods = self.plane.pods - API_SERVERS + self.api_servers.get();
         match self.kind {
-            Kind::Floor => drop(self.plane.release.until_ready(pods, limit).await),
-            Kind::Ours => HostedControlPlane { pods, ..self.plane }.until_healthy(limit).await,
+            Kind::Baseline => drop(self.plane.release.until_ready(pods, timeout).await),
+            Kind::Pilothouse => HostedControlPlane { pods, ..self.plane }.until_healthy(timeout).await,
         }
     }
 
-    /// Waits until the controllers of a new one have seen to something: Ready they are before they have made their own accounts.
-    pub(crate) async fn until_at_work(&self) -> Result<()> {
+    /// Waits until the controllers have done some work. They are Ready before they have created
+    /// their service accounts.
+    pub(crate) async fn until_controllers_work(&self) -> Result<()> {
         const NAMESPACE: &str = "first-work";
-        self.until_healthy(WHOLE_LIMIT).await;
+        self.until_healthy(HEALTHY_TIMEOUT).await;
         for line in
             [&["create", "namespace", NAMESPACE][..], &["delete", "namespace", NAMESPACE, "--wait=false"]]
         {
@@ -85,73 +86,73 @@ impl Side<'_> {
         Ok(())
     }
 
-    /// Scales the API servers; returns as soon as that is ordered.
+    /// Scales the API servers without waiting for the result.
     pub(crate) async fn scale_api_servers(&self, replicas: usize) -> Result<()> {
         self.api_servers.set(replicas);
         match self.kind {
-            Kind::Floor => {
+            Kind::Baseline => {
                 let (workload, namespace) = self.deployment(Component::KubeApiserver);
                 let replicas = format!("--replicas={replicas}");
                 self.plane.cluster.kubectl(["scale", &workload, &replicas, &namespace]).await?;
             }
-            Kind::Ours => self.set("apiServer.replicas", &replicas.to_string()).await,
+            Kind::Pilothouse => self.set("apiServer.replicas", &replicas.to_string()).await,
         }
         Ok(())
     }
 
-    /// Load before, while and after the change.
-    pub(crate) async fn measure(&self, change: Change, much: &Much) -> Result<Measured> {
+    /// Applies the change under load and measures its effect.
+    pub(crate) async fn measure(&self, change: Change, options: &LoadOptions) -> Result<Measurement> {
         change.prepare(self).await?;
-        let victim = change.victim(self).await?;
+        let target = change.target(self).await?;
         let cluster = self.plane.cluster;
-        // Clients sit on a node that stays.
-        let node = victim.node().map_or(1, |node| node % 3 + 1);
-        let fresh_clients = much.clients.div_ceil(10);
+        // Run the clients on a node that the change does not affect.
+        let node = target.node().map_or(1, |node| node % 3 + 1);
+        let fresh_clients = options.clients.div_ceil(10);
         let settings = Settings {
-            clients: much.clients - fresh_clients,
+            clients: options.clients - fresh_clients,
             fresh_clients,
-            rate: much.rate / f64::from(change.times_the_watches()),
-            watches: much.watches * usize::from(change.times_the_watches()),
-            // Fifty events for each write leave two cores no time for more than half of the requests.
+            rate: options.rate / f64::from(change.watch_factor()),
+            watches: options.watches * usize::from(change.watch_factor()),
+            // With 50 events per write, two cores could serve only half of the requests.
             selective_watches: true,
             mix: MIX,
-            duration: LOAD_LIMIT,
+            duration: LOAD_TIMEOUT,
             ..Settings::new(self.plane.hosted.kubeconfig())
         };
         let namespace = settings.namespace.clone();
         let term = elections::term(self).await;
         let load = Load::start_with(cluster, node, self.plane.hosted, settings).await;
-        sleep(LEAD_IN).await;
+        sleep(WARM_UP).await;
         load.mark(change.name());
-        let began = Instant::now();
+        let started = Instant::now();
         let (made, busy) =
-            machine::busy_during(with_slow_polling(Box::pin(change.make(self, &victim)))).await?;
+            machine::busy_during(with_slow_polling(Box::pin(change.make(self, &target)))).await?;
         made?;
-        let whole_after = began.elapsed();
-        // Nothing is waited for: this is how long clients go on.
-        sleep(AFTERMATH).await;
+        let healthy_after = started.elapsed();
+        // This is not a wait for a condition. It only keeps the load running.
+        sleep(COOL_DOWN).await;
         let report = load.report().await;
         let elections = elections::term(self).await.saturating_sub(term);
         change.undo(self).await?;
         self.until_cleared(&namespace).await;
-        Ok(Measured::new(&report, whole_after.as_secs_f64(), elections, busy))
+        Ok(Measurement::new(&report, healthy_after.as_secs_f64(), elections, busy))
     }
 
-    /// Deleting what a load has made would take the processors from whoever is measured next.
+    /// Waits until the namespace is deleted, so that the deletion cannot slow the next measurement.
     async fn until_cleared(&self, namespace: &str) {
         let line = ["wait", "--for=delete", "namespace", namespace];
-        eventually("what the load has made is deleted", WHOLE_LIMIT, async || {
+        eventually("the namespace is deleted", HEALTHY_TIMEOUT, async || {
             self.plane.hosted.kubectl(1, &line).await
         })
         .await;
     }
 
-    /// One more value for the next upgrade.
+    /// Adds a chart value to the next upgrade.
     pub(crate) fn also_set(&self, value: &str, to: &str) {
         self.values.borrow_mut().insert(value.to_owned(), to.to_owned());
     }
 
-    /// `helm upgrade` with one more value; returns as soon as helm does.
+    /// Runs `helm upgrade` with an additional value, without waiting for the rollout.
     pub(crate) async fn set(&self, value: &str, to: &str) {
         self.also_set(value, to);
         let arguments: Vec<String> =
@@ -160,7 +161,7 @@ impl Side<'_> {
         self.plane.release.upgrade(&chart(), &arguments).await;
     }
 
-    /// `kubectl set image`, of one Deployment.
+    /// Runs `kubectl set image` on the component's Deployment.
     pub(crate) async fn set_image(&self, component: Component, version: &str) -> Result<()> {
         let (workload, namespace) = self.deployment(component);
         let image = format!("*=registry.k8s.io/{component}:v{version}");
@@ -168,33 +169,33 @@ impl Side<'_> {
         Ok(())
     }
 
-    /// A component's Deployment and its namespace, as kubectl takes them.
+    /// Returns the kubectl arguments for the component's Deployment and its namespace.
     fn deployment(&self, component: Component) -> (String, String) {
         let release = self.plane.release;
         let workload = format!("deployment/{}", release.objects().component(component));
         (workload, format!("--namespace={}", release.namespace()))
     }
 
-    /// The member of etcd that leads.
+    /// Returns the Pod of the etcd leader.
     pub(crate) async fn etcd_leader(&self) -> Result<PodView> {
-        if self.kind == Kind::Ours {
+        if self.kind == Kind::Pilothouse {
             return Ok(self.plane.etcd_leader().await);
         }
         for member in self.plane.pods_of(Component::Etcd).await {
             let metrics =
-                self.plane.get(&member, floor::ETCD_HEALTH_PORT, "/metrics").await.unwrap_or_default();
+                self.plane.get(&member, baseline::ETCD_HEALTH_PORT, "/metrics").await.unwrap_or_default();
             if metrics.lines().any(|line| line == "etcd_server_is_leader 1") {
                 return Ok(member);
             }
         }
-        None.context("no member of etcd says that it leads")
+        None.context("no etcd member reports that it is the leader")
     }
 
-    /// A node with an API server and without etcd's leader.
+    /// Returns a node with an API server and without the etcd leader.
     pub(crate) async fn node_to_drain(&self) -> Result<u8> {
         let leads = node_of(&self.etcd_leader().await?);
         let servers = self.plane.pods_of(Component::KubeApiserver).await;
         let found = servers.iter().map(node_of).find(|node| *node != leads);
-        found.context("all API servers are on the node of etcd's leader")
+        found.context("all API servers are on the node of the etcd leader")
     }
 }

@@ -1,5 +1,5 @@
-//! What the Pods of a release hold in memory and have worked, and what of it is ours.
-//! Refuses to tell whose a process is by anything but the program it runs.
+//! The memory and CPU time of a release's Pods, split into upstream and Pilothouse processes by
+//! executable name.
 
 use anyhow::{Context as _, Result};
 use base_names::Component;
@@ -8,54 +8,54 @@ use management_cluster::ManagementCluster;
 
 use crate::{machine, memory};
 
-/// Resident memory in MiB, anonymous and shared pages, of all processes of a release but the sandboxes'.
+/// Resident anonymous and shared memory of a release, in MiB. Pod sandboxes are excluded.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Footprint {
-    /// Upstream's processes.
+    /// etcd and the Kubernetes components.
     pub(crate) upstream: f64,
-    /// Our processes: supervisors and services.
-    pub(crate) ours: f64,
-    /// How many of ours.
-    pub(crate) processes_of_ours: usize,
+    /// The supervisors and the other Pilothouse processes.
+    pub(crate) pilothouse: f64,
+    /// The number of Pilothouse processes.
+    pub(crate) pilothouse_processes: usize,
 }
 
 impl Footprint {
     pub(crate) fn total(self) -> f64 {
-        self.upstream + self.ours
+        self.upstream + self.pilothouse
     }
 }
 
-/// Seconds of all processors together since a moment.
+/// CPU time in seconds, summed over all CPUs.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Work {
-    /// Of everything on this machine, that which makes containers too.
+pub(crate) struct CpuTime {
+    /// The whole machine, including the container runtimes.
     pub(crate) machine: f64,
-    /// Of upstream's processes in the Pods.
+    /// The upstream processes in the Pods.
     pub(crate) upstream: f64,
-    /// Of our processes in the Pods that still run.
-    pub(crate) ours: f64,
+    /// The Pilothouse processes in the Pods that are still running.
+    pub(crate) pilothouse: f64,
 }
 
-impl Work {
-    /// Since the machine had worked `before`, which was when no process of these Pods ran yet.
+impl CpuTime {
+    /// Measures the CPU time since `before`, the machine's CPU time before these Pods started.
     pub(crate) fn since(before: f64, cluster: &ManagementCluster, pods: &[PodView]) -> Result<Self> {
-        let mut work = Self { machine: machine::worked()? - before, upstream: 0.0, ours: 0.0 };
+        let mut work = Self { machine: machine::cpu_seconds()? - before, upstream: 0.0, pilothouse: 0.0 };
         for process in processes(cluster, pods)? {
-            let worked = machine::worked_by(process.pid)?;
-            *if process.is_ours { &mut work.ours } else { &mut work.upstream } += worked;
+            let cpu_seconds = machine::process_cpu_seconds(process.pid)?;
+            *if process.is_pilothouse { &mut work.pilothouse } else { &mut work.upstream } += cpu_seconds;
         }
         Ok(work)
     }
 }
 
-/// Looks at the memory of every process of the Pods.
+/// Measures the memory of every process in the Pods.
 pub(crate) fn of(cluster: &ManagementCluster, pods: &[PodView]) -> Result<Footprint> {
     let mut footprint = Footprint::default();
     for process in processes(cluster, pods)? {
         let held = memory::resident(process.pid, &memory::OWN)?;
-        if process.is_ours {
-            footprint.ours += held;
-            footprint.processes_of_ours += 1;
+        if process.is_pilothouse {
+            footprint.pilothouse += held;
+            footprint.pilothouse_processes += 1;
         } else {
             footprint.upstream += held;
         }
@@ -64,20 +64,21 @@ pub(crate) fn of(cluster: &ManagementCluster, pods: &[PodView]) -> Result<Footpr
 }
 
 struct Process {
-    /// As the host numbers it.
+    /// The PID in the host's namespace.
     pid: u32,
-    is_ours: bool,
+    is_pilothouse: bool,
 }
 
 fn processes(cluster: &ManagementCluster, pods: &[PodView]) -> Result<Vec<Process>> {
     let mut processes = Vec::new();
     for pod in pods {
         for process in cluster.pod_processes(node_of(pod), &pod.uid)? {
-            let program = std::fs::read_link(format!("/proc/{}/exe", process.pid))
-                .with_context(|| format!("cannot tell what {} of {} runs", process.command, pod.name))?;
+            let program = std::fs::read_link(format!("/proc/{}/exe", process.pid)).with_context(|| {
+                format!("cannot find the executable of {} in {}", process.command, pod.name)
+            })?;
             let name = program.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            let is_upstreams = Component::ALL.iter().any(|known| known.has_child() && known.name() == name);
-            processes.push(Process { pid: process.pid, is_ours: !is_upstreams });
+            let is_upstream = Component::ALL.iter().any(|known| known.has_child() && known.name() == name);
+            processes.push(Process { pid: process.pid, is_pilothouse: !is_upstream });
         }
     }
     Ok(processes)

@@ -1,5 +1,5 @@
-//! One installation on the clock, by the same eyes for the floor and for ours: the API by a client on a node through the
-//! Service, Pods by what the management cluster says of them. Refuses to count seconds after its limit.
+//! Times one install, in the same way for the baseline and Pilothouse. A client on a node polls the
+//! API through the Service, and the management cluster reports Pod readiness.
 
 use std::time::Duration;
 
@@ -8,73 +8,74 @@ use hosted_tests::{HostedApi, NetworkNamespace, Release, Tenant};
 use management_cluster::ManagementCluster;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// What a request may take on a machine on which ten API servers start.
-const REQUEST_LIMIT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Long enough for a machine on which ten API servers are starting.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Where installations are watched from.
+/// Observes installs.
 #[derive(Clone, Copy)]
-pub(crate) struct Watch<'a> {
+pub(crate) struct Observer<'a> {
     pub(crate) cluster: &'a ManagementCluster,
-    /// A node's, whose Service addresses are every Pod's.
+    /// A node's network namespace, from which Services are reachable.
     pub(crate) network: &'a NetworkNamespace,
-    pub(crate) limit: Duration,
+    pub(crate) timeout: Duration,
 }
 
-/// Seconds since helm was started; none for what did not come in time.
+/// Seconds since Helm started. `None` means that the step timed out.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Installation {
-    /// Until helm returned.
+    /// Until Helm exited.
     pub(crate) helm: f64,
-    /// Until /readyz answered 200 to the administrator through the Service.
+    /// Until /readyz returned 200 to the administrator through the Service.
     pub(crate) api_ready: Option<f64>,
     /// Until all Pods were Ready.
     pub(crate) all_ready: Option<f64>,
 }
 
-impl Watch<'_> {
-    /// Installs and watches until both have come, or the limit is over.
+impl Observer<'_> {
+    /// Installs the release and waits until the API and all Pods are ready, or until the timeout.
     pub(crate) async fn install(
         &self,
         tenant: &Tenant,
         release: &Release<'_>,
         pods: usize,
     ) -> Result<Installation> {
-        let began = Instant::now();
-        let deadline = began + self.limit;
+        let started = Instant::now();
+        let deadline = started + self.timeout;
         let helm = release.install().await.took.as_secs_f64();
-        // What is waited for inside ends by panic at a limit of its own, which must not come first.
-        let beyond = self.limit * 2;
+        // The inner waits panic at their own timeout, so it must be later than the deadline.
+        let beyond = self.timeout * 2;
         let api = async {
             let hosted = HostedApi::new(self.cluster, tenant, release, beyond).await;
             let client = hosted.configuration().await;
-            let answers = self.network.run(until_answers(client, deadline)).await?;
-            anyhow::Ok(answers.map(|at| (at - began).as_secs_f64()))
+            let ready_at = self.network.run(until_ready(client, deadline)).await?;
+            anyhow::Ok(ready_at.map(|at| (at - started).as_secs_f64()))
         };
         let all = async {
             release.until_ready(pods, beyond).await;
-            began.elapsed().as_secs_f64()
+            started.elapsed().as_secs_f64()
         };
-        // One after the other: listing all Pods ten times a second takes processor time from those that start. The API server
-        // that answers is one of them, so all cannot be Ready before.
+        // Wait in sequence, because listing Pods ten times a second takes CPU from the install.
+        // All Pods cannot be Ready before the API is.
         let api_ready = timeout_at(deadline, api).await.unwrap_or(Ok(None))?;
         let all_ready = timeout_at(deadline, all).await.ok();
         Ok(Installation { helm, api_ready, all_ready })
     }
 }
 
-/// When /readyz answered 200, if it did in time.
-async fn until_answers(mut configuration: kube::Config, deadline: Instant) -> Result<Option<Instant>> {
-    configuration.connect_timeout = Some(REQUEST_LIMIT);
-    let client = kube::Client::try_from(configuration).context("no client of the hosted control plane")?;
+/// Returns the time at which /readyz returned 200, or `None` after the deadline.
+async fn until_ready(mut configuration: kube::Config, deadline: Instant) -> Result<Option<Instant>> {
+    configuration.connect_timeout = Some(REQUEST_TIMEOUT);
+    let client =
+        kube::Client::try_from(configuration).context("cannot create a client for the hosted API")?;
     loop {
         let request = http::Request::get("/readyz").body(Vec::new())?;
-        if matches!(timeout(REQUEST_LIMIT, client.request_text(request)).await, Ok(Ok(_))) {
+        if matches!(timeout(REQUEST_TIMEOUT, client.request_text(request)).await, Ok(Ok(_))) {
             return Ok(Some(Instant::now()));
         }
         if Instant::now() >= deadline {
             return Ok(None);
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

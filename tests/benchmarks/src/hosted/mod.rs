@@ -1,7 +1,7 @@
-//! `helm install` of hosted control planes on three real nodes, beside the floor: the same components as plain Pods.
-//! Refuses to run for ever, and to leave its nodes behind: a killed run's are removed by the next.
+//! Compares `helm install` of Pilothouse with the baseline on three nodes. If a run is killed, the
+//! next run removes its nodes.
 
-mod at_once;
+mod concurrent;
 mod footprint;
 mod install;
 mod page;
@@ -14,50 +14,51 @@ use anyhow::Result;
 use hosted_tests::{NetworkNamespace, TestNodes};
 use management_cluster::ComponentVersions;
 
-use crate::bounded::bounded;
-use crate::floor;
+use crate::baseline;
 use crate::machine;
 use crate::page::Page;
-use install::Watch;
+use crate::timeout::with_timeout;
+use install::Observer;
 use rounds::{COPIED, MOUNTED, Rounds};
 
-/// How often and how many.
+/// Options of the install benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// How often each installation is measured
+    /// Number of measurements of each install
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// How many small control planes are installed at once; 0 leaves that out
+    /// Number of small control planes to install at once. 0 skips this part
     #[arg(long, default_value_t = 10)]
     control_planes: usize,
-    /// Seconds from ready Pods to the look at their memory
-    #[arg(long, default_value_t = 5)]
-    settle_seconds: u64,
+    /// Delay between ready Pods and the memory measurement
+    #[arg(long, default_value = "5s", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    settle_time: Duration,
 }
 
-/// Of its nodes, cgroups and directory.
+/// The name of the nodes, cgroups and state directory.
 const NAME: &str = "bench";
-/// A first install takes a quarter of a minute, the floor three quarters.
-const INSTALL_LIMIT: Duration = Duration::from_secs(180);
+/// An install usually takes 15 to 45 s.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(180);
 /// Ten control planes on two cores take minutes.
-const AT_ONCE_LIMIT: Duration = Duration::from_secs(420);
+const CONCURRENT_TIMEOUT: Duration = Duration::from_secs(420);
 const MINUTE: u32 = 60;
 
 impl Arguments {
-    /// Seconds that everything usually takes on two cores, and after which it is given up.
+    /// Returns the typical duration on two cores and the timeout.
     fn duration(&self) -> (Duration, Duration) {
         let seconds = |seconds: u32| Duration::from_secs(seconds.into());
         let many = u32::from(self.control_planes > 0);
-        let usually = seconds(MINUTE) + seconds(140) * self.rounds + seconds(6 * MINUTE) * many;
-        let at_most = seconds(5 * MINUTE) + seconds(6 * MINUTE) * self.rounds + seconds(24 * MINUTE) * many;
-        (usually, at_most)
+        let typical = seconds(MINUTE) + seconds(140) * self.rounds + seconds(6 * MINUTE) * many;
+        let max_duration =
+            seconds(5 * MINUTE) + seconds(6 * MINUTE) * self.rounds + seconds(24 * MINUTE) * many;
+        (typical, max_duration)
     }
 }
 
-/// Measures, and writes into `output` what is measured before the next thing is begun.
+/// Runs the benchmark and returns its page. Writes partial results to `output` on the way.
 pub(crate) async fn run(arguments: &Arguments, output: &Path) -> Result<Page> {
-    let (usually, at_most) = arguments.duration();
-    let results = bounded(usually, at_most, measure(arguments, output)).await?;
+    let (typical, max_duration) = arguments.duration();
+    let results = with_timeout(typical, max_duration, measure(arguments, output)).await?;
     Ok(page::render(&results))
 }
 
@@ -66,21 +67,23 @@ async fn measure(arguments: &Arguments, output: &Path) -> Result<page::Results> 
     let network = NetworkNamespace::enter(&nodes.cluster, 1);
     let administrator = test_harness::client(&nodes.cluster.kubeconfig()).await;
     let versions = ComponentVersions::of(&test_harness::components()).await?;
-    let images = floor::Images::loaded(&administrator, &versions).await?;
-    let settle = Duration::from_secs(arguments.settle_seconds);
-    let watch = |limit| Watch { cluster: &nodes.cluster, network: &network, limit };
-    let rounds = Rounds { watch: watch(INSTALL_LIMIT), images: &images, settle };
+    let images = baseline::Images::loaded(&administrator, &versions).await?;
+    let settle = arguments.settle_time;
+    let observer = |timeout| Observer { cluster: &nodes.cluster, network: &network, timeout };
+    let rounds = Rounds { observer: observer(INSTALL_TIMEOUT), images: &images, settle };
     let mut results = page::Results::new(settle, machine::describe());
     for round in 1..=arguments.rounds {
-        rounds.ours(round, COPIED, &mut results.ours).await?;
-        rounds.ours(round, MOUNTED, &mut results.mounted).await?;
-        rounds.floor(round, &mut results.floor).await?;
+        rounds.pilothouse(round, COPIED, &mut results.pilothouse).await?;
+        rounds.pilothouse(round, MOUNTED, &mut results.mounted).await?;
+        rounds.baseline(round, &mut results.baseline).await?;
     }
     page::render(&results).write(output)?;
     if arguments.control_planes > 0 {
         for kind in [COPIED, MOUNTED] {
-            let many = at_once::install(watch(AT_ONCE_LIMIT), kind, arguments.control_planes, settle).await?;
-            results.at_once.push(many);
+            let many =
+                concurrent::install(observer(CONCURRENT_TIMEOUT), kind, arguments.control_planes, settle)
+                    .await?;
+            results.concurrent.push(many);
         }
     }
     drop(network);

@@ -1,33 +1,33 @@
-//! The page docs/benchmarks-hosted.md and its pictures, from the results alone.
+//! Renders hosted.md and its plots. No I/O.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::at_once::AtOnce;
-use super::footprint::{Footprint, Work};
+use super::concurrent::ConcurrentInstalls;
+use super::footprint::{CpuTime, Footprint};
 use super::rounds::Installs;
 use crate::page::{Page, range};
-use crate::picture::{self, Group, Row};
+use crate::plot::{self, Group, Row};
 use crate::sample::Sample;
 
-/// All that was measured.
+/// The results of the install benchmark.
 pub(crate) struct Results {
     /// With the chart's defaults.
-    pub(crate) ours: Installs,
-    /// With our images as volumes.
+    pub(crate) pilothouse: Installs,
+    /// With image volumes.
     pub(crate) mounted: Installs,
-    pub(crate) floor: Installs,
-    pub(crate) at_once: Vec<AtOnce>,
-    /// From ready Pods to the look at their memory.
+    pub(crate) baseline: Installs,
+    pub(crate) concurrent: Vec<ConcurrentInstalls>,
+    /// The delay between ready Pods and the memory measurement.
     pub(crate) settle: Duration,
     pub(crate) machine: String,
 }
 
 impl Results {
-    /// Nothing measured yet.
+    /// Returns empty results.
     pub(crate) fn new(settle: Duration, machine: String) -> Self {
-        let [ours, mounted, floor] = std::array::from_fn(|_| Installs::default());
-        Self { ours, mounted, floor, at_once: Vec::new(), settle, machine }
+        let [pilothouse, mounted, baseline] = std::array::from_fn(|_| Installs::default());
+        Self { pilothouse, mounted, baseline, concurrent: Vec::new(), settle, machine }
     }
 }
 
@@ -37,54 +37,57 @@ pub(crate) fn render(results: &Results) -> Page {
     installs(&mut text, results);
     work(&mut text, results);
     memory(&mut text, results);
-    let mut pictures = vec![("hosted.svg", picture(results))];
-    if !results.at_once.is_empty() {
-        at_once(&mut text, &results.at_once);
-        pictures.push(("hosted-at-once.svg", picture_at_once(&results.at_once)));
+    let mut plots = vec![("hosted.svg", plot(results))];
+    if !results.concurrent.is_empty() {
+        concurrent(&mut text, &results.concurrent);
+        plots.push(("hosted-concurrent.svg", concurrent_plot(&results.concurrent)));
     }
-    Page { name: "benchmarks-hosted.md", markdown: text, pictures }
+    text.push_str(METHOD);
+    Page { name: "hosted.md", markdown: text, plots }
 }
 
 fn installs(text: &mut String, results: &Results) {
-    let Results { ours, mounted, floor, .. } = results;
-    let all = [floor, ours, mounted];
+    let Results { pilothouse, mounted, baseline, .. } = results;
+    let all = [baseline, pilothouse, mounted];
     let busy = Sample(all.iter().flat_map(|installs| installs.busy.0.iter().copied()).collect());
     let _infallible = write!(
         text,
-        "Machine: {}, shared by three nodes, their control plane and the bench; {} busy before an installation.\n\
-         {} installations of each kind, interleaved; median (least to most), and the ratio of medians to the floor's.\n\n\
-         | from the start of `helm install` to | floor | Pilothouse | ratio | with image volumes | ratio |\n\
+        "Machine: {}.\nCPU use before each install: {}.\n\n\
+         Times are the median (minimum to maximum) of {} interleaved installs. Ratios compare the median with\n\
+         the baseline.\n\n\
+         | Time until | Baseline | Pilothouse | Ratio | With image volumes | Ratio |\n\
          |---|---|---|---|---|---|\n",
         results.machine,
         range(&busy, 0, "%"),
-        ours.api_ready.0.len(),
+        pilothouse.api_ready.0.len(),
     );
     for (what, of) in [
-        ("the API ready through the Service", (|installs| &installs.api_ready) as fn(&Installs) -> &Sample),
-        ("all Pods Ready", |installs| &installs.all_ready),
-        ("the end of helm itself", |installs| &installs.helm),
+        ("The API is ready", (|installs| &installs.api_ready) as fn(&Installs) -> &Sample),
+        ("All Pods are Ready", |installs| &installs.all_ready),
+        ("Helm exits", |installs| &installs.helm),
     ] {
-        let _infallible = write!(text, "| {what} | {} |", range(of(floor), 1, "s"));
-        for ours in [ours, mounted] {
-            let ratio = of(ours).median() / of(floor).median();
-            let _infallible = write!(text, " {} | {ratio:.2} |", range(of(ours), 1, "s"));
+        let _infallible = write!(text, "| {what} | {} |", range(of(baseline), 1, "s"));
+        for pilothouse in [pilothouse, mounted] {
+            let ratio = of(pilothouse).median() / of(baseline).median();
+            let _infallible = write!(text, " {} | {ratio:.2} |", range(of(pilothouse), 1, "s"));
         }
         text.push('\n');
     }
     let _infallible = write!(
         text,
-        "\nContainer restarts in all of these: {}, {} and {}.\n\n![Installs](pictures/hosted.svg)\n\n",
-        floor.restarts, ours.restarts, mounted.restarts
+        "\nContainer restarts: {} for the baseline, {} for Pilothouse and {} with image volumes.\n\n\
+         ![Install times](hosted.svg)\n\n",
+        baseline.restarts, pilothouse.restarts, mounted.restarts
     );
 }
 
 fn work(text: &mut String, results: &Results) {
-    let all = [&results.floor, &results.ours, &results.mounted];
-    text.push_str(WORK);
+    let all = [&results.baseline, &results.pilothouse, &results.mounted];
+    text.push_str(CPU_TIME);
     for (what, value) in [
-        ("everything on the machine", (|work| work.machine) as fn(&Work) -> f64),
-        ("upstream's processes in the Pods", |work| work.upstream),
-        ("ours, while Pods start and wait", |work| work.ours),
+        ("Whole machine", (|work| work.machine) as fn(&CpuTime) -> f64),
+        ("etcd and Kubernetes processes", |work| work.upstream),
+        ("Pilothouse processes", |work| work.pilothouse),
     ] {
         let _infallible = write!(text, "| {what} |");
         for installs in all {
@@ -100,103 +103,129 @@ fn memory(text: &mut String, results: &Results) {
     let column = |installs: &Installs, value: fn(Footprint) -> f64| {
         range(&Sample(installs.footprints.iter().copied().map(value).collect()), 0, "MiB")
     };
-    let ours = Sample(results.ours.footprints.iter().map(|footprint| footprint.ours).collect());
+    let pilothouse =
+        Sample(results.pilothouse.footprints.iter().map(|footprint| footprint.pilothouse).collect());
     let _infallible = write!(
         text,
-        "## Memory\n\nResident anonymous and shared pages of all processes of the Pods but their sandboxes, {} s after all \
-         were Ready.\n\n| | floor | Pilothouse |\n|---|---|---|\n\
-         | one control plane | {} | {} |\n| upstream's processes | {} | {} |\n| ours ({} processes) | - | {} |\n\n",
+        "## Memory\n\nResident anonymous and shared memory of all processes, {} s after all Pods were Ready. Pod\n\
+         sandboxes are excluded.\n\n| Processes | Baseline | Pilothouse |\n|---|---|---|\n\
+         | Whole control plane | {} | {} |\n| etcd and Kubernetes | {} | {} |\n| Pilothouse ({} processes) | - | {} |\n\n",
         results.settle.as_secs(),
-        column(&results.floor, Footprint::total),
-        column(&results.ours, Footprint::total),
-        column(&results.floor, |footprint| footprint.upstream),
-        column(&results.ours, |footprint| footprint.upstream),
-        results.ours.footprints.iter().map(|footprint| footprint.processes_of_ours).max().unwrap_or_default(),
-        range(&ours, 1, "MiB"),
+        column(&results.baseline, Footprint::total),
+        column(&results.pilothouse, Footprint::total),
+        column(&results.baseline, |footprint| footprint.upstream),
+        column(&results.pilothouse, |footprint| footprint.upstream),
+        results
+            .pilothouse
+            .footprints
+            .iter()
+            .map(|footprint| footprint.pilothouse_processes)
+            .max()
+            .unwrap_or_default(),
+        range(&pilothouse, 1, "MiB"),
     );
 }
 
-fn at_once(text: &mut String, kinds: &[AtOnce]) {
+fn concurrent(text: &mut String, kinds: &[ConcurrentInstalls]) {
     let _infallible = write!(
         text,
-        "## Many at once\n\nControl planes with `values-small.yaml` (one of each), installed at the same moment by as many \
-         tenants; seconds from\nthe start of `helm install`.\n\n\
-         | `images.supervisorDelivery` | installed | API ready within {} s | p50 | p99 | fastest | all Pods Ready | p50 | p99 | fastest \
-         | container restarts | MiB each | ours |\n|---|---|---|---|---|---|---|---|---|---|---|---|---|\n",
-        kinds.first().map_or(0, |many| many.limit.as_secs()),
+        "## Concurrent installs\n\n\
+         Several tenants install `values-small.yaml` (one replica of each component) at the same time. The\n\
+         timeout is {} s. *Delivery* is the value of `images.supervisorDelivery`.\n\n\
+         | Delivery | Time until | Finished | Minimum (s) | p50 (s) | p99 (s) |\n|---|---|---|---|---|---|\n",
+        kinds.first().map_or(0, |batch| batch.timeout.as_secs()),
     );
-    for many in kinds {
-        let totals = Sample(many.footprints.iter().map(|footprint| footprint.total()).collect());
-        let ours = Sample(many.footprints.iter().map(|footprint| footprint.ours).collect());
-        let _infallible = write!(text, "| {} | {} |", many.supervisors, many.installed);
-        for sample in [&many.api_ready, &many.all_ready] {
-            let _infallible = write!(
+    for batch in kinds {
+        for (event, sample) in
+            [("The API is ready", &batch.api_ready), ("All Pods are Ready", &batch.all_ready)]
+        {
+            let _infallible = writeln!(
                 text,
-                " {} | {:.1} | {:.1} | {:.1} |",
+                "| {} | {event} | {} of {} | {:.1} | {:.1} | {:.1} |",
+                batch.supervisors,
                 sample.0.len(),
+                batch.installed,
+                sample.min(),
                 sample.median(),
                 sample.percentile(99.0),
-                sample.least()
             );
         }
-        let _infallible =
-            writeln!(text, " {} | {:.0} | {:.1} |", many.restarts, totals.median(), ours.median());
     }
-    text.push_str("\n![At once](pictures/hosted-at-once.svg)\n");
+    text.push_str(
+        "\n| Delivery | Container restarts | Memory per control plane (MiB) | Pilothouse's share (MiB) |\n\
+         |---|---|---|---|\n",
+    );
+    for batch in kinds {
+        let total = Sample(batch.footprints.iter().map(|footprint| footprint.total()).collect()).median();
+        let share = Sample(batch.footprints.iter().map(|footprint| footprint.pilothouse).collect()).median();
+        let _infallible =
+            writeln!(text, "| {} | {} | {total:.0} | {share:.1} |", batch.supervisors, batch.restarts);
+    }
+    text.push_str("\n![Concurrent install times](hosted-concurrent.svg)\n\n");
 }
 
-fn picture(results: &Results) -> anyhow::Result<String> {
-    let Results { ours, mounted, floor, .. } = results;
+fn plot(results: &Results) -> anyhow::Result<String> {
+    let Results { pilothouse, mounted, baseline, .. } = results;
     let group = |text, of: fn(&Installs) -> &Sample| Group {
         text,
         rows: vec![
-            Row::floor("plain Pods", of(floor)),
-            Row::ours(of(ours)),
-            Row::ours(of(mounted)).labelled("image volumes"),
+            Row::baseline("plain Pods", of(baseline)),
+            Row::pilothouse(of(pilothouse)),
+            Row::pilothouse(of(mounted)).labeled("image volumes"),
         ],
     };
-    picture::dots(
-        "seconds from helm install; one dot an installation, strokes are medians",
-        "Seconds from helm install, plain Pods and Pilothouse",
+    plot::dots(
+        "seconds (dots are installs, lines are medians)",
+        "Install time",
         &[group("API ready", |it| &it.api_ready), group("all Pods Ready", |it| &it.all_ready)],
     )
 }
 
-fn picture_at_once(kinds: &[AtOnce]) -> anyhow::Result<String> {
-    let group = |text, of: fn(&AtOnce) -> &Sample| Group {
+fn concurrent_plot(kinds: &[ConcurrentInstalls]) -> anyhow::Result<String> {
+    let group = |text, of: fn(&ConcurrentInstalls) -> &Sample| Group {
         text,
-        rows: kinds.iter().map(|many| Row::ours(of(many)).labelled(many.supervisors)).collect(),
+        rows: kinds.iter().map(|many| Row::pilothouse(of(many)).labeled(many.supervisors)).collect(),
     };
-    picture::dots(
-        "seconds from helm install of all at once; one dot a control plane",
-        "Seconds until each of many control planes installed at once was ready",
+    plot::dots(
+        "seconds (dots are control planes, lines are medians)",
+        "Time of concurrent installs",
         &[group("API ready", |it| &it.api_ready), group("all Pods Ready", |it| &it.all_ready)],
     )
 }
 
-const WORK: &str = "### What the processors do meanwhile
+const CPU_TIME: &str = "## CPU time
 
-Seconds of all processors together, from the start of `helm install` until all Pods were Ready. What the first row has more than the
-others are kubelets, containerds, the nodes' own control plane, helm and the bench. Its seconds, divided by the processors of the
-machine, are the least that such an installation takes there, however little anybody waits.
+CPU time from `helm install` until all Pods are Ready, summed over all CPUs. The whole machine also
+runs the kubelets, containerd, the management cluster, Helm and the benchmark. An install cannot be
+faster than the first row divided by the number of CPUs.
 
-| | floor | Pilothouse | with image volumes |
+| Processes | Baseline | Pilothouse | With image volumes |
 |---|---|---|---|
 ";
 
-const PREFACE: &str = "# Benchmarks of hosted control planes
+const PREFACE: &str = "# Install time and memory with Helm
 
-Made by `cargo xtask bench hosted`; repeat it with the same words (as root: it makes three nodes on this machine and removes
-them). Machines are noisy: read the ratios, not the seconds. On one machine without Pods: [benchmarks.md](benchmarks.md).
+To repeat this benchmark and regenerate this page, run `cargo xtask bench hosted` as root. It
+creates three nodes on the machine and removes them afterwards. Times depend on the machine, so
+compare the ratios.
 
-## From helm install to ready
+## Install time
 
-A whole control plane (three etcd on volumes, two API servers, two controller-managers, two schedulers) as Pods on three nodes
-(kubelet, containerd, kube-proxy, CNI), its images there already. The *floor* are the same components in the same images as
-plain Pods: StatefulSet and Deployments with the flags, probes and requests that kubeadm renders, without supervisors; its CAs,
-keys and certificates are made and in Secrets before the clock starts. *Pilothouse* is `values-ha.yaml`, three Pods more, and
-makes its CAs, keys and certificates within the measured time; *with image volumes* it is the same with
-`images.supervisorDelivery: ImageVolume`. Ready through the Service: `/readyz` answers the administrator on a node, looked at every
-0.1 s.
+";
 
+const METHOD: &str = "## Method
+
+Each install creates three etcd members on volumes, two API servers, two controller managers and two
+schedulers. The three nodes run kubelet, containerd, kube-proxy and CNI, and already have the
+images. The nodes, the management cluster and the benchmark share one machine.
+
+- *Pilothouse* uses `values-ha.yaml`, which has three more Pods than the baseline. It creates its
+  CAs, keys and certificates within the measured time.
+- *With image volumes* also sets `images.supervisorDelivery: ImageVolume`.
+- The *baseline* runs the same images as plain Pods, without supervisors. It uses a StatefulSet and
+  Deployments with kubeadm's flags, probes and requests. Its CAs, keys and certificates are in
+  Secrets before the clock starts.
+
+The clock starts with `helm install`. The API is ready when `/readyz` succeeds through the Service.
+A client on a node polls it every 0.1 s as the administrator.
 ";

@@ -1,91 +1,91 @@
-//! Rounds of one installation of each kind of ours and one of the floor, each in a namespace of its own that goes afterwards.
+//! Measures single installs of Pilothouse and the baseline, each in a temporary namespace.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use hosted_tests::{Helm, Release, Tenant, helm_binary};
 
-use super::footprint::{self, Footprint, Work};
-use super::install::Watch;
-use crate::floor::{self, Floor, Images};
+use super::footprint::{self, CpuTime, Footprint};
+use super::install::Observer;
+use crate::baseline::{self, Baseline, Images};
+use crate::cleanup::remove;
 use crate::machine;
-use crate::removal::remove;
 use crate::sample::Sample;
 
-/// 3 etcd, 2 API servers, 2 and 2 controllers, 2 certificate-authorities, 1 cluster-bootstrap.
+/// 3 etcd members, 2 API servers, 4 controllers, 2 certificate authorities and cluster-bootstrap.
 const PODS: usize = 12;
-/// How long the machine is watched before an installation.
-const BUSY_WATCHED: Duration = Duration::from_secs(2);
+/// The time over which CPU use is sampled before an install.
+const CPU_SAMPLE_TIME: Duration = Duration::from_secs(2);
 
 impl Kind {
-    /// As helm takes it.
+    /// Returns the Helm argument that selects this kind.
     pub(crate) fn set(self) -> String {
         format!("--set=images.supervisorDelivery={}", self.supervisors)
     }
 }
 
-/// All rounds of one kind.
+/// The results of all rounds of one kind.
 #[derive(Debug, Default)]
 pub(crate) struct Installs {
     pub(crate) helm: Sample,
     pub(crate) api_ready: Sample,
     pub(crate) all_ready: Sample,
-    /// Container restarts while Pods became Ready, of all rounds.
+    /// Container restarts before the Pods became Ready, summed over all rounds.
     pub(crate) restarts: i32,
     pub(crate) footprints: Vec<Footprint>,
     /// From `helm install` until all Pods were Ready.
-    pub(crate) work: Vec<Work>,
-    /// How busy the machine was before, in percent.
+    pub(crate) work: Vec<CpuTime>,
+    /// CPU use before each install, in percent.
     pub(crate) busy: Sample,
 }
 
-/// Everything that rounds need.
+/// The settings that all rounds share.
 pub(crate) struct Rounds<'a> {
-    pub(crate) watch: Watch<'a>,
+    pub(crate) observer: Observer<'a>,
     pub(crate) images: &'a Images,
-    /// From ready Pods to the look at their memory.
+    /// The delay between ready Pods and the memory measurement.
     pub(crate) settle: Duration,
 }
 
-/// One kind of installation of ours.
+/// A way to deliver the supervisors to the Pods.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Kind {
-    /// Of its namespaces.
+    /// The prefix of the namespace names.
     name: &'static str,
-    /// For people, as long as that of all others.
-    told: &'static str,
-    /// Of `images.supervisorDelivery`.
+    /// The label in progress output, padded to a common width.
+    label: &'static str,
+    /// The value of `images.supervisorDelivery`.
     pub(crate) supervisors: &'static str,
 }
 
 /// The chart's default.
 pub(crate) const COPIED: Kind =
-    Kind { name: "copied", told: "Pilothouse               ", supervisors: "InitContainer" };
-/// With our images as volumes.
+    Kind { name: "copied", label: "Pilothouse               ", supervisors: "InitContainer" };
+/// With image volumes.
 pub(crate) const MOUNTED: Kind =
-    Kind { name: "mounted", told: "Pilothouse, image volumes", supervisors: "ImageVolume" };
+    Kind { name: "mounted", label: "Pilothouse, image volumes", supervisors: "ImageVolume" };
 
 impl Rounds<'_> {
-    /// An installation of ours in round `round`. The first of all pays what only the first one pays for (files read for the first
-    /// time).
-    pub(crate) async fn ours(&self, round: u32, kind: Kind, installs: &mut Installs) -> Result<()> {
-        let tenant = Tenant::new(&self.watch.cluster.kubeconfig(), &format!("{}-{round}", kind.name)).await;
+    /// Measures one Pilothouse install. The very first install runs with a cold page cache.
+    pub(crate) async fn pilothouse(&self, round: u32, kind: Kind, installs: &mut Installs) -> Result<()> {
+        let tenant =
+            Tenant::new(&self.observer.cluster.kubeconfig(), &format!("{}-{round}", kind.name)).await;
         let helm = Helm::new(helm_binary(), tenant.kubeconfig());
         let values = Release::values_file("values-ha.yaml");
-        // The volumes of the management cluster are as large as the floor wants them.
+        // The management cluster's volumes have the size that the baseline requests.
         let sizes = ["--set=etcd.storage.size=1Gi", "--set=etcd.quota=512Mi"];
         let release = Release::new(&tenant, &helm, "demo", &[&values, sizes[0], sizes[1], &kind.set()]);
-        self.one(&format!("round {round}: {}", kind.told), &tenant, &release, PODS, installs).await
+        self.one(&format!("round {round}: {}", kind.label), &tenant, &release, PODS, installs).await
     }
 
-    /// An installation of the floor.
-    pub(crate) async fn floor(&self, round: u32, installs: &mut Installs) -> Result<()> {
-        let tenant = Tenant::new(&self.watch.cluster.kubeconfig(), &format!("floor-{round}")).await;
+    /// Measures one baseline install.
+    pub(crate) async fn baseline(&self, round: u32, installs: &mut Installs) -> Result<()> {
+        let tenant = Tenant::new(&self.observer.cluster.kubeconfig(), &format!("baseline-{round}")).await;
         let helm = Helm::new(helm_binary(), tenant.kubeconfig());
-        let prepared = Floor::prepare(&tenant, self.images).await?;
+        let prepared = Baseline::prepare(&tenant, self.images).await?;
         let release = prepared.release(&tenant, &helm);
-        let told = format!("round {round}: {:25}", "floor");
-        self.one(&told, &tenant, &release, floor::PODS, installs).await
+        let label = format!("round {round}: {:25}", "baseline");
+        self.one(&label, &tenant, &release, baseline::PODS, installs).await
     }
 
     async fn one(
@@ -96,27 +96,27 @@ impl Rounds<'_> {
         pods: usize,
         installs: &mut Installs,
     ) -> Result<()> {
-        let busy = machine::busy(BUSY_WATCHED).await?;
-        let worked = machine::worked()?;
-        let seen = self.watch.install(tenant, release, pods).await.with_context(|| what.to_owned())?;
+        let busy = machine::busy(CPU_SAMPLE_TIME).await?;
+        let cpu_seconds = machine::cpu_seconds()?;
+        let seen = self.observer.install(tenant, release, pods).await.with_context(|| what.to_owned())?;
         let (Some(api_ready), Some(all_ready)) = (seen.api_ready, seen.all_ready) else {
-            bail!("{what}: {seen:?} after {:?}; {:#?}", self.watch.limit, release.pods().await);
+            bail!("{what}: {seen:?} after {:?}; {:#?}", self.observer.timeout, release.pods().await);
         };
         let now = release.pods().await;
-        let work = Work::since(worked, self.watch.cluster, &now)?;
+        let work = CpuTime::since(cpu_seconds, self.observer.cluster, &now)?;
         let restarts = now.iter().map(|pod| pod.restarts).sum::<i32>();
         tokio::time::sleep(self.settle).await;
-        let footprint = footprint::of(self.watch.cluster, &now)?;
+        let footprint = footprint::of(self.observer.cluster, &now)?;
         println!(
             "{what}  helm {:.1} s, API ready {api_ready:.1} s, all Ready {all_ready:.1} s, {restarts} restarts, \
-             {:.1} s of processors, {:.1} of it upstream's and {:.1} ours, {:.0} MiB, {:.1} of it ours; the machine was \
-             {busy:.0} % busy before",
+              {:.1} s CPU ({:.1} upstream, {:.1} Pilothouse), {:.0} MiB ({:.1} Pilothouse), \
+              {busy:.0}% CPU use before",
             seen.helm,
             work.machine,
             work.upstream,
-            work.ours,
+            work.pilothouse,
             footprint.total(),
-            footprint.ours
+            footprint.pilothouse
         );
         installs.busy.0.push(busy);
         installs.helm.0.push(seen.helm);

@@ -1,10 +1,12 @@
-//! A start under Pilothouse beside a bare start of the same binaries with the same flags, interleaved, and what our
-//! processes cost.
+//! Compares the start time on one machine with and without supervisors, and measures the
+//! supervisors' overhead.
 
-mod bare;
-mod cost;
+mod baseline;
+mod overhead;
 mod page;
 mod pilothouse;
+
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
@@ -12,36 +14,36 @@ use crate::machine;
 use crate::page::Page;
 use crate::sample::Starts;
 
-/// How often and how long.
+/// Options of the start benchmark.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// How often each start is measured
+    /// Number of measurements of each start
     #[arg(long, default_value_t = 7)]
     rounds: usize,
-    /// Seconds over which idle processes are watched
-    #[arg(long, default_value_t = 60)]
-    idle_seconds: u64,
+    /// Time over which idle CPU use is measured
+    #[arg(long, default_value = "60s", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    idle_time: Duration,
 }
 
-/// Measures.
+/// Runs the benchmark and returns its page.
 pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
-    println!("a control plane to take the flags, certificates and costs from");
-    let (template, cost) = bare::Template::take(arguments.idle_seconds).await?;
-    let mut bare = Starts::default();
-    let mut ours = Starts::default();
+    println!("starting a control plane to record its flags, certificates and overhead");
+    let (template, overhead) = baseline::Template::take(arguments.idle_time).await?;
+    let mut baseline = Starts::default();
+    let mut pilothouse = Starts::default();
     for round in 1..=arguments.rounds {
-        let start = template.start().await.with_context(|| format!("bare start {round}"))?;
+        let start = template.start().await.with_context(|| format!("baseline start {round}"))?;
         println!(
-            "round {round}: bare  API ready {:.2} s, both leases {:.2} s",
+            "round {round}: baseline    API ready {:.2} s, both leases {:.2} s",
             start.api_ready, start.leases_held
         );
-        bare.add(start);
-        let start = pilothouse::start().await.with_context(|| format!("start {round} under Pilothouse"))?;
+        baseline.add(start);
+        let start = pilothouse::start().await.with_context(|| format!("Pilothouse start {round}"))?;
         println!(
-            "round {round}: ours  API ready {:.2} s, both leases {:.2} s",
+            "round {round}: Pilothouse  API ready {:.2} s, both leases {:.2} s",
             start.api_ready, start.leases_held
         );
-        ours.add(start);
+        pilothouse.add(start);
     }
-    Ok(page::render(&page::Results { bare, ours, cost, machine: machine::describe() }))
+    Ok(page::render(&page::Results { baseline, pilothouse, overhead, machine: machine::describe() }))
 }

@@ -1,76 +1,83 @@
-//! The page docs/benchmarks.md and its picture, from the results alone.
+//! Renders start.md and its plot. No I/O.
 
 use std::fmt::Write as _;
 
-use super::cost::Cost;
+use super::overhead::Overhead;
 use crate::page::{Page, range};
-use crate::picture::{self, Group, Row};
+use crate::plot::{self, Group, Row};
 use crate::sample::{Sample, Starts};
 
-/// All that was measured.
+/// The results of the start benchmark.
 pub(crate) struct Results {
-    pub(crate) bare: Starts,
-    pub(crate) ours: Starts,
-    pub(crate) cost: Cost,
+    pub(crate) baseline: Starts,
+    pub(crate) pilothouse: Starts,
+    pub(crate) overhead: Overhead,
     pub(crate) machine: String,
 }
 
 /// Renders the page.
 pub(crate) fn render(results: &Results) -> Page {
     let mut text = String::from(PREFACE);
-    let rounds = results.ours.api_ready.0.len();
+    let rounds = results.pilothouse.api_ready.0.len();
     let _infallible = write!(
         text,
-        "Machine: {}. {rounds} starts of each kind, interleaved; median (least to most).\n\n\
-         | from the first process to | bare | Pilothouse | ratio of medians | ratio of the fastest |\n\
+        "Machine: {}.\n\n\
+         Times are the median (minimum to maximum) of {rounds} interleaved starts. Ratios are Pilothouse\n\
+         divided by the baseline.\n\n\
+         | Time until | Baseline | Pilothouse | Ratio of medians | Ratio of minimums |\n\
          |---|---|---|---|---|\n",
         results.machine
     );
-    for (what, bare, ours) in [
-        ("the first ready API server", &results.bare.api_ready, &results.ours.api_ready),
-        ("both leader leases held", &results.bare.leases_held, &results.ours.leases_held),
+    for (what, baseline, pilothouse) in [
+        ("The first API server is ready", &results.baseline.api_ready, &results.pilothouse.api_ready),
+        ("Both leader leases are held", &results.baseline.leases_held, &results.pilothouse.leases_held),
     ] {
-        let ratios = [ours.median() / bare.median(), ours.least() / bare.least()];
+        let ratios = [pilothouse.median() / baseline.median(), pilothouse.min() / baseline.min()];
         let [medians, fastest] = ratios.map(|ratio| format!("{ratio:.2}"));
-        let (bare, ours) = (seconds(bare), seconds(ours));
-        let _infallible = writeln!(text, "| {what} | {bare} | {ours} | {medians} | {fastest} |");
+        let (baseline, pilothouse) = (seconds(baseline), seconds(pilothouse));
+        let _infallible = writeln!(text, "| {what} | {baseline} | {pilothouse} | {medians} | {fastest} |");
     }
-    text.push_str("\n![Starts](pictures/starts.svg)\n\n## What our processes cost\n\n");
-    let cost = &results.cost;
+    text.push_str("\n![Start times](start.svg)\n\n## Overhead\n\n");
+    let overhead = &results.overhead;
     let _infallible = write!(
         text,
-        "A ready control plane that nobody uses, watched for {} s. *Own memory* is resident and no file's; what is resident of\n\
-         the program file besides is the same pages for all its processes on a machine, and the kernel may drop it. The largest of\n\
-         a component's instances is shown. All children together hold {:.0} MiB, their programs included.\n\n\
-         | process of ours | own memory, MiB | with the program, MiB | one core, % |\n|---|---|---|---|\n",
-        cost.watched.as_secs(),
-        cost.children_memory
+        "The control plane is ready and idle for {} s. Each row shows the maximum over a component's\n\
+         instances. *Own memory* is resident memory that no file backs. *With binary* adds the resident pages\n\
+         of the binary, which processes share and the kernel can drop. For comparison, etcd and the\n\
+         Kubernetes components use {:.0} MiB in total, including their binaries.\n\n\
+         | Process | Own memory (MiB) | With binary (MiB) | CPU (% of one core) |\n|---|---|---|---|\n",
+        overhead.period.as_secs(),
+        overhead.children_memory
     );
-    for (component, memory) in &cost.memory {
-        let [with_program, processor] =
-            [&cost.with_program, &cost.processor].map(|of| of.get(component).copied().unwrap_or_default());
+    for (component, memory) in &overhead.memory {
+        let [with_binary, cpu] =
+            [&overhead.with_binary, &overhead.cpu].map(|of| of.get(component).copied().unwrap_or_default());
         let name = test_harness::supervisor_of(component);
-        let _infallible = writeln!(text, "| {name} | {memory:.1} | {with_program:.1} | {processor:.2} |");
+        let _infallible = writeln!(text, "| {name} | {memory:.1} | {with_binary:.1} | {cpu:.2} |");
     }
-    text.push_str("\n| binary | MiB |\n|---|---|\n");
-    for (name, size) in &cost.size {
+    text.push_str("\n| Binary | Size (MiB) |\n|---|---|\n");
+    for (name, size) in &overhead.size {
         let _infallible = writeln!(text, "| {name} | {size:.1} |");
     }
+    text.push_str(METHOD);
     Page {
-        name: "benchmarks.md",
+        name: "start.md",
         markdown: text,
-        pictures: vec![("starts.svg", picture(&results.bare, &results.ours))],
+        plots: vec![("start.svg", plot(&results.baseline, &results.pilothouse))],
     }
 }
 
-fn picture(bare: &Starts, ours: &Starts) -> anyhow::Result<String> {
-    let group = |text, bare, ours| Group { text, rows: vec![Row::floor("bare", bare), Row::ours(ours)] };
-    picture::dots(
-        "seconds from the first process; one dot a start, strokes are medians",
-        "Seconds from the first process, bare and under Pilothouse",
+fn plot(baseline: &Starts, pilothouse: &Starts) -> anyhow::Result<String> {
+    let group = |text, baseline, pilothouse| Group {
+        text,
+        rows: vec![Row::baseline("baseline", baseline), Row::pilothouse(pilothouse)],
+    };
+    plot::dots(
+        "seconds (dots are starts, lines are medians)",
+        "Start time on one machine",
         &[
-            group("first ready API server", &bare.api_ready, &ours.api_ready),
-            group("both leases held", &bare.leases_held, &ours.leases_held),
+            group("first ready API server", &baseline.api_ready, &pilothouse.api_ready),
+            group("both leases held", &baseline.leases_held, &pilothouse.leases_held),
         ],
     )
 }
@@ -79,17 +86,26 @@ fn seconds(sample: &Sample) -> String {
     range(sample, 2, "s")
 }
 
-const PREFACE: &str = "# Benchmarks
+const PREFACE: &str = "# Start time and overhead on one machine
 
-Made by `cargo xtask bench start`; repeat it with the same words. Machines are noisy: read the ratios, not the seconds.
-Control planes as Pods: [benchmarks-hosted.md](benchmarks-hosted.md); while they change:
-[benchmarks-disruption.md](benchmarks-disruption.md).
+To repeat this benchmark and regenerate this page, run `cargo xtask bench start`. Times depend on
+the machine, so compare the ratios.
 
-## Start
+## Start time
 
-A whole control plane (three etcd, two API servers, two controller-managers, two schedulers) from an empty state directory.
-*Bare* are the very same binaries with the same flags, all started at once without supervisors; their CAs, keys and
-certificates are there already. *Pilothouse* makes its CAs, keys and certificates within the measured time. Starts of one kind may
-come in groups, some quick and some slow, and the medians then compare one group with another: look at the fastest as well.
+";
 
+const METHOD: &str = "
+## Method
+
+Each start creates a control plane with three etcd members, two API servers, two controller managers
+and two schedulers. The clock starts with the first process.
+
+- *Pilothouse* starts from an empty state directory. It creates its CAs, keys and certificates
+  within the measured time.
+- The *baseline* starts the same binaries with the same flags, all at once and without supervisors.
+  Its CAs, keys and certificates already exist.
+
+Start times can fall into a fast and a slow group, which makes the medians misleading. Compare the
+minimums too.
 ";

@@ -1,4 +1,4 @@
-//! Dot plots: one dot per measurement and a stroke at the median. Rendering needs the feature
+//! Dot plots: one dot per measurement and a line at the median. Rendering needs the feature
 //! `plots`.
 #![cfg_attr(not(feature = "plots"), allow(dead_code, reason = "only the renderer reads the rows"))]
 
@@ -22,17 +22,17 @@ pub(crate) struct Row<'a> {
 
 impl<'a> Row<'a> {
     /// Returns a row for the baseline.
-    pub(crate) fn floor(label: &'a str, sample: &'a Sample) -> Self {
+    pub(crate) fn baseline(label: &'a str, sample: &'a Sample) -> Self {
         Self { label, sample, rgb: (120, 125, 134) }
     }
 
     /// Returns a row for Pilothouse.
-    pub(crate) fn ours(sample: &'a Sample) -> Self {
+    pub(crate) fn pilothouse(sample: &'a Sample) -> Self {
         Self { label: "Pilothouse", sample, rgb: (15, 76, 92) }
     }
 
     /// Replaces the label.
-    pub(crate) fn labelled(self, label: &'a str) -> Self {
+    pub(crate) fn labeled(self, label: &'a str) -> Self {
         Self { label, ..self }
     }
 }
@@ -53,7 +53,7 @@ pub(crate) fn dots(axis: &str, title: &str, groups: &[Group<'_>]) -> Result<Stri
 
     let rows = || groups.iter().flat_map(|group| &group.rows);
     let count = rows().count().max(1) as u32;
-    let max = rows().map(|row| row.sample.most()).fold(1.0, f64::max);
+    let max = rows().map(|row| row.sample.max()).fold(1.0, f64::max);
     let mut svg = String::new();
     {
         let root = SVGBackend::with_string(&mut svg, (860, 100 + ROW_HEIGHT * count)).into_drawing_area();
@@ -95,8 +95,10 @@ mod tests {
     #[test]
     fn draws_one_dot_per_measurement() {
         let (baseline, pilothouse) = (Sample(vec![17.2, 18.4, 15.0]), Sample(vec![1.8, 2.0]));
-        let group =
-            |text| Group { text, rows: vec![Row::floor("plain Pods", &baseline), Row::ours(&pilothouse)] };
+        let group = |text| Group {
+            text,
+            rows: vec![Row::baseline("plain Pods", &baseline), Row::pilothouse(&pilothouse)],
+        };
         let svg =
             dots("seconds", "Pauses", &[group("API servers rolled, many watches"), group("etcd rolled")])
                 .unwrap();

@@ -1,6 +1,6 @@
-//! The floor: the very same components as plain Pods with kubeadm's flags and probes, and nobody above them. Their
-//! certificates are made and in Secrets before the clock starts; helm installs the rest, as it installs ours.
-//! Refuses to be made slower, or faster, than what somebody would write by hand: departures from kubeadm are in `flags`.
+//! The baseline: the same components as plain Pods with kubeadm's flags and probes, without
+//! supervisors. Its certificates are stored in Secrets before the measurement starts. Helm installs
+//! the rest, as it does for Pilothouse. `flags` lists the differences from kubeadm.
 
 mod certificates;
 mod flags;
@@ -18,22 +18,22 @@ use serde_json::{Value, json};
 pub(crate) use flags::ETCD_HEALTH_PORT;
 pub(crate) use images::Images;
 
-/// Its release.
-const NAME: &str = "floor";
-/// As many as values-ha has of upstream's components.
+/// The Helm release name.
+const NAME: &str = "baseline";
+/// The same number of upstream components as in values-ha.yaml.
 pub(crate) const PODS: usize = 3 + 2 + 2 + 2;
 const MEMBERS: usize = 3;
 const REPLICAS: u32 = 2;
-const PKI: &str = "floor-pki";
-const ETCD_PKI: &str = "floor-etcd-pki";
-const KUBECONFIGS: &str = "floor-kubeconfigs";
+const PKI: &str = "baseline-pki";
+const ETCD_PKI: &str = "baseline-etcd-pki";
+const KUBECONFIGS: &str = "baseline-kubeconfigs";
 
-/// The floor in one namespace, ready to be installed.
-pub(crate) struct Floor {
+/// A baseline that is ready to be installed in one namespace.
+pub(crate) struct Baseline {
     chart: tempfile::TempDir,
 }
 
-/// Who is called what.
+/// The object and DNS names in one namespace.
 struct Names<'a> {
     namespace: &'a str,
 }
@@ -43,12 +43,12 @@ impl Names<'_> {
         ReleaseObjects::of(NAME).component(component)
     }
 
-    /// DNS name of the API servers' Service.
+    /// Returns the DNS name of the API server Service.
     fn api_servers(&self) -> String {
         format!("{}.{}.svc", Self::component(Component::KubeApiserver), self.namespace)
     }
 
-    /// Name and DNS name of each member of etcd.
+    /// Returns the name and DNS name of each etcd member.
     fn members(&self) -> impl Iterator<Item = (String, String)> {
         let service = Self::component(Component::Etcd);
         (0..MEMBERS).map(move |ordinal| {
@@ -59,11 +59,11 @@ impl Names<'_> {
     }
 }
 
-impl Floor {
-    /// Makes certificates, Secrets and the chart.
+impl Baseline {
+    /// Creates the certificates, the Secrets and the chart.
     pub(crate) async fn prepare(tenant: &Tenant, images: &Images) -> Result<Self> {
         let names = Names { namespace: tenant.namespace() };
-        let pki = certificates::make(&names).context("cannot make the floor's certificates")?;
+        let pki = certificates::make(&names).context("cannot generate the baseline's certificates")?;
         let administrators = ReleaseObjects::of(NAME).kubeconfig();
         for (secret, files) in [
             (PKI, json!(pki.cluster)),
@@ -85,12 +85,12 @@ impl Floor {
         let about = json!({ "apiVersion": "v2", "name": NAME, "version": "0.0.0" });
         base_fs::write_public(&chart.path().join("Chart.yaml"), about.to_string().as_bytes())?;
         let objects: Vec<String> = workloads::all(&names, images).iter().map(Value::to_string).collect();
-        // JSON is YAML, and never holds the braces that begin helm's own language.
+        // JSON is valid YAML, and these objects never contain Helm's `{{`.
         base_fs::write_public(&templates.join("objects.yaml"), objects.join("\n---\n").as_bytes())?;
         Ok(Self { chart })
     }
 
-    /// Its release, not installed yet.
+    /// Returns the Helm release, which is not installed yet.
     pub(crate) fn release<'a>(&self, tenant: &'a Tenant, helm: &'a Helm) -> Release<'a> {
         Release::new(tenant, helm, NAME, &[]).from_chart(self.chart.path())
     }

@@ -1,5 +1,5 @@
-//! CAs, certificates, keys and kubeconfigs by the names that kubeadm gives them (cmd/kubeadm/app/phases/certs and
-//! kubeconfig), of the kind of key that ours are too.
+//! The baseline's CAs, certificates, keys and kubeconfigs. File names follow kubeadm
+//! (cmd/kubeadm/app/phases/certs and kubeconfig). The key type is the same as in Pilothouse.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +12,16 @@ use rcgen::{
 
 use super::{Names, flags};
 
-/// Files by their names.
+/// File contents by file name.
 type Files = BTreeMap<String, String>;
 
-/// Everything that is made beforehand.
+/// The credentials that are generated before the measurement starts.
 pub(super) struct Pki {
-    /// Of /etc/kubernetes/pki.
+    /// The files in /etc/kubernetes/pki.
     pub(super) cluster: Files,
-    /// Of /etc/kubernetes/pki/etcd.
+    /// The files in /etc/kubernetes/pki/etcd.
     pub(super) etcd: Files,
-    /// Of the controllers.
+    /// The kubeconfigs of the controllers.
     pub(super) kubeconfigs: Files,
     /// The administrator's kubeconfig.
     pub(super) administrator: String,
@@ -61,7 +61,7 @@ pub(super) fn make(names: &Names<'_>) -> Result<Pki> {
         ("controller-manager.conf".to_owned(), kubeconfig("system:kube-controller-manager", None)?),
         ("scheduler.conf".to_owned(), kubeconfig("system:kube-scheduler", None)?),
     ]);
-    // kubeadm's super-admin.conf: nobody has bound a group to cluster-admin yet.
+    // Like kubeadm's super-admin.conf, because no group is bound to cluster-admin yet.
     let administrator = kubeconfig("kubernetes-super-admin", Some("system:masters"))?;
     Ok(Pki { cluster: files, etcd: etcd_files, kubeconfigs, administrator })
 }
@@ -82,7 +82,7 @@ fn put(files: &mut Files, name: &str, pair: &Pair) {
     files.insert(format!("{name}.key"), pair.key.clone());
 }
 
-/// A certificate and its key, PEM.
+/// A certificate and its key in PEM format.
 struct Pair {
     certificate: String,
     key: String,
@@ -109,7 +109,7 @@ impl Authority {
         self.sign(name, organization, Vec::new(), &[ExtendedKeyUsagePurpose::ClientAuth])
     }
 
-    /// etcd's servers are clients of each other.
+    /// Also allows client authentication, because etcd members connect to each other.
     fn server(&self, name: &str, names: Vec<String>) -> Result<Pair> {
         let usages = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         self.sign(name, None, names, &usages)

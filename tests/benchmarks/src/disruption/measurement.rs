@@ -1,4 +1,4 @@
-//! One measurement: the numbers of a report that go into the table.
+//! The numbers that are published for one measurement.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,47 +6,47 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use test_load::Report;
 
-/// What clients noticed of one change.
+/// The effect of one change on clients and controllers.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Measured {
+pub(crate) struct Measurement {
     pub(crate) failed_reads: f64,
     pub(crate) failed_writes: f64,
     pub(crate) retryable: f64,
-    /// Seconds without a successful read, and without a successful write.
-    pub(crate) gap_of_reads: f64,
-    pub(crate) gap_of_writes: f64,
+    /// The longest times without a successful read and without a successful write, in seconds.
+    pub(crate) read_gap: f64,
+    pub(crate) write_gap: f64,
     pub(crate) watch_breaks: f64,
-    /// Of them, the most within one second.
-    pub(crate) watch_breaks_at_once: f64,
-    /// Watches that could not go on where they were, and listed.
+    /// The most watch breaks within one second.
+    pub(crate) max_watch_breaks_per_second: f64,
+    /// Watches that could not resume and had to list again.
     pub(crate) relists: f64,
     pub(crate) missed_events: f64,
     pub(crate) lost_writes: f64,
-    /// Seconds.
+    /// The longest time without a lease renewal, in seconds.
     pub(crate) controller_pause: f64,
-    /// Seconds until they did what they were asked to.
-    pub(crate) wait_for_controllers: f64,
-    /// Seconds until all was whole again.
-    pub(crate) whole_after: f64,
+    /// The longest time until a controller processed a new object, in seconds.
+    pub(crate) controller_wait: f64,
+    /// Seconds until the control plane was healthy again.
+    pub(crate) healthy_after: f64,
     pub(crate) succeeded: f64,
-    /// Requests per second that were really sent.
+    /// Requests per second that were actually sent.
     pub(crate) rate: f64,
-    /// What was due more than a second before its client had the answer to something else.
+    /// Requests that were skipped because their client was more than a second behind schedule.
     pub(crate) not_sent: f64,
-    /// How often etcd elected a leader.
+    /// The number of etcd elections.
     pub(crate) elections: f64,
-    /// Percent of the time in which the machine's processors worked, until all was whole.
+    /// The machine's CPU use during the change, in percent.
     pub(crate) busy: f64,
-    /// How requests failed.
+    /// Failed requests by operation and error.
     pub(crate) failures: BTreeMap<String, u64>,
-    /// What must never happen, and did.
+    /// Consistency violations, and reasons why the run is invalid.
     pub(crate) problems: Vec<String>,
 }
 
-impl Measured {
-    /// Takes it from the report.
-    pub(crate) fn new(report: &Report, whole_after: f64, elections: u64, busy: f64) -> Self {
+impl Measurement {
+    /// Extracts the numbers from a load report.
+    pub(crate) fn new(report: &Report, healthy_after: f64, elections: u64, busy: f64) -> Self {
         let mut failures = BTreeMap::new();
         for (operation, summary) in &report.operations {
             for (kind, count) in &summary.failed {
@@ -58,16 +58,16 @@ impl Measured {
             failed_reads: report.failed_reads() as f64,
             failed_writes: report.failed_writes() as f64,
             retryable: report.retryable() as f64,
-            gap_of_reads: report.longest_read_gap.seconds,
-            gap_of_writes: report.longest_write_gap.seconds,
+            read_gap: report.longest_read_gap.seconds,
+            write_gap: report.longest_write_gap.seconds,
             watch_breaks: report.watch_breaks() as f64,
-            watch_breaks_at_once: report.watches.most_breaks_in_one_second as f64,
+            max_watch_breaks_per_second: report.watches.most_breaks_in_one_second as f64,
             relists: report.watches.relists as f64,
             missed_events: report.watches.missed.len() as f64,
             lost_writes: report.writes.lost.len() as f64,
             controller_pause: report.longest_controller_pause(),
-            wait_for_controllers: report.longest_wait_for_controllers(),
-            whole_after,
+            controller_wait: report.longest_wait_for_controllers(),
+            healthy_after,
             succeeded: report.succeeded() as f64,
             rate: report.achieved_rate(),
             not_sent: report.not_sent as f64,
@@ -78,27 +78,27 @@ impl Measured {
     }
 }
 
-impl fmt::Display for Measured {
+impl fmt::Display for Measurement {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             formatter,
-            "failed {} reads, {} writes; told to retry {}; gaps {:.1} s reads, {:.1} s writes; {} watch breaks, at \
-             most {} in one second, {} relists; missed {}, lost {}; controllers paused {:.1} s, waited for {:.1} s; whole after {:.1} s; \
-             {} succeeded, {:.0} \
-             sent per second, {} not sent; {} elections of etcd; {:.0} % busy",
+            "failed {} reads, {} writes; {} retryable; read gap {:.1} s, write gap {:.1} s; {} watch breaks, \
+             at most {} in one second, {} relists; missed {}, lost {}; lease pause {:.1} s, controller wait \
+             {:.1} s; healthy after {:.1} s; {} succeeded, {:.0} sent per second, {} not sent; {} etcd \
+             elections; {:.0}% CPU",
             self.failed_reads,
             self.failed_writes,
             self.retryable,
-            self.gap_of_reads,
-            self.gap_of_writes,
+            self.read_gap,
+            self.write_gap,
             self.watch_breaks,
-            self.watch_breaks_at_once,
+            self.max_watch_breaks_per_second,
             self.relists,
             self.missed_events,
             self.lost_writes,
             self.controller_pause,
-            self.wait_for_controllers,
-            self.whole_after,
+            self.controller_wait,
+            self.healthy_after,
             self.succeeded,
             self.rate,
             self.not_sent,
@@ -106,6 +106,6 @@ impl fmt::Display for Measured {
             self.busy
         )?;
         self.failures.iter().try_for_each(|(kind, count)| write!(formatter, "; {count} {kind}"))?;
-        self.problems.iter().take(3).try_for_each(|broken| write!(formatter, "; BROKEN: {broken}"))
+        self.problems.iter().take(3).try_for_each(|problem| write!(formatter, "; PROBLEM: {problem}"))
     }
 }

@@ -1,5 +1,5 @@
-//! The objects of the floor: Pods with the probes and requests that kubeadm's static Pods have
-//! (cmd/kubeadm/app/util/staticpod/utils.go), spread over nodes and stored as ours are. Pure.
+//! The baseline's Kubernetes objects. Probes and requests follow kubeadm's static Pods
+//! (cmd/kubeadm/app/util/staticpod/utils.go). Node spreading and storage follow the chart. No I/O.
 
 use base_names::Component;
 use serde_json::{Value, json};
@@ -7,16 +7,16 @@ use serde_json::{Value, json};
 use super::flags::{self, ETCD_DATA_DIRECTORY, ETCD_PKI_DIRECTORY, PKI_DIRECTORY};
 use super::{ETCD_PKI, Images, KUBECONFIGS, MEMBERS, NAME, Names, PKI, REPLICAS};
 
-/// Nobody's user, as ours run as users without rights; kubeadm can do the same (`RootlessControlPlane`).
+/// A non-root user, as in Pilothouse. kubeadm has the same option (`RootlessControlPlane`).
 const USER: u32 = 65532;
 const PROBE_PORT: &str = "probe-port";
 
-/// What differs between components.
+/// The settings that differ between components.
 struct Workload<'a> {
     component: Component,
     image: &'a str,
     command: Vec<String>,
-    /// Scheme and port of its health endpoints, and the paths: at the start, for traffic, for life.
+    /// The scheme and port of the health endpoints. The next three fields are the probe paths.
     health: (&'static str, u16),
     startup: &'static str,
     readiness: Option<&'static str>,
@@ -118,7 +118,7 @@ impl Workload<'_> {
         json!({ "app.kubernetes.io/instance": NAME, "app.kubernetes.io/component": self.component.name() })
     }
 
-    /// Names of members that are not ready yet, too: they found the cluster by them.
+    /// Also publishes members that are not ready, because etcd needs their names to bootstrap.
     fn members_service(&self) -> Value {
         json!({
             "apiVersion": "v1", "kind": "Service", "metadata": self.metadata(),
@@ -184,7 +184,7 @@ impl Workload<'_> {
             "resources": { "requests": self.requests },
             "securityContext": {
                 "allowPrivilegeEscalation": false,
-                // Without it nobody may execute kube-apiserver from upstream's image.
+                // The kube-apiserver binary in the upstream image cannot be executed without this.
                 "capabilities": { "drop": ["ALL"], "add": ["NET_BIND_SERVICE"] },
             },
             "startupProbe": self.probe(self.startup, 10, 24, 10),
@@ -215,7 +215,7 @@ impl Workload<'_> {
         })
     }
 
-    /// `createHTTPProbe` of kubeadm.
+    /// Mirrors kubeadm's `createHTTPProbe`.
     fn probe(&self, path: &str, delay: u32, failures: u32, period: u32) -> Value {
         json!({
             "httpGet": { "path": path, "port": PROBE_PORT, "scheme": self.health.0 },
@@ -233,12 +233,12 @@ mod tests {
 
     fn objects() -> Vec<Value> {
         let images = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
-        let images = Images::of_names(images.map(|name| format!("registry.k8s.io/{name}:v1")));
+        let images = Images::from_names(images.map(|name| format!("registry.k8s.io/{name}:v1")));
         all(&Names { namespace: "somewhere" }, &images)
     }
 
     #[test]
-    fn probes_are_kubeadms() {
+    fn probes_match_kubeadm() {
         let objects = objects();
         let pods: Vec<&Value> = objects
             .iter()
@@ -267,20 +267,22 @@ mod tests {
     }
 
     #[test]
-    fn members_know_each_other_by_the_names_of_their_service() {
+    fn etcd_members_use_service_dns_names() {
         let objects = objects();
         let set = objects.iter().find(|object| object["kind"] == "StatefulSet").unwrap();
         let command = set["spec"]["template"]["spec"]["containers"][0]["command"].as_array().unwrap();
         let has = |flag: &str| command.iter().any(|argument| argument == flag);
-        assert!(has("--initial-cluster=floor-etcd-0=https://floor-etcd-0.floor-etcd.somewhere.svc:2380,\
-             floor-etcd-1=https://floor-etcd-1.floor-etcd.somewhere.svc:2380,\
-             floor-etcd-2=https://floor-etcd-2.floor-etcd.somewhere.svc:2380"));
-        assert!(has("--initial-advertise-peer-urls=https://$(POD_NAME).floor-etcd.somewhere.svc:2380"));
-        assert_eq!(set["spec"]["serviceName"], "floor-etcd");
+        assert!(has(
+            "--initial-cluster=baseline-etcd-0=https://baseline-etcd-0.baseline-etcd.somewhere.svc:2380,\
+             baseline-etcd-1=https://baseline-etcd-1.baseline-etcd.somewhere.svc:2380,\
+             baseline-etcd-2=https://baseline-etcd-2.baseline-etcd.somewhere.svc:2380"
+        ));
+        assert!(has("--initial-advertise-peer-urls=https://$(POD_NAME).baseline-etcd.somewhere.svc:2380"));
+        assert_eq!(set["spec"]["serviceName"], "baseline-etcd");
     }
 
     #[test]
-    fn nothing_is_in_helms_own_language() {
+    fn objects_contain_no_helm_template_syntax() {
         assert!(objects().iter().all(|object| !object.to_string().contains("{{")));
     }
 }

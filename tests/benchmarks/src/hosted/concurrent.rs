@@ -1,5 +1,4 @@
-//! Many small control planes installed at the same moment, each by a tenant in a namespace of his own.
-//! Refuses to forget those that did not become ready.
+//! Installs many small control planes concurrently, each in its own tenant's namespace.
 
 use std::time::Duration;
 
@@ -8,32 +7,37 @@ use futures_util::future::try_join_all;
 use hosted_tests::{Helm, Release, Tenant, helm_binary};
 
 use super::footprint::{self, Footprint};
-use super::install::Watch;
+use super::install::Observer;
 use super::rounds::Kind;
-use crate::removal::remove;
+use crate::cleanup::remove;
 use crate::sample::Sample;
 
-/// One of each: etcd, API server, both controllers, certificate-authority, cluster-bootstrap.
+/// etcd, the API server, both controllers, certificate-authority and cluster-bootstrap.
 const PODS: usize = 6;
 
-/// What became of them.
-pub(crate) struct AtOnce {
-    /// Of `images.supervisorDelivery`.
+/// The results of one batch of concurrent installs.
+pub(crate) struct ConcurrentInstalls {
+    /// The value of `images.supervisorDelivery`.
     pub(crate) supervisors: &'static str,
     pub(crate) installed: usize,
-    /// Of those that became ready in time.
+    /// Seconds, only for the control planes that became ready in time.
     pub(crate) api_ready: Sample,
     pub(crate) all_ready: Sample,
     pub(crate) restarts: i32,
     pub(crate) footprints: Vec<Footprint>,
-    pub(crate) limit: Duration,
+    pub(crate) timeout: Duration,
 }
 
-/// Installs `count` and watches all of them.
-pub(crate) async fn install(watch: Watch<'_>, kind: Kind, count: usize, settle: Duration) -> Result<AtOnce> {
+/// Installs and measures `count` control planes.
+pub(crate) async fn install(
+    observer: Observer<'_>,
+    kind: Kind,
+    count: usize,
+    settle: Duration,
+) -> Result<ConcurrentInstalls> {
     let mut tenants = Vec::new();
     for number in 1..=count {
-        tenants.push(Tenant::new(&watch.cluster.kubeconfig(), &format!("tenant-{number}")).await);
+        tenants.push(Tenant::new(&observer.cluster.kubeconfig(), &format!("tenant-{number}")).await);
     }
     let helms: Vec<Helm> =
         tenants.iter().map(|tenant| Helm::new(helm_binary(), tenant.kubeconfig())).collect();
@@ -44,7 +48,7 @@ pub(crate) async fn install(watch: Watch<'_>, kind: Kind, count: usize, settle: 
         .map(|(tenant, helm)| Release::new(tenant, helm, "demo", &[&values, &kind_set]))
         .collect();
     let installations =
-        tenants.iter().zip(&releases).map(|(tenant, release)| watch.install(tenant, release, PODS));
+        tenants.iter().zip(&releases).map(|(tenant, release)| observer.install(tenant, release, PODS));
     let seen = try_join_all(installations).await?;
     tokio::time::sleep(settle).await;
     let mut footprints = Vec::new();
@@ -53,34 +57,34 @@ pub(crate) async fn install(watch: Watch<'_>, kind: Kind, count: usize, settle: 
         let pods = release.pods().await;
         restarts += pods.iter().map(|pod| pod.restarts).sum::<i32>();
         if seen.all_ready.is_some() {
-            footprints.push(footprint::of(watch.cluster, &pods)?);
+            footprints.push(footprint::of(observer.cluster, &pods)?);
         } else {
             println!("not ready: {pods:#?}");
         }
     }
     remove(&tenants.iter().collect::<Vec<_>>()).await?;
-    let at_once = AtOnce {
+    let concurrent = ConcurrentInstalls {
         supervisors: kind.supervisors,
         installed: count,
         api_ready: Sample(seen.iter().filter_map(|seen| seen.api_ready).collect()),
         all_ready: Sample(seen.iter().filter_map(|seen| seen.all_ready).collect()),
         restarts,
         footprints,
-        limit: watch.limit,
+        timeout: observer.timeout,
     };
-    println!("{count} at once, {}: {}", kind.supervisors, at_once.summary());
-    Ok(at_once)
+    println!("{count} at once, {}: {}", kind.supervisors, concurrent.summary());
+    Ok(concurrent)
 }
 
-impl AtOnce {
-    /// In one sentence.
+impl ConcurrentInstalls {
+    /// Returns a one-line summary.
     pub(crate) fn summary(&self) -> String {
         format!(
-            "{} of {} answered through their Services within {} s, and all Pods of {} were Ready; p50 {:.1} s and {:.1} \
-             s, p99 {:.1} s and {:.1} s",
+            "{} of {} APIs were ready within {} s, and {} had all Pods Ready; p50 {:.1} s and {:.1} s, \
+             p99 {:.1} s and {:.1} s",
             self.api_ready.0.len(),
             self.installed,
-            self.limit.as_secs(),
+            self.timeout.as_secs(),
             self.all_ready.0.len(),
             self.api_ready.median(),
             self.all_ready.median(),

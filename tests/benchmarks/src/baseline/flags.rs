@@ -1,14 +1,19 @@
-//! Command lines as kubeadm 1.37 renders them (cmd/kubeadm/app/phases/controlplane/manifests.go, …/etcd/local.go). Pure.
-//! Departs only where Pods have addresses of their own and kubeadm's have their node's: names of Services, listeners that
-//! the kubelet can ask; three members of etcd begin together instead of joining one by one, and do not compare each
-//! other's addresses with certificates, which cannot know them.
+//! Command lines as kubeadm 1.37 renders them (cmd/kubeadm/app/phases/controlplane/manifests.go and
+//! etcd/local.go). No I/O.
+//!
+//! These Pods have their own IP addresses, while kubeadm's use the host network. That causes the
+//! only differences:
+//!
+//! - Components use Service names, and listen on addresses that the kubelet can probe.
+//! - The three etcd members start together instead of joining one by one.
+//! - etcd does not check peer IP addresses against certificates, which cannot list them.
 
 use super::Names;
 
 pub(super) const API_SERVER_PORT: u16 = 6443;
 pub(super) const CONTROLLER_MANAGER_PORT: u16 = 10257;
 pub(super) const SCHEDULER_PORT: u16 = 10259;
-/// Plain HTTP: health and metrics.
+/// Serves health checks and metrics over plain HTTP.
 pub(crate) const ETCD_HEALTH_PORT: u16 = 2381;
 pub(super) const PKI_DIRECTORY: &str = "/etc/kubernetes/pki";
 pub(super) const ETCD_PKI_DIRECTORY: &str = "/etc/kubernetes/pki/etcd";
@@ -16,7 +21,7 @@ pub(super) const ETCD_DATA_DIRECTORY: &str = "/var/lib/etcd";
 pub(super) const CONTROLLER_MANAGER_KUBECONFIG: &str = "/etc/kubernetes/controller-manager.conf";
 pub(super) const SCHEDULER_KUBECONFIG: &str = "/etc/kubernetes/scheduler.conf";
 
-/// As the chart's default values.
+/// The same subnets as the chart's defaults.
 const SERVICE_SUBNET: &str = "10.96.0.0/16";
 const POD_SUBNET: &str = "10.244.0.0/16";
 
@@ -130,7 +135,7 @@ pub(super) fn kube_scheduler() -> Vec<String> {
     )
 }
 
-/// Upstream's images have no other search path than this.
+/// Upstream images have their binaries in /usr/local/bin.
 fn command(program: &str, flags: &[(&str, &str)]) -> Vec<String> {
     let flags = flags.iter().map(|(flag, value)| format!("--{flag}={value}"));
     std::iter::once(format!("/usr/local/bin/{program}")).chain(flags).collect()
