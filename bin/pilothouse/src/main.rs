@@ -1,19 +1,23 @@
 //! The `pilothouse` command. It parses the arguments, runs a subcommand and sets the exit code.
 
 mod args;
-mod status;
 
-use std::io::{ErrorKind, Write as _};
+use std::io::{ErrorKind, IsTerminal as _, Write as _};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use base_process::{InstalledSignals, Signals};
 use clap::CommandFactory as _;
 use cli_download::DownloadError;
 use cli_local::{Daemon, Display, PrepareError};
+use cli_status::{HostedControlPlane, InstanceStatus, table};
 use supervisor_runtime::block_on;
+use time::OffsetDateTime;
 
-use crate::args::{Action, CommandLine, KubeconfigArguments, UpArguments};
+use crate::args::{
+    Action, CommandLine, KubeconfigArguments, Output, Selection, StatusArguments, UpArguments,
+};
 
 const SUCCESS: u8 = 0;
 const FAILURE: u8 = 1;
@@ -51,7 +55,7 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             let manifest = cli_local::read_manifest(&paths, &selection.name)?;
             print_line(&cli_local::shell_exports(&manifest, &paths).join("\n"))
         }
-        Action::Status(arguments) => status::run(&arguments, signals).await,
+        Action::Status(arguments) => status(&arguments, signals).await,
         Action::Kubeconfig(arguments) => kubeconfig(&arguments),
         Action::Logs(arguments) => {
             let (paths, request) = (arguments.selection.paths()?, arguments.request());
@@ -162,6 +166,66 @@ async fn up_detached(arguments: UpArguments, signals: &Signals) -> Result<u8> {
     let down = daemon.paths.command("down");
     let hint = format!("the control plane keeps running in the background; stop it with `{down}`");
     interruptible(signals, start, Some(hint)).await
+}
+
+/// Prints the status once, or repeatedly with `--watch`. Returns the exit code of the last round.
+async fn status(arguments: &StatusArguments, signals: &Signals) -> Result<u8> {
+    let mut hosted = match arguments.access() {
+        Some(access) => Some(HostedControlPlane::open(&access).await?),
+        None => None,
+    };
+    // Each round costs a management cluster one connection per Pod.
+    let interval = Duration::from_secs(if hosted.is_some() { 2 } else { 1 });
+    let mut last_code = None;
+    loop {
+        let statuses = tokio::select! {
+            statuses = status_rows(hosted.as_mut(), &arguments.selection) => statuses,
+            _ = signals.stop_requested() => return Ok(last_code.unwrap_or(FAILURE)),
+        };
+        let code = match statuses {
+            Ok(statuses) => {
+                let code = if statuses.iter().all(|status| status.ready) { SUCCESS } else { NOT_READY };
+                if !print(render_status(arguments, &statuses)?.as_bytes())? || !arguments.watch {
+                    return Ok(code);
+                }
+                code
+            }
+            // A watch that has worked once continues through errors, which are common during a
+            // rollout.
+            Err(error) if last_code.is_some() => {
+                print_error(format_args!("{error:#}"));
+                NOT_READY
+            }
+            Err(error) => return Err(error),
+        };
+        last_code = Some(code);
+        if tokio::time::timeout(interval, signals.stop_requested()).await.is_ok() {
+            return Ok(code);
+        }
+    }
+}
+
+async fn status_rows(
+    hosted: Option<&mut HostedControlPlane>,
+    local: &Selection,
+) -> Result<Vec<InstanceStatus>> {
+    if let Some(hosted) = hosted {
+        return Ok(hosted.status().await?);
+    }
+    let paths = local.paths()?;
+    Ok(cli_local::collect_status(&cli_local::Plan::load(&paths, &local.name)?, &paths).await?)
+}
+
+fn render_status(arguments: &StatusArguments, statuses: &[InstanceStatus]) -> Result<String> {
+    let mut text = match arguments.output {
+        Output::Table => table(statuses, OffsetDateTime::now_utc()),
+        Output::Json => serde_json::to_string_pretty(statuses)? + "\n",
+    };
+    if arguments.watch && std::io::stdout().is_terminal() {
+        // Move the cursor to the top left and clear the screen.
+        text.insert_str(0, "\x1b[H\x1b[J");
+    }
+    Ok(text)
 }
 
 fn kubeconfig(arguments: &KubeconfigArguments) -> Result<u8> {

@@ -4,7 +4,8 @@ use super::Finding;
 use super::tree::Tree;
 
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
-    let undocumented = tree.rust_files().filter(|(_, text)| !text.starts_with("//!"));
+    let undocumented =
+        tree.rust_files().filter(|(_, text)| !text.starts_with("//!") && !text.starts_with("#![doc = "));
     undocumented
         .map(|(path, _)| Finding::at(path, 1, "add a `//!` comment that says what the module is for"))
         .collect()

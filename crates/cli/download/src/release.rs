@@ -1,4 +1,4 @@
-//! The releases that can be downloaded, and the URLs of their files. No I/O.
+//! The releases that can be downloaded, and the URLs of their files.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -152,7 +152,7 @@ async fn call_until_stopped(callers: Vec<Caller>, stopped: Arc<AtomicBool>) -> C
             let started = SystemTime::now();
             match call(&caller.client, &caller.path).await {
                 Ok(fingerprint) => {
-                    _ = calls.presented.entry(caller.name.clone()).or_default().insert(fingerprint)
+                    calls.presented.entry(caller.name.clone()).or_default().insert(fingerprint);
                 }
                 Err(message) => calls.failed.push(FailedCall {
                     caller: caller.name.clone(),
