@@ -38,6 +38,11 @@ impl Child {
         self.health.borrow().last_served.is_some()
     }
 
+    /// The time since the last successful probe, or since `earliest` if that is later.
+    pub(crate) fn unresponsive_for(&self, earliest: Instant) -> Duration {
+        self.health.borrow().last_served.map_or(earliest, |last| last.max(earliest)).elapsed()
+    }
+
     /// The member ID, once etcd has reported it.
     pub(crate) fn member_id(&self) -> Option<MemberId> {
         self.status.borrow().as_ref().map(|status| status.member)

@@ -5,9 +5,14 @@
 //! request. Otherwise it is removed while it runs, which can fail a few writes. No I/O.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::MemberId;
 use crate::quorum::{has_quorum, removal_is_safe};
+
+/// A leaving member that has not served for this long stops out of turn. This is longer than an
+/// election, and leaves most of the shutdown delay for the removals.
+const MAX_UNRESPONSIVE: Duration = Duration::from_secs(10);
 
 /// A member that etcd still lists but that is beyond the desired replica count.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,6 +98,8 @@ pub struct LeavingView {
     pub voters: usize,
     /// The number of other voters that answer a linearizable read.
     pub others_serving: usize,
+    /// How long the local etcd has not served, counted from the start of the shutdown at most.
+    pub unresponsive_for: Duration,
 }
 
 /// The raft role of a listed member.
@@ -116,11 +123,15 @@ pub enum Leaving {
 /// Decides whether a terminating surplus member may stop.
 #[must_use]
 pub fn plan_leave(view: &LeavingView) -> Leaving {
-    let LeavingView { listed, higher, voters, others_serving } = view;
+    let LeavingView { listed, higher, voters, others_serving, unresponsive_for } = view;
     if *listed != Some(MemberRole::Voter) {
         return Leaving::Stop;
     }
-    if let Some(higher) = higher {
+    // The higher member may be waiting for this one to serve or to be removed. If both waited until
+    // the shutdown delay ran out, they would stop together and the cluster would lose its quorum.
+    if let Some(higher) = higher
+        && *unresponsive_for < MAX_UNRESPONSIVE
+    {
         return Leaving::Wait(format!("{higher} to leave the cluster first"));
     }
     // A stopped member still counts as a voter until it is removed.

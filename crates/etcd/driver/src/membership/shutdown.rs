@@ -56,7 +56,7 @@ pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progres
         }
         child.leaving.set(surplus && !all_stop);
         if child.leaving.get() {
-            let waiting_for = match Box::pin(leaving_view(member, child)).await.as_ref().map(plan_leave) {
+            let waiting_for = match Box::pin(leaving_view(member, child, started)).await.as_ref().map(plan_leave) {
                 Some(Leaving::Stop) => return,
                 Some(Leaving::Wait(waiting_for)) => waiting_for,
                 None => "a quorum, which is needed to remove this member".to_owned(),
@@ -111,7 +111,7 @@ async fn local_state(member: &Member, child: &Child) -> LocalState {
 }
 
 /// The cluster as a surplus member sees it, or `None` if no member has a quorum.
-async fn leaving_view(member: &Member, child: &Child) -> Option<LeavingView> {
+async fn leaving_view(member: &Member, child: &Child, shutdown_started: Instant) -> Option<LeavingView> {
     let set = member.desired.set()?;
     let my_id = child.member_id();
     let is_me = |listed: &ListedMember| my_id.map_or(member.desired.me().is(listed), |id| listed.id == id);
@@ -135,5 +135,6 @@ async fn leaving_view(member: &Member, child: &Child) -> Option<LeavingView> {
         voters: count_voters(&listed),
         // Queried last, because this must be the most recent observation.
         others_serving: member.peers.serving_among(voters.collect()).await.len(),
+        unresponsive_for: child.unresponsive_for(shutdown_started),
     })
 }

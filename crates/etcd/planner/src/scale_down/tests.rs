@@ -62,6 +62,7 @@ fn leaving_view(higher: Option<usize>, voters: usize) -> LeavingView {
         higher: higher.map(|ordinal| format!("etcd-{ordinal}")),
         voters,
         others_serving: voters - 1,
+        unresponsive_for: Duration::ZERO,
     }
 }
 
@@ -77,6 +78,22 @@ fn highest_member_stops_when_the_others_keep_quorum() {
     for listed in [Some(MemberRole::Learner), None] {
         assert_eq!(plan_leave(&LeavingView { listed, ..leaving_view(Some(4), 2) }), Leaving::Stop);
     }
+}
+
+/// Scaling from three members to one while etcd-1 runs but does not serve.
+#[test]
+fn unresponsive_member_stops_out_of_turn_because_the_others_wait_for_it() {
+    let highest = LeavingView { others_serving: 1, ..leaving_view(None, 3) };
+    assert!(matches!(plan_leave(&highest), Leaving::Wait(_)));
+    let leader = view(vec![member(2, true, true), member(1, true, true)], 3, &[0, 2]);
+    assert!(matches!(plan_removal(&leader), Removal::Wait(_)));
+
+    let unresponsive = |unresponsive_for, others_serving| {
+        plan_leave(&LeavingView { others_serving, unresponsive_for, ..leaving_view(Some(2), 3) })
+    };
+    assert!(matches!(unresponsive(MAX_UNRESPONSIVE / 2, 2), Leaving::Wait(_)), "it may recover");
+    assert_eq!(unresponsive(MAX_UNRESPONSIVE, 2), Leaving::Stop);
+    assert!(matches!(unresponsive(MAX_UNRESPONSIVE, 1), Leaving::Wait(_)), "its vote may be needed");
 }
 
 #[derive(Debug, Clone, Copy)]

@@ -103,6 +103,7 @@ impl World {
                 .map(|member| name(member.slot)),
             voters: applied.voters().count(),
             others_serving: others.into_iter().filter(|other| self.answers(slot, *other)).count(),
+            unresponsive_for: std::time::Duration::ZERO,
         };
         plan_leave(&view) == Leaving::Stop
     }
