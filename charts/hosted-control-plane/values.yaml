@@ -15,15 +15,16 @@ global: {}
 nameOverride: ""
 
 # -- Version of kube-apiserver, kube-controller-manager and kube-scheduler: 1.35.x, 1.36.x or
-# 1.37.x. Upgrade one minor version at a time. After all API servers have run a minor version, you
-# cannot downgrade below it.
+# 1.37.x. Upgrade one minor version at a time. After all API servers are upgraded, you cannot return
+# to an older minor version.
 # @schema {pattern: '^[0-9]+\.[0-9]+\.[0-9]+$'}
 kubernetesVersion: 1.37.2
 
 # -- Keep the cluster's state on uninstall, so that a reinstall under the same name restores the
-# cluster. The state is etcd's volumes, the CA and key Secrets, and two record ConfigMaps. Reinstall
-# with at least as many `etcd.replicas` as before, or etcd has no quorum. Must be false if
-# `etcd.storage.emptyDir` is true.
+# cluster. The state is etcd's volumes, the CA and key Secrets, and the ConfigMaps
+# `<release>-etcd-record` and `<release>-version-record`. Reinstall with at least as many
+# `etcd.replicas` as before, or etcd has no quorum. Must be false if `etcd.storage.emptyDir` is
+# true.
 keepStateOnUninstall: true
 
 # Image settings for all components. Each component's `image` can override the repository and tag.
@@ -139,7 +140,8 @@ etcd:
   # -- Number of etcd members: 1, 3 or 5. Three members tolerate one failure, and five tolerate two.
   # @schema {enum: [1, 3, 5]}
   replicas: 3
-  # -- Version of etcd: 3.6.x or 3.7.x. You cannot downgrade below etcd's current cluster version.
+  # -- Version of etcd: 3.6.x or 3.7.x. After all members are upgraded, you cannot return to an
+  # older minor version.
   # @schema {pattern: '^[0-9]+\.[0-9]+\.[0-9]+$'}
   version: 3.7.3
   image:
@@ -165,8 +167,9 @@ etcd:
     # Pod deletes its data. Requires `keepStateOnUninstall: false`. Cannot be changed after
     # installation.
     emptyDir: false
-  # -- Database size at which etcd rejects writes. It must leave 20% of the volume free, and at
-  # least 400Mi. Stay below 40% of the volume to leave space for defragmenting a full database.
+  # -- Database size at which etcd rejects writes. At most 80% of `etcd.storage.size`, and at least
+  # 400Mi less than that size. Stay below 40% of the volume to leave space for defragmenting a full
+  # database.
   # @schema {pattern: '^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$'}
   quota: 4Gi
   # etcd's database file only shrinks when it is defragmented. Members are defragmented one at a
@@ -189,8 +192,9 @@ etcd:
   # metrics are only available on port 2381, which requires a client certificate.
   # @schema {minimum: 0, maximum: 65535}
   metricsPort: 0
-  # -- Termination grace period of etcd Pods, at least 45. Stopping etcd takes up to 35 seconds. A
-  # member uses the remaining time to delay its shutdown while stopping would break quorum.
+  # -- Termination grace period of etcd Pods, at least 45 seconds. Stopping etcd takes up to 35
+  # seconds. If stopping would break quorum, the member first waits for up to the rest of the
+  # period.
   # @schema {minimum: 1}
   terminationGracePeriodSeconds: 120
   # -- Resources of the etcd container and its init container. GOMEMLIMIT is set to 90% of the
@@ -241,11 +245,11 @@ apiServer:
     # @schema {enum: ["", Cluster, Local]}
     externalTrafficPolicy: ""
   # -- Host names or IPs that external clients use to reach the API servers, each with an optional
-  # `:port`. Required for type NodePort. Defaults to the load balancer's address, or to the Service
-  # if there is no load balancer. All entries are added to the serving certificates. The kubeconfig
-  # uses the first entry. The IPs become the endpoints of the hosted cluster's `kubernetes` Service.
-  # If you list no IPs, the host names are resolved instead. Only entries with the same port as the
-  # first endpoint become endpoints.
+  # `:port`. Required for type NodePort. Defaults to the load balancer's address, or to the
+  # Service's DNS name if there is no load balancer. All entries are added to the serving
+  # certificates. The kubeconfig uses the first entry. The IPs become the endpoints of the hosted
+  # cluster's `kubernetes` Service. If you list no IPs, the host names are resolved instead. All
+  # endpoints share the port of the first one, so entries with another port are skipped.
   # @schema {items: {
   #   type: string,
   #   pattern: '^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?$',
@@ -285,12 +289,12 @@ apiServer:
     # than a second.
     # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
     watchGracePeriod: 25s
-    # -- After the delay, answer new requests with 429 and Retry-After instead of rejecting the
-    # connection.
+    # -- After `shutdown.delay`, answer new requests with 429 and Retry-After instead of rejecting
+    # the connection.
     sendRetryAfter: false
-  # -- Minimum time before a crashed API server is restarted, at most 1m. A starting API server
-  # answers 403 until its caches are filled, so the Service needs time to remove it first. Defaults
-  # to 2s, or to 0s if there is only one replica.
+  # -- Minimum time before a crashed API server is restarted, at most 1m. The delay lets the Service
+  # remove the Pod from its endpoints, because a starting API server answers 403 until its caches
+  # are filled. Defaults to 2s, or to 0s if there is only one replica.
   # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
   minRestartDelay: ""
   # -- Termination grace period of API server Pods. Defaults to the time that a shutdown needs:
@@ -404,8 +408,8 @@ cloudControllerManager:
   # @schema {like: pods}
   pod: {}
 
-# The certificate-authority holds the CA keys and issues all certificates. New Pods need it to
-# start. Running Pods tolerate an outage of one day.
+# The certificate-authority holds the CA keys and issues all certificates. New Pods cannot start
+# without it. Running Pods keep working for at least one day while it is down.
 certificateAuthority:
   # -- Number of certificate-authority replicas. All replicas issue certificates.
   # @schema {minimum: 1, maximum: 8}
@@ -413,8 +417,9 @@ certificateAuthority:
   # -- Override the certificate-authority image.
   # @schema {like: etcd.image}
   image: {repository: "", tag: "", digest: ""}
-  # -- Override certificate lifetimes by profile, for example `etcd-server: 72h`. Intended for
-  # tests. The minimum is 10s, or 12m for client certificates that client-go reloads.
+  # -- Override certificate lifetimes by profile (type of certificate), for example `etcd-server:
+  # 72h`. Intended for tests. The minimum is 10s, or 12m for client certificates that client-go
+  # reloads.
   # @schema {
   #   propertyNames: {enum: [
   #     etcd-server, etcd-peer, etcd-member-client,
@@ -427,8 +432,8 @@ certificateAuthority:
   lifetimes: {}
   # Rotate keys and CAs without downtime. See docs/how-to/rotate-keys.md.
   rotation:
-    # -- Generation of the key that signs ServiceAccount tokens. Increase it by one to rotate the
-    # key. It cannot be decreased.
+    # -- Sequence number of the key that signs ServiceAccount tokens. Increase it by one to rotate
+    # the key. Decreasing it has no effect.
     # @schema {minimum: 1, maximum: 1000000}
     serviceAccountKey: 1
     # -- Time that a new ServiceAccount key is published before it signs tokens. This lets external
@@ -440,13 +445,13 @@ certificateAuthority:
     # least the lifetime of your tokens. The kubelet renews a Pod's token within 24 hours.
     # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
     serviceAccountKeyOverlap: 25h
-    # -- Generation of the key that encrypts Secrets in etcd. Increase it by one to rotate the key
-    # and re-encrypt all Secrets.
+    # -- Sequence number of the key that encrypts Secrets in etcd. Increase it by one to rotate the
+    # key and re-encrypt all Secrets. Decreasing it has no effect.
     # @schema {minimum: 1, maximum: 1000000}
     encryptionKey: 1
-    # -- Generation of the four CAs: cluster, etcd, etcd peer and front proxy. Increase it by one to
-    # rotate all four. It cannot be decreased. You must update external kubeconfigs and nodes during
-    # the overlap.
+    # -- Sequence number of the four CAs: cluster, etcd, etcd peer and front proxy. Increase it by
+    # one to rotate all four. Decreasing it has no effect. You must update external kubeconfigs and
+    # nodes during `certificateAuthorityOverlap`.
     # @schema {minimum: 1, maximum: 1000000}
     certificateAuthorities: 1
     # -- Time for you to update external clients during a CA rotation. The rotation waits this long

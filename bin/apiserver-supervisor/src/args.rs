@@ -17,8 +17,8 @@ use supervisor_store::VersionRecord;
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "API server")]
 pub(crate) struct ApiserverArguments {
-    /// Client URL of etcd: one Service, or each member (repeatable). Connections go to members that
-    /// serve
+    /// Client URL of etcd: one Service, or each member (repeatable). Only healthy members receive
+    /// connections
     #[arg(
         long = "etcd-endpoint",
         env = "PILOTHOUSE_ETCD_ENDPOINT",
@@ -27,8 +27,8 @@ pub(crate) struct ApiserverArguments {
         value_delimiter = ','
     )]
     etcd_endpoints: Vec<String>,
-    /// Headless Service and client port of all etcd members. Connections go to members that serve,
-    /// and their certificates are verified for the host of --etcd-endpoint
+    /// Headless Service and client port of all etcd members. Only healthy members receive
+    /// connections. Their certificates must be valid for the host name in --etcd-endpoint
     #[arg(long, env = "PILOTHOUSE_ETCD_MEMBERS", value_name = "HOST:PORT")]
     etcd_members: Option<ReplicaService>,
     /// Address on which kube-apiserver listens

@@ -65,10 +65,10 @@ pub(crate) struct Run {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Rotation of shared keys and CAs")]
 pub(crate) struct Rotation {
-    /// Desired number of the service account signing key. Increase it to start a rotation
+    /// Sequence number of the service account signing key. Increase it to start a rotation
     #[arg(long, env = "PILOTHOUSE_SERVICE_ACCOUNT_KEY", default_value_t = 1, value_name = "NUMBER")]
     pub(crate) service_account_key: u64,
-    /// Desired number of the encryption key for Secrets. Increase it to start a rotation
+    /// Sequence number of the encryption key for Secrets. Increase it to start a rotation
     #[arg(long, env = "PILOTHOUSE_ENCRYPTION_KEY", default_value_t = 1, value_name = "NUMBER")]
     pub(crate) encryption_key: u64,
     /// Time between publishing a new service account key and signing with it. Allows external
@@ -93,7 +93,7 @@ pub(crate) struct Rotation {
         value_parser = whole_seconds
     )]
     pub(crate) service_account_key_overlap: Duration,
-    /// Desired number of the CAs. Increase it to rotate all CAs together
+    /// Sequence number of the CAs. Increase it to rotate all CAs together
     #[arg(long, env = "PILOTHOUSE_CERTIFICATE_AUTHORITIES", default_value_t = 1, value_name = "NUMBER")]
     pub(crate) certificate_authorities: u64,
     /// Time for external kubeconfigs, nodes and Pods to adapt to a CA rotation. Applies twice:
@@ -121,7 +121,7 @@ pub(crate) struct Local {
         requires_all = ["callers_directory", "publish_directory"]
     )]
     pub(crate) state_directory: Option<PathBuf>,
-    /// Directory with the token hashes of the enrolled callers
+    /// Directory with the token hashes of the instances that may request certificates
     #[arg(
         long,
         env = "PILOTHOUSE_CALLERS_DIRECTORY",
@@ -175,7 +175,8 @@ pub(crate) struct Local {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "In a management cluster")]
 pub(crate) struct InCluster {
-    /// Name of the Helm release. Stores keys in its Secrets and authenticates its Pods
+    /// Name of the Helm release. Keys are stored in the release's Secrets, and the release's Pods
+    /// may request certificates
     #[arg(
         long,
         env = "PILOTHOUSE_RELEASE",

@@ -75,7 +75,8 @@ pub(crate) struct EtcdArguments {
     #[arg(long, env = "PILOTHOUSE_QUOTA_BACKEND_BYTES", value_name = "BYTES")]
     quota_backend_bytes: Option<u64>,
     /// Time for which all other members must be healthy before a rolling update evicts the next
-    /// Pod. It lets API servers find the previous Pod through DNS. At least 8s
+    /// Pod. This gives API servers time to resolve the address of the Pod that was just replaced.
+    /// At least 8s
     #[arg(
         long,
         env = "PILOTHOUSE_UPDATE_SETTLE_TIME",
@@ -182,9 +183,10 @@ impl EtcdArguments {
 pub(crate) enum EtcdCommand {
     /// Create a new cluster from one member or a snapshot after a majority is permanently lost
     ///
-    /// Run this next to the running supervisor of the member that becomes the new cluster. Without
-    /// --yes, it only prints the plan and what may be lost. It is rejected while the cluster has a
-    /// quorum, or while a member that is not named with --lost could still come back.
+    /// Run this command in the Pod, or on the machine, of the member that starts the new cluster.
+    /// That member's supervisor must be running. Without --yes, the command only prints the plan and
+    /// what may be lost. It is rejected while the cluster has a quorum, or while a member that is
+    /// not named with --lost could still come back.
     Recover(Recover),
     /// Write a snapshot of the local etcd member to stdout
     ///
@@ -209,7 +211,8 @@ pub(crate) struct Recover {
     /// Volume of the member that becomes the new cluster
     #[arg(long, env = "PILOTHOUSE_DATA_DIRECTORY", default_value = "/var/lib/etcd", value_name = "DIR")]
     data_directory: PathBuf,
-    /// A member whose data is permanently lost. Repeat for every other member that reports no data
+    /// A member whose data is permanently lost. Repeat for each member that reports no data, except
+    /// this one
     #[arg(long, value_name = "NAME")]
     lost: Vec<String>,
     /// A member whose data is newer or damaged and should be discarded. Can be repeated

@@ -356,7 +356,8 @@ pub(crate) struct RotateArguments {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Target {
-    /// The key that signs service account tokens. The old key stays trusted until its tokens expire
+    /// The key that signs service account tokens. The old key stays trusted for the time set by
+    /// `up --service-account-key-overlap`
     ServiceAccountKey,
     /// The key that encrypts Secrets in etcd. All Secrets are re-encrypted before the old key is
     /// removed

@@ -90,7 +90,7 @@ pub(super) static SUITES: [Suite; 10] = [
     },
     Suite {
         name: "nightly",
-        help: "Long fault tests, all versions and all rounds. 3 h, needs root and Go",
+        help: "Long fault tests, older versions and all repetitions. 3 h, needs root and Go",
         needs: &[Root, Protoc, Images, Nodes, Faults, Policies],
         needs_go: true,
         run: nightly,

@@ -15,8 +15,8 @@ pub struct LeaderElectedArguments {
     /// URL of the API server, or of a Service or load balancer for all replicas
     #[arg(long, env = "PILOTHOUSE_API_SERVER", value_name = "URL")]
     api_server: String,
-    /// URL of one API server replica (repeatable). The component connects to ready replicas, and
-    /// starts only if none is older than itself [default: --api-server]
+    /// URL of one API server replica (repeatable). The component connects to ready replicas. It does
+    /// not start while a replica runs an older Kubernetes version [default: --api-server]
     #[arg(
         long = "serving-api-server",
         env = "PILOTHOUSE_SERVING_API_SERVER",

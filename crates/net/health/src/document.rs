@@ -108,7 +108,8 @@ pub struct AuthorityInUse {
 pub struct RotationStatus {
     /// The name of the key set.
     pub key_set: String,
-    /// The number of the key that currently signs or encrypts.
+    /// The sequence number of the key that currently signs or encrypts, as in
+    /// `certificateAuthority.rotation`. This is not the same counter as `generation`.
     pub key: u64,
     /// The generation of the key set that the certificate authority distributes.
     pub generation: u64,
@@ -153,10 +154,10 @@ pub struct StatusDocument {
     /// The instance's certificates. The certificate authority also lists its CAs, such as
     /// `ca-cluster`.
     pub certificates: Vec<CertificateStatus>,
-    /// The generation in use of each shared key set.
+    /// For each set of shared keys, the generation that the instance has loaded.
     pub key_generations: BTreeMap<String, u64>,
-    /// The certificates in use of each CA. A user other than the child is named after a slash, as
-    /// in `cluster/kubeconfig`. Omitted if empty.
+    /// For each CA, the CA certificates that the instance uses. The map key is the CA's name, or
+    /// `CA/CONSUMER` if the consumer is not the child, as in `cluster/kubeconfig`. Omitted if empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub authorities: BTreeMap<String, AuthorityInUse>,
     /// The rotations of shared keys and CAs. Only the certificate authority reports them.
