@@ -56,11 +56,12 @@ pub(crate) async fn delay(member: &Member, child: &Child, progress: &dyn Progres
         }
         child.leaving.set(surplus && !all_stop);
         if child.leaving.get() {
-            let waiting_for = match Box::pin(leaving_view(member, child, started)).await.as_ref().map(plan_leave) {
-                Some(Leaving::Stop) => return,
-                Some(Leaving::Wait(waiting_for)) => waiting_for,
-                None => "a quorum, which is needed to remove this member".to_owned(),
-            };
+            let waiting_for =
+                match Box::pin(leaving_view(member, child, started)).await.as_ref().map(plan_leave) {
+                    Some(Leaving::Stop) => return,
+                    Some(Leaving::Wait(waiting_for)) => waiting_for,
+                    None => "a quorum, which is needed to remove this member".to_owned(),
+                };
             progress.waiting(&waiting_for, Some("the StatefulSet no longer includes this member"));
         } else {
             let mut peers = member.peers.states().await;
