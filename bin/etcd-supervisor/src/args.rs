@@ -191,8 +191,9 @@ pub(crate) enum EtcdCommand {
     /// Write a snapshot of the local etcd member to stdout
     ///
     /// The format is that of `etcdctl snapshot save`. The exit code is 0 only if the snapshot is
-    /// complete. To back up a Pod, run: kubectl exec POD -- /pilothouse/etcd-supervisor snapshot >
-    /// backup.db
+    /// complete. The snapshot holds all cluster data, so protect the file. To back up a Pod, run:
+    ///
+    /// (umask 077; kubectl exec POD -- /pilothouse/etcd-supervisor snapshot > backup.db)
     Snapshot(Save),
 }
 

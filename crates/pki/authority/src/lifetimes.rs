@@ -6,8 +6,8 @@ use std::time::Duration;
 use humantime::format_duration;
 use pki_certificates::{Profile, UnknownName};
 
-/// The longest accepted duration, about 1,000 years. X.509 dates end with the year 9999.
-const MAX_DURATION: Duration = Duration::from_secs(1000 * 365 * 24 * 3600);
+/// The longest accepted duration, about 5,000 years. X.509 dates end with the year 9999.
+const MAX_DURATION: Duration = Duration::from_secs(5000 * 365 * 24 * 3600);
 
 /// The lifetimes that override the profile defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub enum DurationError {
     Syntax(#[from] humantime::DurationError),
     /// The duration cannot be applied exactly as given.
     #[error(
-        "expected a whole number of seconds with a unit, such as 90s, 1h30m or 7d, and at most 1000 years"
+        "expected a whole number of seconds with a unit, such as 90s, 1h30m or 7d, and at most 5000 years"
     )]
     Unsupported,
 }
