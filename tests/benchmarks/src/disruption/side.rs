@@ -25,8 +25,7 @@ const WARM_UP: Duration = Duration::from_secs(3);
 const COOL_DOWN: Duration = Duration::from_secs(5);
 /// The maximum duration of one load run.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(700);
-/// Gives 50 writes per second at the default rate. The bounds on failed writes assume that rate
-/// (issue 5).
+/// Gives 50 writes per second at the default rate. The bounds on failed writes assume that rate.
 const MIX: Mix = Mix { reads: 70, lists: 5, writes: 21, deletes: 4 };
 
 /// The two compared control planes.
