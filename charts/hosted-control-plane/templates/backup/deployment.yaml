@@ -1,0 +1,76 @@
+{{- $values := .Values.backup }}
+{{- if $values.url }}
+{{- $isDirectory := regexMatch "^(file://)?/" $values.url }}
+{{- $component := dict "root" $ "name" "etcd-backup" "binary" "etcd-backup" "uid" 10009 "values" $values "service" true
+      "volumeGroup" $isDirectory "image" (include "pilothouse.pilothouseImage" (list $ $values.image "etcd-backup")) }}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "pilothouse.metadata" (list $ "etcd-backup") | nindent 2 }}
+spec:
+  {{- /* A new Pod catches up from etcd's history, so a standby would only double the uploads. */}}
+  replicas: 1
+  {{- if $isDirectory }}
+  {{- /* The volume may attach to only one node. */}}
+  progressDeadlineSeconds: 1800
+  revisionHistoryLimit: 3
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
+  {{- else }}
+  {{- /* The old Pod keeps backing up until the new settings work. Both may write at once. */}}
+  {{- include "pilothouse.rollout" 1 | nindent 2 }}
+  {{- end }}
+  selector:
+    matchLabels:
+      {{- include "pilothouse.selector" (list $ "etcd-backup") | nindent 6 }}
+  template:
+    metadata:
+      {{- include "pilothouse.podMetadata" $component | nindent 6 }}
+    spec:
+      {{- include "pilothouse.podSpec" $component | nindent 6 }}
+      {{- /* 10 s to store the last changes, and a margin. */}}
+      terminationGracePeriodSeconds: 15
+      {{- with include "pilothouse.initContainers" $component }}
+      {{- . | nindent 6 }}
+      {{- end }}
+      containers:
+        - {{- include "pilothouse.container" $component | nindent 10 }}
+          args:
+            {{- include "pilothouse.commonArguments" $component | nindent 12 }}
+            - --pod-address=$(POD_IP)
+            - --cluster-name={{ .Release.Namespace }}.{{ include "pilothouse.release" . }}
+            - --etcd-endpoint=https://{{ include "pilothouse.host" (list $ "etcd") }}:2379
+            - --cluster-record-config-map={{ include "pilothouse.name" (list $ "etcd-record") }}
+            - {{ printf "--store-url=%s" $values.url | quote }}
+            {{- if $values.credentialsSecret }}
+            - --store-credentials-dir=/var/run/secrets/backup
+            {{- end }}
+            {{- if $values.caBundle }}
+            - --store-ca-file=/etc/pilothouse/backup/ca.crt
+            {{- end }}
+            - --retention={{ $values.retention }}
+            - --base-interval={{ $values.baseInterval }}
+            - --max-upload-delay={{ $values.maxUploadDelay }}
+          ports:
+            - {name: health, containerPort: 8686}
+          volumeMounts:
+            {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
+            {{- /* Both are read again after a failed request, so a change needs no restart. */}}
+            {{- if $values.credentialsSecret }}
+            - {name: store-credentials, mountPath: /var/run/secrets/backup, readOnly: true}
+            {{- end }}
+            {{- if $values.caBundle }}
+            - {name: store-ca, mountPath: /etc/pilothouse/backup, readOnly: true}
+            {{- end }}
+      volumes:
+        {{- include "pilothouse.volumes" $component | nindent 8 }}
+        {{- with $values.credentialsSecret }}
+        - name: store-credentials
+          secret: {secretName: {{ . | quote }}}
+        {{- end }}
+        {{- if $values.caBundle }}
+        - name: store-ca
+          configMap: {name: {{ include "pilothouse.name" (list $ "backup-ca") }}}
+        {{- end }}
+{{- end }}

@@ -1,0 +1,59 @@
+suite: backup
+release: {name: demo, namespace: tenant}
+set:
+  backup.url: s3://backups/demo?region=eu-west-1
+  backup.recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]
+tests:
+  - it: mounts no Secret with workload identity
+    set:
+      serviceAccountAnnotations: {example.com/shared: "1"}
+      backup.serviceAccountAnnotations: {eks.amazonaws.com/role-arn: backup}
+    asserts:
+      - template: backup/rbac.yaml
+        documentIndex: 0
+        equal:
+          path: metadata.annotations
+          value: {example.com/shared: "1", eks.amazonaws.com/role-arn: backup}
+      - template: etcd/rbac.yaml
+        documentIndex: 0
+        equal: {path: metadata.annotations, value: {example.com/shared: "1"}}
+      - template: backup/deployment.yaml
+        notExists: {path: "spec.template.spec.volumes[?(@.secret)]"}
+      - template: backup/deployment.yaml
+        contains: {path: "spec.template.spec.containers[0].args", content: --cluster-name=tenant.demo}
+  - it: mounts the credentials and the CA
+    template: backup/deployment.yaml
+    set: {backup.credentialsSecret: store, backup.caBundle: PEM}
+    asserts:
+      - contains:
+          path: spec.template.spec.volumes
+          content: {name: store-credentials, secret: {secretName: store}}
+      - contains:
+          path: spec.template.spec.containers[0].args
+          content: --store-ca-file=/etc/pilothouse/backup/ca.crt
+  - it: releases a volume before the next Pod starts
+    template: backup/deployment.yaml
+    set: {backup.url: /backups}
+    asserts:
+      - equal: {path: spec.strategy.rollingUpdate.maxSurge, value: 0}
+      - equal: {path: spec.template.spec.securityContext.fsGroup, value: 10009}
+  - it: lets only etcd-backup reach the store
+    set:
+      networkPolicies.egress: {enabled: true, to: [{ports: [{port: 6443}]}]}
+      backup.egress: [{ports: [{port: 443}]}]
+      podDisruptionBudgets: false
+    asserts:
+      - template: backup/policies.yaml
+        contains: {path: spec.egress, content: {ports: [{port: 443}]}}
+      - template: etcd/policies.yaml
+        notContains: {path: spec.egress, content: {ports: [{port: 443}]}}
+  - it: needs a recipient
+    template: validation.yaml
+    set: {backup.recipients: []}
+    asserts:
+      - failedTemplate: {errorPattern: A backup needs a key}
+  - it: needs a location
+    template: validation.yaml
+    set: {backup.url: ""}
+    asserts:
+      - failedTemplate: {errorPattern: A backup needs a location}

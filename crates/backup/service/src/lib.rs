@@ -1,0 +1,27 @@
+//! The etcd-backup service: stores snapshots of etcd, a log of all changes and the key bundles.
+//!
+//! A session writes one timeline. Its tasks run on one thread and share the state in `session`:
+//!
+//! | Module | Task |
+//! |---|---|
+//! | `follow` | Watches etcd and fills the `log` |
+//! | `upload` | Stores the `log` in segments |
+//! | `keys` | Stores each key bundle, then lets rotations continue |
+//! | `bases` | Takes snapshots |
+//! | `maintenance` | Reads objects back, joins small segments and applies retention |
+
+mod bases;
+pub mod control;
+mod error;
+mod etcd;
+mod follow;
+mod keys;
+mod log;
+mod maintenance;
+mod report;
+mod schedule;
+mod service;
+mod session;
+mod upload;
+
+pub use service::{Settings, run};

@@ -1,0 +1,107 @@
+//! Publishes the state of the backup on `/statusz`, in the metrics and as readiness.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use backup_store::rfc3339;
+use net_health::{BackupStatus, State};
+use time::OffsetDateTime;
+use tokio_util::sync::CancellationToken;
+
+use crate::schedule::base_is_missing;
+use crate::service::{Service, signed};
+use crate::session::Session;
+
+/// Half of the age at which a readiness result expires.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The instance is not ready while its RPO exceeds the upload delay by more than this. Shorter
+/// delays are normal during an etcd election or a restart.
+const TOLERATED_LAG: Duration = Duration::from_secs(60);
+
+pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infallible {
+    let registry = &service.context.registry;
+    let (mut complete_at, mut is_running) = (service.now(), false);
+    loop {
+        let session = service.session.borrow().clone();
+        let mut status = if let Some(session) = &session {
+            let status = status_of(service, session);
+            complete_at = service.now() - time::Duration::seconds_f64(status.rpo_seconds);
+            status
+        } else {
+            BackupStatus { rpo_seconds: (service.now() - complete_at).as_seconds_f64(), ..Default::default() }
+        };
+        status.rpo_seconds = (status.rpo_seconds * 1000.0).round() / 1000.0;
+        status.uploads = service.uploads.get();
+        let failure = service.failure();
+        if stop.is_cancelled() {
+            // The runtime has set the state.
+        } else if status.latest.is_none() {
+            is_running = false;
+            registry.enter(
+                State::Waiting,
+                if session.is_some() { "the first base" } else { "the store and etcd" },
+            );
+            failure.inspect(|failure| registry.observed(failure));
+        } else {
+            if !std::mem::replace(&mut is_running, true) {
+                registry.enter(State::Running, "the backup can be restored");
+            }
+            let summary = summary(&status, failure);
+            let limit = signed(service.settings.max_upload_delay) + TOLERATED_LAG;
+            registry.reason(&summary);
+            registry.readiness(if status.rpo_seconds > limit.as_seconds_f64() {
+                Err(summary)
+            } else {
+                Ok(())
+            });
+        }
+        registry.backup(status);
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+fn status_of(service: &Service, session: &Session) -> BackupStatus {
+    let (timeline, log, verified) =
+        (session.timeline.borrow(), session.log.borrow(), session.verified.borrow());
+    let ranges = timeline.ranges();
+    let latest = ranges.last().map(|range| range.to);
+    let mut rpo = log.rpo(service.now());
+    // A stored change counts only if it can be restored.
+    let is_cut_off = base_is_missing(&timeline, log.restarted_at()).is_some();
+    if is_cut_off {
+        rpo = rpo.max(OffsetDateTime::now_utc() - latest.map_or(timeline.info.created, |point| point.time));
+    }
+    let gaps = (ranges.len() + usize::from(is_cut_off)).saturating_sub(1);
+    BackupStatus {
+        timeline: Some(session.id.clone()),
+        rpo_seconds: rpo.as_seconds_f64(),
+        earliest: ranges.first().map(|range| range.from.time),
+        latest: latest.map(|point| point.time),
+        latest_revision: latest.map(|point| point.revision.unsigned_abs()),
+        gaps: gaps as u32,
+        last_base: timeline.bases.last().map(|base| base.manifest.point.time),
+        last_verification: verified.at,
+        verification_failure: verified.failure.clone(),
+        uploads: 0,
+    }
+}
+
+/// The reason that `pilothouse status` shows.
+fn summary(status: &BackupStatus, failure: Option<String>) -> String {
+    let time = |time: Option<OffsetDateTime>| {
+        time.map_or_else(|| "never".to_owned(), |time| rfc3339(time.replace_nanosecond(0).unwrap_or(time)))
+    };
+    let gaps = match status.gaps {
+        0 => String::new(),
+        1 => " with 1 gap".to_owned(),
+        gaps => format!(" with {gaps} gaps"),
+    };
+    let (earliest, latest) = (time(status.earliest), time(status.latest));
+    let verified = match &status.verification_failure {
+        Some(damage) => format!("verification failed: {damage}"),
+        None => format!("verified {}", time(status.last_verification)),
+    };
+    let rpo = status.rpo_seconds;
+    let parts = [format!("RPO {rpo:.0}s"), format!("restorable {earliest} to {latest}{gaps}"), verified];
+    parts.into_iter().chain(failure).collect::<Vec<_>>().join("; ")
+}

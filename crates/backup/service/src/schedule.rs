@@ -1,0 +1,69 @@
+//! Decides when a new base is needed. No I/O.
+
+use backup_store::Timeline;
+use time::{Duration, OffsetDateTime};
+
+/// A log of this many stored bytes is folded in seconds, however small the database is.
+const SMALL_LOG: u64 = 64 << 20;
+
+/// Why the changes that are logged now cannot be restored from any base.
+///
+/// `restarted_at` is the revision at which the log began after an interruption.
+pub(crate) fn base_is_missing(timeline: &Timeline, restarted_at: Option<i64>) -> Option<&'static str> {
+    let Some(start) = timeline.bases.last().map(|base| base.name.start) else {
+        return Some("the timeline has no base");
+    };
+    let end = timeline.chain(start).last().map_or(start, |segment| segment.name.last);
+    (Some(start) < restarted_at || end < timeline.last_logged()).then_some("the log has a gap")
+}
+
+/// Why a base should be taken now.
+pub(crate) fn base_is_due(
+    timeline: &Timeline,
+    restarted_at: Option<i64>,
+    interval: Duration,
+    now: OffsetDateTime,
+) -> Option<&'static str> {
+    base_is_missing(timeline, restarted_at).or_else(|| {
+        let base = timeline.bases.last()?;
+        let logged: u64 = timeline.chain(base.name.start).iter().map(|segment| segment.size).sum();
+        if (now - base.manifest.point.time).abs() >= interval {
+            Some("the base interval has passed")
+        } else {
+            (logged > base.manifest.stored_size.max(SMALL_LOG)).then_some("the log has outgrown the base")
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use backup_store::{Base, BaseManifest, BaseName, Point, Segment, SegmentName, TimelineInfo};
+
+    use super::*;
+
+    #[test]
+    fn a_base_is_due_after_a_gap_an_interval_or_a_long_log() {
+        let time = OffsetDateTime::UNIX_EPOCH;
+        let due = |timeline: &Timeline, restarted_at, hours| {
+            base_is_due(timeline, restarted_at, Duration::DAY, time + Duration::hours(hours))
+        };
+        let with = |timeline: &Timeline, first, size| {
+            let mut timeline = timeline.clone();
+            timeline.add_segment(Segment {
+                name: SegmentName { first, last: 20, from: time, until: time },
+                size,
+            });
+            due(&timeline, None, 0)
+        };
+        let info = TimelineInfo { cluster: "demo".into(), created: time, etcd_cluster_id: 1, owner: 1 };
+        let mut timeline = Timeline::new(info);
+        assert_eq!(due(&timeline, None, 0), Some("the timeline has no base"));
+        let (point, (etcd_version, sha256)) = (Point { revision: 12, time }, Default::default());
+        let manifest = BaseManifest { format: 1, point, etcd_version, size: 9, stored_size: 9, sha256 };
+        timeline.add_base(Base { name: BaseName { start: 10, began: time }, manifest });
+        assert_eq!([due(&timeline, Some(10), 23), with(&timeline, 11, SMALL_LOG)], [None; 2]);
+        assert_eq!([due(&timeline, Some(11), 0), with(&timeline, 12, 1)], [Some("the log has a gap"); 2]);
+        assert_eq!(due(&timeline, None, 24), Some("the base interval has passed"));
+        assert_eq!(with(&timeline, 11, SMALL_LOG + 1), Some("the log has outgrown the base"));
+    }
+}

@@ -1,0 +1,263 @@
+//! What a store holds, and which periods can be restored from it. No I/O.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+
+use crate::layout::{BaseName, BundleName, ObjectName, SegmentName, TimelineInfo, rfc3339};
+
+/// All timelines under the prefix of a store.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Catalog {
+    /// The timelines, oldest first.
+    pub timelines: Vec<Timeline>,
+}
+
+/// The backup of one etcd cluster. Within a timeline, a revision always has the same content.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Timeline {
+    /// The name of the folder.
+    pub id: String,
+    /// What that name says.
+    pub info: TimelineInfo,
+    /// The complete bases, oldest first.
+    pub bases: Vec<Base>,
+    /// The segments, ordered by name. They may overlap.
+    pub segments: Vec<Segment>,
+    /// The key bundles, oldest first.
+    pub bundles: Vec<BundleName>,
+    /// Snapshots without a manifest. They are being written, or their writer was interrupted.
+    pub unfinished: Vec<BaseName>,
+    /// The paths of objects that cannot be used, with the highest revision in their names.
+    pub damaged: Vec<(String, i64)>,
+}
+
+/// A snapshot of etcd that was read back without an error after it was written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Base {
+    /// The name of its two objects.
+    pub name: BaseName,
+    /// The content of its manifest.
+    pub manifest: BaseManifest,
+}
+
+/// The description of a snapshot. Writing it completes a base.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BaseManifest {
+    /// The version of the store format, [`Self::FORMAT`].
+    pub format: u32,
+    /// etcd's revision and the time just after the snapshot began. A snapshot does not tell its own
+    /// revision, which lies between [`BaseName::start`] and this one.
+    #[serde(flatten)]
+    pub point: Point,
+    /// The version of the etcd member, such as `3.7.3`.
+    pub etcd_version: String,
+    /// The size of the snapshot in bytes, including its hash.
+    pub size: u64,
+    /// The size of the object in bytes.
+    pub stored_size: u64,
+    /// The hash with which the snapshot ends, in hexadecimal.
+    pub sha256: String,
+}
+
+impl BaseManifest {
+    /// The format that this version reads and writes.
+    pub const FORMAT: u32 = 1;
+}
+
+/// A stored part of the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Segment {
+    /// The name of the object.
+    pub name: SegmentName,
+    /// The size of the object in bytes.
+    pub size: u64,
+}
+
+/// A state of etcd.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Point {
+    /// The revision.
+    pub revision: i64,
+    /// When etcd-backup saw the revision, by its own clock.
+    #[serde(with = "time::serde::rfc3339")]
+    pub time: OffsetDateTime,
+}
+
+impl std::fmt::Display for Point {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{} (revision {})", rfc3339(self.time), self.revision)
+    }
+}
+
+/// A period in which every revision can be restored, including both ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Range {
+    /// The first state.
+    pub from: Point,
+    /// The last state.
+    pub to: Point,
+}
+
+/// A period in which no revision can be restored, excluding both ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Gap {
+    /// The last restorable state before the gap.
+    pub after: Point,
+    /// The first restorable state after the gap.
+    pub before: Point,
+}
+
+impl Catalog {
+    /// The highest revision that any timeline mentions, or 0.
+    #[must_use]
+    pub fn highest_revision(&self) -> i64 {
+        self.timelines.iter().map(Timeline::highest_revision).max().unwrap_or_default()
+    }
+}
+
+impl Timeline {
+    /// Returns a timeline without objects.
+    #[must_use]
+    pub fn new(info: TimelineInfo) -> Self {
+        Self {
+            id: info.to_string(),
+            info,
+            bases: Vec::new(),
+            segments: Vec::new(),
+            bundles: Vec::new(),
+            unfinished: Vec::new(),
+            damaged: Vec::new(),
+        }
+    }
+
+    /// Adds a segment unless it is known.
+    pub fn add_segment(&mut self, segment: Segment) {
+        if let Err(place) = self.segments.binary_search_by_key(&segment.name, |known| known.name) {
+            self.segments.insert(place, segment);
+        }
+    }
+
+    /// Adds a base.
+    pub fn add_base(&mut self, base: Base) {
+        let place = self.bases.partition_point(|known| known.name < base.name);
+        self.bases.insert(place, base);
+    }
+
+    /// Adds a key bundle unless it is known.
+    pub fn add_bundle(&mut self, bundle: BundleName) {
+        if let Err(place) = self.bundles.binary_search(&bundle) {
+            self.bundles.insert(place, bundle);
+        }
+    }
+
+    /// Excludes the object at `path` from restores. Either object of a base excludes the base.
+    pub fn add_damaged(&mut self, path: &str) {
+        let Some(name) = ObjectName::parse(path) else { return };
+        match &name {
+            ObjectName::BaseData(base) | ObjectName::BaseManifest(base) => {
+                self.bases.retain(|known| known.name != *base);
+                self.unfinished.retain(|known| known != base);
+            }
+            ObjectName::Segment(segment) => self.segments.retain(|known| known.name != *segment),
+            ObjectName::Bundle(bundle) => self.bundles.retain(|known| known != bundle),
+        }
+        if !self.damaged.iter().any(|(known, _)| known == path) {
+            self.damaged.push((path.to_owned(), name.revision()));
+        }
+    }
+
+    /// Removes the objects at `paths`.
+    pub fn remove(&mut self, paths: &[String]) {
+        let paths: BTreeSet<_> = paths.iter().collect();
+        self.bases.retain(|base| !paths.contains(&base.name.manifest_path()));
+        self.segments.retain(|segment| !paths.contains(&segment.name.path()));
+        self.unfinished.retain(|name| !paths.contains(&name.data_path()));
+        self.damaged.retain(|(path, _)| !paths.contains(path));
+    }
+
+    /// The bundle with the CAs and signing keys that the cluster used last.
+    #[must_use]
+    pub fn newest_bundle(&self) -> Option<&BundleName> {
+        self.bundles.last()
+    }
+
+    /// The bundle whose encryption keys and version record fit the data at `revision`.
+    #[must_use]
+    pub fn bundle_at(&self, revision: i64) -> Option<&BundleName> {
+        self.bundles.iter().rfind(|bundle| bundle.revision <= revision)
+    }
+
+    /// The last revision of the log, even if it cannot be restored, or 0.
+    #[must_use]
+    pub fn last_logged(&self) -> i64 {
+        let damaged = self.damaged.iter().filter(|(path, _)| path.starts_with("log/")).map(|it| it.1);
+        self.segments.iter().map(|segment| segment.name.last).chain(damaged).max().unwrap_or_default()
+    }
+
+    /// The highest revision that etcd is known to have reached, or 0.
+    #[must_use]
+    pub fn highest_revision(&self) -> i64 {
+        let bases = self.bases.iter().map(|base| base.manifest.point.revision);
+        let others = bases
+            .chain(self.bundles.iter().map(|bundle| bundle.revision))
+            .chain(self.unfinished.iter().map(|name| name.start))
+            .chain(self.damaged.iter().map(|(_, revision)| *revision));
+        others.fold(self.last_logged(), i64::max)
+    }
+
+    /// The fewest segments that hold the revisions after `revision`, up to the first missing one.
+    #[must_use]
+    pub fn chain(&self, mut revision: i64) -> Vec<Segment> {
+        let (mut chain, mut rest) = (Vec::new(), self.segments.as_slice());
+        loop {
+            let (reachable, later) = rest.split_at(rest.partition_point(|it| it.name.first <= revision + 1));
+            match reachable.iter().max_by_key(|it| (it.name.last, Reverse(it.name))) {
+                Some(best) if best.name.last > revision => {
+                    chain.push(*best);
+                    (revision, rest) = (best.name.last, later);
+                }
+                _ => return chain,
+            }
+        }
+    }
+
+    /// The period that can be restored from `base`. `None` until the log reaches the base's point.
+    #[must_use]
+    pub fn reach(&self, base: &Base) -> Option<Range> {
+        let from = base.manifest.point;
+        let last = self.chain(base.name.start).pop().map(|segment| segment.name);
+        let to = match last {
+            Some(last) if last.last > from.revision => {
+                Point { revision: last.last, time: last.until.max(from.time) }
+            }
+            _ if last.map_or(base.name.start, |last| last.last) == from.revision => from,
+            _ => return None,
+        };
+        Some(Range { from, to })
+    }
+
+    /// The restorable periods, oldest first. A gap lies between each two.
+    #[must_use]
+    pub fn ranges(&self) -> Vec<Range> {
+        let mut reaches: Vec<_> = self.bases.iter().filter_map(|base| self.reach(base)).collect();
+        reaches.sort_by_key(|range| range.from);
+        let mut ranges: Vec<Range> = Vec::new();
+        for reach in reaches {
+            match ranges.last_mut() {
+                Some(last) if reach.from.revision <= last.to.revision + 1 => last.to = last.to.max(reach.to),
+                _ => ranges.push(reach),
+            }
+        }
+        ranges
+    }
+
+    /// The periods between the ranges.
+    #[must_use]
+    pub fn gaps(&self) -> Vec<Gap> {
+        self.ranges().windows(2).map(|pair| Gap { after: pair[0].to, before: pair[1].from }).collect()
+    }
+}

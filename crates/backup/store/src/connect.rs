@@ -1,0 +1,124 @@
+//! Creates the client of a store from its URL and credentials.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base_telemetry::error_chain;
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::local::LocalFileSystem;
+use object_store::prefix::PrefixStore;
+use object_store::{ObjectStore, RetryConfig};
+
+use crate::StoreUrl;
+use crate::http_client::Client;
+use crate::store_url::{Location, Provider};
+
+/// Largest credential, in bytes. A Google service account key has about 2 KiB.
+const MAX_CREDENTIAL_SIZE: u64 = 64 * 1024;
+
+/// How to reach a store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoreConfig {
+    /// The location.
+    pub url: StoreUrl,
+    /// A directory with one file per credential, such as a mounted Secret. The files have the names
+    /// of the provider's environment variables and take precedence over those variables.
+    pub credentials: Option<PathBuf>,
+    /// PEM certificates to trust in addition to the public CAs.
+    pub ca_file: Option<PathBuf>,
+}
+
+/// The flags that select a store.
+#[derive(Debug, Clone, clap::Args)]
+#[command(next_help_heading = "Store")]
+pub struct StoreArguments {
+    /// Location of the backups: a directory, or an s3, gs or az URL with bucket and prefix
+    #[arg(long, env = "PILOTHOUSE_STORE_URL", value_name = "URL")]
+    pub store_url: StoreUrl,
+    /// Directory with one file per credential, named like the provider's environment variable.
+    /// Omit it to use workload identity
+    #[arg(long, env = "PILOTHOUSE_STORE_CREDENTIALS_DIR", value_name = "DIR")]
+    pub store_credentials_dir: Option<PathBuf>,
+    /// PEM file with CA certificates to trust in addition to the public CAs
+    #[arg(long, env = "PILOTHOUSE_STORE_CA_FILE", value_name = "FILE")]
+    pub store_ca_file: Option<PathBuf>,
+}
+
+impl StoreArguments {
+    /// Returns the settings that the flags describe.
+    #[must_use]
+    pub fn config(&self) -> StoreConfig {
+        StoreConfig {
+            url: self.store_url.clone(),
+            credentials: self.store_credentials_dir.clone(),
+            ca_file: self.store_ca_file.clone(),
+        }
+    }
+}
+
+/// Reads the credentials and creates a client. Sends no request.
+pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, String> {
+    let (provider, bucket, prefix, options) = match &config.url.location {
+        Location::Directory(path) if !path.is_dir() => {
+            return Err("the directory does not exist; create it or correct the path".to_owned());
+        }
+        Location::Directory(path) => {
+            let directory = LocalFileSystem::new_with_prefix(path).map_err(|error| error.to_string())?;
+            return Ok(Arc::new(directory.with_fsync(true)));
+        }
+        Location::Bucket { provider, bucket, prefix, options } => (provider, bucket, prefix, options),
+    };
+    let mut settings = config.credentials.as_deref().map(read_credentials).transpose()?.unwrap_or_default();
+    settings.extend(options.iter().cloned());
+    let client = Client::new(config.ca_file.as_deref())?;
+    // Few retries, so that a failure is soon visible. Callers repeat whole operations.
+    let retry = RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(60), ..Default::default() };
+    // The three builders have the same methods but no common trait.
+    macro_rules! build {
+        ($builder:expr) => {{
+            let mut builder = $builder.with_http_connector(client).with_retry(retry);
+            for (name, value) in settings {
+                let key = name.to_ascii_lowercase().parse().map_err(|_| {
+                    format!("{name} is not a credential of this provider; rename or remove it")
+                })?;
+                builder = builder.with_config(key, value);
+            }
+            let store = builder.build().map_err(|error| error.to_string())?;
+            Arc::new(PrefixStore::new(store, prefix.as_str()))
+        }};
+    }
+    Ok(match provider {
+        Provider::S3 => build!(AmazonS3Builder::from_env().with_bucket_name(bucket)),
+        Provider::Google => build!(GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket)),
+        Provider::Azure => build!(MicrosoftAzureBuilder::from_env().with_container_name(bucket)),
+    })
+}
+
+/// Returns the name and content of each file.
+fn read_credentials(directory: &Path) -> Result<Vec<(String, String)>, String> {
+    let unreadable = |error| format!("cannot read the credentials in {}: {error}", directory.display());
+    let mut credentials = Vec::new();
+    for entry in std::fs::read_dir(directory).map_err(unreadable)? {
+        let entry = entry.map_err(unreadable)?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        // The kubelet keeps the versions of a Secret in hidden directories.
+        if name.starts_with('.') {
+            continue;
+        }
+        let content =
+            base_fs::read_limited(&entry.path(), MAX_CREDENTIAL_SIZE).map_err(|error| error_chain(&error))?;
+        let value = String::from_utf8_lossy(&content).trim().to_owned();
+        // All credentials but Google's JSON key are sent in HTTP headers.
+        if value.is_empty() || !(value.starts_with('{') || value.chars().all(|it| it.is_ascii_graphic())) {
+            return Err(format!("{} must contain one line without spaces", entry.path().display()));
+        }
+        credentials.push((name, value));
+    }
+    if credentials.is_empty() {
+        return Err(format!("{} contains no credentials", directory.display()));
+    }
+    Ok(credentials)
+}

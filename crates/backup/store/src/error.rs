@@ -1,0 +1,43 @@
+//! Errors from the object store and from its content.
+
+/// A failure to use a store. `object` is the URL of an object or a folder.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the fields")]
+pub enum StoreError {
+    /// The credentials, the CA file or the directory cannot be used.
+    #[error("cannot open the backup store {url}: {reason}")]
+    Open { url: String, reason: String },
+    /// A request failed. It may succeed later.
+    #[error("cannot {action} {object}: {remedy}: {reason}")]
+    Request { action: &'static str, object: String, remedy: &'static str, reason: String },
+    /// An object that was listed no longer exists.
+    #[error("{object} is missing; run `pilothouse backup list` to see what can be restored")]
+    Missing { object: String },
+    /// An object was read completely, and its content is not what was written.
+    #[error("{object} is unreadable: {reason}; run `pilothouse backup verify` and choose another target")]
+    Damaged { object: String, reason: String },
+    /// The data to be written is invalid, or cannot be compressed or encrypted.
+    #[error("cannot prepare {object}: {reason}")]
+    Encode { object: String, reason: String },
+}
+
+impl StoreError {
+    pub(crate) fn request(action: &'static str, object: String, error: &object_store::Error) -> Self {
+        // Error responses are XML or JSON documents with line breaks.
+        let reason = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+        // object_store reports the status of a failed listing only in the text.
+        let mentions = |words: &[&str]| words.iter().any(|word| reason.contains(word));
+        let remedy = if mentions(&["NoSuchBucket", "ContainerNotFound", "bucket does not exist"]) {
+            "the bucket does not exist; create it or correct the URL"
+        } else if matches!(error, object_store::Error::NotFound { .. }) && action == "read" {
+            return Self::Missing { object };
+        } else if mentions(&["401 Unauthorized", "403 Forbidden", "Permission denied"]) {
+            "access was denied; check the credentials and their permissions"
+        } else if mentions(&["invalid peer certificate"]) {
+            "the server's certificate is not trusted; provide its CA"
+        } else {
+            "check that the store is available"
+        };
+        Self::Request { action, object, remedy, reason }
+    }
+}

@@ -1,0 +1,200 @@
+//! The names of folders and objects. No I/O.
+//!
+//! A listing is enough to plan a restore, because names carry revisions and times. No name is
+//! written with two different contents, so nothing depends on conditional writes. No name is the
+//! folder of another, which some S3 servers cannot store.
+
+use std::fmt;
+
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+const STREAM: &str = ".zst.age";
+const BASE_DATA: &str = ".db.zst.age";
+const MANIFEST: &str = ".json";
+const BUNDLE: &str = ".age";
+/// Appended to an object's name, it names the marker that excludes the object from restores.
+pub(crate) const DAMAGED: &str = ".damaged";
+
+/// Rounds down to the precision of names and segments.
+#[must_use]
+pub fn whole_milliseconds(time: OffsetDateTime) -> OffsetDateTime {
+    from_milliseconds(milliseconds(time)).unwrap_or(time)
+}
+
+/// Formats a time for messages.
+#[must_use]
+pub fn rfc3339(time: OffsetDateTime) -> String {
+    time.format(&Rfc3339).unwrap_or_else(|_| time.to_string())
+}
+
+pub(crate) fn milliseconds(time: OffsetDateTime) -> i64 {
+    (time.unix_timestamp_nanos() / 1_000_000) as i64
+}
+
+pub(crate) fn from_milliseconds(milliseconds: i64) -> Option<OffsetDateTime> {
+    OffsetDateTime::from_unix_timestamp_nanos(i128::from(milliseconds) * 1_000_000).ok()
+}
+
+/// What the name of a timeline's folder says. `Display` gives that name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TimelineInfo {
+    /// The name of the control plane: `NAMESPACE.RELEASE`, or its name on one machine.
+    pub cluster: String,
+    /// When the timeline began.
+    pub created: OffsetDateTime,
+    /// etcd's cluster ID. Every restore changes it.
+    pub etcd_cluster_id: u64,
+    /// Tells apart control planes that run on copies of the same volumes.
+    pub owner: u64,
+}
+
+impl TimelineInfo {
+    pub(crate) fn parse(folder: &str) -> Option<Self> {
+        let [cluster, created, etcd_cluster_id, owner] = fields(folder, '_')?;
+        let info = Self {
+            cluster: cluster.to_owned(),
+            created: from_milliseconds(created.parse().ok()?)?,
+            etcd_cluster_id: u64::from_str_radix(etcd_cluster_id, 16).ok()?,
+            owner: u64::from_str_radix(owner, 16).ok()?,
+        };
+        (info.to_string() == folder).then_some(info)
+    }
+}
+
+impl fmt::Display for TimelineInfo {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { cluster, created, etcd_cluster_id, owner } = self;
+        write!(formatter, "{cluster}_{:013}_{etcd_cluster_id:016x}_{owner:016x}", milliseconds(*created))
+    }
+}
+
+/// The name of a base, which consists of a snapshot and a manifest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BaseName {
+    /// etcd's revision just before the snapshot. A restore applies the log after this revision.
+    pub start: i64,
+    /// When the snapshot began.
+    pub began: OffsetDateTime,
+}
+
+impl BaseName {
+    /// The path of the snapshot in its timeline.
+    #[must_use]
+    pub fn data_path(&self) -> String {
+        self.path(BASE_DATA)
+    }
+
+    /// The path of the manifest in its timeline.
+    #[must_use]
+    pub fn manifest_path(&self) -> String {
+        self.path(MANIFEST)
+    }
+
+    fn path(&self, suffix: &str) -> String {
+        format!("bases/{:019}-{:013}{suffix}", self.start, milliseconds(self.began))
+    }
+}
+
+/// The name of a segment, which holds every revision from `first` to `last`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SegmentName {
+    /// The first revision.
+    pub first: i64,
+    /// The last revision.
+    pub last: i64,
+    /// When the first revision was received.
+    pub from: OffsetDateTime,
+    /// When the last revision was received.
+    pub until: OffsetDateTime,
+}
+
+impl SegmentName {
+    /// The path in its timeline.
+    #[must_use]
+    pub fn path(&self) -> String {
+        let (from, until) = (milliseconds(self.from), milliseconds(self.until));
+        format!("log/{:019}-{:019}-{from:013}-{until:013}{STREAM}", self.first, self.last)
+    }
+}
+
+/// The name of a key bundle.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BundleName {
+    /// etcd's revision when the bundle was stored. No earlier revision needs its new keys.
+    pub revision: i64,
+    /// When the bundle was stored.
+    pub time: OffsetDateTime,
+    /// The hexadecimal hash that the certificate authority gave the bundle.
+    pub id: String,
+}
+
+impl BundleName {
+    /// The path in its timeline.
+    #[must_use]
+    pub fn path(&self) -> String {
+        format!("keys/{:019}-{:013}-{}{BUNDLE}", self.revision, milliseconds(self.time), self.id)
+    }
+}
+
+/// An object in a timeline.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ObjectName {
+    BaseData(BaseName),
+    BaseManifest(BaseName),
+    Segment(SegmentName),
+    Bundle(BundleName),
+}
+
+impl ObjectName {
+    /// Returns `None` for a path that this version would not write.
+    pub(crate) fn parse(path: &str) -> Option<Self> {
+        let time = |text: &str| from_milliseconds(text.parse().ok()?);
+        // The bound leaves room for arithmetic.
+        let revision = |text: &str| text.parse().ok().filter(|it| (0..i64::MAX / 2).contains(it));
+        let base = |stem| {
+            let [start, began] = fields(stem, '-')?;
+            Some(BaseName { start: revision(start)?, began: time(began)? })
+        };
+        let name = match path.split_once('/')? {
+            ("bases", file) => match file.strip_suffix(BASE_DATA) {
+                Some(stem) => Self::BaseData(base(stem)?),
+                None => Self::BaseManifest(base(file.strip_suffix(MANIFEST)?)?),
+            },
+            ("log", file) => {
+                let [first, last, from, until] = fields(file.strip_suffix(STREAM)?, '-')?;
+                let (first, last) = (revision(first)?, revision(last)?);
+                let name = SegmentName { first, last, from: time(from)?, until: time(until)? };
+                Self::Segment((first <= last).then_some(name)?)
+            }
+            ("keys", file) => {
+                let [at, stored, id] = fields(file.strip_suffix(BUNDLE)?, '-')?;
+                Self::Bundle(BundleName { revision: revision(at)?, time: time(stored)?, id: id.to_owned() })
+            }
+            _ => return None,
+        };
+        (name.path() == path).then_some(name)
+    }
+
+    pub(crate) fn path(&self) -> String {
+        match self {
+            Self::BaseData(name) => name.data_path(),
+            Self::BaseManifest(name) => name.manifest_path(),
+            Self::Segment(name) => name.path(),
+            Self::Bundle(name) => name.path(),
+        }
+    }
+
+    /// The highest revision that the name mentions.
+    pub(crate) fn revision(&self) -> i64 {
+        match self {
+            Self::BaseData(name) | Self::BaseManifest(name) => name.start,
+            Self::Segment(name) => name.last,
+            Self::Bundle(name) => name.revision,
+        }
+    }
+}
+
+fn fields<const N: usize>(text: &str, separator: char) -> Option<[&str; N]> {
+    text.split(separator).collect::<Vec<_>>().try_into().ok()
+}

@@ -1,0 +1,154 @@
+//! The URL of a store. It holds no secrets, so it may appear in arguments and logs. No I/O.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+
+use url::Url;
+
+/// The location of backups: `s3://`, `gs://` or `az://` followed by `BUCKET/PREFIX?OPTIONS`, or a
+/// directory as a path or a `file://` URL.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoreUrl {
+    text: String,
+    pub(crate) location: Location,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Location {
+    Directory(PathBuf),
+    Bucket { provider: Provider, bucket: String, prefix: String, options: Vec<(String, String)> },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Provider {
+    S3,
+    Google,
+    Azure,
+}
+
+impl Provider {
+    /// The options of `object_store` that a URL may set. The others are secrets or have no effect.
+    const fn options(self) -> &'static [&'static str] {
+        match self {
+            Self::S3 => &[
+                "endpoint",
+                "region",
+                "virtual_hosted_style_request",
+                "checksum_algorithm",
+                "disable_bulk_delete",
+                "server_side_encryption",
+                "sse_kms_key_id",
+            ],
+            Self::Google => &["base_url"],
+            Self::Azure => &["account_name", "endpoint"],
+        }
+    }
+}
+
+/// The text is not the URL of a store. It is not quoted, because it may contain a password.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid store URL: {0}")]
+pub struct InvalidStoreUrl(String);
+
+impl StoreUrl {
+    /// The path, if the store is a directory.
+    #[must_use]
+    pub fn directory(&self) -> Option<&Path> {
+        match &self.location {
+            Location::Directory(path) => Some(path),
+            Location::Bucket { .. } => None,
+        }
+    }
+
+    /// The URL of an object, without options, for messages.
+    pub(crate) fn object(&self, path: &str) -> String {
+        let base = self.text.split('?').next().unwrap_or_default();
+        format!("{}/{path}", base.trim_end_matches('/'))
+    }
+}
+
+impl FromStr for StoreUrl {
+    type Err = InvalidStoreUrl;
+
+    fn from_str(text: &str) -> Result<Self, InvalidStoreUrl> {
+        let invalid = |reason: &str| InvalidStoreUrl(reason.to_owned());
+        let at = |location| Ok(Self { text: text.to_owned(), location });
+        if !text.is_empty() && !text.contains(":/") {
+            return at(Location::Directory(text.into()));
+        }
+        let url = Url::parse(text).map_err(|error| invalid(&error.to_string()))?;
+        let provider = match url.scheme() {
+            "s3" => Provider::S3,
+            "gs" => Provider::Google,
+            "az" => Provider::Azure,
+            "file" => {
+                let path = url.to_file_path().ok().filter(|_| url.query().is_none());
+                return at(Location::Directory(path.ok_or_else(|| invalid("write file:///PATH"))?));
+            }
+            _ => return Err(invalid("use s3://, gs://, az:// or a directory")),
+        };
+        if !url.username().is_empty() || url.password().is_some() || url.port().is_some() {
+            return Err(invalid("write SCHEME://BUCKET/PREFIX?endpoint=URL, without credentials"));
+        }
+        let bucket = url.host_str().ok_or_else(|| invalid("the bucket is missing"))?.to_owned();
+        let prefix = object_store::path::Path::from_url_path(url.path())
+            .map_err(|error| invalid(&error.to_string()))?
+            .to_string();
+        let options: Vec<_> = url.query_pairs().into_owned().collect();
+        for (name, value) in &options {
+            if !provider.options().contains(&name.as_str()) {
+                let known = provider.options().join(", ");
+                return Err(invalid(&format!("unknown option {name:?}; valid options: {known}")));
+            }
+            let is_http = |url: Url| matches!(url.scheme(), "http" | "https") && url.password().is_none();
+            if matches!(name.as_str(), "endpoint" | "base_url") && !Url::parse(value).is_ok_and(is_http) {
+                return Err(invalid(&format!(
+                    "{name} must be an http:// or https:// URL without a password"
+                )));
+            }
+        }
+        at(Location::Bucket { provider, bucket, prefix, options })
+    }
+}
+
+impl fmt::Display for StoreUrl {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buckets_and_directories_are_parsed() {
+        let url: StoreUrl = "s3://backups/eu/demo/?endpoint=http://minio:9000".parse().unwrap();
+        let options = vec![("endpoint".into(), "http://minio:9000".into())];
+        let (bucket, prefix) = ("backups".into(), "eu/demo".into());
+        assert_eq!(url.location, Location::Bucket { provider: Provider::S3, bucket, prefix, options });
+        assert_eq!(url.object("a/b"), "s3://backups/eu/demo/a/b");
+        for text in ["/var/backups", "file:///var/backups"] {
+            assert_eq!(text.parse::<StoreUrl>().unwrap().directory(), Some(Path::new("/var/backups")));
+        }
+    }
+
+    #[test]
+    fn invalid_urls_are_rejected_without_quoting_secrets() {
+        for text in [
+            "",
+            "s3:/bucket",
+            "https://example.org/bucket",
+            "s3://user:hunter2@bucket",
+            "s3://minio:9000/bucket",
+            "s3://bucket?secret_access_key=hunter2",
+            "s3://bucket?endpoint=minio:9000",
+            "s3://bucket?endpoint=http://user:hunter2@minio",
+            "gs://bucket?region=eu",
+            "file://relative/path",
+        ] {
+            assert!(!text.parse::<StoreUrl>().unwrap_err().to_string().contains("hunter2"), "{text}");
+        }
+    }
+}
