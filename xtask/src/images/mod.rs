@@ -15,12 +15,14 @@ use crate::architecture::Architecture;
 use crate::cargo_metadata::{Package, Workspace};
 use crate::requirements::{self, Need};
 use builder::{Builder, ImageSpec};
-use source_commit::SourceCommit;
+pub(crate) use source_commit::SourceCommit;
 
 /// The documented maximum size of an uncompressed image, in bytes.
 const MAX_IMAGE_BYTES: u64 = 15_000_000;
-/// The default of the chart's `images.pilothouse`.
-const DEFAULT_REPOSITORY: &str = "docker.io/pilothouse";
+/// etcd-backup also links the clients of three object stores, age and zstd. It is optional.
+const MAX_BACKUP_IMAGE_BYTES: u64 = 22_000_000;
+/// The default of the chart's `images.pilothouse`. Nobody else can publish images under this name.
+pub(crate) const DEFAULT_REPOSITORY: &str = "localhost/pilothouse";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -47,17 +49,47 @@ const STORAGE: &str = "storage-";
 /// An entry of `images.json` in the output directory.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Image {
-    name: String,
+pub(crate) struct Image {
+    pub(crate) name: String,
     reference: String,
     digest: String,
-    archive: PathBuf,
+    /// Relative to the output directory.
+    pub(crate) archive: PathBuf,
     #[serde(rename = "bytes")]
     size: u64,
     archive_bytes: u64,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+    let (_, output) = build_all(arguments)?;
+    println!("{}", output.display());
+    Ok(())
+}
+
+/// Builds the images of one architecture into `output`, named for `registry`.
+pub(crate) fn for_release(
+    registry: &str,
+    profile: &str,
+    architecture: Architecture,
+    output: &Path,
+) -> Result<Vec<Image>> {
+    let arguments = Arguments {
+        output: Some(output.to_owned()),
+        repository: registry.to_owned(),
+        tag: None,
+        profile: profile.to_owned(),
+        architecture: Some(architecture),
+    };
+    Ok(build_all(&arguments)?.0)
+}
+
+/// Pushes `archives`, one for each architecture, as one image index. Returns the index's digest.
+pub(crate) fn push(archives: &[PathBuf], reference: &str, work: &Path) -> Result<String> {
+    Builder::open(work.join("storage"))?.push_index(archives, reference)
+}
+
+/// Returns the images and the directory that holds them.
+fn build_all(arguments: &Arguments) -> Result<(Vec<Image>, PathBuf)> {
     requirements::ensure(&[Need::Protoc, Need::Images])?;
     let architecture = arguments.architecture.map_or_else(Architecture::host, Ok)?;
     architecture.ensure_linker()?;
@@ -76,8 +108,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         .with_context(|| format!("cannot write {}", list.display()))?;
     print!("{}", table(&images));
     check_sizes(&images)?;
-    println!("{}", output.display());
-    Ok(())
+    Ok((images, output))
 }
 
 /// The default directory for the archives.
@@ -150,10 +181,13 @@ fn table(images: &[Image]) -> String {
 }
 
 fn check_sizes(images: &[Image]) -> Result<()> {
-    let too_large: Vec<_> =
-        images.iter().filter(|image| image.size > MAX_IMAGE_BYTES).map(|image| image.name.as_str()).collect();
+    let too_large = |image: &Image| {
+        let limit = if image.name == "etcd-backup" { MAX_BACKUP_IMAGE_BYTES } else { MAX_IMAGE_BYTES };
+        (image.size > limit).then(|| format!("{} (limit {} MB)", image.name, limit / 1_000_000))
+    };
+    let too_large: Vec<_> = images.iter().filter_map(too_large).collect();
     if !too_large.is_empty() {
-        bail!("images larger than {} MB: {}", MAX_IMAGE_BYTES / 1_000_000, too_large.join(", "));
+        bail!("images are too large: {}", too_large.join(", "));
     }
     Ok(())
 }
@@ -165,7 +199,7 @@ mod tests {
     fn image(size: u64) -> Image {
         Image {
             name: "some".to_owned(),
-            reference: "docker.io/pilothouse/some:1".to_owned(),
+            reference: "localhost/pilothouse/some:1".to_owned(),
             digest: "sha256:0".to_owned(),
             archive: "some.tar".into(),
             size,
@@ -177,6 +211,6 @@ mod tests {
     fn an_image_that_is_too_large_is_reported_by_name() {
         check_sizes(&[image(MAX_IMAGE_BYTES)]).unwrap();
         let error = check_sizes(&[image(1), image(MAX_IMAGE_BYTES + 1)]).unwrap_err().to_string();
-        assert_eq!(error, "images larger than 15 MB: some");
+        assert_eq!(error, "images are too large: some (limit 15 MB)");
     }
 }

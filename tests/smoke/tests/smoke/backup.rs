@@ -1,0 +1,31 @@
+//! Backs up to a directory, loses the control plane, and restores it with only the age identity.
+
+use test_harness::{Backups, OldCredentials, SMALLEST, client, create_secret, has_secret};
+
+use crate::START_TIMEOUT;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_control_plane_comes_back_from_a_directory() {
+    let backups = Backups::in_directory();
+    let mut source = backups.source(&SMALLEST);
+    source.start();
+    source.until_ready(START_TIMEOUT).await;
+    let (admin, old) = (client(&source.kubeconfig()).await, OldCredentials::read(&source.kubeconfig()).await);
+    create_secret(&admin, "default", "in-the-base").await;
+    let (code, output, error) = source.command(&["backup", "create"]).await;
+    assert_eq!(code, 0, "{output}{error}");
+    let target = create_secret(&admin, "default", "in-the-log").await;
+    backups.until_stored(create_secret(&admin, "default", "too-late").await).await;
+    let (_, table, _) = source.command(&["status"]).await;
+    assert!(table.contains("RPO") && table.contains("restorable"), "{table}");
+    drop(source);
+
+    let (code, report) = backups.command("verify").await;
+    assert!(code == 0 && report.contains("Restorable:"), "{report}");
+    let restored = backups.restore(&[&SMALLEST[..], &[&format!("--restore-revision={target}")]].concat());
+    restored.until_ready(START_TIMEOUT).await;
+    let admin = old.client(&format!("https://127.0.0.1:{}", restored.port()));
+    for (name, exists) in [("in-the-base", true), ("in-the-log", true), ("too-late", false)] {
+        assert_eq!(has_secret(&admin, "default", name).await, exists, "{name}");
+    }
+}

@@ -1,0 +1,171 @@
+//! A backup store with the operator's identity, and the flags of `up` that use them.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use backup_store::{Catalog, Store, StoreConfig, Target};
+use net_health::BackupStatus;
+use pki_age::{Identity, KeyBundle};
+use tempfile::TempDir;
+
+use crate::{ControlPlane, Minio, eventually};
+
+/// Covers a restart of etcd-backup and a new base on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Everything that survives the loss of a control plane.
+#[derive(Debug)]
+pub struct Backups {
+    directory: TempDir,
+    /// The location of the store.
+    pub url: String,
+}
+
+impl Backups {
+    /// Uses a temporary directory as the store.
+    #[must_use]
+    pub fn in_directory() -> Self {
+        let mut backups = Self::at(String::new());
+        backups.url = text(&backups.directory.path().join("store"));
+        backups
+    }
+
+    /// Uses a store with the credentials of [`Minio`].
+    #[must_use]
+    pub fn at(url: String) -> Self {
+        net_tls::install_provider();
+        let backups =
+            Self { directory: TempDir::with_prefix("pilothouse-backups-").expect("a directory"), url };
+        base_fs::write_private(&backups.identity_file(), Identity::generate_text().as_bytes())
+            .expect("a key");
+        base_fs::create_private_directory(&backups.credentials()).expect("a directory");
+        for (name, value) in Minio::CREDENTIALS {
+            backups.set_credential(name, value);
+        }
+        backups
+    }
+
+    /// The file with the operator's identity.
+    #[must_use]
+    pub fn identity_file(&self) -> PathBuf {
+        self.directory.path().join("identity")
+    }
+
+    /// The directory with the store's credentials.
+    #[must_use]
+    pub fn credentials(&self) -> PathBuf {
+        self.directory.path().join("credentials")
+    }
+
+    /// Replaces one credential.
+    pub fn set_credential(&self, name: &str, value: &str) {
+        base_fs::write_private(&self.credentials().join(name), value.as_bytes()).expect("a credential");
+    }
+
+    fn identity(&self) -> Identity {
+        std::fs::read_to_string(self.identity_file()).expect("the identity").parse().expect("an identity")
+    }
+
+    /// Prepares a control plane that backs up to the store.
+    #[must_use]
+    pub fn source(&self, arguments: &[&str]) -> ControlPlane {
+        let mut plane = ControlPlane::planned(&[]);
+        self.back_up(&mut plane, arguments);
+        plane
+    }
+
+    /// Makes the next start of `plane` back up to the store, and use `arguments`.
+    pub fn back_up(&self, plane: &mut ControlPlane, arguments: &[&str]) {
+        let (recipient, credentials) = (self.identity().recipient().to_string(), text(&self.credentials()));
+        let own = [
+            "--backup-to",
+            &self.url,
+            "--backup-recipient",
+            &recipient,
+            "--backup-credentials",
+            &credentials,
+        ];
+        plane.set_arguments(&[&own, arguments].concat());
+    }
+
+    /// The flags of `up` that restore from the store.
+    #[must_use]
+    pub fn restore_flags(&self) -> [String; 3] {
+        [
+            format!("--restore-from={}", self.url),
+            format!("--restore-identity={}", text(&self.identity_file())),
+            format!("--restore-credentials={}", text(&self.credentials())),
+        ]
+    }
+
+    /// Starts a control plane from the store, without waiting for it.
+    #[must_use]
+    pub fn restore(&self, arguments: &[&str]) -> ControlPlane {
+        ControlPlane::starting(&[&self.restore_flags().each_ref().map(String::as_str), arguments].concat())
+    }
+
+    /// Runs `pilothouse backup COMMAND --from STORE`. Returns the exit code and all output.
+    pub async fn command(&self, command: &str) -> (i32, String) {
+        let (credentials, identity) = (text(&self.credentials()), text(&self.identity_file()));
+        let mut line = vec!["backup", command, "--from", &self.url, "--credentials", &credentials];
+        if command == "verify" {
+            line.extend(["--identity", &identity]);
+        }
+        let (code, output, error) = crate::pilothouse(&line, self.directory.path()).await;
+        (code, output + &error)
+    }
+
+    /// A client of the store.
+    #[must_use]
+    pub fn store(&self) -> Store {
+        let (url, credentials) = (self.url.parse().expect("a store URL"), Some(self.credentials()));
+        Store::open(&StoreConfig { url, credentials, ca_file: None }).expect("the store opens")
+    }
+
+    /// The current content of the store.
+    pub async fn catalog(&self) -> Catalog {
+        self.store().catalog().await.expect("the store can be listed")
+    }
+
+    /// The identity that decrypts bases and segments.
+    pub async fn data_identity(&self) -> Identity {
+        let timeline = self.catalog().await.timelines.remove(0);
+        let bundle = self.store().read_bundle(&timeline.id, &timeline.bundles[0]).await.expect("a bundle");
+        let bundle = KeyBundle::open(&bundle, &self.identity()).expect("the bundle opens");
+        bundle.data_identity.parse().expect("an identity")
+    }
+
+    /// Waits until `revision` can be restored.
+    pub async fn until_stored(&self, revision: i64) {
+        let plan = async || self.catalog().await.plan(None, Target::Revision(revision)).map(drop);
+        eventually("the revision is stored", TIMEOUT, plan).await;
+    }
+}
+
+impl ControlPlane {
+    /// Waits until the state of the backup satisfies `wanted`.
+    pub async fn until_backup(&self, what: &str, wanted: impl Fn(&BackupStatus) -> bool) -> BackupStatus {
+        let status = |all: &[crate::Instance]| all.iter().find_map(|instance| instance.backup.clone());
+        let all = self.until(what, TIMEOUT, |all| status(all).as_ref().is_some_and(&wanted)).await;
+        status(&all).expect("the status of the backup")
+    }
+
+    /// A client of all etcd members, with the API server's certificate.
+    pub async fn etcd(&self) -> etcd_client::Client {
+        let state = self.state_directory();
+        let runtime =
+            pki_certificates::RuntimeDirectory::new(state.join("instances/kube-apiserver-0/runtime"));
+        let leaf = runtime.certificate(pki_certificates::Profile::ApiserverEtcdClient);
+        let authority = state.join("trust/etcd.crt");
+        let files = net_tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };
+        let instances = self.status().await.expect("the status");
+        let members = instances.iter().filter(|instance| instance.component == "etcd");
+        let url = |member: &crate::Instance| member.child_flag("--advertise-client-urls").expect("a URL");
+        let endpoints: Vec<String> = members.map(url).collect();
+        net_tls::etcd_client_without_timeout(&endpoints, &files).await.expect("an etcd client")
+    }
+}
+
+fn text(path: &Path) -> String {
+    path.display().to_string()
+}

@@ -1,0 +1,20 @@
+//! Installs programs from conda-forge for the optional suites.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+
+use crate::{checkout, program};
+
+/// Installs `package`, given as `NAME=VERSION`, into the cache if needed. Returns the path of its
+/// program `name`.
+pub(super) fn ensure(package: &str, name: &str) -> Result<PathBuf> {
+    let prefix = checkout::cache_directory()?.join(package.replace('=', "-"));
+    let path = prefix.join("bin").join(name);
+    if !path.exists() {
+        let mut install = program::program("micromamba");
+        install.args(["create", "--yes", "--channel=conda-forge", package, "--prefix"]).arg(&prefix);
+        program::run(&mut install).with_context(|| format!("micromamba is needed to install {package}"))?;
+    }
+    Ok(path)
+}
