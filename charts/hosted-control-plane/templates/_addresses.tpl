@@ -1,14 +1,38 @@
 {{/* Addresses that external clients use to reach the API servers. */}}
 
-{{/* The external addresses, as a YAML list of HOST:PORT. The port defaults to the node port for a
-     NodePort Service, and to 6443 otherwise. Argument: context. */}}
+{{/* HOST:PORT. Argument: list HOST[:PORT] default-port. */}}
+{{- define "pilothouse.withPort" -}}
+{{ regexMatch "(^[^:]|\\]):[0-9]+$|^[^:\\[]+:[0-9]+$" (first .) | ternary (first .) (printf "%s:%d" (first .) (int (last .))) }}
+{{- end }}
+
+{{/* The external port of the API servers' Service. Argument: context. */}}
+{{- define "pilothouse.apiServerPort" -}}
+{{- $service := .Values.apiServer.service -}}
+{{ eq $service.type "NodePort" | ternary $service.nodePort $service.port | int }}
+{{- end }}
+
+{{/* The external addresses, as a YAML list of HOST:PORT. Argument: context. */}}
 {{- define "pilothouse.externalAddresses" -}}
-{{- $port := eq .Values.apiServer.service.type "NodePort" | ternary (int .Values.apiServer.service.nodePort) 6443 -}}
+{{- $port := include "pilothouse.isRouted" . | empty | ternary (include "pilothouse.apiServerPort" .) 443 -}}
 {{- $addresses := list -}}
 {{- range .Values.apiServer.externalAddresses -}}
-{{- $addresses = append $addresses (regexMatch "(^[^:]|\\]):[0-9]+$|^[^:\\[]+:[0-9]+$" . | ternary . (printf "%s:%d" . $port)) -}}
+{{- $addresses = append $addresses (include "pilothouse.withPort" (list . $port)) -}}
 {{- end -}}
 {{ toYaml $addresses }}
+{{- end }}
+
+{{/* `apiServer.endpointAddresses`, as a YAML list of HOST:PORT. Argument: context. */}}
+{{- define "pilothouse.endpointAddresses" -}}
+{{- $addresses := list -}}
+{{- range .Values.apiServer.endpointAddresses -}}
+{{- $addresses = append $addresses (include "pilothouse.withPort" (list . (include "pilothouse.apiServerPort" $))) -}}
+{{- end -}}
+{{ toYaml $addresses }}
+{{- end }}
+
+{{/* "true" or nothing. Argument: host. */}}
+{{- define "pilothouse.isLoopback" -}}
+{{- if regexMatch "^127\\.|^[0:]*:0*1$|^(?i:localhost)$" . }}true{{ end -}}
 {{- end }}
 
 {{/* The host part of HOST:PORT, without the brackets of an IPv6 address. Argument: address. */}}
@@ -17,17 +41,22 @@
 {{- end }}
 
 {{/* Flags that set the endpoints of the hosted cluster's `kubernetes` Service. Argument: context.
-     The endpoints are the external IPs, or else the external host names, or else the chart's own
+     The addresses are `endpointAddresses`, or else the external addresses unless they lead to a
+     router. The endpoints are their IPs, or else their host names, or else the chart's own
      Service. All endpoints share one port, so entries whose port differs from the first are
      skipped. Loopback addresses are skipped too: they are only useful for port forwarding. */}}
 {{- define "pilothouse.endpointArguments" -}}
 {{- $ports := dict -}}
 {{- $hosts := dict "--endpoint-address" list "--endpoint-name" list -}}
-{{- range include "pilothouse.externalAddresses" . | fromYamlArray -}}
+{{- $addresses := include "pilothouse.endpointAddresses" . | fromYamlArray -}}
+{{- if not (or $addresses (include "pilothouse.isRouted" .)) -}}
+{{- $addresses = include "pilothouse.externalAddresses" . | fromYamlArray -}}
+{{- end -}}
+{{- range $addresses -}}
 {{- $host := include "pilothouse.externalHost" . -}}
 {{- $port := regexFind "[0-9]+$" . -}}
 {{- $flag := regexMatch "^[0-9.]+$|:" $host | ternary "--endpoint-address" "--endpoint-name" -}}
-{{- if and (not (regexMatch "^127\\.|^[0:]*:0*1$|^(?i:localhost)$" $host)) (eq $port (get $ports $flag | default $port)) -}}
+{{- if and (not (include "pilothouse.isLoopback" $host)) (eq $port (get $ports $flag | default $port)) -}}
 {{- $_ := set $ports $flag $port -}}
 {{- $_ := set $hosts $flag (append (get $hosts $flag) $host) -}}
 {{- end -}}
@@ -38,7 +67,7 @@
 - --endpoint-port={{ get $ports $flag }}
 {{- else -}}
 - --endpoint-service={{ include "pilothouse.name" (list . "kube-apiserver") }}
-- --endpoint-port=6443
+- --endpoint-port={{ .Values.apiServer.service.port }}
 {{- end }}
 {{- end }}
 

@@ -114,7 +114,7 @@ async fn forward_connection(
     sequence: usize,
     failures: &ConnectFailures,
 ) {
-    keep_alive(&client, CLIENT_KEEPALIVE);
+    keep_alive_slowly(&client);
     let Some((address, backend)) = connect(&mut backends, sequence, failures).await else {
         tracing::debug!("no backend became usable in time; closed client connection");
         return;
@@ -122,12 +122,7 @@ async fn forward_connection(
     let last_active = Cell::new(Instant::now());
     let [mut client, mut backend] = [client, backend]
         .map(|stream| InspectReader::new(stream, |_: &[u8]| last_active.set(Instant::now())));
-    let lost = async {
-        if backends.wait_for(|now| now.lost.contains(&address)).await.is_err() {
-            // The sender is gone, which says nothing about this backend.
-            std::future::pending::<()>().await;
-        }
-    };
+    let lost = until_lost(&mut backends, address);
     tokio::select! {
         copied = tokio::io::copy_bidirectional(&mut client, &mut backend) => {
             if let Err(error) = copied {
@@ -152,25 +147,13 @@ async fn connect(
     loop {
         let needs_leader = began.elapsed() < LEADER_WAIT;
         let (candidates, retry_after) = candidates(&backends.borrow_and_update(), needs_leader);
-        let mut tried = Vec::new();
-        while let Some(backend) = choose(&candidates, &tried, sequence) {
-            match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(backend)).await {
-                Ok(Ok(stream)) => {
-                    failures.accepted(backend);
-                    keep_alive(&stream, BACKEND_KEEPALIVE);
-                    if let Err(error) = setsockopt(&stream, sockopt::TcpUserTimeout, &BACKEND_USER_TIMEOUT_MS)
-                    {
-                        tracing::debug!(%error, "cannot set socket option");
-                    }
-                    return Some((backend, stream));
-                }
-                Ok(Err(error)) => {
-                    tracing::debug!(%backend, %error, "cannot connect to backend");
-                    failures.refused(backend, &error);
-                }
-                Err(_elapsed) => tracing::debug!(%backend, "timed out connecting to backend"),
+        if let Some((backend, stream)) =
+            connect_to_any(&candidates, &mut Vec::new(), sequence, failures).await
+        {
+            if let Err(error) = setsockopt(&stream, sockopt::TcpUserTimeout, &BACKEND_USER_TIMEOUT_MS) {
+                tracing::debug!(%error, "cannot set socket option");
             }
-            tried.push(backend);
+            return Some((backend, stream));
         }
         // There was no candidate, or every attempt failed. Wait for the routing to change.
         let until = retry_after.map_or(deadline, |pause| deadline.min(Instant::now() + pause));
@@ -182,6 +165,38 @@ async fn connect(
     }
 }
 
+/// Connects to one of the `candidates` that is not in `tried`, and adds each attempt to `tried`.
+pub(crate) async fn connect_to_any(
+    candidates: &[SocketAddr],
+    tried: &mut Vec<SocketAddr>,
+    sequence: usize,
+    failures: &ConnectFailures,
+) -> Option<(SocketAddr, TcpStream)> {
+    while let Some(backend) = choose(candidates, tried, sequence) {
+        tried.push(backend);
+        match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(backend)).await {
+            Ok(Ok(stream)) => {
+                failures.accepted(backend);
+                keep_alive(&stream, BACKEND_KEEPALIVE);
+                return Some((backend, stream));
+            }
+            Ok(Err(error)) => {
+                tracing::debug!(%backend, %error, "cannot connect to backend");
+                failures.refused(backend, &error);
+            }
+            Err(_elapsed) => tracing::debug!(%backend, "timed out connecting to backend"),
+        }
+    }
+    None
+}
+
+pub(crate) async fn until_lost(backends: &mut RoutingReceiver, address: SocketAddr) {
+    if backends.wait_for(|now| now.lost.contains(&address)).await.is_err() {
+        // The sender is gone, which says nothing about this backend.
+        std::future::pending::<()>().await;
+    }
+}
+
 /// Returns the backends to try now, and when to retry even if the routing does not change.
 fn candidates(now: &Routing, needs_leader: bool) -> (Vec<SocketAddr>, Option<Duration>) {
     match now.preference {
@@ -189,6 +204,11 @@ fn candidates(now: &Routing, needs_leader: bool) -> (Vec<SocketAddr>, Option<Dur
         Preference::NextLeader if needs_leader => (Vec::new(), Some(LEADER_RETRY_INTERVAL)),
         _ => (now.usable.clone(), None),
     }
+}
+
+/// Makes `stream` fail within a minute after its peer's machine has died, and sets `TCP_NODELAY`.
+pub fn keep_alive_slowly(stream: &TcpStream) {
+    keep_alive(stream, CLIENT_KEEPALIVE);
 }
 
 fn keep_alive(stream: &TcpStream, (idle, interval, count): (u32, u32, u32)) {

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod addresses;
+mod balancer;
 mod descriptors;
 mod failures;
 mod forward;
@@ -9,7 +10,8 @@ mod pool;
 mod watch_handle;
 
 pub use addresses::{Resolved, resolve_all};
-pub use forward::serve;
+pub use balancer::Balancer;
+pub use forward::{keep_alive_slowly, serve};
 pub use monitor::{Backends, Proxy};
 pub use pool::{BackendState, DisconnectAfter, Preference, Routing};
 pub use watch_handle::ProxyWatch;

@@ -147,7 +147,7 @@ struct ProbeResult<B: Backends> {
     connection: Option<B::Connection>,
 }
 
-async fn run_monitor<B: Backends>(
+pub(crate) async fn run_monitor<B: Backends>(
     kind: &'static str,
     backends: &B,
     disconnect_after: DisconnectAfter,

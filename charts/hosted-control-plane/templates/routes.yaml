@@ -1,0 +1,46 @@
+{{- /* Routes that pass TLS through by host name: one to the API servers, and one to konnectivity. */}}
+{{- $api := .Values.apiServer }}
+{{- $backends := dict "kube-apiserver" (dict "hosts" (include "pilothouse.routedHosts" . | fromYamlArray) "port" $api.service.port) }}
+{{- if include "pilothouse.konnectivityIsRouted" . }}
+{{- $host := include "pilothouse.externalHost" .Values.konnectivity.externalAddress | lower }}
+{{- $_ := set $backends "konnectivity" (dict "hosts" (list $host) "port" .Values.konnectivity.service.port) }}
+{{- end }}
+{{- range $name, $backend := $backends }}
+{{- $service := include "pilothouse.name" (list $ $name) }}
+{{- if $api.tlsRoute.enabled }}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: TLSRoute
+metadata:
+  {{- include "pilothouse.exposedMetadata" (list $ $name $api.tlsRoute) | nindent 2 }}
+spec:
+  parentRefs:
+    {{- toYaml $api.tlsRoute.parentRefs | nindent 4 }}
+  hostnames:
+    {{- toYaml $backend.hosts | nindent 4 }}
+  rules:
+    - backendRefs:
+        - {name: {{ $service }}, port: {{ $backend.port }}}
+{{- end }}
+{{- if $api.ingress.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  {{- include "pilothouse.exposedMetadata" (list $ $name $api.ingress) | nindent 2 }}
+spec:
+  {{- with $api.ingress.className }}
+  ingressClassName: {{ . | quote }}
+  {{- end }}
+  rules:
+    {{- range $backend.hosts }}
+    - host: {{ . | quote }}
+      http:
+        paths:
+          - path: /
+            pathType: Prefix
+            backend:
+              service: {name: {{ $service }}, port: {number: {{ $backend.port }}}}
+    {{- end }}
+{{- end }}
+{{- end }}

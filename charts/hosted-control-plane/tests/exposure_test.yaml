@@ -1,0 +1,77 @@
+suite: routes, Services and konnectivity
+release: {name: demo}
+capabilities:
+  apiVersions: [gateway.networking.k8s.io/v1/TLSRoute]
+tests:
+  - it: routes the API and konnectivity by host name
+    set: &routed
+      apiServer.externalAddresses: [API.example.com, 192.0.2.1]
+      apiServer.endpointAddresses: ["192.0.2.9:30443"]
+      apiServer.tlsRoute: {enabled: true, parentRefs: [{name: shared}]}
+      konnectivity.externalAddress: tunnel.example.com
+    template: routes.yaml
+    asserts:
+      - hasDocuments: {count: 2}
+      - equal: {path: spec.hostnames, value: [tunnel.example.com]}
+        documentIndex: 0
+      - equal: {path: "spec.rules[0].backendRefs", value: [{name: demo-konnectivity, port: 8132}]}
+        documentIndex: 0
+      - equal: {path: spec.hostnames, value: [api.example.com]}
+        documentIndex: 1
+  - it: gives Pods another address than the router
+    set: *routed
+    template: cluster-bootstrap/deployment.yaml
+    asserts:
+      - contains: {path: &args "spec.template.spec.containers[0].args", content: --endpoint-address=192.0.2.9}
+      - contains: {path: *args, content: --endpoint-port=30443}
+      - notContains: {path: *args, content: --endpoint-address=192.0.2.1}
+      - contains: {path: *args, content: "--konnectivity-address=tunnel.example.com:443"}
+  - it: gives Pods the load balancer of a routed API
+    set:
+      apiServer: {externalAddresses: [api.example.com], ingress: {enabled: true}, service: {type: LoadBalancer, port: 443}}
+      konnectivity.externalAddress: tunnel.example.com
+    template: cluster-bootstrap/deployment.yaml
+    asserts:
+      - contains: {path: *args, content: --endpoint-service=demo-kube-apiserver}
+      - contains: {path: *args, content: --endpoint-port=443}
+      - contains: {path: *args, content: "--api-server=https://demo-kube-apiserver.NAMESPACE.svc:443"}
+  - it: puts konnectivity on the next node port
+    set: {apiServer.service: {type: NodePort, nodePort: 30443}, apiServer.externalAddresses: ["[2001:db8::1]"]}
+    asserts:
+      - equal: {path: "spec.ports[0].nodePort", value: 30444}
+        template: konnectivity/services.yaml
+        documentIndex: 0
+      - contains: {path: *args, content: "--konnectivity-address=[2001:db8::1]:30444"}
+        template: cluster-bootstrap/deployment.yaml
+      - contains: {path: *args, content: "--konnectivity-name=2001:db8::1"}
+        template: certificate-authority/deployment.yaml
+  - it: restricts konnectivity's load balancer like the API's
+    set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24], externalTrafficPolicy: Local}}
+    template: konnectivity/services.yaml
+    documentIndex: 0
+    asserts:
+      - equal: {path: spec.loadBalancerSourceRanges, value: [192.0.2.0/24]}
+      - notExists: {path: spec.externalTrafficPolicy}
+  - it: applies the Service's settings
+    set:
+      apiServer.service: {port: 443, labels: {team: a}, ipFamilies: [IPv6, IPv4], additionalPorts: [{name: login, port: 8000}]}
+    asserts:
+      - isSubset:
+          path: spec
+          content:
+            ipFamilies: [IPv6, IPv4]
+            ipFamilyPolicy: RequireDualStack
+            ports: [{name: https, port: 443, targetPort: https}, {name: login, port: 8000}]
+        template: apiserver/services.yaml
+        documentIndex: 0
+      - equal: {path: metadata.labels.team, value: a}
+        template: apiserver/services.yaml
+        documentIndex: 0
+      - contains: {path: spec.ingress, content: {ports: [{protocol: TCP, port: 6443}, {protocol: TCP, port: 8000}]}}
+        template: apiserver/policies.yaml
+        documentIndex: 1
+  - it: keeps the API servers out of the management network
+    template: apiserver/deployment.yaml
+    asserts:
+      - contains: {path: *args, content: "--konnectivity-supervisors=demo-konnectivity-addresses.NAMESPACE.svc:8686"}
+      - equal: {path: spec.template.spec.hostAliases, value: [{ip: 127.0.0.1, hostnames: [kubernetes.default.svc]}]}

@@ -1,0 +1,67 @@
+//! Summarizes the hosted cluster's nodes and their konnectivity agents. No I/O.
+
+use base_names::Component;
+use net_health::AGENTS_DETAIL;
+
+use crate::row::InstanceStatus;
+
+/// The detail in which cluster-bootstrap reports `READY/TOTAL`.
+const NODES_DETAIL: &str = "nodes";
+const NO_AGENT: &str = "No agent is connected, so logs, exec, webhooks and aggregated APIs fail.";
+
+/// Returns the lines that follow the table. They are empty if there is nothing to report.
+pub(crate) fn summary(statuses: &[InstanceStatus]) -> String {
+    let details = |component: Component, key: &'static str| {
+        let instances = statuses.iter().filter(move |status| status.component == component);
+        instances.filter_map(move |status| status.details.get(key))
+    };
+    let nodes = details(Component::ClusterBootstrap, NODES_DETAIL).find_map(|nodes| {
+        let (ready, total) = nodes.split_once('/')?;
+        Some((ready.parse::<u32>().ok()?, total.parse::<u32>().ok()?))
+    });
+    // Every agent connects to every server.
+    let agents = details(Component::Konnectivity, AGENTS_DETAIL).filter_map(|agents| agents.parse::<u32>().ok()).max();
+    let counts = match (nodes, agents) {
+        (None | Some((_, 0)), None) => return String::new(),
+        (Some((ready, total)), None) => format!("Nodes: {ready} of {total} ready."),
+        (None, Some(agents)) => format!("Konnectivity agents: {agents} connected."),
+        (Some((ready, total)), Some(agents)) => {
+            format!("Nodes: {ready} of {total} ready. Konnectivity agents: {agents} connected.")
+        }
+    };
+    match (nodes, agents) {
+        (Some((_, 0)), Some(0)) => format!("\n{counts}\n{NO_AGENT} Add a node with `pilothouse join-command`.\n"),
+        (_, Some(0)) => format!(
+            "\n{counts}\n{NO_AGENT} Check the konnectivity-agent Pods in the hosted cluster's kube-system \
+             namespace, and that the nodes can reach the address in their arguments.\n"
+        ),
+        _ => format!("\n{counts}\n"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn summary_of(nodes: &str, agents: &[&str]) -> String {
+        let row = |component, key: &str, value: &str| InstanceStatus {
+            details: [(key.to_owned(), value.to_owned())].into(),
+            ..InstanceStatus::new("pod", component, "Running", "")
+        };
+        let servers = agents.iter().map(|agents| row(Component::Konnectivity, AGENTS_DETAIL, agents));
+        summary(&servers.chain([row(Component::ClusterBootstrap, NODES_DETAIL, nodes)]).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn nodes_and_agents_are_counted() {
+        assert_eq!(summary_of("2/3", &["0", "2"]), "\nNodes: 2 of 3 ready. Konnectivity agents: 2 connected.\n");
+        assert_eq!(summary_of("1/1", &[]), "\nNodes: 1 of 1 ready.\n");
+        assert_eq!(summary_of("0/0", &[]), "");
+    }
+
+    #[test]
+    fn the_remedy_for_missing_agents_depends_on_the_nodes() {
+        assert!(summary_of("0/0", &["0"]).contains("join-command"));
+        assert!(summary_of("2/2", &["0"]).contains("konnectivity-agent Pods"));
+    }
+}
