@@ -90,8 +90,15 @@ pub async fn rotate(
     Ok(number)
 }
 
-/// Updates one number in the file of desired keys. The lock protects concurrent updates of others.
 async fn request_key(path: &Path, target: RotationTarget, number: u64) -> Result<(), FileError> {
+    update_desired_keys(path, |desired| desired.with(target, number)).await
+}
+
+/// Updates the file of desired keys. The lock protects concurrent updates of other numbers.
+pub(crate) async fn update_desired_keys(
+    path: &Path,
+    update: impl FnOnce(DesiredKeys) -> DesiredKeys,
+) -> Result<(), FileError> {
     let _held = FileLock::acquire_within(&path.with_extension("lock"), LOCK_TIMEOUT).await?;
     let desired: DesiredKeys = match read_limited(path, MAX_BYTES) {
         // An invalid file is replaced. The certificate authority reports it and keeps the current
@@ -101,7 +108,7 @@ async fn request_key(path: &Path, target: RotationTarget, number: u64) -> Result
         Err(error) => return Err(error),
     };
     // Numbers cannot fail to serialize.
-    let content = serde_json::to_vec(&desired.with(target, number)).unwrap_or_default();
+    let content = serde_json::to_vec(&update(desired)).unwrap_or_default();
     write_private(path, &content)
 }
 

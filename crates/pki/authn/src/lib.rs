@@ -15,4 +15,6 @@ pub use caller::{Authenticator, AuthnError, Caller};
 pub use enrollment::{Enrollment, enroll, rotate_if_due, unenroll};
 pub use rate_limit::RateLimit;
 pub use registry::{EmbeddedCallers, RegistryError};
-pub use service_account::{PublishedKeysError, ServiceAccountCallers, TokenError, Unavailable};
+pub use service_account::{
+    PublishedKeysError, ServiceAccountCallers, TokenError, TokenVerification, Unavailable,
+};

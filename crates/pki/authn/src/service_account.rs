@@ -1,13 +1,14 @@
 //! Authenticates Pods in a management cluster by their projected `ServiceAccount` tokens.
 //!
-//! A token is verified against the cluster's published keys, and then against the live Pod and
-//! `ServiceAccount`.
+//! A token is verified with the cluster's published keys or by a `TokenReview`, and then checked
+//! against the live Pod and `ServiceAccount`.
 
 mod decision;
 mod error;
 mod issuers;
 mod jwt;
 mod published_keys;
+mod token_review;
 
 #[cfg(test)]
 mod properties;
@@ -24,14 +25,25 @@ use tokio::time::Instant;
 
 use self::decision::{Expected, ObservedPod, ObservedServiceAccount, check_claims, check_objects};
 pub use self::error::TokenError;
-use self::jwt::UnverifiedToken;
+use self::issuers::Issuers;
+use self::jwt::{Claims, UnverifiedToken};
 use self::published_keys::PublishedKeys;
 pub use self::published_keys::PublishedKeysError;
+use self::token_review::{check_review, review};
 use crate::rate_limit::RateLimit;
 use crate::{Authenticator, AuthnError, Caller};
 
 /// Timeout for authenticating one request. Must be shorter than the client's timeout of 4 s.
 const AUTHN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How the signature of a `ServiceAccount` token is verified.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TokenVerification {
+    /// Locally, with the keys from `/openid/v1/jwks`. Needs no permission.
+    PublishedKeys,
+    /// By the management cluster. Needs the cluster-wide permission to create a `TokenReview`.
+    TokenReview,
+}
 
 /// Authenticates the Pods of one release by the tokens that kubelet mounts into them.
 ///
@@ -48,6 +60,7 @@ pub struct ServiceAccountCallers {
     api: ManagementApi,
     objects: ReleaseObjects,
     audience: String,
+    verification: TokenVerification,
     keys: PublishedKeys,
     rate: RefCell<RateLimit>,
     started: Instant,
@@ -56,10 +69,10 @@ pub struct ServiceAccountCallers {
 impl ServiceAccountCallers {
     /// Authenticates the Pods of the release `objects` in the namespace of `api`. Performs no I/O.
     #[must_use]
-    pub fn new(api: ManagementApi, objects: ReleaseObjects) -> Self {
+    pub fn new(api: ManagementApi, objects: ReleaseObjects, verification: TokenVerification) -> Self {
         let audience = objects.audience(api.namespace());
         let keys = PublishedKeys::new(api.clone());
-        Self { api, objects, audience, keys, rate: RefCell::default(), started: Instant::now() }
+        Self { api, objects, audience, verification, keys, rate: RefCell::default(), started: Instant::now() }
     }
 
     /// Checks that authentication would work, by making the same API requests for `own_pod`.
@@ -67,26 +80,60 @@ impl ServiceAccountCallers {
     /// The error names the object that cannot be read. A 403 means that an RBAC permission is
     /// missing.
     pub async fn self_check(&self, own_pod: &str) -> Result<(), Unavailable> {
-        self.keys.find(None, OffsetDateTime::now_utc()).await?;
+        match self.verification {
+            TokenVerification::PublishedKeys => drop(self.keys.find(None, OffsetDateTime::now_utc()).await?),
+            // Only the permission matters, so the result of the review is ignored.
+            TokenVerification::TokenReview => drop(review(&self.api, "self-check", &self.audience).await?),
+        }
         find::<Pod>(&self.api, own_pod).await?;
         let own_account = self.objects.component(Component::CertificateAuthority);
         find::<ServiceAccount>(&self.api, &own_account).await?;
         Ok(())
     }
 
-    async fn verify(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
+    /// Returns the claims of a token that a published key has signed, and the valid issuers.
+    async fn verify_with_keys(
+        &self,
+        bearer: &str,
+        now: OffsetDateTime,
+    ) -> Result<(Claims, Issuers), AuthnError> {
         let token = UnverifiedToken::parse(bearer)?;
         let published =
             self.keys.find(Some(&token), now).await.map_err(|error| unavailable(&error.into()))?;
         let Some(key) = published.key else { return Err(TokenError::KeyUnknown.into()) };
         token.verify(&key)?;
+        Ok((token.claims, published.issuers))
+    }
+
+    /// Returns the claims of a token that the management cluster accepts, and the token's issuer.
+    async fn verify_by_review(&self, bearer: &str) -> Result<(Claims, Issuers), AuthnError> {
+        let claims = Claims::unverified(bearer)?;
+        // Anyone can send a forged token, and each review is a request to the management API. One
+        // limit per component bounds that load, and keeps a busy component from starving others.
+        let component = self.objects.component_of_service_account(&claims.kubernetes.service_account.name);
+        let sender = component.map_or("an unknown ServiceAccount", Component::name);
+        if !self.rate.borrow_mut().allows(sender, self.started.elapsed()) {
+            return Err(AuthnError::RateLimited { instance: sender.to_owned() });
+        }
+        let status =
+            review(&self.api, bearer, &self.audience).await.map_err(|error| unavailable(&error.into()))?;
+        check_review(&status, &claims.subject, &self.audience)?;
+        let issuers = Issuers::of(claims.issuer.clone());
+        Ok((claims, issuers))
+    }
+
+    async fn verify(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
+        let (claims, issuers) = match self.verification {
+            TokenVerification::PublishedKeys => self.verify_with_keys(bearer, now).await?,
+            TokenVerification::TokenReview => self.verify_by_review(bearer).await?,
+        };
         let expected = Expected {
-            issuers: &published.issuers,
+            issuers: &issuers,
             audience: &self.audience,
             namespace: self.api.namespace(),
             objects: &self.objects,
         };
-        let claimed = check_claims(&token.claims, &expected, now)?;
+        let claimed = check_claims(&claims, &expected, now)?;
         // Limit the rate before reading the Pod, so that even a valid token cannot overload the
         // API.
         if !self.rate.borrow_mut().allows(&claimed.pod.uid, self.started.elapsed()) {
@@ -113,7 +160,7 @@ pub enum Unavailable {
     /// The signing keys cannot be read.
     #[error(transparent)]
     Keys(#[from] PublishedKeysError),
-    /// A Pod or `ServiceAccount` cannot be read.
+    /// A Pod or `ServiceAccount` cannot be read, or a `TokenReview` cannot be created.
     #[error(transparent)]
     Object(#[from] ManagementError),
     /// The management API did not respond in time.

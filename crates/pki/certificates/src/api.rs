@@ -68,6 +68,29 @@ impl fmt::Debug for SharedKeys {
     }
 }
 
+/// GET returns [`BackupKeys`]. Only etcd-backup may request them.
+pub const BACKUP_KEYS_PATH: &str = "/v1/backup-keys";
+
+/// The keys that etcd-backup needs. `Debug` omits the identity and the bundle.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupKeys {
+    /// The age identity that encrypts bases and the log. It never changes, and it is in the bundle.
+    pub identity: String,
+    /// The key bundle in base64: an age file that only the operator's identities decrypt.
+    pub bundle: String,
+    /// A hexadecimal hash of the bundle's content and recipients. Equal on all replicas.
+    pub bundle_id: String,
+    /// The generations in the bundle, named as in [`crate::PublishedGenerations::key_sets`].
+    pub generations: BTreeMap<String, u64>,
+}
+
+impl fmt::Debug for BackupKeys {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("BackupKeys").field("bundle_id", &self.bundle_id).finish_non_exhaustive()
+    }
+}
+
 /// The body of an error response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorResponse {

@@ -1,4 +1,4 @@
-//! The four CAs of a control plane: their names, trust bundles and consumers. No I/O.
+//! The CAs of a control plane: their names, trust bundles and consumers. No I/O.
 
 use std::fmt;
 
@@ -9,19 +9,24 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Authority {
-    /// Signs for API servers, their clients and the Pilothouse services.
+    /// Signs for API servers, their clients and kubelets. An administrator of the hosted cluster can
+    /// have it sign any name through a `CertificateSigningRequest`.
     Cluster,
     /// Signs for etcd servers and clients.
     Etcd,
     /// Signs for etcd peers only, so that an API server's etcd certificate cannot be used for Raft.
     EtcdPeer,
-    /// Signs the certificate that API servers present to aggregated API servers.
+    /// Signs the certificate that API servers present to aggregated API servers and to konnectivity
+    /// servers, and the certificate with which the latter respond.
     FrontProxy,
+    /// Signs the serving certificate of the certificate authority. Supervisors send their tokens
+    /// to that server and accept shared keys from it, so no tenant may be able to use this CA.
+    Internal,
 }
 
 impl Authority {
     /// All CAs.
-    pub const ALL: [Self; 4] = [Self::Cluster, Self::Etcd, Self::EtcdPeer, Self::FrontProxy];
+    pub const ALL: [Self; 5] = [Self::Cluster, Self::Etcd, Self::EtcdPeer, Self::FrontProxy, Self::Internal];
 
     /// The CA's name in paths and certificate subjects.
     #[must_use]
@@ -31,6 +36,7 @@ impl Authority {
             Self::Etcd => "etcd",
             Self::EtcdPeer => "etcd-peer",
             Self::FrontProxy => "front-proxy",
+            Self::Internal => "internal",
         }
     }
 
@@ -59,6 +65,7 @@ impl Authority {
                 "kube-apiserver --client-ca-file reloads it; --kubelet-certificate-authority, kube-controller-manager --root-ca-file and controller kubeconfigs need a restart"
             }
             Self::Etcd => "etcd --trusted-ca-file and kube-apiserver --etcd-cafile need a restart",
+            Self::Internal => "supervisors reload it, to verify the certificate-authority",
             Self::EtcdPeer => "etcd --peer-trusted-ca-file needs a restart",
             Self::FrontProxy => "kube-apiserver --requestheader-client-ca-file reloads it",
         }
@@ -72,6 +79,7 @@ impl Authority {
             Self::Etcd => files::ETCD_BUNDLE,
             Self::EtcdPeer => files::ETCD_PEER_BUNDLE,
             Self::FrontProxy => files::FRONT_PROXY_BUNDLE,
+            Self::Internal => files::INTERNAL_BUNDLE,
         }
     }
 }

@@ -22,10 +22,14 @@ pub const fn may_request_certificate(component: Component, profile: Profile) -> 
         Profile::CloudControllerManagerClient | Profile::CloudControllerManagerServing => {
             matches!(component, Component::CloudControllerManager)
         }
+        Profile::KonnectivityClient | Profile::KonnectivityAgentServing | Profile::KonnectivityTunnelServing => {
+            matches!(component, Component::Konnectivity)
+        }
         Profile::ClusterBootstrapClient => matches!(component, Component::ClusterBootstrap),
+        Profile::EtcdBackupClient => matches!(component, Component::EtcdBackup),
         // `pilothouse up` or the certificate-authority itself writes the admin kubeconfig. Both can
         // read the CA keys anyway.
-        Profile::Administrator | Profile::CertificateAuthorityServing => {
+        Profile::Administrator | Profile::MetricsClient | Profile::CertificateAuthorityServing => {
             matches!(component, Component::CertificateAuthority)
         }
         Profile::NodeClient | Profile::NodeServing | Profile::KubeProxyClient => {

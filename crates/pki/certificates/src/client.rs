@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
 
 use crate::api::{
-    CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION, SharedKeys, certificate_path,
+    BACKUP_KEYS_PATH, BackupKeys, CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION, SharedKeys, certificate_path,
     shared_keys_path,
 };
 use crate::store::MAX_FILE_SIZE;
@@ -141,6 +141,11 @@ impl AuthorityClient {
         self.send_conditional(Method::GET, &path, None).await
     }
 
+    /// Fetches the current key bundle and the identity that encrypts backups.
+    pub async fn backup_keys(&self) -> Result<BackupKeys, RequestError> {
+        self.send(Method::GET, BACKUP_KEYS_PATH, None).await
+    }
+
     async fn send<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -187,7 +192,7 @@ impl AuthorityClient {
 
     /// Drops the connection after an unusable response, so that the retry can reach another replica
     /// behind the same address.
-    pub(crate) fn reconnect(&self) {
+    pub fn reconnect(&self) {
         *self.client.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 

@@ -23,11 +23,20 @@ pub struct PublishedGenerations {
     /// stored objects must be rewritten.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rewrite_stored: Option<u64>,
+    /// The names of the encryption keys. etcd's supervisor checks a snapshot against them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub encryption_keys: Vec<String>,
+    /// The sequence number of the valid admin kubeconfigs. It never decreases, so that
+    /// `helm rollback` does not undo a revocation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub admin_kubeconfig: Option<u64>,
 }
 
 impl PublishedGenerations {
     /// The name under which cluster-bootstrap reports the generation that it has re-encrypted to.
     pub const REWRITTEN: &str = "stored-secrets";
+    /// The name under which instances report the admin kubeconfig number that they have applied.
+    pub const ADMIN_KUBECONFIG: &str = "admin-kubeconfig";
 
     /// The key of a CA in [`Self::key_sets`].
     #[must_use]
@@ -57,8 +66,10 @@ impl PublishedGenerations {
     pub fn is_ahead_of(&self, published: &[u8]) -> bool {
         let published = Self::parse(published);
         let known = |set: &String| published.key_sets.get(set).copied().unwrap_or_default();
-        let ahead = self.key_sets.iter().any(|(set, number)| *number > known(set));
-        let behind = self.key_sets.iter().any(|(set, number)| *number < known(set));
+        let ahead = self.key_sets.iter().any(|(set, number)| *number > known(set))
+            || self.admin_kubeconfig > published.admin_kubeconfig;
+        let behind = self.key_sets.iter().any(|(set, number)| *number < known(set))
+            || self.admin_kubeconfig < published.admin_kubeconfig;
         let is_requested = published.rewrite_stored.is_some()
             && published.rewrite_stored.as_ref() == self.key_sets.get(SharedKeySet::Encryption.name());
         !behind && (ahead || self.rewrite_stored != published.rewrite_stored && !is_requested)
@@ -69,6 +80,7 @@ impl PublishedGenerations {
     pub fn is_behind(&self, published: &[u8]) -> bool {
         let published = Self::parse(published);
         published.key_sets.iter().any(|(set, number)| self.key_sets.get(set).is_some_and(|own| own < number))
+            || self.admin_kubeconfig < published.admin_kubeconfig
     }
 
     /// Whether a generation of `set` higher than `known` is published.
@@ -122,5 +134,17 @@ mod tests {
         let behind = |content: &str| published.is_behind(content.as_bytes());
         assert!(behind("{\"keySets\":{\"service-account\":4}}"));
         assert!(!behind("{\"keySets\":{\"service-account\":3,\"unknown\":9}}") && !behind("{}"));
+    }
+
+    #[test]
+    fn a_lower_admin_kubeconfig_number_is_never_published() {
+        let with = |number, generation| PublishedGenerations {
+            key_sets: BTreeMap::from([("encryption".to_owned(), generation)]),
+            admin_kubeconfig: Some(number),
+            ..PublishedGenerations::default()
+        };
+        let published = with(2, 1).to_json().into_bytes();
+        assert!(with(3, 1).is_ahead_of(&published) && !with(2, 1).is_ahead_of(&published));
+        assert!(!with(1, 5).is_ahead_of(&published) && with(1, 5).is_behind(&published));
     }
 }

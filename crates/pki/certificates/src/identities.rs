@@ -1,6 +1,6 @@
 //! User and group names in client certificates. RBAC bindings in the hosted cluster refer to them.
 
-/// Group of administrators. cluster-bootstrap binds it to cluster-admin, so access can be revoked.
+/// Group of administrators until the first revocation. See [`administrators_group`].
 pub const ADMINISTRATORS_GROUP: &str = "pilothouse:cluster-admins";
 /// User of the admin kubeconfig.
 pub const ADMINISTRATOR_USER: &str = "pilothouse-administrator";
@@ -15,23 +15,42 @@ pub const SCHEDULER_USER: &str = "system:kube-scheduler";
 /// User of the cloud controller manager. Kubernetes has no role for it, so cluster-bootstrap
 /// creates a role.
 pub const CLOUD_CONTROLLER_MANAGER_USER: &str = "system:cloud-controller-manager";
+/// User of the konnectivity server. cluster-bootstrap lets it review tokens and write its Leases.
+pub const KONNECTIVITY_USER: &str = "system:konnectivity-server";
 /// User of cluster-bootstrap.
 pub const CLUSTER_BOOTSTRAP_USER: &str = "pilothouse:cluster-bootstrap";
-/// The group that bypasses authorization. Only cluster-bootstrap belongs to it.
+/// The group that bypasses authorization. Only cluster-bootstrap's certificate has it.
 ///
 /// cluster-bootstrap must bind cluster-admin before any other binding exists, and Kubernetes does
 /// not let a user grant permissions that the user lacks. Its certificate is valid for 72 hours and
-/// stays in the memory of one Pod. Administrators get the revocable [`ADMINISTRATORS_GROUP`].
+/// stays in the memory of one Pod. Administrators get the revocable [`administrators_group`].
 pub const MASTERS_GROUP: &str = "system:masters";
+/// User of Prometheus when it scrapes the API servers and the controllers.
+pub const METRICS_USER: &str = "pilothouse:metrics";
+/// Group that the default RBAC bindings of Kubernetes allow to read metrics and health endpoints.
+pub const MONITORING_GROUP: &str = "system:monitoring";
 /// User of API servers when they connect to aggregated API servers.
 pub const FRONT_PROXY_USER: &str = "front-proxy-client";
 /// User of API servers when they connect to etcd.
 pub const ETCD_CLIENT_USER: &str = "kube-apiserver-etcd-client";
 /// User of etcd supervisors when they connect to etcd.
 pub const ETCD_MEMBER_USER: &str = "pilothouse:etcd-supervisor";
+/// User of etcd-backup when it connects to etcd.
+pub const ETCD_BACKUP_USER: &str = "pilothouse:etcd-backup";
 /// Prefix of a kubelet's user name, followed by the node name. Required by the Node authorizer.
 pub const NODE_USER_PREFIX: &str = "system:node:";
 /// Group of kubelets. Required by the Node authorizer.
 pub const NODES_GROUP: &str = "system:nodes";
+/// Group of the bootstrap tokens that kubeadm creates.
+pub const JOINING_NODES_GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
 /// User of kube-proxy, covered by the default RBAC bindings of Kubernetes.
 pub const KUBE_PROXY_USER: &str = "system:kube-proxy";
+
+/// The group in admin kubeconfigs with this sequence number, which starts at 1.
+///
+/// Kubernetes cannot revoke a certificate. cluster-bootstrap therefore binds only the group with
+/// the current number to cluster-admin, and a higher number leaves earlier kubeconfigs without it.
+#[must_use]
+pub fn administrators_group(number: u64) -> String {
+    if number <= 1 { ADMINISTRATORS_GROUP.to_owned() } else { format!("{ADMINISTRATORS_GROUP}:{number}") }
+}

@@ -21,10 +21,11 @@ mod restart_lock;
 mod rotation;
 mod shared_keys;
 mod store;
+mod token_algorithm;
 mod x509;
 
 pub use api::{
-    CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION, SharedKeys, certificate_path,
+    BACKUP_KEYS_PATH, BackupKeys, CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION, SharedKeys, certificate_path,
     shared_keys_path,
 };
 pub use authority::Authority;
@@ -39,9 +40,10 @@ pub use profiles::{CommonName, NameRule, Profile, ProfileRow, UnknownName, Usage
 pub use renewal::{BACKDATED, Expected, Observed, RenewalDecision, RenewalReason, evaluate, renew_at};
 pub use renewer::{CertificateRenewer, Change, Changed, RenewerConfig, RenewerError};
 pub use restart_lock::{FileRestartLock, RestartLock, acquire_restart_lock};
-pub use rotation::{DesiredKeys, RotationTarget};
+pub use rotation::{DesiredKeys, NodesOnOldAuthority, RotationTarget};
 pub use shared_keys::{RequiredKeys, SharedKeySet};
 pub use store::{CertificateFiles, RuntimeDirectory};
+pub use token_algorithm::TokenAlgorithm;
 pub use x509::{
     CertificateInfo, ParseError, bundle_certificates, bundle_fingerprints, pem_blocks, sha256_hex,
 };

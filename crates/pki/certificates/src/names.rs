@@ -31,7 +31,7 @@ pub struct Requester<'a> {
     pub names: &'a [SubjectAltName],
 }
 
-/// Settings that determine the names in API server certificates.
+/// Settings that determine the names in the certificates of API servers and konnectivity servers.
 #[derive(Debug, Clone, Default)]
 pub struct NamingSettings {
     /// The Service subnets. API server certificates include the first address of each subnet. The
@@ -41,6 +41,8 @@ pub struct NamingSettings {
     pub cluster_domain: String,
     /// Names by which external clients reach the API servers.
     pub extra_names: Vec<SubjectAltName>,
+    /// Names by which agents reach the konnectivity servers.
+    pub konnectivity_names: Vec<SubjectAltName>,
 }
 
 /// The contents that the certificate-authority puts into a certificate.
@@ -85,6 +87,9 @@ pub fn certificate_contents(
     if row.names == NameRule::ApiServer {
         names.extend(cluster_names(settings)?);
         names.extend(settings.extra_names.iter().cloned());
+    }
+    if row.names == NameRule::Konnectivity {
+        names.extend(settings.konnectivity_names.iter().cloned());
     }
     if row.names != NameRule::None {
         names.push(instance()?);
@@ -133,6 +138,16 @@ fn deduplicate(names: Vec<SubjectAltName>) -> Vec<SubjectAltName> {
 }
 
 impl SubjectAltName {
+    /// Parses an IP address, a DNS name, or a wildcard such as `*.example.com`. Clients ignore a
+    /// wildcard for a top-level domain, so that is rejected.
+    pub fn parse_with_wildcard(name: &str) -> Result<Self, InvalidName> {
+        let Some(domain) = name.strip_prefix("*.") else { return name.parse() };
+        match domain.parse() {
+            Ok(Self::Dns(domain)) if domain.contains('.') && name.len() <= 253 => Ok(Self::Dns(format!("*.{domain}"))),
+            _ => Err(InvalidName { name: name.to_owned() }),
+        }
+    }
+
     pub(crate) fn dns(name: &str) -> Result<Self, InvalidName> {
         let lower = name.to_ascii_lowercase();
         if lower.len() <= 253 && lower.split('.').all(is_dns_label) {
@@ -169,6 +184,7 @@ mod tests {
             service_subnets: vec!["10.96.0.0/12".parse().unwrap(), "fd00:10:96::/112".parse().unwrap()],
             cluster_domain: "cluster.local".to_owned(),
             extra_names: vec!["API.example.com".parse().unwrap(), "192.0.2.7".parse().unwrap()],
+            konnectivity_names: vec!["tunnel.example.com".parse().unwrap()],
         }
     }
 
@@ -222,6 +238,21 @@ mod tests {
         assert_eq!(contents(Profile::KubeProxyClient).common_name, "system:kube-proxy");
         let wrong = Requester { instance: "node-1,system:masters", names: &[] };
         assert!(certificate_contents(Profile::NodeClient, wrong, &settings()).is_err());
+    }
+
+    #[test]
+    fn only_the_certificate_for_agents_has_the_konnectivity_names() {
+        assert_eq!(names(Profile::KonnectivityAgentServing)[..2], ["tunnel.example.com", "one-0"]);
+        assert_eq!(names(Profile::KonnectivityTunnelServing), names(Profile::EtcdServer));
+    }
+
+    #[test]
+    fn a_wildcard_replaces_the_first_of_at_least_three_labels() {
+        let parse = |name| SubjectAltName::parse_with_wildcard(name).map(|name| name.to_string()).ok();
+        assert_eq!(parse("*.Example.com").as_deref(), Some("*.example.com"));
+        for wrong in ["*", "*.com", "*.*.example.com", "a.*.example.com", "a*.example.com", "*.192.0.2.1"] {
+            assert_eq!(parse(wrong), None, "{wrong}");
+        }
     }
 
     #[test]

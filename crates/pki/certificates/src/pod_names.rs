@@ -46,6 +46,7 @@ mod tests {
             service_subnets: vec!["10.96.0.0/16".parse().unwrap()],
             cluster_domain: "cluster.local".to_owned(),
             extra_names: extra.iter().map(|name| name.parse().unwrap()).collect(),
+            konnectivity_names: Vec::new(),
         };
         let contents =
             certificate_contents(profile, Requester { instance: pod, names: &own }, &settings).unwrap();

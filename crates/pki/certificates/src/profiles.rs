@@ -42,12 +42,22 @@ pub enum Profile {
     CloudControllerManagerClient,
     /// The cloud controller manager's serving certificate.
     CloudControllerManagerServing,
+    /// The konnectivity server as a client of the API server.
+    KonnectivityClient,
+    /// The konnectivity server's serving certificate for agents.
+    KonnectivityAgentServing,
+    /// The konnectivity server's serving certificate for API servers.
+    KonnectivityTunnelServing,
     /// cluster-bootstrap as a client of the API server.
     ClusterBootstrapClient,
+    /// etcd-backup as a client of etcd.
+    EtcdBackupClient,
     /// The client certificate in the admin kubeconfig.
     Administrator,
     /// The certificate-authority's serving certificate.
     CertificateAuthorityServing,
+    /// Prometheus as a client of the API servers and the controllers.
+    MetricsClient,
     /// A node's kubelet as a client of the API server.
     NodeClient,
     /// A kubelet's serving certificate.
@@ -86,6 +96,8 @@ pub enum NameRule {
     Instance,
     /// The `Instance` names, plus all names by which clients reach the API servers.
     ApiServer,
+    /// The `Instance` names, plus all names by which agents reach the konnectivity servers.
+    Konnectivity,
 }
 
 /// The fixed properties of a profile.
@@ -117,8 +129,8 @@ pub struct ProfileRow {
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Self; 19] = {
-        let mut all = [Self::EtcdServer; 19];
+    pub const ALL: [Self; 24] = {
+        let mut all = [Self::EtcdServer; 24];
         let mut index = 0;
         while index < TABLE.len() {
             all[index] = TABLE[index].profile;
@@ -145,13 +157,22 @@ impl Profile {
         self.row().authority
     }
 
+    /// The subject's O while admin kubeconfigs have the sequence number `admin_kubeconfig`.
+    #[must_use]
+    pub fn organization(self, admin_kubeconfig: u64) -> Option<String> {
+        if self == Self::Administrator {
+            return Some(crate::identities::administrators_group(admin_kubeconfig));
+        }
+        self.row().organization.map(str::to_owned)
+    }
+
     /// Whether a child uses the certificate to authenticate to API servers, which reject it as soon
     /// as its CA is no longer trusted.
     #[must_use]
     pub const fn is_apiserver_client(self) -> bool {
         matches!(
             self,
-            Self::ControllerManagerClient | Self::SchedulerClient | Self::CloudControllerManagerClient
+            Self::ControllerManagerClient | Self::SchedulerClient | Self::CloudControllerManagerClient | Self::KonnectivityClient
         )
     }
 
@@ -222,6 +243,14 @@ mod tests {
     }
 
     #[test]
+    fn certificates_whose_renewal_ends_log_streams_last_a_year() {
+        let restarts = Profile::ALL.into_iter().filter(|profile| profile.row().reload == ReloadBehavior::NeedsRestart);
+        for profile in restarts.chain([Profile::ApiserverKubeletClient]) {
+            assert!(profile.row().default_lifetime >= Duration::from_secs(365 * 24 * 3600), "{profile}");
+        }
+    }
+
+    #[test]
     fn late_reloading_certificates_outlive_two_client_go_polls() {
         for row in Profile::ALL.map(Profile::row) {
             assert!(row.minimum_lifetime <= row.default_lifetime);
@@ -229,6 +258,12 @@ mod tests {
                 assert!(row.minimum_lifetime > 2 * Duration::from_secs(5 * 60), "{}", row.name);
             }
         }
+    }
+
+    #[test]
+    fn the_internal_ca_signs_only_for_the_certificate_authority() {
+        let internal = Profile::ALL.into_iter().filter(|profile| profile.authority() == Authority::Internal);
+        assert_eq!(internal.collect::<Vec<_>>(), [Profile::CertificateAuthorityServing]);
     }
 
     #[test]

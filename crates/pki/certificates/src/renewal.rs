@@ -77,6 +77,8 @@ pub enum RenewalReason {
         /// The CN in the certificate.
         found: String,
     },
+    /// The subject's O is wrong, as in an admin certificate that has been revoked.
+    WrongGroup,
     /// The key usages differ from the profile.
     WrongUsages,
     /// The required subject alternative names have changed.
@@ -124,8 +126,10 @@ fn unusable(cert: &CertificateInfo, expected: &Expected, now: OffsetDateTime) ->
         Some(RenewalReason::NotYetValid { not_before: cert.not_before })
     } else if cert.issued_by.is_none() {
         Some(RenewalReason::WrongAuthority)
-    } else if *common_name != expected.common_name || *organization != expected.organization {
+    } else if *common_name != expected.common_name {
         Some(RenewalReason::WrongSubject { found: common_name.clone() })
+    } else if *organization != expected.organization {
+        Some(RenewalReason::WrongGroup)
     } else if *usages != expected.usages {
         Some(RenewalReason::WrongUsages)
     } else {
@@ -171,6 +175,7 @@ impl fmt::Display for RenewalReason {
             Self::Expired { not_after } => write!(formatter, "the certificate expired at {not_after}"),
             Self::WrongAuthority => formatter.write_str("the certificate is not signed by a trusted CA"),
             Self::WrongSubject { found } => write!(formatter, "the certificate belongs to {found}"),
+            Self::WrongGroup => formatter.write_str("the required group has changed"),
             Self::WrongUsages => formatter.write_str("the key usages differ from the profile"),
             Self::NamesChanged => formatter.write_str("the subject alternative names have changed"),
             Self::AuthorityReplaced => formatter.write_str("the signing CA has changed"),
@@ -244,7 +249,7 @@ mod tests {
         ));
         assert!(matches!(
             unusable(|cert| cert.contents.organization = Some("system:masters".into())),
-            RenewalReason::WrongSubject { .. }
+            RenewalReason::WrongGroup
         ));
         assert_eq!(unusable(|cert| cert.contents.usages.push(Usage::Client)), RenewalReason::WrongUsages);
         let nothing = evaluate(&Observed::Missing, &expected(), NOW);

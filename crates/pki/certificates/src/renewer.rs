@@ -7,6 +7,7 @@ mod outbox;
 mod state;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base_fs::FileError;
@@ -107,7 +108,7 @@ enum AttemptError {
 pub struct CertificateRenewer {
     configuration: RenewerConfig,
     store: RuntimeDirectory,
-    client: AuthorityClient,
+    client: Arc<AuthorityClient>,
     status_registry: StatusRegistry,
     /// The CAs whose bundles are needed by the child, to verify the certificates, or to connect to
     /// the certificate-authority.
@@ -118,7 +119,7 @@ impl CertificateRenewer {
     /// Creates a renewer that reports certificate status to the status registry. Performs no I/O.
     #[must_use]
     pub fn new(configuration: RenewerConfig, status_registry: StatusRegistry) -> Self {
-        let mut bundles: Vec<Authority> = [Authority::Cluster]
+        let mut bundles: Vec<Authority> = [Authority::Internal]
             .into_iter()
             .chain(configuration.bundles.iter().map(|(authority, _)| *authority))
             .chain(configuration.certificates.iter().map(|(profile, _)| profile.authority()))
@@ -129,9 +130,15 @@ impl CertificateRenewer {
         let client = AuthorityClient::new(
             &configuration.authority_url,
             &configuration.caller_token_file,
-            store.trust(Authority::Cluster),
+            store.trust(Authority::Internal),
         );
-        Self { configuration, store, client, status_registry, bundles }
+        Self { configuration, store, client: Arc::new(client), status_registry, bundles }
+    }
+
+    /// The client, which works once [`Self::obtain`] has finished.
+    #[must_use]
+    pub fn client(&self) -> Arc<AuthorityClient> {
+        Arc::clone(&self.client)
     }
 
     /// The directory that holds the files.
@@ -194,7 +201,8 @@ impl CertificateRenewer {
         progress: &dyn Progress,
     ) -> Result<(), RenewerError> {
         let mut cert = CertificateState::new(profile, reload, self.store.observe(profile));
-        let expected = state::expected(profile, &self.configuration.instance, None);
+        let expected = self.expected(profile);
+        cert.organization.clone_from(&expected.organization);
         if let RenewalDecision::Unusable(reason) =
             evaluate(&cert.observed, &expected, OffsetDateTime::now_utc())
         {
@@ -272,11 +280,21 @@ impl CertificateRenewer {
         any
     }
 
-    /// Reads the current signer of each CA from the published generations.
+    /// The subject and usages that a certificate of `profile` needs now.
+    fn expected(&self, profile: Profile) -> crate::Expected {
+        let published = RuntimeDirectory::published_generations(&self.configuration.published_trust);
+        let organization = profile.organization(published.admin_kubeconfig.unwrap_or(1));
+        crate::Expected { organization, ..state::expected(profile, &self.configuration.instance, None) }
+    }
+
+    /// Reads the current signer of each CA, and the admin group, from the published generations.
     fn follow_signers(&self, certificates: &mut [CertificateState]) {
         let published = RuntimeDirectory::published_generations(&self.configuration.published_trust);
         for cert in certificates {
             cert.signer = published.signers.get(cert.profile.authority().name()).cloned();
+            if let Some(number) = published.admin_kubeconfig {
+                cert.organization = cert.profile.organization(number);
+            }
         }
     }
 
@@ -427,7 +445,7 @@ impl CertificateRenewer {
             Some(fresh.key_pem.as_bytes()),
             Some(&bundle),
         )?;
-        let expected = state::expected(profile, &self.configuration.instance, None);
+        let expected = self.expected(profile);
         match evaluate(&Observed::Certificate(info.clone()), &expected, OffsetDateTime::now_utc()) {
             RenewalDecision::Unusable(reason) => Err(AttemptError::Unusable(reason)),
             RenewalDecision::Valid { .. } | RenewalDecision::Due(_) => Ok(info),

@@ -120,7 +120,8 @@ impl RuntimeDirectory {
     }
 
     /// Reads the published generations. A missing or malformed file counts as empty.
-    pub(crate) fn published_generations(published: &Path) -> PublishedGenerations {
+    #[must_use]
+    pub fn published_generations(published: &Path) -> PublishedGenerations {
         read_limited(&published.join(files::GENERATIONS), MAX_FILE_SIZE)
             .map(|content| PublishedGenerations::parse(&content))
             .unwrap_or_default()

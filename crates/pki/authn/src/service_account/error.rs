@@ -20,6 +20,8 @@ pub enum TokenError {
         "the token's audience is not exactly {expected:?}; mount a projected token with only that audience"
     )]
     Audience { expected: String },
+    #[error("the management cluster rejected the token in a TokenReview: {reason}")]
+    Review { reason: String },
     #[error("the token is not valid yet; check the node clocks")]
     NotYetValid,
     #[error("the token has expired; reread the token file, which kubelet renews, and check the node clocks")]
@@ -44,4 +46,13 @@ pub enum TokenError {
     ServiceAccountNotFound { name: String },
     #[error("ServiceAccount {name} was recreated after the token was issued")]
     ServiceAccountReplaced { name: String },
+}
+
+impl TokenError {
+    /// Whether the published keys could not verify the token. A valid token has this result if the
+    /// management cluster signs with keys, an algorithm or an issuer that it does not publish.
+    #[must_use]
+    pub const fn is_unverifiable(&self) -> bool {
+        matches!(self, Self::Algorithm | Self::KeyUnknown | Self::Signature | Self::Issuer { .. })
+    }
 }

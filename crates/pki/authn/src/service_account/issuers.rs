@@ -16,9 +16,8 @@ const MAX_PREVIOUS: usize = 4;
 /// issuer until kubelet replaces them. For the chart's one-hour tokens, that takes up to 48
 /// minutes.
 ///
-/// Issuers from before this process started are unknown, and the release has no permission to
-/// create a `TokenReview`. Pods with such tokens are rejected and retry until their token is
-/// replaced.
+/// Issuers from before this process started are unknown, so Pods with such tokens are rejected and
+/// retry until their token is replaced. Verification by `TokenReview` has no such gap.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Issuers {
     current: String,

@@ -56,11 +56,18 @@ pub(super) struct ObjectReference {
     pub(super) uid: String,
 }
 
+impl Claims {
+    /// Reads a token's claims without looking at its signature.
+    pub(super) fn unverified(encoded: &str) -> Result<Self, TokenError> {
+        jsonwebtoken::dangerous::insecure_decode_claims(encoded)
+            .map_err(|_| TokenError::Malformed("expected a JWT with Kubernetes claims"))
+    }
+}
+
 impl<'a> UnverifiedToken<'a> {
     /// Parses a token. Accepts only RS256 and ES256, and requires a key ID.
     pub(super) fn parse(encoded: &'a str) -> Result<Self, TokenError> {
-        let claims = jsonwebtoken::dangerous::insecure_decode_claims(encoded)
-            .map_err(|_| TokenError::Malformed("expected a JWT with Kubernetes claims"))?;
+        let claims = Claims::unverified(encoded)?;
         let header = jsonwebtoken::decode_header(encoded).map_err(|_| TokenError::Algorithm)?;
         // RFC 7515, section 4.1.11: unknown critical extensions must be rejected.
         if header.crit.is_some() {

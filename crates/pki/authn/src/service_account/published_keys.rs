@@ -64,7 +64,7 @@ pub(super) struct FoundKey {
 pub enum PublishedKeysError {
     /// The request failed or was rejected.
     #[error(
-        "cannot read {path} from the management API at {server}: {cause} (ServiceAccounts need the ClusterRole system:service-account-issuer-discovery, and the API server's --service-account-issuer must be an HTTPS URL)"
+        "cannot read {path} from the management API at {server}: {cause} (ServiceAccounts need the ClusterRole system:service-account-issuer-discovery, and the API server's --service-account-issuer must be an HTTPS URL; otherwise set certificateAuthority.tokenReview.enabled)"
     )]
     Unreadable {
         /// The request path.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use net_health::ReloadBehavior::{OwnClient, Reloads, ReloadsLate};
+use net_health::ReloadBehavior::{NeedsRestart, OwnClient, Reloads, ReloadsLate};
 
 use super::{CommonName, NameRule, Profile, ProfileRow, Usage};
 use crate::{Authority, identities};
@@ -13,8 +13,14 @@ const HOUR: u64 = 3600;
 const COMPONENT_LIFETIME: Duration = Duration::from_secs(72 * HOUR);
 /// One year, because users copy kubeconfigs.
 const ADMIN_LIFETIME: Duration = Duration::from_secs(365 * 24 * HOUR);
+/// Thirty days, so that metrics keep working during an outage that expires other certificates.
+const METRICS_LIFETIME: Duration = Duration::from_secs(30 * 24 * HOUR);
 /// One year, as with kubeadm. Node certificates are not renewed automatically.
 const NODE_LIFETIME: Duration = ADMIN_LIFETIME;
+/// One year, for certificates whose renewal ends every `kubectl logs -f`: kube-apiserver closes all
+/// kubelet connections when it loads a new client certificate, and the konnectivity server must
+/// restart. Each new Pod gets new certificates, so only a Pod that runs for months renews them.
+const STREAM_LIFETIME: Duration = ADMIN_LIFETIME;
 /// Certificates that are reloaded within seconds only need time for a few renewal attempts.
 const MIN_LIFETIME: Duration = Duration::from_secs(10);
 /// client-go reloads client certificates every 5 minutes (`transport/cert_rotation.go`). Half of
@@ -75,7 +81,7 @@ const fn client_go(
 }
 
 /// Rows are in the order of [`Profile`], which a test checks.
-pub(super) const TABLE: [ProfileRow; 19] = [
+pub(super) const TABLE: [ProfileRow; 24] = [
     serving(Profile::EtcdServer, "etcd-server", Authority::Etcd, "etcd --cert-file, at every handshake"),
     ProfileRow {
         usages: BOTH,
@@ -114,6 +120,7 @@ pub(super) const TABLE: [ProfileRow; 19] = [
     ),
     ProfileRow {
         organization: Some(identities::KUBELET_CLIENTS_GROUP),
+        default_lifetime: STREAM_LIFETIME,
         ..client_go(
             Profile::ApiserverKubeletClient,
             "apiserver-kubelet-client",
@@ -164,6 +171,34 @@ pub(super) const TABLE: [ProfileRow; 19] = [
         Authority::Cluster,
         "cloud-controller-manager --tls-cert-file, by watching the file",
     ),
+    client_go(
+        Profile::KonnectivityClient,
+        "konnectivity-client",
+        identities::KONNECTIVITY_USER,
+        "proxy-server --kubeconfig, every 5 minutes",
+    ),
+    ProfileRow {
+        names: NameRule::Konnectivity,
+        default_lifetime: STREAM_LIFETIME,
+        reload: NeedsRestart,
+        ..serving(
+            Profile::KonnectivityAgentServing,
+            "konnectivity-agent-serving",
+            Authority::Cluster,
+            "proxy-server --cluster-cert, at startup",
+        )
+    },
+    // Tenants can obtain certificates from the cluster CA, but none from the front-proxy CA.
+    ProfileRow {
+        default_lifetime: STREAM_LIFETIME,
+        reload: NeedsRestart,
+        ..serving(
+            Profile::KonnectivityTunnelServing,
+            "konnectivity-tunnel-serving",
+            Authority::FrontProxy,
+            "proxy-server --server-cert, at startup",
+        )
+    },
     ProfileRow {
         organization: Some(identities::MASTERS_GROUP),
         reload: OwnClient,
@@ -173,6 +208,16 @@ pub(super) const TABLE: [ProfileRow; 19] = [
             Authority::Cluster,
             identities::CLUSTER_BOOTSTRAP_USER,
             "cluster-bootstrap",
+        )
+    },
+    ProfileRow {
+        reload: OwnClient,
+        ..client(
+            Profile::EtcdBackupClient,
+            "etcd-backup-client",
+            Authority::Etcd,
+            identities::ETCD_BACKUP_USER,
+            "etcd-backup",
         )
     },
     ProfileRow {
@@ -192,8 +237,19 @@ pub(super) const TABLE: [ProfileRow; 19] = [
         ..serving(
             Profile::CertificateAuthorityServing,
             "certificate-authority-serving",
-            Authority::Cluster,
+            Authority::Internal,
             "certificate-authority, at every handshake",
+        )
+    },
+    ProfileRow {
+        organization: Some(identities::MONITORING_GROUP),
+        default_lifetime: METRICS_LIFETIME,
+        ..client(
+            Profile::MetricsClient,
+            "metrics-client",
+            Authority::Cluster,
+            identities::METRICS_USER,
+            "Prometheus, through the metrics client Secret",
         )
     },
     ProfileRow {

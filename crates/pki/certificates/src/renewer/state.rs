@@ -24,6 +24,8 @@ pub(super) struct CertificateState {
     pub(super) names: Option<Vec<SubjectAltName>>,
     /// Fingerprint of the current signing CA.
     pub(super) signer: Option<String>,
+    /// The required O, which changes when admin kubeconfigs are revoked.
+    pub(super) organization: Option<String>,
     /// An issued certificate that is not valid yet by the local clock. Cleared with `last_failure`.
     pub(super) early: Option<NewCertificate>,
     pub(super) last_failure: Option<String>,
@@ -40,6 +42,7 @@ impl CertificateState {
             observed,
             names: None,
             signer: None,
+            organization: profile.organization(1),
             early: None,
             last_failure: None,
             backoff,
@@ -54,7 +57,8 @@ impl CertificateState {
 
     fn fault(&self, instance: &str, now: OffsetDateTime) -> Option<RenewalReason> {
         let expected = expected(self.profile, instance, self.names.clone());
-        match evaluate(&self.observed, &Expected { signer: self.signer.clone(), ..expected }, now) {
+        let (signer, organization) = (self.signer.clone(), self.organization.clone());
+        match evaluate(&self.observed, &Expected { organization, signer, ..expected }, now) {
             RenewalDecision::Valid { .. } => None,
             RenewalDecision::Due(reason) | RenewalDecision::Unusable(reason) => Some(reason),
         }

@@ -1,0 +1,72 @@
+//! The errors of this crate.
+
+use std::time::Duration;
+
+use cli_status::{HostedError, describe_kube_error};
+use humantime::format_duration;
+use tokio::time::timeout;
+
+/// The hosted cluster cannot be reached, or does not issue a certificate.
+#[derive(Debug, thiserror::Error)]
+pub enum AccessError {
+    /// The management cluster's kubeconfig cannot be used.
+    #[error(transparent)]
+    Management(#[from] HostedError),
+    /// A request failed or timed out.
+    #[error("cannot {action}: {cause}")]
+    Request {
+        /// The verb and the object.
+        action: String,
+        /// The API server's message, or the connection error.
+        cause: String,
+    },
+    /// The admin kubeconfig was edited or damaged.
+    #[error("{origin} is not an admin kubeconfig of Pilothouse: {reason}")]
+    Kubeconfig {
+        /// The file or Secret.
+        origin: String,
+        /// What is missing.
+        reason: &'static str,
+    },
+    /// The release has no ready API server.
+    #[error("no API server of {release} is ready; run `pilothouse status --release {release}`")]
+    NoApiServer {
+        /// The release.
+        release: String,
+    },
+    /// A key or a signing request cannot be created.
+    #[error("cannot create a certificate signing request")]
+    Key(#[from] rcgen::Error),
+    /// The request was approved, but not signed.
+    #[error(
+        "CertificateSigningRequest {name} was not signed: {reason}; check kube-controller-manager with \
+         `pilothouse status`"
+    )]
+    NotSigned {
+        /// The name of the request.
+        name: String,
+        /// The signer's message, or the timeout.
+        reason: String,
+    },
+    /// The signer shortened the lifetime.
+    #[error(
+        "the cluster signs certificates for at most {}; reduce --ttl, or raise --cluster-signing-duration of \
+         kube-controller-manager",
+        format_duration(*.0)
+    )]
+    Shortened(Duration),
+}
+
+/// Awaits a request for at most `limit`. `action` completes the phrase "cannot".
+pub(crate) async fn request<T>(
+    action: &str,
+    limit: Duration,
+    response: impl Future<Output = kube::Result<T>>,
+) -> Result<T, AccessError> {
+    let cause = match timeout(limit, response).await {
+        Ok(Ok(value)) => return Ok(value),
+        Ok(Err(error)) => describe_kube_error(&error),
+        Err(_elapsed) => format!("no response within {limit:?}"),
+    };
+    Err(AccessError::Request { action: action.to_owned(), cause })
+}

@@ -1,0 +1,10 @@
+//! Connects to a hosted cluster as its administrator, and issues short-lived kubeconfigs.
+
+mod administrator;
+mod error;
+mod port_forward;
+mod short_lived;
+
+pub use administrator::{AdminKubeconfig, Administrator};
+pub use error::AccessError;
+pub use short_lived::MIN_TTL;

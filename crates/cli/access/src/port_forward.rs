@@ -1,0 +1,69 @@
+//! Forwards a loopback port to an API server Pod, through the management cluster.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use base_names::{Component, ReleaseObjects, labels, ports};
+use cli_status::Access;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{JoinHandle, JoinSet};
+
+use crate::error::{AccessError, request};
+
+/// A forwarded port. It closes when dropped.
+pub(crate) struct PortForward {
+    pub(crate) address: SocketAddr,
+    accepting: JoinHandle<()>,
+}
+
+impl PortForward {
+    pub(crate) async fn to_api_server(access: &Access) -> Result<Self, AccessError> {
+        let management = access.connect().await?;
+        let pods: Api<Pod> = Api::namespaced(management.client, &management.namespace);
+        let objects = ReleaseObjects::of(access.release.as_str());
+        let selected = ListParams::default().labels(&labels::selector(&objects, &[Component::KubeApiserver]));
+        let action = format!("list pods in namespace {}", management.namespace);
+        let listed = request(&action, access.timeout, pods.list(&selected)).await?;
+        let Some(name) = listed.items.iter().find(|pod| is_serving(pod)).map(Pod::name_any) else {
+            return Err(AccessError::NoApiServer { release: access.release.to_string() });
+        };
+        // A later failure only closes the connection, so find a missing permission here.
+        let action = format!("forward a port to Pod {name}");
+        request(&action, access.timeout, pods.portforward(&name, &[ports::KUBE_APISERVER])).await?.abort();
+        let failed = |error: std::io::Error| AccessError::Request {
+            action: "listen on 127.0.0.1".to_owned(),
+            cause: error.to_string(),
+        };
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(failed)?;
+        let address = listener.local_addr().map_err(failed)?;
+        let accepting = tokio::spawn(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((connection, _peer)) = listener.accept().await {
+                connections.spawn(forward(pods.clone(), name.clone(), connection));
+            }
+        });
+        Ok(Self { address, accepting })
+    }
+}
+
+impl Drop for PortForward {
+    fn drop(&mut self) {
+        self.accepting.abort();
+    }
+}
+
+async fn forward(pods: Api<Pod>, name: String, mut connection: TcpStream) {
+    let Ok(mut forwarder) = pods.portforward(&name, &[ports::KUBE_APISERVER]).await else { return };
+    if let Some(mut stream) = forwarder.take_stream(ports::KUBE_APISERVER) {
+        let _reported_by_the_client = tokio::io::copy_bidirectional(&mut connection, &mut stream).await;
+    }
+    forwarder.abort();
+}
+
+fn is_serving(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    pod.metadata.deletion_timestamp.is_none()
+        && conditions.any(|it| it.type_ == "Ready" && it.status == "True")
+}

@@ -1,0 +1,14 @@
+//! Implements `pilothouse diagnose`: collects the status, Events and logs of a control plane into
+//! one archive that can be attached to a bug report.
+//!
+//! Two layers keep secrets out. The collectors read a fixed list of sources, which includes no
+//! Secret, key file or etcd data. [`Archive`] then redacts everything that is added to it.
+
+mod archive;
+mod hosted;
+mod local;
+mod redact;
+
+pub use archive::{Archive, DiagnoseError};
+pub use hosted::collect_hosted;
+pub use local::collect_local;
