@@ -10,6 +10,8 @@ use pki_certificates::{Authority, Profile, SubjectAltName};
 use supervisor_runtime::{Context, Credentials, RuntimeError, Service};
 use tokio_util::sync::CancellationToken;
 
+use crate::node_args::NodeArguments;
+
 /// Flags for the API server and the endpoints of the `kubernetes` Service.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Hosted cluster")]
@@ -48,11 +50,26 @@ pub(crate) struct ClusterBootstrapArguments {
     /// Port published in the endpoints
     #[arg(long, env = "PILOTHOUSE_ENDPOINT_PORT", default_value_t = ports::KUBE_APISERVER, value_name = "PORT")]
     endpoint_port: u16,
+    /// Authorize anonymous requests for the discovery documents of the ServiceAccount issuer. Also
+    /// set this flag on the API servers
+    #[arg(long, env = "PILOTHOUSE_ANONYMOUS_ISSUER_DISCOVERY")]
+    anonymous_issuer_discovery: bool,
+    /// Resource that the API servers encrypt in addition to Secrets (repeatable). A key rotation
+    /// re-encrypts its objects
+    #[arg(
+        long = "encrypted-resource",
+        env = "PILOTHOUSE_ENCRYPTED_RESOURCE",
+        value_name = "RESOURCE",
+        value_delimiter = ','
+    )]
+    encrypted_resources: Vec<base_names::ResourceName>,
+    #[command(flatten)]
+    nodes: NodeArguments,
 }
 
 impl Service for ClusterBootstrapArguments {
     const COMPONENT: Component = Component::ClusterBootstrap;
-    const ABOUT: &'static str = "Reconciles the RBAC objects and endpoints that a hosted cluster needs, and re-encrypts its Secrets after a key rotation";
+    const ABOUT: &'static str = "Reconciles the RBAC objects, endpoints and add-ons that a hosted cluster needs, and re-encrypts its Secrets after a key rotation";
 
     fn credentials(&self) -> Credentials {
         Credentials {
@@ -77,13 +94,23 @@ impl Service for ClusterBootstrapArguments {
             );
         }
         let identity = context.paths.tls_files(Profile::ClusterBootstrapClient, Authority::Cluster);
+        let nodes = self.nodes.support(self.api_server.clone(), identity.clone(), &context)?;
         let reconciler = Reconciler::new(self.api_server.clone(), identity.clone());
         let reencryptor =
-            Reencryptor::new(self.api_server, identity, context.published, context.registry.clone());
+            Reencryptor::new(self.api_server, identity, context.published.clone(), context.registry.clone())
+                .with_resources(self.encrypted_resources);
         let keep = Box::pin(async {
             tokio::join!(
-                reconcile_forever(&reconciler, &source, self.endpoint_port, &context.registry),
+                reconcile_forever(
+                    &reconciler,
+                    &source,
+                    self.endpoint_port,
+                    self.anonymous_issuer_discovery,
+                    &context.published,
+                    &context.registry
+                ),
                 reencryptor.run(),
+                nodes.run(),
             )
         });
         let _stopped = stop.run_until_cancelled(keep).await;

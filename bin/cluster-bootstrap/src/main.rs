@@ -2,6 +2,7 @@
 //! `kubernetes-bootstrap`.
 
 mod args;
+mod node_args;
 
 use std::process::ExitCode;
 

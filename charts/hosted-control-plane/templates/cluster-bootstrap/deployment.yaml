@@ -26,8 +26,14 @@ spec:
           args:
             {{- include "pilothouse.commonArguments" $component | nindent 12 }}
             - --pod-address=$(POD_IP)
-            - --api-server=https://{{ include "pilothouse.host" (list $ "kube-apiserver") }}:6443
+            - --api-server={{ include "pilothouse.apiServerURL" . }}
             {{- include "pilothouse.endpointArguments" . | nindent 12 }}
+            {{- include "pilothouse.nodeArguments" . | nindent 12 }}
+            {{- include "pilothouse.konnectivityArguments" . | nindent 12 }}
+            {{- if .Values.apiServer.anonymousIssuerDiscovery }}
+            - --anonymous-issuer-discovery
+            {{- end }}
+            {{- include "pilothouse.repeated" (list "--encrypted-resource" .Values.apiServer.encryption.resources) | nindent 12 }}
           ports:
             - {name: health, containerPort: 8686}
           volumeMounts:

@@ -20,6 +20,16 @@ pub enum Resource {
     Endpoints,
     /// discovery.k8s.io/v1 `EndpointSlice`.
     EndpointSlice,
+    /// v1 `ConfigMap`.
+    ConfigMap,
+    /// v1 `Service`.
+    Service,
+    /// v1 `ServiceAccount`.
+    ServiceAccount,
+    /// apps/v1 `DaemonSet`.
+    DaemonSet,
+    /// apps/v1 `Deployment`.
+    Deployment,
 }
 
 /// The desired state of one object. Fields that it does not set are left alone.
@@ -35,6 +45,8 @@ pub struct Desired {
     pub body: Value,
     /// Whether the object should exist. If not, it is deleted, provided that Pilothouse manages it.
     pub exists: bool,
+    /// Whether the object is left alone once a user has changed one of these fields.
+    pub keep_edits: bool,
 }
 
 /// The inputs of the list.
@@ -45,6 +57,11 @@ pub struct HostedObjects {
     pub api_server_addresses: Vec<ApiServerAddress>,
     /// The port at those addresses.
     pub api_server_port: u16,
+    /// Whether anyone may read the discovery documents of the ServiceAccount issuer.
+    pub anonymous_issuer_discovery: bool,
+    /// The sequence number of the valid admin kubeconfigs. If it is unknown, their binding is left
+    /// alone, because a guess could undo a revocation.
+    pub admin_kubeconfig: Option<u64>,
 }
 
 impl Resource {
@@ -55,7 +72,8 @@ impl Resource {
             Self::ClusterRole | Self::ClusterRoleBinding | Self::Role | Self::RoleBinding => {
                 "rbac.authorization.k8s.io/v1"
             }
-            Self::Endpoints => "v1",
+            Self::Endpoints | Self::ConfigMap | Self::Service | Self::ServiceAccount => "v1",
+            Self::DaemonSet | Self::Deployment => "apps/v1",
             Self::EndpointSlice => "discovery.k8s.io/v1",
         }
     }
@@ -70,6 +88,11 @@ impl Resource {
             Self::RoleBinding => "RoleBinding",
             Self::Endpoints => "Endpoints",
             Self::EndpointSlice => "EndpointSlice",
+            Self::ConfigMap => "ConfigMap",
+            Self::Service => "Service",
+            Self::ServiceAccount => "ServiceAccount",
+            Self::DaemonSet => "DaemonSet",
+            Self::Deployment => "Deployment",
         }
     }
 
@@ -83,6 +106,11 @@ impl Resource {
             Self::RoleBinding => "rolebindings",
             Self::Endpoints => "endpoints",
             Self::EndpointSlice => "endpointslices",
+            Self::ConfigMap => "configmaps",
+            Self::Service => "services",
+            Self::ServiceAccount => "serviceaccounts",
+            Self::DaemonSet => "daemonsets",
+            Self::Deployment => "deployments",
         }
     }
 }
@@ -104,7 +132,9 @@ impl HostedObjects {
     #[must_use]
     pub fn desired(&self) -> Vec<Desired> {
         let mut list = endpoints::desired(&self.api_server_addresses, self.api_server_port);
+        list.extend(self.admin_kubeconfig.map(roles::administrators));
         list.extend(roles::desired());
+        list.push(roles::issuer_discovery(self.anonymous_issuer_discovery));
         list
     }
 }
@@ -118,6 +148,8 @@ mod tests {
         let objects = HostedObjects {
             api_server_addresses: ["192.0.2.10", "2001:db8::10"].map(|text| text.parse().unwrap()).to_vec(),
             api_server_port: 6443,
+            anonymous_issuer_discovery: true,
+            admin_kubeconfig: Some(2),
         };
         let bodies: Vec<Value> = objects.desired().into_iter().map(|desired| desired.body).collect();
         insta::assert_snapshot!(serde_json::to_string_pretty(&bodies).unwrap());

@@ -1,7 +1,7 @@
 //! One reconcile round: creates or repairs each desired object.
 //!
-//! An object is deleted only to change an immutable field, or if it is a managed slice that is no
-//! longer needed.
+//! An object is deleted only to change an immutable field, or if Pilothouse manages it and no
+//! longer needs it.
 
 use std::time::Duration;
 
@@ -148,10 +148,18 @@ impl Reconciler {
             }
             Some(_) => Outcome::Repaired,
         };
-        let parameters = PatchParams::apply(FIELD_MANAGER).force();
+        let parameters = PatchParams { force: !desired.keep_edits, ..PatchParams::apply(FIELD_MANAGER) };
         let applied = api.patch(&desired.name, &parameters, &Patch::Apply(&desired.body)).await;
         match (applied, live) {
+            // The API server normalizes some values, such as quantities, so they never compare equal.
+            (Ok(new), Some(old)) if new.metadata.resource_version == old.metadata.resource_version => {
+                Ok(Outcome::Unchanged)
+            }
             (Ok(_), _) => Ok(outcome),
+            // Another field manager has set a different value.
+            (Err(kube::Error::Api(status)), _) if status.code == 409 && desired.keep_edits => {
+                Ok(Outcome::Unchanged)
+            }
             // An immutable field needs a new object. The preconditions limit the deletion to the
             // one that was read.
             (Err(kube::Error::Api(status)), Some(live))
@@ -219,7 +227,13 @@ mod tests {
 
     fn list() -> Vec<Desired> {
         let api_server_addresses = vec!["192.0.2.1".parse().unwrap()];
-        HostedObjects { api_server_addresses, api_server_port: 6443 }.desired()
+        HostedObjects {
+            api_server_addresses,
+            api_server_port: 6443,
+            anonymous_issuer_discovery: true,
+            admin_kubeconfig: Some(1),
+        }
+        .desired()
     }
 
     /// Runs one round against an empty API server that rejects one object. `accept` builds the

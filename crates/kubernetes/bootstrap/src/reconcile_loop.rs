@@ -1,13 +1,17 @@
 //! The reconcile loop. It retries forever and reports its state in the status registry.
 
 use std::cell::RefCell;
+use std::path::Path;
 use std::time::Duration;
 
+use base_names::files;
 use base_telemetry::error_chain;
 use base_wait::Backoff;
 use net_health::{State, StatusRegistry};
+use pki_certificates::PublishedGenerations;
 use tokio::time::{Instant, interval, sleep};
 
+use crate::node_support::warnings;
 use crate::{EndpointSource, HostedObjects, Outcome, Reconciler};
 
 /// Drift is repaired within this time.
@@ -24,12 +28,14 @@ const READY_FOR: Duration = Duration::from_secs(30);
 /// The status registry treats readiness as stale after 2 s.
 const READINESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Reconciles all objects forever, with endpoint addresses from `source`. The future can be dropped
-/// at any time.
+/// Reconciles all objects forever, with endpoint addresses from `source`. `published` is the
+/// directory of the trust bundles. The future can be dropped at any time.
 pub async fn reconcile_forever(
     reconciler: &Reconciler,
     source: &EndpointSource,
     api_server_port: u16,
+    anonymous_issuer_discovery: bool,
+    published: &Path,
     registry: &StatusRegistry,
 ) {
     let last = RefCell::new(Last { good: None, error: "the first round has not finished".to_owned() });
@@ -37,13 +43,21 @@ pub async fn reconcile_forever(
         let mut pauses = RetryDelays::new();
         loop {
             let addresses = source.addresses().await;
+            let generations = std::fs::read(published.join(files::GENERATIONS)).unwrap_or_default();
+            let admin_kubeconfig = PublishedGenerations::parse(&generations).admin_kubeconfig;
             let objects = HostedObjects {
                 // Without an address the endpoints stay as they are.
                 api_server_addresses: addresses.clone().unwrap_or_default(),
                 api_server_port,
+                anonymous_issuer_discovery,
+                admin_kubeconfig,
             }
             .desired();
-            let (failure, responded) = match (reconciler.round(&objects).await, addresses) {
+            let outcomes = reconciler.round(&objects).await;
+            if let (Ok(_), Some(number)) = (&outcomes, admin_kubeconfig) {
+                registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, number);
+            }
+            let (failure, responded) = match (outcomes, addresses) {
                 (Ok(outcomes), Ok(_)) => {
                     succeeded(&last, registry, &outcomes);
                     pauses = RetryDelays::new();
@@ -108,7 +122,10 @@ fn succeeded(last: &RefCell<Last>, registry: &StatusRegistry, outcomes: &[Outcom
     let mut last = last.borrow_mut();
     last.good = Some(Instant::now());
     last.error.clear();
-    registry.enter(State::Running, &format!("all {} objects are reconciled", outcomes.len()));
+    registry.enter(
+        State::Running,
+        &format!("all {} objects are reconciled{}", outcomes.len(), warnings(registry)),
+    );
     registry.readiness(Ok(()));
 }
 

@@ -1,11 +1,12 @@
-//! Re-encrypts the hosted cluster's Secrets after a rotation of the encryption key. Each Secret is
-//! written back unchanged, which makes the API server encrypt it with the current key.
+//! Re-encrypts the hosted cluster's Secrets and other encrypted objects after a rotation of the
+//! encryption key. Each object is written back unchanged, which makes the API server encrypt it
+//! with the current key or KMS plugin.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base_names::files;
+use base_names::{ResourceName, files};
 use base_telemetry::error_chain;
 use base_wait::Backoff;
 use k8s_openapi::api::core::v1::Secret;
@@ -15,15 +16,16 @@ use net_health::StatusRegistry;
 use net_tls::{TlsFiles, kubernetes_client};
 use pki_certificates::PublishedGenerations;
 
-use crate::ReconcileError;
 use crate::reconcile::cause;
+use crate::{ReconcileError, encrypted_resources};
 
 /// Poll interval for a request from the certificate authority.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest pause after a failure, before jitter.
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
-/// Names per list request. The Secrets themselves, up to 1 MiB each, are read one at a time.
-const PAGE: u32 = 250;
+/// Objects per list request. A list of metadata includes annotations, of up to 256 KiB per object
+/// (`kubectl apply` copies the whole Secret there), and the process has 64 MiB.
+const PAGE: u32 = 10;
 /// Retries after a conflict. A client that keeps changing a Secret re-encrypts it anyway.
 const TRIES: usize = 10;
 /// The /statusz detail that shows the progress.
@@ -36,6 +38,8 @@ pub struct Reencryptor {
     identity: TlsFiles,
     published: PathBuf,
     registry: StatusRegistry,
+    /// The encrypted resources other than Secrets.
+    resources: Vec<ResourceName>,
 }
 
 /// One pass over all Secrets. It resumes after a failure.
@@ -44,8 +48,10 @@ struct Pass {
     /// The generation of the encryption keys.
     generation: u64,
     listed: bool,
-    /// The namespace and name of each remaining Secret.
-    left: VecDeque<(String, String)>,
+    /// The resources to re-encrypt, Secrets first.
+    resources: Vec<ApiResource>,
+    /// The index in `resources`, the namespace and the name of each remaining object.
+    left: VecDeque<(usize, String, String)>,
     written: usize,
     last_failure: Option<String>,
 }
@@ -55,7 +61,13 @@ impl Reencryptor {
     /// its requests in the directory `published`.
     #[must_use]
     pub fn new(server: String, identity: TlsFiles, published: PathBuf, registry: StatusRegistry) -> Self {
-        Self { server, identity, published, registry }
+        Self { server, identity, published, registry, resources: Vec::new() }
+    }
+
+    /// Also re-encrypts the objects of these resources.
+    #[must_use]
+    pub fn with_resources(self, resources: Vec<ResourceName>) -> Self {
+        Self { resources, ..self }
     }
 
     /// Runs forever. The future can be dropped at any time, and the next process starts a new pass.
@@ -63,7 +75,10 @@ impl Reencryptor {
         let mut done = None;
         let mut in_progress = None;
         let mut backoff = Backoff::new(POLL_INTERVAL, MAX_BACKOFF);
+        let mut recorded = self.resources.is_empty();
         loop {
+            // The reconcile loop reports an API server that does not respond.
+            recorded = recorded || self.record_resources().await.is_some();
             let requested = self.requested();
             if let Some(generation) = requested.filter(|_| requested != done) {
                 let pass = Pass::resume(&mut in_progress, generation);
@@ -94,6 +109,11 @@ impl Reencryptor {
         }
     }
 
+    async fn record_resources(&self) -> Option<()> {
+        let client = kubernetes_client(&self.server, None, &self.identity).ok()?;
+        encrypted_resources::record(&client, &self.resources).await.ok()
+    }
+
     fn requested(&self) -> Option<u64> {
         let content = std::fs::read(self.published.join(files::GENERATIONS)).ok()?;
         PublishedGenerations::parse(&content).rewrite_stored
@@ -103,17 +123,28 @@ impl Reencryptor {
     /// renewed.
     async fn reencrypt(&self, pass: &mut Pass) -> Result<(), ReconcileError> {
         let client = kubernetes_client(&self.server, None, &self.identity).map_err(ReconcileError::Client)?;
+        if !pass.listed {
+            let others = encrypted_resources::served(&client, &self.resources).await;
+            let failed =
+                |source| self.failed(format!("the resources in {}", encrypted_resources::RECORD), source);
+            pass.resources.truncate(1);
+            pass.resources.extend(others.map_err(failed)?);
+        }
         self.reencrypt_with(&client, pass).await
     }
 
     async fn reencrypt_with(&self, client: &kube::Client, pass: &mut Pass) -> Result<(), ReconcileError> {
         self.registry.detail(DETAIL, &pass.summary());
         if !pass.listed {
-            pass.left = self.names(client).await?;
+            pass.left.clear();
+            for (index, resource) in pass.resources.iter().enumerate() {
+                let names = self.names(client, resource).await?;
+                pass.left.extend(names.into_iter().map(|(namespace, name)| (index, namespace, name)));
+            }
             pass.listed = true;
         }
-        while let Some((namespace, name)) = pass.left.front() {
-            let written = self.reencrypt_one(client, namespace, name).await;
+        while let Some((index, namespace, name)) = pass.left.front() {
+            let written = self.reencrypt_one(client, &pass.resources[*index], namespace, name).await;
             // Move it to the back, so that a rejected Secret does not block the others.
             pass.left.rotate_left(1);
             written?;
@@ -124,19 +155,23 @@ impl Reencryptor {
         Ok(())
     }
 
-    /// Lists all Secrets. Those created later use the current key anyway.
+    /// Lists all objects of a resource. Those created later use the current key anyway.
     ///
     /// The list is completed before the first write, because writing can take hours and a continue
     /// token expires after five to ten minutes (kube-apiserver's compaction of etcd).
-    async fn names(&self, client: &kube::Client) -> Result<VecDeque<(String, String)>, ReconcileError> {
-        let all: Api<Secret> = Api::all(client.clone());
+    async fn names(
+        &self,
+        client: &kube::Client,
+        resource: &ApiResource,
+    ) -> Result<VecDeque<(String, String)>, ReconcileError> {
+        let all: Api<DynamicObject> = Api::all_with(client.clone(), resource);
         let mut parameters = ListParams::default().limit(PAGE);
         let mut names = VecDeque::new();
         loop {
             let page = all
                 .list_metadata(&parameters)
                 .await
-                .map_err(|source| self.failed("the list of Secrets".to_owned(), source))?;
+                .map_err(|source| self.failed(format!("the list of {}", resource.plural), source))?;
             names.extend(page.items.into_iter().map(|PartialObjectMeta { metadata, .. }| {
                 (metadata.namespace.unwrap_or_default(), metadata.name.unwrap_or_default())
             }));
@@ -147,21 +182,25 @@ impl Reencryptor {
         }
     }
 
-    /// Writes a Secret back unchanged. The API server stores it again if it was encrypted with
+    /// Writes an object back unchanged. The API server stores it again if it was encrypted with
     /// another key.
     async fn reencrypt_one(
         &self,
         client: &kube::Client,
+        resource: &ApiResource,
         namespace: &str,
         name: &str,
     ) -> Result<(), ReconcileError> {
-        let secrets: Api<DynamicObject> =
-            Api::namespaced_with(client.clone(), namespace, &ApiResource::erase::<Secret>(&()));
-        let failed = |source| self.failed(format!("Secret {namespace}/{name}"), source);
+        let objects: Api<DynamicObject> = if namespace.is_empty() {
+            Api::all_with(client.clone(), resource)
+        } else {
+            Api::namespaced_with(client.clone(), namespace, resource)
+        };
+        let failed = |source| self.failed(format!("{} {namespace}/{name}", resource.kind), source);
         let mut tries = 0;
         loop {
-            let Some(secret) = secrets.get_opt(name).await.map_err(failed)? else { return Ok(()) };
-            match secrets.replace(name, &PostParams::default(), &secret).await {
+            let Some(object) = objects.get_opt(name).await.map_err(failed)? else { return Ok(()) };
+            match objects.replace(name, &PostParams::default(), &object).await {
                 Ok(_) => return Ok(()),
                 // Deleted in the meantime.
                 Err(kube::Error::Api(status)) if status.code == 404 => return Ok(()),
@@ -184,7 +223,15 @@ impl Pass {
         }
         in_progress.get_or_insert_with(|| {
             tracing::info!(generation, "re-encrypting all Secrets with the current key");
-            Self { generation, listed: false, left: VecDeque::new(), written: 0, last_failure: None }
+            let resources = vec![ApiResource::erase::<Secret>(&())];
+            Self {
+                generation,
+                listed: false,
+                resources,
+                left: VecDeque::new(),
+                written: 0,
+                last_failure: None,
+            }
         })
     }
 
@@ -299,7 +346,7 @@ mod tests {
                 .collect();
             assert_eq!((status, failures.len()), (vec![true; 3], 3), "{failures:?}");
             assert_eq!(in_progress.as_ref().map(|pass| pass.written), Some(SECRETS));
-            assert_eq!(fake.borrow().pages, 3);
+            assert_eq!(fake.borrow().pages, SECRETS / PAGE as usize);
             let written = &fake.borrow().written;
             assert!(written.len() == SECRETS && written.values().all(|times| *times == 1), "{written:?}");
         })
@@ -311,7 +358,7 @@ mod tests {
         let mut in_progress = None;
         let pass = Pass::resume(&mut in_progress, 3);
         assert_eq!(pass.summary(), "for generation 3 of the encryption keys");
-        pass.left = VecDeque::from([("n".to_owned(), "s".to_owned())]);
+        pass.left = VecDeque::from([(0, "n".to_owned(), "s".to_owned())]);
         (pass.listed, pass.written, pass.last_failure) = (true, 2, Some("refused".to_owned()));
         let status = "for generation 3 of the encryption keys, 1 of 3 left; last failure: refused";
         assert_eq!(Pass::resume(&mut in_progress, 3).summary(), status);

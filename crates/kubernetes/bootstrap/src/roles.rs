@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::{Desired, Resource};
 
-const GROUP: &str = "rbac.authorization.k8s.io";
+pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
 /// The namespace of upstream's own components.
 const SYSTEM_NAMESPACE: Option<&str> = Some("kube-system");
 /// Not `system:cloud-controller-manager`, which cloud providers' manifests use for a deployment
@@ -20,7 +20,6 @@ pub(crate) fn desired() -> Vec<Desired> {
             identities::KUBELET_CLIENTS_GROUP,
             "system:kubelet-api-admin",
         ),
-        binding_of_group("pilothouse:cluster-admins", identities::ADMINISTRATORS_GROUP, "cluster-admin"),
         // An API server's metrics are the only source for which encryption keys it has loaded.
         binding_of_group(
             "pilothouse:api-servers-metrics",
@@ -35,7 +34,24 @@ pub(crate) fn desired() -> Vec<Desired> {
     ]
 }
 
-fn object(resource: Resource, namespace: Option<&'static str>, name: &str, rest: Value) -> Desired {
+/// Grants cluster-admin to the admin kubeconfigs with this sequence number, and to no earlier ones.
+pub(crate) fn administrators(number: u64) -> Desired {
+    binding_of_group("pilothouse:cluster-admins", &identities::administrators_group(number), "cluster-admin")
+}
+
+/// Lets anyone read the issuer's discovery documents, or removes that permission.
+pub(crate) fn issuer_discovery(anonymous: bool) -> Desired {
+    let role = "system:service-account-issuer-discovery";
+    let binding = binding_of_group("pilothouse:anonymous-issuer-discovery", "system:unauthenticated", role);
+    Desired { exists: anonymous, ..binding }
+}
+
+pub(crate) fn object(
+    resource: Resource,
+    namespace: Option<&'static str>,
+    name: &str,
+    rest: Value,
+) -> Desired {
     let mut metadata = json!({ "name": name, "labels": { "app.kubernetes.io/managed-by": "pilothouse" } });
     if let Some(namespace) = namespace {
         metadata["namespace"] = namespace.into();
@@ -45,7 +61,7 @@ fn object(resource: Resource, namespace: Option<&'static str>, name: &str, rest:
     if let (Some(body), Value::Object(rest)) = (body.as_object_mut(), rest) {
         body.extend(rest);
     }
-    Desired { resource, namespace, name: name.to_owned(), body, exists: true }
+    Desired { resource, namespace, name: name.to_owned(), body, exists: true, keep_edits: false }
 }
 
 fn binding_of_group(name: &str, group: &str, role: &str) -> Desired {
@@ -60,7 +76,7 @@ fn binding_of_group(name: &str, group: &str, role: &str) -> Desired {
     )
 }
 
-fn rule(group: &str, resources: &[&str], verbs: &[&str]) -> Value {
+pub(crate) fn rule(group: &str, resources: &[&str], verbs: &[&str]) -> Value {
     json!({ "apiGroups": [group], "resources": resources, "verbs": verbs })
 }
 

@@ -18,12 +18,21 @@ pub fn kubernetes_client(
     server_name: Option<&str>,
     files: &TlsFiles,
 ) -> Result<kube::Client, TlsError> {
-    let identity = AuthInfo {
+    client(server, server_name, &files.authority, identity(files), Some(Duration::from_secs(5)))
+}
+
+/// Like [`kubernetes_client`], but without a read timeout, so that a watch can be idle. Callers must
+/// set a timeout on other requests.
+pub fn watching_client(server: &str, files: &TlsFiles) -> Result<kube::Client, TlsError> {
+    client(server, None, &files.authority, identity(files), None)
+}
+
+fn identity(files: &TlsFiles) -> AuthInfo {
+    AuthInfo {
         client_certificate: Some(files.certificate.display().to_string()),
         client_key: Some(files.key.display().to_string()),
         ..AuthInfo::default()
-    };
-    client(server, server_name, &files.authority, identity, Some(Duration::from_secs(5)))
+    }
 }
 
 /// Creates a client for `server` (an HTTPS URL) that authenticates with the file `token`, and

@@ -7,6 +7,7 @@
 mod driver;
 mod instance_status;
 mod local_backend;
+mod nodes;
 mod planner;
 mod stage_timer;
 mod stored;
@@ -18,7 +19,7 @@ pub(crate) use instance_status::InstanceStatus;
 pub(crate) use local_backend::LocalBackend;
 pub use local_backend::{InvalidInstance, PlannedInstance};
 pub(crate) use planner::{Position, Stage};
-pub(crate) use stored::StoredKeys;
+pub(crate) use stored::{Checkpoint, Rotation, StoredKeys};
 pub(crate) use transition::encryption_name;
 #[cfg(test)]
 pub(crate) use transition::next_stage;

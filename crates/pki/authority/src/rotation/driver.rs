@@ -12,17 +12,20 @@ use base_names::timings::REQUEST_TIMEOUT;
 use base_telemetry::error_chain;
 use net_health::{CertificateStatus, ReloadBehavior, RotationStatus, State, StatusRegistry};
 use net_management_api::ManagementError;
-use pki_certificates::{Authority, DesiredKeys, PublishedGenerations, RotationTarget, SharedKeySet};
+use pki_certificates::{
+    Authority, DesiredKeys, PublishedGenerations, RotationTarget, SharedKeySet, TokenAlgorithm,
+};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use super::instance_status::InstanceStatus;
+use super::instance_status::{InstanceStatus, nodes};
+use super::nodes::wait_for_nodes;
 use super::planner::{Confirmation, Position, Stage, Step, WaitTimes, is_hidden, step};
 use super::stage_timer::{DisplayClock, Moment, StageTimers, is_checkpoint_due};
 use super::stored::StoredKeys;
 use super::transition::next_stage;
-use crate::AuthorityKeys;
 use crate::key_set_id::KeySetId;
+use crate::{AuthorityKeys, token_key};
 
 /// How often rotations are checked. Instances are polled only while a rotation is in progress.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,6 +40,8 @@ const ROTATION_NEEDED: &str = "CAs are not rotated automatically: increase certi
 pub struct RotationSettings {
     /// The key numbers from the command line.
     pub desired: DesiredKeys,
+    /// The algorithm of new service account keys. If `None`, a rotation keeps the algorithm.
+    pub token_algorithm: Option<TokenAlgorithm>,
     /// How long a new service account key is published before it signs. This gives external
     /// verifiers time to refresh their copy of the public keys.
     pub token_notice: Duration,
@@ -102,6 +107,7 @@ impl<P: RotationBackend> Rotations<P> {
         registry: StatusRegistry,
         idle_reason: String,
     ) -> Self {
+        keys.raise_admin_kubeconfig(settings.desired.admin_kubeconfig);
         Self {
             keys,
             backend,
@@ -119,6 +125,9 @@ impl<P: RotationBackend> Rotations<P> {
     pub(crate) async fn run(&self) -> Infallible {
         loop {
             let desired = self.backend.desired().map(|desired| desired.or(self.settings.desired));
+            if let Ok(desired) = &desired {
+                self.keys.raise_admin_kubeconfig(desired.admin_kubeconfig);
+            }
             for target in RotationTarget::ALL {
                 let now = self.moment();
                 let Some(position) = self.position(target, now) else { continue };
@@ -132,6 +141,7 @@ impl<P: RotationBackend> Rotations<P> {
                 self.report(target, number, waiting_for);
             }
             self.report_expiry(OffsetDateTime::now_utc());
+            self.registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, self.keys.admin_kubeconfig());
             self.backend.publish(&self.keys, &self.published());
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
@@ -187,7 +197,9 @@ impl<P: RotationBackend> Rotations<P> {
                     RotationTarget::Encryption => {
                         status.has_keys(SharedKeySet::Encryption, position.generation)
                     }
-                    RotationTarget::CertificateAuthorities => status.has_authorities(&self.keys),
+                    RotationTarget::CertificateAuthorities => {
+                        status.has_authorities(&self.keys).and_then(|()| status.has_backed_up(&self.keys))
+                    }
                 },
             })
             .collect();
@@ -197,7 +209,7 @@ impl<P: RotationBackend> Rotations<P> {
         for id in KeySetId::of(target) {
             self.timers.borrow_mut().set_paused(*id, hidden, self.moment());
         }
-        let stage = match step(
+        let mut next = step(
             target,
             position,
             desired,
@@ -205,7 +217,11 @@ impl<P: RotationBackend> Rotations<P> {
             rewritten,
             self.display_time(now),
             wait_times,
-        ) {
+        );
+        if target == RotationTarget::CertificateAuthorities {
+            next = wait_for_nodes(next, position.stage, &nodes(&statuses, &self.keys));
+        }
+        let stage = match next {
             Step::Idle => return None,
             Step::Wait(awaited) => {
                 self.store_checkpoint(target, position).await;
@@ -272,8 +288,9 @@ impl<P: RotationBackend> Rotations<P> {
         if (before.position().key, before.position().stage) != (position.key, position.stage) {
             return Ok(());
         }
-        let after = next_stage(id, &before, stage, self.keys.manifest_hash(), now)
-            .map_err(|error| error_chain(&error))?;
+        let after =
+            next_stage(id, &before, stage, self.keys.manifest_hash(), now, self.settings.token_algorithm)
+                .map_err(|error| error_chain(&error))?;
         let stored = self.backend.store(id, &before, &after).await;
         stored.map_err(|reason| format!("the {id} to be stored: {reason}"))?;
         self.keys.adopt(id, after).map_err(|error| format!("the {id} to be usable: {error}"))?;
@@ -313,6 +330,8 @@ impl<P: RotationBackend> Rotations<P> {
             rewrite_stored: self
                 .position(RotationTarget::Encryption, self.moment())
                 .and_then(|position| position.rewrite_generation(wait_times)),
+            encryption_keys: self.keys.encryption_key_names(),
+            admin_kubeconfig: Some(self.keys.admin_kubeconfig()),
         }
     }
 
@@ -333,11 +352,31 @@ impl<P: RotationBackend> Rotations<P> {
         }
     }
 
+    /// Explains why the requested algorithm does not sign, if key number `key` has another one.
+    fn unapplied_algorithm(&self, key: u64) -> Option<String> {
+        let requested = self.settings.token_algorithm?;
+        let stored = self.keys.stored(KeySetId::Shared(SharedKeySet::ServiceAccount))?;
+        (token_key::algorithm(&stored.keys) != Some(requested)).then(|| {
+            format!(
+                "tokens are signed with {requested} only after the next rotation: set \
+                 certificateAuthority.rotation.serviceAccountKey to {}, or run `pilothouse rotate \
+                 service-account-key`",
+                key + 1
+            )
+        })
+    }
+
     /// Reports a rotation's progress on `/statusz`, and logs it when it changes.
     fn report(&self, target: RotationTarget, desired: u64, waiting_for: Option<String>) {
         let Some(position) = self.position(target, self.moment()) else { return };
         let in_progress = waiting_for.is_some() || !position.is_idle(desired);
         let stage = position.describe(target);
+        let unapplied = (target == RotationTarget::ServiceAccount && !in_progress)
+            .then(|| self.unapplied_algorithm(position.key))
+            .flatten();
+        if target == RotationTarget::ServiceAccount {
+            self.registry.detail("serviceAccountAlgorithm", unapplied.as_deref().unwrap_or_default());
+        }
         let line = match &waiting_for {
             Some(awaited) => format!("{}: {stage}; waiting for {awaited}", target.plural()),
             None => format!("{}: {stage}", target.plural()),
@@ -355,6 +394,9 @@ impl<P: RotationBackend> Rotations<P> {
             return;
         }
         let first = last_logged.insert(target, line.clone()).is_none();
+        if let Some(unapplied) = unapplied {
+            tracing::warn!("{unapplied}");
+        }
         if !first || in_progress {
             tracing::info!(generation = position.generation, "{line}");
         }

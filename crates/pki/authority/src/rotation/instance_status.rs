@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use base_names::Component;
 use net_health::{AuthorityInUse, StatusDocument};
-use pki_certificates::{Authority, PublishedGenerations, SharedKeySet};
+use pki_certificates::{Authority, NodesOnOldAuthority, PublishedGenerations, SharedKeySet};
 
+use super::nodes::Nodes;
 use crate::AuthorityKeys;
+use crate::key_set_id::KeySetId;
 use crate::keys::SigningAuthority;
 
 /// An instance and its reported status.
@@ -52,8 +54,24 @@ impl InstanceStatus {
 
     /// Checks that the instance uses at least this generation. The error says what it uses instead.
     pub(crate) fn has_keys(&self, set: SharedKeySet, generation: u64) -> Result<(), String> {
+        self.has_generation(set.name(), generation)
+    }
+
+    /// Checks that etcd-backup has stored the current CAs. Other instances always pass.
+    pub(crate) fn has_backed_up(&self, keys: &AuthorityKeys) -> Result<(), String> {
+        if self.component != Component::EtcdBackup {
+            return Ok(());
+        }
+        Authority::ALL.into_iter().map(KeySetId::Authority).try_for_each(|id| {
+            let generation = keys.stored(id).map_or(1, |stored| stored.keys.generation);
+            self.has_generation(&id.published_name(), generation)
+                .map_err(|found| format!("the {id} is not backed up: {found}"))
+        })
+    }
+
+    fn has_generation(&self, name: &str, generation: u64) -> Result<(), String> {
         let document = self.answer.as_ref().map_err(Clone::clone)?;
-        match document.key_generations.get(set.name()) {
+        match document.key_generations.get(name) {
             Some(known) if *known >= generation => Ok(()),
             Some(known) => Err(format!("generation {known}")),
             None => Err("no generation reported".to_owned()),
@@ -83,6 +101,22 @@ impl InstanceStatus {
     }
 }
 
+/// Combines the reports of all cluster-bootstrap replicas. Without any replica, nothing waits.
+pub(crate) fn nodes(statuses: &[InstanceStatus], keys: &AuthorityKeys) -> Nodes {
+    let cluster = keys.authority(Authority::Cluster);
+    // The cluster CA may be a stage ahead of the others, and have dropped the old certificate.
+    let Some([_, .., newest]) = cluster.as_ref().map(|it| it.trusted.as_slice()) else { return Nodes::Moved };
+    for status in statuses.iter().filter(|status| status.component == Component::ClusterBootstrap) {
+        let detail = status.answer.as_ref().ok().and_then(|it| it.details.get(NodesOnOldAuthority::DETAIL));
+        match detail.and_then(|text| NodesOnOldAuthority::parse(text)).filter(|it| it.new_authority == *newest) {
+            None => return Nodes::Unknown,
+            Some(report) if report.nodes.is_empty() => {}
+            Some(report) => return Nodes::Remaining { names: report.nodes, new_authority: report.new_authority },
+        }
+    }
+    Nodes::Moved
+}
+
 /// Compares the bundle, ignoring order, and the signers.
 fn check_in_use(in_use: &AuthorityInUse, present: &SigningAuthority) -> Result<(), &'static str> {
     let trusted: BTreeSet<&String> = in_use.trusted.iter().collect();
@@ -105,7 +139,6 @@ mod tests {
 
     use super::*;
     use crate::generate::generate_authority;
-    use crate::key_set_id::KeySetId;
     use crate::rotation::{Stage, StoredKeys, next_stage};
 
     #[test]
@@ -119,7 +152,7 @@ mod tests {
         let keys = AuthorityKeys::assemble(stored.collect::<BTreeMap<_, _>>(), String::new()).unwrap();
         let id = KeySetId::Authority(Authority::Cluster);
         let enter = |stage| {
-            keys.adopt(id, next_stage(id, &keys.stored(id).unwrap(), stage, "", now).unwrap()).unwrap();
+            keys.adopt(id, next_stage(id, &keys.stored(id).unwrap(), stage, "", now, None).unwrap()).unwrap();
         };
         let old = keys.authority(Authority::Cluster).unwrap().fingerprint.clone();
         enter(Stage::Introduced);

@@ -145,8 +145,14 @@ impl RotationBackend for LocalBackend {
         // requested.
         let _reported_by_readiness_loop = publish_bundles(keys, &self.publish);
         let (path, content) = (self.publish.join(files::GENERATIONS), generations.to_json());
-        if read_limited(&path, MAX_FILE_SIZE).is_ok_and(|known| known == content.as_bytes()) {
+        let known = read_limited(&path, MAX_FILE_SIZE).unwrap_or_default();
+        if known == content.as_bytes() {
             return;
+        }
+        // A lost or damaged file of desired keys must not undo a revocation.
+        let revoked_up_to = PublishedGenerations::parse(&known).admin_kubeconfig;
+        if revoked_up_to > generations.admin_kubeconfig {
+            return keys.raise_admin_kubeconfig(revoked_up_to.unwrap_or_default());
         }
         if let Err(error) = write_public(&path, content.as_bytes()) {
             tracing::warn!(%error, "cannot publish the key generations; retrying");
@@ -171,7 +177,7 @@ mod tests {
         let state = root.path().join("authority");
         let backend =
             LocalBackend::new(state.clone(), root.path().to_owned(), None, Vec::new(), None).unwrap();
-        let open = || AuthorityKeys::open_or_create(&state, now).map(|(keys, _)| keys);
+        let open = || AuthorityKeys::open_or_create(&state, now, None).map(|(keys, _)| keys);
         for id in *KeySetId::ALL {
             for stage in [Stage::Introduced, Stage::Used, Stage::Retiring, Stage::Dropped, Stage::Settled] {
                 if stage == Stage::Dropped && matches!(id, KeySetId::Shared(_)) {
@@ -179,7 +185,7 @@ mod tests {
                 }
                 let keys = open().unwrap();
                 let before = keys.stored(id).unwrap();
-                let after = next_stage(id, &before, stage, keys.manifest_hash(), now).unwrap();
+                let after = next_stage(id, &before, stage, keys.manifest_hash(), now, None).unwrap();
                 backend.store(id, &before, &after).await.unwrap();
                 assert_eq!(open().unwrap().stored(id), Some(after));
             }

@@ -12,7 +12,8 @@ use time::OffsetDateTime;
 /// How many instances a status message names before it only counts the rest.
 const MAX_NAMED: usize = 3;
 
-/// The stage of a rotation. "Key" also means a CA here. Only CAs have [`Stage::Dropped`].
+/// The stage of a rotation. "Key" also means a CA here. Only CAs have [`Stage::Rejoining`]
+/// and [`Stage::Dropped`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Stage {
@@ -20,6 +21,9 @@ pub(crate) enum Stage {
     Settled,
     /// The new key is trusted, and the old key is in use.
     Introduced,
+    /// The new CA signs for kubelets only, so that joining again once gives a node both the new
+    /// bundle and new certificates. Skipped in a cluster without nodes.
+    Rejoining,
     /// The new key is in use, and the old key is still trusted.
     Used,
     /// No instance uses the old key. Its tokens and certificates expire, or its data is
@@ -81,7 +85,7 @@ impl Position {
     /// The number of the key that signs or encrypts.
     pub(crate) fn in_use(&self) -> u64 {
         match self.stage {
-            Stage::Settled | Stage::Introduced => self.key,
+            Stage::Settled | Stage::Introduced | Stage::Rejoining => self.key,
             Stage::Used | Stage::Retiring | Stage::Dropped => self.key + 1,
         }
     }
@@ -104,7 +108,7 @@ impl WaitTimes {
         match stage {
             Stage::Introduced => self.notice,
             Stage::Retiring => self.overlap,
-            Stage::Settled | Stage::Used | Stage::Dropped => Duration::ZERO,
+            Stage::Settled | Stage::Rejoining | Stage::Used | Stage::Dropped => Duration::ZERO,
         }
     }
 }
@@ -138,6 +142,7 @@ pub(crate) fn step(
                 None => Step::Enter(Stage::Used),
             }
         }),
+        Stage::Rejoining => confirmed(target, position, confirmations).unwrap_or(Step::Enter(Stage::Used)),
         Stage::Used => confirmed(target, position, confirmations).unwrap_or(Step::Enter(Stage::Retiring)),
         Stage::Retiring => retire(target, position, confirmations, rewritten, now, wait_times),
         Stage::Dropped => confirmed(target, position, confirmations).unwrap_or(Step::Enter(Stage::Settled)),
@@ -220,6 +225,8 @@ fn confirmed(target: RotationTarget, position: &Position, confirmations: &[Confi
 /// Whether a rotation affects a component. CA rotations affect all components.
 fn affects(target: RotationTarget, component: Component) -> bool {
     match target {
+        // No key is used before it is backed up.
+        _ if component == Component::EtcdBackup => true,
         RotationTarget::ServiceAccount => may_request_keys(component, SharedKeySet::ServiceAccount),
         RotationTarget::Encryption => may_request_keys(component, SharedKeySet::Encryption),
         RotationTarget::CertificateAuthorities => true,
@@ -233,6 +240,7 @@ impl Position {
         match self.stage {
             Stage::Settled => format!("{noun} {old} is in use"),
             Stage::Introduced => format!("{noun} {new} is published, {noun} {old} is in use"),
+            Stage::Rejoining => format!("{noun} {new} signs for nodes, {noun} {old} is in use"),
             Stage::Used => format!("switching to {noun} {new}, {noun} {old} is still trusted"),
             Stage::Retiring => format!("{noun} {new} is in use, {noun} {old} is being retired"),
             Stage::Dropped => format!("{noun} {new} is in use, {noun} {old} is dropped"),

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use pki_certificates::{SharedKeySet, SharedKeys, sha256_hex};
+use pki_certificates::{SharedKeySet, SharedKeys, pem_blocks, sha256_hex};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
@@ -53,6 +53,13 @@ pub(crate) struct Checkpoint {
     pub(crate) at: OffsetDateTime,
 }
 
+impl Rotation {
+    /// A stage that holds no key back.
+    pub(crate) fn new(key: u64, stage: Stage, since: OffsetDateTime) -> Self {
+        Self { key, stage, since, checkpoint: None, next_signing_key: None }
+    }
+}
+
 impl StoredKeys {
     /// The file with the trust bundle of a rotated CA.
     pub(crate) const BUNDLE: &str = "bundle.crt";
@@ -73,6 +80,19 @@ impl StoredKeys {
     pub(crate) fn bundle(&self) -> String {
         let files = &self.keys.files;
         files.get(Self::BUNDLE).or_else(|| files.get(SharedKeySet::CERTIFICATE)).cloned().unwrap_or_default()
+    }
+
+    /// The CA certificate and key with which kube-controller-manager signs.
+    pub(crate) fn cluster_signing(&self) -> SharedKeys {
+        let mut keys = self.keys.clone();
+        keys.files.retain(|name, _| SharedKeySet::ClusterSigning.files().contains(&name.as_str()));
+        let rejoining = self.rotation.as_ref().filter(|rotation| rotation.stage == Stage::Rejoining);
+        let next_key = rejoining.and_then(|rotation| rotation.next_signing_key.clone());
+        if let (Some(key), Some(certificate)) = (next_key, pem_blocks(&self.bundle(), "CERTIFICATE").pop()) {
+            keys.files.insert(SharedKeySet::CERTIFICATE.to_owned(), certificate);
+            keys.files.insert(SharedKeySet::CERTIFICATE_KEY.to_owned(), key);
+        }
+        keys
     }
 
     /// A rotated key set, with a checksum for the control plane that has this manifest hash.

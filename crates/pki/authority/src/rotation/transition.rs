@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use pki_certificates::{Authority, CertificateInfo, SharedKeySet, SharedKeys, pem_blocks};
-use rcgen::KeyPair;
+use pki_certificates::{Authority, CertificateInfo, SharedKeySet, SharedKeys, TokenAlgorithm, pem_blocks};
 use time::OffsetDateTime;
 
 use super::planner::Stage;
 use super::stored::{Rotation, StoredKeys};
-use crate::GenerateError;
 use crate::generate::{EncryptionKey, json, new_encryption_secret, next_authority};
 use crate::key_set_id::KeySetId;
+use crate::{GenerateError, token_key};
 
 /// The keys of the next stage cannot be computed.
 #[derive(Debug, thiserror::Error)]
@@ -22,13 +21,15 @@ pub(crate) enum TransitionError {
     Incomplete { id: KeySetId, target: &'static str },
 }
 
-/// Returns the keys for stage `to`, which must be the stage after that of `before`.
+/// Returns the keys for stage `to`, which must be the stage after that of `before`. A new
+/// service account key is for `tokens`, or else for the algorithm of the current key.
 pub(crate) fn next_stage(
     id: KeySetId,
     before: &StoredKeys,
     to: Stage,
     manifest_hash: &str,
     now: OffsetDateTime,
+    tokens: Option<TokenAlgorithm>,
 ) -> Result<StoredKeys, TransitionError> {
     let position = before.position();
     let next_signing_key = before.rotation.as_ref().and_then(|rotation| rotation.next_signing_key.clone());
@@ -42,7 +43,7 @@ pub(crate) fn next_stage(
     match id {
         KeySetId::Authority(of) => authority(&mut keys, &mut rotation, of, to, &before.bundle(), now)?,
         KeySetId::Shared(SharedKeySet::Encryption) => encryption(&mut keys, to, position.key)?,
-        KeySetId::Shared(_) => service_account(&mut keys, &mut rotation, to)?,
+        KeySetId::Shared(_) => service_account(&mut keys, &mut rotation, to, tokens)?,
     }
     if to == Stage::Settled {
         rotation.key += 1;
@@ -50,17 +51,20 @@ pub(crate) fn next_stage(
     Ok(StoredKeys::with_checksum(id, keys, rotation, manifest_hash))
 }
 
-fn service_account(keys: &mut SharedKeys, rotation: &mut Rotation, to: Stage) -> Result<(), TransitionError> {
+fn service_account(
+    keys: &mut SharedKeys,
+    rotation: &mut Rotation,
+    to: Stage,
+    tokens: Option<TokenAlgorithm>,
+) -> Result<(), TransitionError> {
     let missing =
         |target| TransitionError::Incomplete { id: KeySetId::Shared(SharedKeySet::ServiceAccount), target };
     let verify = keys.files.get(SharedKeySet::VERIFY).cloned().unwrap_or_default();
     let public_keys = public_keys(&verify);
     match to {
         Stage::Introduced => {
-            let next = KeyPair::generate().map_err(|source| GenerateError::Key {
-                target: "the next service-account key".to_owned(),
-                source,
-            })?;
+            let next =
+                token_key::generate(tokens.or_else(|| token_key::algorithm(keys)).unwrap_or_default())?;
             let verify = format!("{}{}", public_keys.concat(), next.public_key_pem());
             keys.files.insert(SharedKeySet::VERIFY.to_owned(), verify);
             rotation.next_signing_key = Some(next.serialize_pem());
@@ -69,7 +73,7 @@ fn service_account(keys: &mut SharedKeys, rotation: &mut Rotation, to: Stage) ->
             let next = rotation.next_signing_key.take().ok_or_else(|| missing("the next signing key"))?;
             keys.files.insert(SharedKeySet::SIGNING.to_owned(), next);
         }
-        Stage::Retiring | Stage::Dropped => {}
+        Stage::Rejoining | Stage::Retiring | Stage::Dropped => {}
         Stage::Settled => {
             let newest = public_keys.last().ok_or_else(|| missing("public keys"))?;
             keys.files.insert(SharedKeySet::VERIFY.to_owned(), newest.clone());
@@ -106,7 +110,7 @@ fn authority(
         Stage::Dropped => {
             keys.files.insert(StoredKeys::BUNDLE.to_owned(), newest()?);
         }
-        Stage::Retiring | Stage::Settled => {}
+        Stage::Rejoining | Stage::Retiring | Stage::Settled => {}
     }
     Ok(())
 }
@@ -131,7 +135,7 @@ fn encryption(keys: &mut SharedKeys, to: Stage, old: u64) -> Result<(), Transiti
         // The first key in the list encrypts.
         Stage::Used if list.len() == 2 => list.swap(0, 1),
         Stage::Used => return Err(missing("the next key")),
-        Stage::Retiring | Stage::Dropped => {}
+        Stage::Rejoining | Stage::Retiring | Stage::Dropped => {}
         Stage::Settled => list.truncate(1),
     }
     let content = String::from_utf8_lossy(&json(&list)).into_owned();
@@ -146,6 +150,7 @@ pub(crate) fn encryption_name(key: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rcgen::KeyPair;
     use time::macros::datetime;
 
     use super::*;
@@ -157,10 +162,10 @@ mod tests {
 
     /// The stored keys at each stage of a complete rotation, starting with the initial keys.
     fn rotated(set: SharedKeySet) -> Vec<StoredKeys> {
-        let mut history = vec![StoredKeys::initial(generate_shared_keys(set).unwrap())];
+        let mut history = vec![StoredKeys::initial(generate_shared_keys(set, None).unwrap())];
         let set = KeySetId::Shared(set);
         for to in [Stage::Introduced, Stage::Used, Stage::Retiring, Stage::Settled] {
-            let next = next_stage(set, history.last().unwrap(), to, MANIFEST_HASH, NOW).unwrap();
+            let next = next_stage(set, history.last().unwrap(), to, MANIFEST_HASH, NOW, None).unwrap();
             assert_eq!(next.verify_checksum(set, MANIFEST_HASH), Some(true));
             history.push(next);
         }
@@ -193,6 +198,23 @@ mod tests {
     }
 
     #[test]
+    fn a_rotation_changes_the_token_algorithm_only_on_request() {
+        use TokenAlgorithm::{Es256, Rs256};
+        let id = KeySetId::Shared(SharedKeySet::ServiceAccount);
+        let mut stored =
+            StoredKeys::initial(generate_shared_keys(SharedKeySet::ServiceAccount, None).unwrap());
+        for (requested, old, new) in
+            [(Some(Rs256), Es256, Rs256), (None, Rs256, Rs256), (Some(Es256), Rs256, Es256)]
+        {
+            let signers = [Stage::Introduced, Stage::Used, Stage::Retiring, Stage::Settled].map(|to| {
+                stored = next_stage(id, &stored, to, MANIFEST_HASH, NOW, requested).unwrap();
+                token_key::algorithm(&stored.keys).unwrap()
+            });
+            assert_eq!(signers, [old, new, new, new]);
+        }
+    }
+
+    #[test]
     fn an_encryption_key_decrypts_before_it_encrypts() {
         let names = |stored: &StoredKeys| {
             let list: Vec<EncryptionKey> =
@@ -210,6 +232,7 @@ mod tests {
             Stage::Introduced,
             MANIFEST_HASH,
             NOW,
+            None,
         )
         .unwrap();
         assert_eq!(names(&again), "key2 key3");
@@ -221,7 +244,7 @@ mod tests {
         let (certificate, key) = generate_authority(Authority::Etcd, NOW).unwrap();
         let mut history = vec![StoredKeys::initial_authority(certificate, key)];
         for to in [Stage::Introduced, Stage::Used, Stage::Retiring, Stage::Dropped, Stage::Settled] {
-            let next = next_stage(id, history.last().unwrap(), to, MANIFEST_HASH, NOW).unwrap();
+            let next = next_stage(id, history.last().unwrap(), to, MANIFEST_HASH, NOW, None).unwrap();
             assert_eq!(next.verify_checksum(id, MANIFEST_HASH), Some(true));
             history.push(next);
         }
@@ -235,7 +258,7 @@ mod tests {
         assert_eq!(trusted, [vec![old], both.clone(), both.clone(), both, vec![new.clone()], vec![new]]);
         assert_eq!(history.iter().map(|it| it.keys.generation).collect::<Vec<_>>(), [1, 2, 3, 3, 4, 4]);
         assert_eq!(history.iter().map(|it| it.position().in_use()).collect::<Vec<_>>(), [1, 1, 2, 2, 2, 2]);
-        let again = next_stage(id, &history[5], Stage::Introduced, MANIFEST_HASH, NOW).unwrap();
+        let again = next_stage(id, &history[5], Stage::Introduced, MANIFEST_HASH, NOW, None).unwrap();
         let names: Vec<String> = certificates(&again.bundle())
             .iter()
             .map(|pem| CertificateInfo::parse(pem.as_bytes(), None, None).unwrap().contents.common_name)
@@ -249,8 +272,8 @@ mod tests {
         let (certificate, key) = generate_authority(Authority::Etcd, NOW).unwrap();
         let initial = StoredKeys::initial_authority(certificate, key);
         let ahead = NOW + time::Duration::days(400);
-        let introduced = next_stage(id, &initial, Stage::Introduced, MANIFEST_HASH, ahead).unwrap();
-        let used = next_stage(id, &introduced, Stage::Used, MANIFEST_HASH, NOW).unwrap();
+        let introduced = next_stage(id, &initial, Stage::Introduced, MANIFEST_HASH, ahead, None).unwrap();
+        let used = next_stage(id, &introduced, Stage::Used, MANIFEST_HASH, NOW, None).unwrap();
         let [old, new] = [initial, used].map(|stored| SigningAuthority::of(&stored).unwrap());
         assert_ne!(new.fingerprint, old.fingerprint);
         assert_eq!(new.not_before, old.not_before);
@@ -261,8 +284,9 @@ mod tests {
         let id = KeySetId::Authority(Authority::Etcd);
         let (certificate, key) = generate_authority(Authority::Etcd, NOW).unwrap();
         let initial = StoredKeys::initial_authority(certificate, key);
-        let message =
-            |now| next_stage(id, &initial, Stage::Introduced, MANIFEST_HASH, now).unwrap_err().to_string();
+        let message = |now| {
+            next_stage(id, &initial, Stage::Introduced, MANIFEST_HASH, now, None).unwrap_err().to_string()
+        };
         let started = OffsetDateTime::UNIX_EPOCH;
         assert!(message(started).contains("clock says 1970-01-01"));
         assert_eq!(message(started), message(started + time::Duration::SECOND));

@@ -54,6 +54,7 @@ fn new_run(keys: &Rc<AuthorityKeys>, writes: &Rc<Cell<usize>>, responds: &'stati
     let backend = Fake { keys: Rc::clone(keys), writes: Rc::clone(writes), responds };
     let settings = RotationSettings {
         desired: DesiredKeys { service_account_key: 2, ..DesiredKeys::default() },
+        token_algorithm: None,
         token_notice: Duration::ZERO,
         token_overlap: OVERLAP,
         authority_overlap: OVERLAP,
@@ -63,7 +64,7 @@ fn new_run(keys: &Rc<AuthorityKeys>, writes: &Rc<Cell<usize>>, responds: &'stati
 }
 
 fn initial() -> Rc<AuthorityKeys> {
-    let initial = StoredKeys::initial(generate_shared_keys(SharedKeySet::ServiceAccount).unwrap());
+    let initial = StoredKeys::initial(generate_shared_keys(SharedKeySet::ServiceAccount, None).unwrap());
     Rc::new(AuthorityKeys::assemble(BTreeMap::from([(KEY_SET, initial)]), String::new()).unwrap())
 }
 

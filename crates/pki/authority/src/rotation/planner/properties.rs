@@ -188,7 +188,7 @@ impl World {
         match stage {
             Stage::Introduced => assert!(set.trusts.insert(key + 1)),
             Stage::Used => set.uses = key + 1,
-            Stage::Retiring => {}
+            Stage::Rejoining | Stage::Retiring => {}
             Stage::Settled if position.stage == Stage::Dropped => {}
             Stage::Dropped | Stage::Settled => assert!(set.trusts.remove(&key)),
         }
