@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use super::cache::create_directory;
-use super::recipe::Recipe;
+use super::recipe::{Recipe, TEST_SUFFIX};
 use crate::program;
 use crate::stopwatch::{Stopwatch, with_progress};
 
@@ -39,7 +39,9 @@ pub(crate) fn build(recipe: &Recipe, place: &Path, title: &str) -> Result<()> {
 fn go_build(recipe: &Recipe, target: &Path) -> Command {
     let mut command = go();
     command.current_dir(&recipe.folder);
-    command.args(["build", "-trimpath", "-buildvcs=false", "-mod=readonly", "-tags", recipe.tags]);
+    let is_test = recipe.name.ends_with(TEST_SUFFIX);
+    command.args(if is_test { ["test", "-c", "-vet=off"].as_slice() } else { &["build"] });
+    command.args(["-trimpath", "-buildvcs=false", "-mod=readonly", "-tags", recipe.tags]);
     // The linker drops debug information, so the compiler does not need to generate it.
     command.arg("-gcflags=all=-dwarf=false");
     command.arg("-ldflags").arg(&recipe.linker_flags).arg("-o").arg(target).arg(&recipe.package);
@@ -77,10 +79,12 @@ fn go() -> Command {
 
 fn check_version(recipe: &Recipe, binary: &Path) -> Result<()> {
     let arguments: &[&str] = match recipe.name.as_str() {
-        // These have no command that prints the version.
-        "helm-unittest" | "cilium-cni" => return Ok(()),
+        // These have no command that prints the module's version.
+        "helm-unittest" | "kms-plugin-fake" | "cilium-cni" | "proxy-agent" | "proxy-server"
+        | "sample-apiserver" | "agnhost" | "ginkgo" => return Ok(()),
         _ if !recipe.copied_from.is_empty() => return Ok(()),
         "kubectl" => &["version", "--client"],
+        "kubeadm" => &["version", "--output=short"],
         "etcdctl" | "etcdutl" => &["version"],
         "helm-3" | "helm-4" => &["version", "--template={{.Version}}"],
         "kubeconform" | "containerd-shim-runc-v2" => &["-v"],

@@ -17,6 +17,9 @@ const VERSION_PACKAGES: [&str; 2] = ["k8s.io/component-base/version", "k8s.io/cl
 /// off the removal of unused methods.
 pub(super) const KUBERNETES_TAGS: &str = "selinux,notest,grpcnotrace";
 
+/// The end of the name of a program that `go test -c` builds.
+pub(super) const TEST_SUFFIX: &str = ".test";
+
 #[derive(Clone)]
 pub(crate) struct Recipe {
     /// The binary's file name.
@@ -52,6 +55,8 @@ pub(crate) struct Source {
     pub(crate) binary: &'static str,
     /// A folder of the module that its programs read at run time.
     pub(crate) data: &'static str,
+    /// A package whose tests are built as the program NAME.test.
+    pub(crate) tests: &'static str,
 }
 
 impl Source {
@@ -67,6 +72,7 @@ impl Source {
             tags: "",
             binary: "",
             data: "",
+            tests: "",
         }
     }
 
@@ -116,8 +122,12 @@ impl Recipe {
             source.binary.clone_into(&mut only.name);
         }
         if let (Some(first), false) = (recipes.first(), source.data.is_empty()) {
-            let (name, package) = (source.data.to_owned(), source.data.to_owned());
+            let (name, package) = (binary_name(source.data), source.data.to_owned());
             recipes.insert(0, Self { name, package, copied_from: source.module, ..first.clone() });
+        }
+        if let (Some(last), false) = (recipes.last(), source.tests.is_empty()) {
+            let name = format!("{}{TEST_SUFFIX}", binary_name(source.tests));
+            recipes.push(Self { name, package: source.tests.to_owned(), ..last.clone() });
         }
         Ok(recipes)
     }
@@ -155,6 +165,17 @@ fn kubernetes(release: &Release) -> Result<Vec<Recipe>> {
     let fingerprint = fingerprint(&inputs, &format!("{linker_flags} {KUBERNETES_TAGS}"))?;
     let built_in = format!("kubernetes-{version}-{fingerprint}");
     let mut recipes = recipes(module, version, &linker_flags, KUBERNETES_TAGS, &built_in);
+    // It has its own fingerprint, so that a change to it does not rebuild Kubernetes.
+    let kms = pins().join("kms-plugin-fake/main.go");
+    recipes.push(Recipe {
+        name: "kms-plugin-fake".to_owned(),
+        package: kms.to_string_lossy().into_owned(),
+        built_in: format!(
+            "kms-plugin-fake-{version}-{}",
+            self::fingerprint(&[inputs[1], &kms], &linker_flags)?
+        ),
+        ..recipes.first().context("the Kubernetes module has no tools")?.clone()
+    });
     // The fake is built inside this module, so that it always matches the API server's version.
     recipes.push(Recipe {
         name: "cloud-controller-manager".to_owned(),
@@ -189,11 +210,13 @@ fn recipes(
     module.tools.iter().map(recipe).collect()
 }
 
-/// The last element of the import path that is not a major version, with two exceptions.
+/// The last element of the import path that is not a major version, unless upstream uses another name.
 fn binary_name(package: &str) -> String {
     match package {
         "go.etcd.io/etcd/server/v3" => return "etcd".to_owned(),
         "github.com/cilium/cilium/daemon" => return "cilium-agent".to_owned(),
+        "sigs.k8s.io/apiserver-network-proxy/cmd/agent" => return "proxy-agent".to_owned(),
+        "sigs.k8s.io/apiserver-network-proxy/cmd/server" => return "proxy-server".to_owned(),
         _ => {}
     }
     let is_major = |element: &str| {
@@ -266,6 +289,7 @@ mod tests {
             "kube-scheduler",
             "kubectl",
             "cloud-controller-manager",
+            "kms-plugin-fake",
         ] {
             assert!(names.contains(&name), "{name} is missing in {names:?}");
         }

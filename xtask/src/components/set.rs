@@ -21,8 +21,10 @@ pub(crate) struct ComponentSet {
 /// Tools that only tests need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Tools {
-    /// kubelet, kube-proxy, containerd, the CNI plugins and CoreDNS.
+    /// kubelet, kube-proxy, containerd, the CNI plugins, CoreDNS and konnectivity.
     Node,
+    /// kubeadm, upstream's end-to-end tests and the programs of their images.
+    Workers,
     /// Helm 3, Helm 4, helm-unittest and kubeconform.
     Chart,
     /// Cilium's agent, CNI plugin and BPF sources, to enforce network policies.
@@ -46,6 +48,21 @@ const NODE: [Source; 2] = [
 ];
 
 const CLUSTER_DNS: Source = Source { module: "github.com/coredns/coredns", ..Source::folder("coredns") };
+
+const KONNECTIVITY: Source = Source {
+    module: "sigs.k8s.io/apiserver-network-proxy",
+    tags: KUBERNETES_TAGS,
+    ..Source::folder("konnectivity")
+};
+
+const WORKERS: [Source; 1] = [Source {
+    module: "k8s.io/kubernetes",
+    is_kubernetes: true,
+    tags: KUBERNETES_TAGS,
+    data: "test/images",
+    tests: "k8s.io/kubernetes/test/e2e",
+    ..Source::folder("kubernetes-test-1.37")
+}];
 
 const PAUSE: Source =
     Source { own_version: PAUSE_VERSION, version_variable: "main.version", ..Source::folder("pause") };
@@ -100,7 +117,10 @@ impl ComponentSet {
     pub(crate) fn minimal(release: &Release) -> Result<Self> {
         Ok(Self {
             name: format!("minimal-{}", release.kubernetes_version),
-            recipes: Recipe::all_except(release, &["etcdctl", "cloud-controller-manager"])?,
+            recipes: Recipe::all_except(
+                release,
+                &["etcdctl", "cloud-controller-manager", "kms-plugin-fake"],
+            )?,
             ..Self::of_release(release)?
         })
     }
@@ -109,7 +129,10 @@ impl ComponentSet {
     pub(crate) fn of_servers(release: &Release) -> Result<Self> {
         Ok(Self {
             name: format!("{}-servers", release.kubernetes_version),
-            recipes: Recipe::all_except(release, &["kubectl", "cloud-controller-manager"])?,
+            recipes: Recipe::all_except(
+                release,
+                &["kubectl", "cloud-controller-manager", "kms-plugin-fake"],
+            )?,
             ..Self::of_release(release)?
         })
     }
@@ -118,6 +141,7 @@ impl ComponentSet {
     pub(crate) fn of_tools(tools: Tools) -> Result<Self> {
         match tools {
             Tools::Node => Self::of_node(&Release::pinned(DEFAULT_KUBERNETES)?),
+            Tools::Workers => Self::of_sources("Tools for workers", "workers", WORKERS.iter()),
             Tools::Chart => Self::of_sources("Chart tools", "chart", CHART.iter()),
             Tools::Policies => Self::of_sources("Cilium", "policies", POLICIES.iter()),
         }
@@ -132,7 +156,8 @@ impl ComponentSet {
             ..Source::folder(release.node_folder)
         };
         let title = format!("Node binaries for Kubernetes {}", release.kubernetes_version);
-        Self::of_sources(&title, "node", [&PAUSE].into_iter().chain(&NODE).chain([&kubernetes, &CLUSTER_DNS]))
+        let sources = [&PAUSE].into_iter().chain(&NODE).chain([&kubernetes, &CLUSTER_DNS, &KONNECTIVITY]);
+        Self::of_sources(&title, "node", sources)
     }
 
     fn of_sources<'a>(title: &str, name: &str, sources: impl Iterator<Item = &'a Source>) -> Result<Self> {
@@ -161,7 +186,12 @@ mod tests {
     fn tool_sets_contain_the_documented_binaries() {
         assert_eq!(names(Tools::Chart), ["kubeconform", "helm-4", "helm-3", "helm-unittest"]);
         assert_eq!(names(Tools::Policies), ["bpf", "cilium-agent", "cilium-cni"]);
+        assert_eq!(
+            names(Tools::Workers),
+            ["images", "ginkgo", "kubeadm", "agnhost", "sample-apiserver", "e2e.test"]
+        );
         let node = names(Tools::Node);
+        assert!(node.ends_with(&["proxy-agent".to_owned(), "proxy-server".to_owned()]), "{node:?}");
         for name in
             ["kubelet", "kube-proxy", "containerd", "containerd-shim-runc-v2", "ctr", "coredns", "pause"]
         {
@@ -170,6 +200,13 @@ mod tests {
         for plugin in ["ptp", "host-local", "loopback", "portmap"] {
             assert!(node.iter().any(|known| known == plugin), "{plugin} is missing in {node:?}");
         }
+    }
+
+    #[test]
+    fn kubeadm_has_the_newest_version() {
+        let set = ComponentSet::of_tools(Tools::Workers).unwrap();
+        let kubeadm = set.recipes.iter().find(|recipe| recipe.name == "kubeadm").unwrap();
+        assert_eq!(kubeadm.version, Release::pinned(DEFAULT_KUBERNETES).unwrap().kubernetes_version);
     }
 
     #[test]
