@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use management_cluster::{Binaries, NodeMonitor, Options, default_image_cache, user_directory};
+use management_cluster::{Binaries, Demo, NodeMonitor, Options, default_image_cache, user_directory};
 
 /// Run a Kubernetes cluster on this machine to host control planes. Each node has its own Linux
 /// namespaces, kubelet, containerd and kube-proxy. Needs root. Nodes cannot pull images, so load
@@ -21,6 +21,9 @@ pub(crate) struct CommandLine {
 pub(crate) enum Action {
     /// Start a cluster, replacing any with the same name, and wait until nodes and DNS are ready
     Up(Box<UpArguments>),
+    /// Start a cluster with one release of the chart and two workers: `cargo xtask demo`
+    #[command(hide = true)]
+    Demo(Box<DemoArguments>),
     /// Remove the cluster's processes, mounts, networks, cgroups and data
     Down(ClusterSelector),
     /// Print the path of the admin kubeconfig
@@ -121,6 +124,32 @@ pub(crate) struct UpArguments {
     /// Cache directory for built images [default: ~/.cache/pilothouse/images]
     #[arg(long, value_name = "DIR")]
     image_cache: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DemoArguments {
+    #[command(flatten)]
+    pub(crate) cluster: UpArguments,
+    /// Directory of the chart
+    #[arg(long, value_name = "DIR")]
+    chart: PathBuf,
+    /// Directory with the archives that `cargo xtask images` wrote
+    #[arg(long, env = "PILOTHOUSE_IMAGES", value_name = "DIR")]
+    pub(crate) image_directory: PathBuf,
+    /// Helm program
+    #[arg(long, env = "PILOTHOUSE_HELM", value_name = "FILE")]
+    helm: PathBuf,
+    /// Directory with kubeadm and the programs of the test images
+    #[arg(long, env = "PILOTHOUSE_WORKER_TOOLS", value_name = "DIR")]
+    worker_tools: PathBuf,
+}
+
+impl DemoArguments {
+    pub(crate) fn demo(&self) -> Demo {
+        let [helm, chart, worker_tools] =
+            [&self.helm, &self.chart, &self.worker_tools].map(|path| absolute(path.clone()));
+        Demo { helm, chart, worker_tools }
+    }
 }
 
 impl ClusterSelector {

@@ -116,7 +116,8 @@ fn remove_tree(path: &Path) -> io::Result<()> {
     }
 }
 
-fn unified() -> bool {
+/// Whether the host uses cgroup v2.
+pub(crate) fn unified() -> bool {
     Path::new(ROOT).join("cgroup.controllers").is_file()
 }
 

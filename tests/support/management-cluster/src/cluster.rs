@@ -19,6 +19,7 @@ use crate::node::Node;
 use crate::options::Options;
 use crate::pods::{self, ContainerProcess};
 use crate::record::Record;
+use crate::worker::{self, Worker, WorkerOptions};
 use crate::{denials, hub, images, leftovers, objects};
 
 /// Timeout for each wait during `up`, on two busy cores.
@@ -94,6 +95,7 @@ impl ManagementCluster {
         let versions = ComponentVersions::of(components).await?;
         let mut stand_ins = images::of_nodes(&options.binaries).to_vec();
         stand_ins.extend(images::of_control_plane(components, &versions));
+        images::add(&mut stand_ins, vec![images::of_konnectivity(&options.binaries, "proxy-server")]);
         stand_ins.extend(options.cloud.then(|| images::of_cloud(components, &versions)));
         for extra in &options.extra_components {
             let versions = ComponentVersions::of(extra).await?;
@@ -171,10 +173,27 @@ impl ManagementCluster {
     pub async fn load_images(&self, archives: &[PathBuf]) -> Result<()> {
         for node in self.nodes().filter(|node| node.machine.is_alive()) {
             for archive in archives {
-                node.load_image(&self.record.binaries, archive).await?;
+                node.containerd(&self.record.binaries).load(archive).await?;
             }
         }
         Ok(())
+    }
+
+    /// Starts machines that can join a hosted cluster, numbered 1 to 9. See
+    /// [`crate::values_for_workers`].
+    pub async fn start_workers(&self, numbers: &[u8], options: &WorkerOptions) -> Result<Vec<Worker>> {
+        worker::start(&self.layout, &self.record, numbers, options).await
+    }
+
+    /// Kills all nodes and the hub, like the loss of a data center. Workers keep running.
+    pub async fn destroy_all_but_workers(&self) -> Result<()> {
+        try_join_all(self.nodes().map(|node| async move { node.machine.kill().await })).await?;
+        self.hub().kill().await
+    }
+
+    /// Connects the workers of a destroyed cluster to this one, which has the same addresses.
+    pub async fn connect_workers_of(&self, destroyed: &Self) -> Result<()> {
+        crate::router::reconnect(&crate::router::machine(&destroyed.layout), &self.hub()).await
     }
 
     /// Kills a node, numbered from 1. Its init gets SIGKILL, and the kernel kills all its
@@ -339,7 +358,7 @@ impl Drop for ManagementCluster {
 }
 
 impl Options {
-    fn progress(&self, line: &str) {
+    pub(crate) fn progress(&self, line: &str) {
         if self.print_progress {
             #[expect(clippy::print_stderr, reason = "progress output for the command line")]
             {
@@ -350,7 +369,7 @@ impl Options {
 }
 
 /// Returns a port that is free now. The hub's init binds it shortly afterwards.
-fn free_port(wanted: Option<u16>) -> Result<u16> {
+pub(crate) fn free_port(wanted: Option<u16>) -> Result<u16> {
     let address = format!("127.0.0.1:{}", wanted.unwrap_or(0));
     let taken = || ClusterError::path("listen at", &address);
     let listener = TcpListener::bind(&address).map_err(taken())?;

@@ -44,20 +44,18 @@ fn specification(
     let here = |address: Ipv4Addr| SocketAddr::new(address.into(), record.port);
     MachineSpecification {
         hostname: format!("{}-{HUB}", record.name),
-        identity: machine.layout.identity(),
-        control_socket: machine.layout.control_socket(),
-        logs: machine.layout.logs(),
-        disks: Vec::new(),
-        scratch: vec!["/run".into()],
-        pinned: Vec::new(),
-        network_settings: vec![("/proc/sys/net/ipv4/ip_forward".into(), "1".to_owned())],
         port_forward: Some(PortForward {
             listen: here(Ipv4Addr::LOCALHOST),
             forward: here(Ipv4Addr::LOCALHOST),
         }),
         services: vec![control_plane(layout, options, record), volume_recycler(layout, record)],
+        ..MachineSpecification::of(machine)
     }
 }
+
+/// The test nodes get their credentials, kube-proxy and DNS from this crate.
+const NODE_SETTINGS: &str =
+    "{nodes: {delayCARotation: false}, addons: {coreDNS: {enabled: false}, kubeProxy: {enabled: false}}}";
 
 fn control_plane(layout: &Layout, options: &Options, record: &Record) -> ServiceSpecification {
     let (members, replicas) = options.control_plane;
@@ -74,6 +72,7 @@ fn control_plane(layout: &Layout, options: &Options, record: &Record) -> Service
         flag("port", &record.port),
         flag("advertise-address", &HUB_ADDRESS),
         flag("service-subnet", &SERVICE_SUBNET),
+        flag("node-settings", &NODE_SETTINGS),
     ] {
         arguments.extend([name, value]);
     }

@@ -3,6 +3,9 @@
 //! A stand-in has the name and the file paths of the original. buildah builds it `FROM scratch`,
 //! and the archive is cached by content.
 
+mod files;
+mod workers;
+
 use std::fmt::Write as _;
 use std::fs;
 use std::io::Read as _;
@@ -14,6 +17,9 @@ use aws_lc_rs::digest::{Context, SHA256};
 use crate::command::Command;
 use crate::error::{ClusterError, Result};
 use crate::options::Binaries;
+use files::{Entry, Files};
+pub use workers::AGNHOST_IMAGE;
+pub(crate) use workers::{of_add_ons, of_tests};
 
 /// The containerd namespace of kubelet's images.
 pub(crate) const NAMESPACE: &str = "k8s.io";
@@ -21,6 +27,8 @@ pub(crate) const NAMESPACE: &str = "k8s.io";
 pub(crate) const SANDBOX_IMAGE: &str = "pilothouse.test/pause:1";
 /// Cluster DNS.
 pub(crate) const DNS_IMAGE: &str = "registry.k8s.io/coredns/coredns:v1.15.0";
+/// The tag of konnectivity's images, as pinned in tests/support/upstream/konnectivity.
+pub const KONNECTIVITY_TAG: &str = "v0.37.2";
 
 /// The repository of the cloud controller manager's image. The tag is `v` and the Kubernetes
 /// version. The image contains `/bin/cloud-controller-manager`, with the cloud provider `fake`.
@@ -40,47 +48,56 @@ pub(crate) struct StandIn {
     /// A file capability in setcap syntax. A process that is denied the capability cannot run the
     /// file.
     capability: Option<&'static str>,
+    files: Files,
+    /// The last lines of the Containerfile.
+    instructions: &'static str,
+    /// More names that workers give to the image.
+    pub(crate) aliases: Vec<String>,
 }
 
 /// The images that the cluster's own Pods need.
 pub(crate) fn of_nodes(binaries: &Binaries) -> [StandIn; 2] {
-    let image = |reference: &str, name: &str| StandIn {
-        reference: reference.to_owned(),
-        binary: binaries.node_tools.join(name),
-        path: format!("/{name}"),
-        entrypoint: true,
-        extra_binaries: Vec::new(),
-        capability: None,
-    };
+    let image = |reference, name| of_node_tool(binaries, reference, name);
     [image(SANDBOX_IMAGE, "pause"), image(DNS_IMAGE, "coredns")]
+}
+
+/// The image of konnectivity's `proxy-server` or `proxy-agent`.
+pub(crate) fn of_konnectivity(binaries: &Binaries, name: &str) -> StandIn {
+    of_node_tool(binaries, &format!("registry.k8s.io/kas-network-proxy/{name}:{KONNECTIVITY_TAG}"), name)
+}
+
+fn of_node_tool(binaries: &Binaries, reference: &str, name: &str) -> StandIn {
+    StandIn {
+        entrypoint: true,
+        ..StandIn::new(reference, binaries.node_tools.join(name), &format!("/{name}"))
+    }
+}
+
+pub(crate) fn of_etcd(components: &Path, versions: &ComponentVersions) -> StandIn {
+    // kubeadm's tag format: the version and the image build number.
+    let reference = format!("registry.k8s.io/etcd:{}-0", versions.etcd);
+    StandIn {
+        extra_binaries: ["etcdctl", "etcdutl"].map(|name| components.join(name)).into(),
+        ..StandIn::new(&reference, components.join("etcd"), "/usr/local/bin/etcd")
+    }
 }
 
 /// The images of a control plane of these versions, from the binaries in a directory.
 pub(crate) fn of_control_plane(components: &Path, versions: &ComponentVersions) -> Vec<StandIn> {
-    let ComponentVersions { kubernetes, etcd } = versions;
-    let image = |reference: String, name: &str, directory: &str, entrypoint: bool| StandIn {
-        reference,
-        binary: components.join(name),
-        path: format!("{directory}/{name}"),
-        entrypoint,
-        extra_binaries: Vec::new(),
-        capability: None,
+    let image = |name: &str, directory: &str| {
+        let reference = format!("registry.k8s.io/{name}:v{}", versions.kubernetes);
+        StandIn::new(&reference, components.join(name), &format!("{directory}/{name}"))
     };
-    let etcd_tools = ["etcdctl", "etcdutl"].map(|name| components.join(name));
-    let mut images = vec![
-        // kubeadm's tag format: the version and the image build number.
-        StandIn {
-            extra_binaries: etcd_tools.into(),
-            ..image(format!("registry.k8s.io/etcd:{etcd}-0"), "etcd", "/usr/local/bin", false)
-        },
-        image(format!("registry.k8s.io/kubectl:v{kubernetes}"), "kubectl", "/bin", true),
-    ];
+    let mut images =
+        vec![of_etcd(components, versions), StandIn { entrypoint: true, ..image("kubectl", "/bin") }];
     for name in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
-        let reference = format!("registry.k8s.io/{name}:v{kubernetes}");
         // build/server-image/kube-apiserver/Dockerfile
         let capability = (name == "kube-apiserver").then_some("cap_net_bind_service=+ep");
-        images.push(StandIn { capability, ..image(reference, name, "/usr/local/bin", false) });
+        images.push(StandIn { capability, ..image(name, "/usr/local/bin") });
     }
+    let kms =
+        StandIn::new("pilothouse.test/kms-plugin-fake:1", components.join("kms-plugin-fake"), "/plugin");
+    add(&mut images, vec![kms]);
     images
 }
 
@@ -96,14 +113,8 @@ pub(crate) fn add(images: &mut Vec<StandIn>, extra: Vec<StandIn>) {
 
 /// The image of the cloud controller manager with the fake cloud provider.
 pub(crate) fn of_cloud(components: &Path, versions: &ComponentVersions) -> StandIn {
-    StandIn {
-        reference: format!("{CLOUD_CONTROLLER_MANAGER}:v{}", versions.kubernetes),
-        binary: components.join(CLOUD_BINARY),
-        path: format!("/bin/{CLOUD_BINARY}"),
-        entrypoint: false,
-        extra_binaries: Vec::new(),
-        capability: None,
-    }
+    let reference = format!("{CLOUD_CONTROLLER_MANAGER}:v{}", versions.kubernetes);
+    StandIn::new(&reference, components.join(CLOUD_BINARY), &format!("/bin/{CLOUD_BINARY}"))
 }
 
 /// Component versions, without a leading `v`.
@@ -129,6 +140,13 @@ impl ComponentVersions {
     }
 }
 
+/// The OCI archives in a directory, such as the one that `cargo xtask images` writes.
+pub fn archives_in(directory: &Path) -> Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(directory).map_err(ClusterError::path("read", directory))?;
+    let paths = entries.flatten().map(|entry| entry.path());
+    Ok(paths.filter(|path| path.extension().is_some_and(|extension| extension == "tar")).collect())
+}
+
 /// Prefix of a build directory's name. The builder's pid follows it.
 const BUILDING: &str = ".building-";
 
@@ -150,6 +168,21 @@ pub(crate) async fn build_all(images: &[StandIn], cache: &Path) -> Result<Vec<Pa
 }
 
 impl StandIn {
+    /// An image with one binary at `path`, and no entrypoint.
+    fn new(reference: &str, binary: PathBuf, path: &str) -> Self {
+        Self {
+            reference: reference.to_owned(),
+            binary,
+            path: path.to_owned(),
+            entrypoint: false,
+            extra_binaries: Vec::new(),
+            capability: None,
+            files: Files::default(),
+            instructions: "",
+            aliases: Vec::new(),
+        }
+    }
+
     /// A cache key that covers every input of the image.
     fn fingerprint(&self) -> Result<String> {
         // aws-lc is fast in debug builds too. A Rust SHA-256 took 15 s per test for 500 MB.
@@ -157,7 +190,15 @@ impl StandIn {
         let capability = self.capability.unwrap_or_default();
         let text = format!("{} {} {} {capability}", self.reference, self.path, self.entrypoint);
         hash.update(text.as_bytes());
-        for (binary, path) in self.contents() {
+        hash.update(self.instructions.as_bytes());
+        let mut contents = self.contents();
+        for (path, entry) in &self.files.0 {
+            match entry {
+                Entry::Copy(source) => contents.push((source, path.clone())),
+                other => hash.update(format!("{path} {other:?}").as_bytes()),
+            }
+        }
+        for (binary, path) in contents {
             hash.update(path.as_bytes());
             let failed = || ClusterError::path("read", binary);
             let mut file = fs::File::open(binary).map_err(failed())?;
@@ -184,7 +225,8 @@ impl StandIn {
         let copies = self.contents().into_iter().enumerate();
         let copy = |(number, (_, path))| format!("COPY --chmod=0755 binary-{number} {path}\n");
         let copies = copies.map(copy).collect::<Vec<_>>().concat();
-        format!("FROM scratch\n{copies}{entrypoint}")
+        let files = if self.files.0.is_empty() { "" } else { "COPY files /\n" };
+        format!("FROM scratch\n{files}{copies}{entrypoint}{}\n", self.instructions)
     }
 
     /// Each binary and its path in the image.
@@ -213,6 +255,7 @@ async fn build_in(image: &StandIn, work: &Path, archive: &Path) -> Result<()> {
         let copy = context.join(format!("binary-{number}"));
         fs::copy(binary, copy).map_err(ClusterError::path("copy", binary))?;
     }
+    image.files.write(&context.join("files"))?;
     if let Some(capability) = image.capability {
         Command::system("setcap")?
             .arguments([capability.as_ref(), context.join("binary-0").as_os_str()])
@@ -286,14 +329,7 @@ mod tests {
     fn a_changed_binary_changes_the_fingerprint() {
         let directory = tempfile::tempdir().unwrap();
         let binary = directory.path().join("pause");
-        let image = StandIn {
-            reference: "a/b:1".to_owned(),
-            binary: binary.clone(),
-            path: "/pause".to_owned(),
-            entrypoint: true,
-            extra_binaries: Vec::new(),
-            capability: None,
-        };
+        let image = StandIn::new("a/b:1", binary.clone(), "/pause");
         base_fs::write_public(&binary, b"one").unwrap();
         let first = image.fingerprint().unwrap();
         assert!(first.starts_with("a_b_1-"), "{first}");

@@ -1,14 +1,20 @@
 //! The names, addresses and paths of a management cluster. No I/O.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 
 /// The name of the machine that runs the control plane and the bridge.
 pub(crate) const HUB: &str = "hub";
 /// The API server address for nodes and Pods, and every node's gateway.
-pub(crate) const HUB_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 90, 0, 1);
+pub const HUB_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 90, 0, 1);
 /// The prefix length of the subnet of the hub and the nodes.
 pub(crate) const HUB_PREFIX: u8 = 24;
+/// The router's address on the hub, from which all connections of workers come.
+pub(crate) const ROUTER_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 90, 0, 2);
+/// The router's address in the workers' /24 subnet.
+pub(crate) const WORKER_GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 168, 77, 1);
+/// Where workers reach the hosted API: a node port of node 1.
+pub const HOSTED_API: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 90, 0, 11), 30443);
 /// The subnet of all Pods.
 pub(crate) const POD_SUBNET: &str = "10.244.0.0/16";
 /// The subnet of all Services.

@@ -6,9 +6,9 @@ mod args;
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use management_cluster::{ManagementCluster, Result, VolumePool};
+use management_cluster::{AGNHOST_IMAGE, DEMO_RELEASE, ManagementCluster, Result, VolumePool};
 
-use crate::args::{Action, ClusterSelector, CommandLine, UpArguments};
+use crate::args::{Action, ClusterSelector, CommandLine, DemoArguments, UpArguments};
 
 /// The exit code that shells report for SIGINT.
 const INTERRUPTED: u8 = 130;
@@ -44,6 +44,7 @@ fn main() -> ExitCode {
 async fn run(action: Action) -> Result<ExitCode> {
     match action {
         Action::Up(arguments) => return up(*arguments).await,
+        Action::Demo(arguments) => return demo(*arguments).await,
         Action::Down(selector) => {
             management_cluster::remove_leftovers(&selector.directory(), &selector.name).await?;
             println!("removed the management cluster {}", selector.name);
@@ -92,6 +93,42 @@ async fn up(arguments: UpArguments) -> Result<ExitCode> {
          cargo xtask images --output target/images && cargo xtask management-cluster load-images{flags} target/images/*.tar\n  \
          helm install demo charts/hosted-control-plane\n\n\
          Remove it all with: cargo xtask management-cluster down{flags}",
+        cluster.kubeconfig().display()
+    );
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn demo(arguments: DemoArguments) -> Result<ExitCode> {
+    let (demo, flags) = (arguments.demo(), arguments.cluster.selector.flags());
+    let mut options = arguments.cluster.options();
+    options.images.extend(management_cluster::archives_in(&arguments.image_directory)?);
+    let starting = async {
+        let cluster = ManagementCluster::up(options.clone()).await?;
+        demo.install(&cluster, &options).await.map(|kubeconfig| (cluster, kubeconfig))
+    };
+    let (mut cluster, hosted) = tokio::select! {
+        started = Box::pin(starting) => started?,
+        _ = tokio::signal::ctrl_c() => return Ok(ExitCode::from(INTERRUPTED)),
+    };
+    cluster.detach();
+    println!(
+        "\nThe hosted cluster has two workers behind NAT. Things to try:\n\n  \
+         export PATH={}:{}:$PATH\n  \
+         export KUBECONFIG={}\n  \
+         kubectl get nodes,pods --all-namespaces --output wide\n  \
+         kubectl create deployment web --replicas 2 --image {AGNHOST_IMAGE} -- /agnhost netexec\n  \
+         kubectl expose deployment web --port 8080 && kubectl rollout status deployment/web\n  \
+         kubectl exec deployment/web -- curl -s --retry 5 --retry-all-errors web:8080/hostname\n  \
+         kubectl logs deployment/web\n\n\
+         Its control plane runs as Pods in the management cluster:\n\n  \
+         export KUBECONFIG={}\n  \
+         pilothouse status --release {DEMO_RELEASE} --namespace default\n  \
+         kubectl rollout restart deployment/{DEMO_RELEASE}-kube-apiserver\n  \
+         cargo xtask management-cluster kill-node{flags} 2\n\n\
+         Remove it all with: cargo xtask management-cluster down{flags}",
+        options.binaries.pilothouse.display(),
+        options.binaries.components.display(),
+        hosted.display(),
         cluster.kubeconfig().display()
     );
     Ok(ExitCode::SUCCESS)

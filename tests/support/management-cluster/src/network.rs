@@ -8,7 +8,8 @@ use crate::error::Result;
 use crate::layout::{HUB_ADDRESS, HUB_PREFIX, NodeNumber};
 use crate::machine::Machine;
 
-const BRIDGE: &str = "hub0";
+/// The name of the bridge, on the hub and on the router.
+pub(crate) const BRIDGE: &str = "hub0";
 
 /// Creates the bridge and a route to each node's Pods.
 pub(crate) async fn prepare_hub(hub: &Machine, nodes: &[NodeNumber]) -> Result<()> {
@@ -28,15 +29,7 @@ pub(crate) async fn connect(
     all: &[NodeNumber],
     policies_enforced: bool,
 ) -> Result<()> {
-    let port = format!("port-{}", number.0);
-    unplug(hub, &port).await?;
-    let (node_pid, hub_pid) = (node.pid()?.to_string(), hub.pid()?.to_string());
-    Command::system("ip")?
-        .arguments(["link", "add", "eth0", "netns", &node_pid, "type", "veth"])
-        .arguments(["peer", "name", &port, "netns", &hub_pid])
-        .run()
-        .await?;
-    ip(hub, &port, &format!("link set {port} master {BRIDGE}\nlink set {port} up\n")).await?;
+    plug(hub, node).await?;
     let mut batch = format!(
         "link set lo up\naddress add {}/{HUB_PREFIX} dev eth0\nlink set eth0 up\nroute add default via {HUB_ADDRESS}\n",
         number.address()
@@ -49,6 +42,19 @@ pub(crate) async fn connect(
     let others: Vec<_> = all.iter().copied().filter(|other| *other != number).collect();
     routes(&mut batch, &others);
     ip(node, "network", &batch).await
+}
+
+/// Links a machine's `eth0` to the bridge of `hub`.
+pub(crate) async fn plug(hub: &Machine, machine: &Machine) -> Result<()> {
+    let port = format!("to-{}", machine.name);
+    unplug(hub, &port).await?;
+    let (machine_pid, hub_pid) = (machine.pid()?.to_string(), hub.pid()?.to_string());
+    Command::system("ip")?
+        .arguments(["link", "add", "eth0", "netns", &machine_pid, "type", "veth"])
+        .arguments(["peer", "name", &port, "netns", &hub_pid])
+        .run()
+        .await?;
+    ip(hub, &port, &format!("link set {port} master {BRIDGE}\nlink set {port} up\n")).await
 }
 
 /// Removes the hub's end of an old link. The kernel deletes a dead machine's network with a delay.
@@ -69,7 +75,7 @@ fn routes(batch: &mut String, nodes: &[NodeNumber]) {
 }
 
 /// Runs a batch of ip(8) commands. `name` must be unique, because nodes connect concurrently.
-async fn ip(machine: &Machine, name: &str, batch: &str) -> Result<()> {
+pub(crate) async fn ip(machine: &Machine, name: &str, batch: &str) -> Result<()> {
     let file = machine.layout.configuration().join(format!("{name}.ip"));
     base_fs::write_private(&file, batch.as_bytes())?;
     machine.in_network("ip")?.arguments(["-batch".as_ref(), file.as_os_str()]).run().await?;

@@ -1,24 +1,20 @@
 //! A node: a machine with containerd, kubelet, kube-proxy, a disk and credentials.
 
-use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use crate::cgroups;
-use crate::command::Command;
+use crate::containerd::Containerd;
 use crate::error::{ClusterError, Result};
-use crate::images;
 use crate::layout::{HUB_ADDRESS, Layout, NodeNumber, volume_name};
 use crate::machine::Machine;
 use crate::network;
-use crate::node_configuration::{self, CONTAINERD_SOCKET, NodeConfiguration};
+use crate::node_configuration::{self, NodeConfiguration};
 use crate::options::{Binaries, SYSTEM_PATH};
 use crate::policies;
 use crate::record::Record;
 use crate::specification::{MachineSpecification, ServiceSpecification};
 use crate::volume_disk;
 
-const CONTAINERD: &str = "containerd";
 const KUBELET: &str = "kubelet";
 const KUBE_PROXY: &str = "kube-proxy";
 
@@ -32,6 +28,20 @@ const KERNEL_SETTINGS: [(&str, &str); 6] = [
     ("kernel/keys/root_maxkeys", "1000000"),
     ("kernel/keys/root_maxbytes", "25000000"),
 ];
+
+/// A machine on which a kubelet can run without changing the host. `more_settings` are pinned too.
+pub(crate) fn with_kubelet(
+    machine: &Machine,
+    more_settings: impl IntoIterator<Item = (&'static str, &'static str)>,
+) -> MachineSpecification {
+    let own = |inside: &str| (machine.layout.disk(inside), PathBuf::from(inside));
+    let setting = |(name, value): (&str, &str)| (Path::new("/proc/sys").join(name), format!("{value}\n"));
+    MachineSpecification {
+        disks: vec![own("/var/lib"), own("/var/log")],
+        pinned: KERNEL_SETTINGS.into_iter().chain(more_settings).map(setting).collect(),
+        ..MachineSpecification::of(machine)
+    }
+}
 
 #[derive(Debug, Clone)]
 pub(crate) struct Node {
@@ -71,10 +81,10 @@ impl Node {
         }
         let enforced = record.binaries.policy_tools.is_some();
         network::connect(hub, &self.machine, self.number, &record.numbers(), enforced).await?;
-        self.machine.send_command(&format!("start {CONTAINERD}")).await?;
-        self.wait_for_containerd(&record.binaries).await?;
+        let containerd = self.containerd(&record.binaries);
+        containerd.start().await?;
         for archive in archives {
-            self.load_image(&record.binaries, archive).await?;
+            containerd.load(archive).await?;
         }
         Ok(())
     }
@@ -106,40 +116,8 @@ impl Node {
         Ok(())
     }
 
-    /// Imports an OCI archive. Layers that are already present are skipped.
-    pub(crate) async fn load_image(&self, binaries: &Binaries, archive: &Path) -> Result<()> {
-        self.ctr(binaries)?
-            .arguments([OsStr::new("images"), OsStr::new("import"), archive.as_os_str()])
-            .timeout(Duration::from_secs(300))
-            .run()
-            .await?;
-        Ok(())
-    }
-
-    fn ctr(&self, binaries: &Binaries) -> Result<Command> {
-        Ok(self.machine.inside(binaries.node_tools.join("ctr"))?.arguments([
-            "--address",
-            CONTAINERD_SOCKET,
-            "--namespace",
-            images::NAMESPACE,
-        ]))
-    }
-
-    async fn wait_for_containerd(&self, binaries: &Binaries) -> Result<()> {
-        const LIMIT: Duration = Duration::from_secs(60);
-        let deadline = tokio::time::Instant::now() + LIMIT;
-        loop {
-            let Err(error) = self.ctr(binaries)?.arguments(["version"]).run().await else { return Ok(()) };
-            if tokio::time::Instant::now() >= deadline {
-                return Err(ClusterError::Timeout {
-                    what: format!("containerd of {}", self.machine.name),
-                    timeout: LIMIT,
-                    last_seen: error.to_string(),
-                    logs: self.machine.layout.logs(),
-                });
-            }
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+    pub(crate) fn containerd<'a>(&'a self, binaries: &'a Binaries) -> Containerd<'a> {
+        Containerd { machine: &self.machine, binaries }
     }
 
     fn make_volumes(&self, count: u32) -> Result<()> {
@@ -168,22 +146,8 @@ impl Node {
     }
 
     fn specification(&self, binaries: &Binaries) -> MachineSpecification {
-        let layout = &self.machine.layout;
-        let own = |inside: &str| (layout.disk(inside), PathBuf::from(inside));
-        let setting = |(name, value): (&str, &str)| (Path::new("/proc/sys").join(name), format!("{value}\n"));
         let of_policies = binaries.policy_tools.iter().flat_map(|_| policies::KERNEL_SETTINGS);
-        MachineSpecification {
-            hostname: self.machine.name.clone(),
-            identity: layout.identity(),
-            control_socket: layout.control_socket(),
-            logs: layout.logs(),
-            disks: vec![own("/var/lib"), own("/var/log")],
-            scratch: vec!["/run".into()],
-            pinned: KERNEL_SETTINGS.into_iter().chain(of_policies).map(setting).collect(),
-            network_settings: vec![("/proc/sys/net/ipv4/ip_forward".into(), "1".to_owned())],
-            port_forward: None,
-            services: self.services(binaries),
-        }
+        MachineSpecification { services: self.services(binaries), ..with_kubelet(&self.machine, of_policies) }
     }
 
     fn services(&self, binaries: &Binaries) -> Vec<ServiceSpecification> {
@@ -197,7 +161,7 @@ impl Node {
         let file = |name: &str| configuration.join(name).display().to_string();
         let credential = |name: &str| layout.credentials().join(name).display().to_string();
         let mut services = vec![
-            service(CONTAINERD, vec!["--config".to_owned(), file("containerd.toml")]),
+            self.containerd(binaries).service(),
             service(
                 KUBELET,
                 vec![

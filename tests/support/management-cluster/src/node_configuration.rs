@@ -30,9 +30,11 @@ impl NodeConfiguration<'_> {
     pub(crate) fn files(&self) -> Vec<(&'static str, String)> {
         let kubeconfig = self.credentials.join(node_files::KUBELET_KUBECONFIG);
         let policies = self.policy_tools.map(|tools| policies::configuration(tools, &kubeconfig));
+        let tools: Vec<_> = [Some(self.node_tools), self.policy_tools].into_iter().flatten().collect();
+        let network = cni(&self.number.pod_subnet(), self.policy_tools.map(|_| policies::plugin()));
         let mut files = vec![
-            ("containerd.toml", self.containerd()),
-            ("cni/10-pods.conflist", pretty(&self.cni())),
+            ("containerd.toml", containerd(&tools, self.directory)),
+            ("cni/10-pods.conflist", pretty(&network)),
             ("kubelet.json", pretty(&self.kubelet())),
             ("kube-proxy.json", pretty(&self.kube_proxy())),
             // Nothing outside the cluster can be resolved.
@@ -42,64 +44,9 @@ impl NodeConfiguration<'_> {
         files
     }
 
-    fn containerd(&self) -> String {
-        format!(
-            r#"version = 3
-root = "/var/lib/containerd"
-state = "/run/containerd"
-disabled_plugins = ["io.containerd.nri.v1.nri"]
-
-[grpc]
-address = "{CONTAINERD_SOCKET}"
-
-[plugins.'io.containerd.cri.v1.images'.pinned_images]
-sandbox = "{SANDBOX_IMAGE}"
-
-[plugins.'io.containerd.cri.v1.runtime']
-restrict_oom_score_adj = true
-# As often as kubelet asks. At the default of 1s, three nodes use a tenth of a core.
-stats_collect_period = "10s"
-
-[plugins.'io.containerd.cri.v1.runtime'.cni]
-bin_dirs = {tools:?}
-conf_dir = "{directory}/cni"
-
-[plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc]
-runtime_type = "io.containerd.runc.v2"
-
-[plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options]
-SystemdCgroup = false
-"#,
-            tools = [Some(self.node_tools), self.policy_tools].into_iter().flatten().collect::<Vec<_>>(),
-            directory = self.directory.display(),
-        )
-    }
-
-    /// Pods are routed, not bridged, so that Service traffic within a node needs no `br_netfilter`.
-    fn cni(&self) -> Value {
-        let mut plugins = vec![
-            json!({
-                "type": "ptp",
-                "ipMasq": false,
-                "mtu": 1500,
-                "ipam": {
-                    "type": "host-local",
-                    "ranges": [[{ "subnet": self.number.pod_subnet() }]],
-                    "routes": [{ "dst": "0.0.0.0/0" }],
-                    "dataDir": "/var/lib/cni/networks",
-                },
-            }),
-            json!({ "type": "portmap", "capabilities": { "portMappings": true }, "backend": "nftables" }),
-        ];
-        plugins.extend(self.policy_tools.map(|_| policies::plugin()));
-        json!({ "cniVersion": "1.0.0", "name": "pods", "plugins": plugins })
-    }
-
     fn kubelet(&self) -> Value {
         let credential = |file: &str| self.credentials.join(file).display().to_string();
-        json!({
-            "apiVersion": "kubelet.config.k8s.io/v1beta1",
-            "kind": "KubeletConfiguration",
+        let settings = json!({
             "authentication": {
                 "anonymous": { "enabled": false },
                 "webhook": { "enabled": true },
@@ -112,19 +59,8 @@ SystemdCgroup = false
             "clusterDomain": CLUSTER_DOMAIN,
             "clusterDNS": [DNS_ADDRESS],
             "resolvConf": self.directory.join("resolv.conf").display().to_string(),
-            "cgroupDriver": "cgroupfs",
-            "cgroupRoot": self.cgroup,
-            "failCgroupV1": false,
-            "failSwapOn": false,
-            // Nodes must not create iptables chains for the shared host.
-            "makeIPTablesUtilChains": false,
-            "localStorageCapacityIsolation": true,
-            "evictionHard": { "memory.available": "100Mi", "nodefs.available": "200Mi", "imagefs.available": "200Mi" },
-            // A deleted image could not be pulled again.
-            "imageGCHighThresholdPercent": 100,
-            "imageGCLowThresholdPercent": 99,
-            "maxPods": 200,
-        })
+        });
+        kubelet_on_shared_host(self.cgroup, settings)
     }
 
     fn kube_proxy(&self) -> Value {
@@ -150,6 +86,83 @@ SystemdCgroup = false
             "nftables": { "minSyncPeriod": "100ms", "syncPeriod": "30s" },
         })
     }
+}
+
+/// containerd's configuration, with the directories of the CNI plugins.
+pub(crate) fn containerd(tools: &[&Path], directory: &Path) -> String {
+    format!(
+        r#"version = 3
+root = "/var/lib/containerd"
+state = "/run/containerd"
+disabled_plugins = ["io.containerd.nri.v1.nri"]
+
+[grpc]
+address = "{CONTAINERD_SOCKET}"
+
+[plugins.'io.containerd.cri.v1.images'.pinned_images]
+sandbox = "{SANDBOX_IMAGE}"
+
+[plugins.'io.containerd.cri.v1.runtime']
+restrict_oom_score_adj = true
+# As often as kubelet asks. At the default of 1s, three nodes use a tenth of a core.
+stats_collect_period = "10s"
+
+[plugins.'io.containerd.cri.v1.runtime'.cni]
+bin_dirs = {tools:?}
+conf_dir = "{directory}/cni"
+
+[plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc]
+runtime_type = "io.containerd.runc.v2"
+
+[plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options]
+SystemdCgroup = false
+"#,
+        directory = directory.display(),
+    )
+}
+
+/// Pods are routed, not bridged, so that Service traffic within a node needs no `br_netfilter`.
+pub(crate) fn cni(subnet: &str, last_plugin: Option<Value>) -> Value {
+    let mut plugins = vec![
+        json!({
+            "type": "ptp",
+            "ipMasq": false,
+            "mtu": 1500,
+            "ipam": {
+                "type": "host-local",
+                "ranges": [[{ "subnet": subnet }]],
+                "routes": [{ "dst": "0.0.0.0/0" }],
+                "dataDir": "/var/lib/cni/networks",
+            },
+        }),
+        json!({ "type": "portmap", "capabilities": { "portMappings": true }, "backend": "nftables" }),
+    ];
+    plugins.extend(last_plugin);
+    json!({ "cniVersion": "1.0.0", "name": "pods", "plugins": plugins })
+}
+
+/// A kubelet configuration with `settings`, and with those that machines on one host need.
+pub(crate) fn kubelet_on_shared_host(cgroup: &str, settings: Value) -> Value {
+    let mut configuration = json!({
+        "apiVersion": "kubelet.config.k8s.io/v1beta1",
+        "kind": "KubeletConfiguration",
+        "cgroupDriver": "cgroupfs",
+        "cgroupRoot": cgroup,
+        "failCgroupV1": false,
+        "failSwapOn": false,
+        // Nodes must not create iptables chains for the shared host.
+        "makeIPTablesUtilChains": false,
+        "localStorageCapacityIsolation": true,
+        "evictionHard": { "memory.available": "100Mi", "nodefs.available": "200Mi", "imagefs.available": "200Mi" },
+        // A deleted image could not be pulled again.
+        "imageGCHighThresholdPercent": 100,
+        "imageGCLowThresholdPercent": 99,
+        "maxPods": 200,
+    });
+    if let (Value::Object(all), Value::Object(more)) = (&mut configuration, settings) {
+        all.extend(more);
+    }
+    configuration
 }
 
 fn pretty(value: &Value) -> String {

@@ -71,7 +71,7 @@ pub struct Options {
 /// Nodes mount their own directories over these, which would hide a state directory.
 const HIDDEN: [&str; 4] = ["/var/lib", "/var/log", "/run", "/var/run"];
 /// The longest control socket path below the state directory must fit into `sockaddr_un`.
-const LONGEST_DIRECTORY: usize = 108 - "/machines/node-9/control.socket".len() - 1;
+const LONGEST_DIRECTORY: usize = 108 - "/machines/worker-9/control.socket".len() - 1;
 
 impl Options {
     /// The defaults: three nodes, a control plane of one replica each.

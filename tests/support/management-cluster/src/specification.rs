@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{ClusterError, Result};
+use crate::machine::Machine;
 
 /// One machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +20,8 @@ pub(crate) struct MachineSpecification {
     pub(crate) logs: PathBuf,
     /// Bind mounts, as pairs of host path and path in the machine.
     pub(crate) disks: Vec<(PathBuf, PathBuf)>,
+    /// Like `disks`, but the host's files stay visible, and only changes go to the host path.
+    pub(crate) overlays: Vec<(PathBuf, PathBuf)>,
     /// Directories that are empty after every boot.
     pub(crate) scratch: Vec<PathBuf>,
     /// Files in /proc that are replaced by fixed contents, so that kubelet cannot change host-wide
@@ -48,6 +51,23 @@ pub(crate) struct ServiceSpecification {
 }
 
 impl MachineSpecification {
+    /// A machine that forwards packets, and has no disk and no services.
+    pub(crate) fn of(machine: &Machine) -> Self {
+        Self {
+            hostname: machine.name.clone(),
+            identity: machine.layout.identity(),
+            control_socket: machine.layout.control_socket(),
+            logs: machine.layout.logs(),
+            disks: Vec::new(),
+            overlays: Vec::new(),
+            scratch: vec!["/run".into()],
+            pinned: Vec::new(),
+            network_settings: vec![("/proc/sys/net/ipv4/ip_forward".into(), "1".to_owned())],
+            port_forward: None,
+            services: Vec::new(),
+        }
+    }
+
     pub(crate) fn read(path: &Path) -> Result<Self> {
         read_json(path)
     }

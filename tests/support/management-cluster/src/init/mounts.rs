@@ -19,6 +19,13 @@ pub(super) fn make(specification: &MachineSpecification) -> Result<()> {
         create(disk)?;
         on(inside, mount(Some(disk), inside, NOTHING, MsFlags::MS_BIND, NOTHING))?;
     }
+    for (changes, inside) in &specification.overlays {
+        let work = changes.with_extension("work");
+        create(&work)?;
+        let (lower, upper, work) = (inside.display(), changes.display(), work.display());
+        let layers = format!("lowerdir={lower},upperdir={upper},workdir={work}");
+        on(inside, mount(Some("overlay"), inside, Some("overlay"), MsFlags::empty(), Some(layers.as_str())))?;
+    }
     for inside in &specification.scratch {
         on(inside, mount(Some("tmpfs"), inside, Some("tmpfs"), MsFlags::empty(), Some("mode=0755")))?;
     }
