@@ -6,9 +6,14 @@
 # For maintainers: `cargo xtask chart generate` builds values.schema.json and
 # docs/reference/values.md from the comments in this file. See xtask/src/chart/annotated.rs.
 
-# -- Global values that Helm passes down from a parent chart. This chart ignores them.
-# @schema {type: object, open: true}
-global: {}
+# -- Values that Helm shares with parent charts. This chart uses `imageRegistry` and
+# `imagePullSecrets`. `imageRegistry` replaces the registry host of every image and may include a
+# path, for example `mirror.example.com/cache`. `imagePullSecrets` lists names of Secrets, or objects
+# with a `name`, and is added to `images.pullSecrets`.
+# @schema {open: true, properties: {
+#   imageRegistry: {type: [string, "null"], pattern: '^([^/:]+(:[0-9]+)?(/[^:@]*)?)?$'},
+#   imagePullSecrets: {type: [array, "null"], items: {type: [string, object], required: [name]}}}}
+global: {imageRegistry: "", imagePullSecrets: []}
 
 # -- Name of the control plane, used as the prefix of all object names. Must be a DNS label of at
 # most 30 characters. Defaults to the release name.
@@ -20,6 +25,10 @@ nameOverride: ""
 # @schema {pattern: '^[0-9]+\.[0-9]+\.[0-9]+$'}
 kubernetesVersion: 1.37.2
 
+# -- Allow a `kubernetesVersion` that is newer than the tested ones. Try it on a cluster that you
+# can lose first, because you cannot return to an older minor version.
+allowUntestedKubernetes: false
+
 # -- Keep the cluster's state on uninstall, so that a reinstall under the same name restores the
 # cluster. The state is etcd's volumes, the CA and key Secrets, and the ConfigMaps
 # `<release>-etcd-record` and `<release>-version-record`. Reinstall with at least as many
@@ -29,9 +38,10 @@ keepStateOnUninstall: true
 
 # Image settings for all components. Each component's `image` can override the repository and tag.
 images:
-  # -- Registry and path prefix of the Pilothouse images.
+  # -- Registry and path prefix of the Pilothouse images. A released chart defaults to the registry
+  # that it was released to. In the source tree, the default is the name of locally built images.
   # @schema {minLength: 1}
-  pilothouse: docker.io/pilothouse
+  pilothouse: localhost/pilothouse
   # -- Registry and path prefix of the upstream Kubernetes and etcd images.
   # @schema {minLength: 1}
   kubernetes: registry.k8s.io
@@ -52,8 +62,8 @@ network:
   # -- CIDRs for Service IPs: one, or one per IP family. Cannot be changed after installation.
   # @schema {items: {type: string, pattern: '^[0-9a-fA-F.:]+/[0-9]+$'}, minItems: 1, maxItems: 2}
   serviceSubnets: [10.96.0.0/16]
-  # -- CIDRs from which each node gets its Pod CIDR. List the IP families in the same order as in
-  # `serviceSubnets`. An empty list disables Pod CIDR allocation. If you change this value, it must
+  # -- CIDRs from which each node gets its Pod CIDR. One must have the IP family of the first
+  # Service subnet. An empty list disables Pod CIDR allocation. If you change this value, it must
   # still contain the Pod CIDRs of all existing nodes, or kube-controller-manager fails to start.
   # @schema {items: {type: string, pattern: '^[0-9a-fA-F.:]+/[0-9]+$'}, maxItems: 2}
   podSubnets: [10.244.0.0/16]
@@ -75,7 +85,8 @@ logging:
   # @schema {enum: [json, text]}
   format: json
 
-# Settings for all control plane Pods. The `helm test` Pod uses only the scheduling settings.
+# Settings for all control plane Pods. The `helm test` Pod uses only the metadata and scheduling
+# settings.
 #
 # Each component has a `pod` value with the same keys. Non-empty values there override the values
 # here, and maps such as labels are merged. A component cannot unset a value that is set here.
@@ -86,6 +97,10 @@ pods:
   # -- Additional Pod annotations.
   # @schema {open: string}
   annotations: {}
+  # -- Add the labels and annotations that keep Istio, Linkerd, Kuma and Consul from injecting a
+  # sidecar or capturing traffic. The components already use mutual TLS, and need to reach Pods that
+  # are not ready.
+  excludeFromServiceMesh: false
   # -- Node selector for the Pods.
   # @schema {open: string}
   nodeSelector: {}
@@ -117,6 +132,11 @@ pods:
   # until the main container has shut down.
   # @schema {items: {type: object}}
   initContainers: []
+
+# -- Leave the Pods' user ID, group ID and `fsGroup` to the platform, as OpenShift's `restricted-v2`
+# requires. The Pods do not start unless the platform assigns a user ID and an `fsGroup`. Set it
+# before you install: another user ID cannot use the data on existing etcd volumes.
+platformAssignedIDs: false
 
 # -- Annotations for all ServiceAccounts.
 # @schema {open: string}
@@ -171,7 +191,7 @@ etcd:
   # 400Mi less than that size. Stay below 40% of the volume to leave space for defragmenting a full
   # database.
   # @schema {pattern: '^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$'}
-  quota: 4Gi
+  quota: 2Gi
   # etcd's database file only shrinks when it is defragmented. Members are defragmented one at a
   # time, the leader last.
   defragmentation:
@@ -188,21 +208,21 @@ etcd:
     # -- Time that all members must be healthy before the next member is defragmented. At least 6s.
     # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
     settleTime: 30s
-  # -- Port on which etcd serves its metrics over plain HTTP. The port exposes no stored data. If 0,
-  # metrics are only available on port 2381, which requires a client certificate.
-  # @schema {minimum: 0, maximum: 65535}
-  metricsPort: 0
+  # -- Port on which etcd serves its metrics over plain HTTP. The port exposes no stored data. 0
+  # disables it. Defaults to 2382 if `podMonitor.enabled` is true, and to 0 otherwise.
+  # @schema {type: [integer, "null"], minimum: 0, maximum: 65535}
+  metricsPort:
   # -- Termination grace period of etcd Pods, at least 45 seconds. Stopping etcd takes up to 35
   # seconds. If stopping would break quorum, the member first waits for up to the rest of the
   # period.
   # @schema {minimum: 1}
   terminationGracePeriodSeconds: 120
-  # -- Resources of the etcd container and its init container. GOMEMLIMIT is set to 90% of the
-  # memory limit.
+  # -- Resources of the etcd container and its init container. The memory limit should be twice
+  # `etcd.quota`. GOMEMLIMIT is set to 90% of the limit. See docs/how-to/size-the-control-plane.md.
   # @schema {open: true}
   resources:
-    requests: {cpu: 100m, memory: 128Mi}
-    limits: {memory: 2Gi}
+    requests: {cpu: 100m, memory: 1Gi}
+    limits: {memory: 4Gi}
   # -- Additional arguments for etcd, each written as `--flag=value`.
   # @schema {items: {type: string, pattern: '^--'}}
   extraArgs: []
@@ -227,6 +247,20 @@ apiServer:
     # -- Type of the Service that exposes the API servers: ClusterIP, NodePort or LoadBalancer.
     # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
     type: ClusterIP
+    # -- Port of the Service and of its load balancer.
+    # @schema {minimum: 1, maximum: 65535}
+    port: 6443
+    # -- Additional labels for the Service.
+    # @schema {open: string}
+    labels: {}
+    # -- IP families of the Service, for example `[IPv6, IPv4]`. Defaults to the management cluster's
+    # default. The first entry cannot be changed after installation.
+    # @schema {items: {enum: [IPv4, IPv6]}, maxItems: 2, uniqueItems: true}
+    ipFamilies: []
+    # -- Additional ports of the Service, in the format of a Service spec, for example for a sidecar.
+    # They accept the same clients as the API.
+    # @schema {items: {type: object, required: [name, port]}}
+    additionalPorts: []
     # -- Annotations for the Service, for example to configure a load balancer.
     # @schema {open: string}
     annotations: {}
@@ -245,26 +279,89 @@ apiServer:
     # @schema {enum: ["", Cluster, Local]}
     externalTrafficPolicy: ""
   # -- Host names or IPs that external clients use to reach the API servers, each with an optional
-  # `:port`. Required for type NodePort. Defaults to the load balancer's address, or to the
-  # Service's DNS name if there is no load balancer. All entries are added to the serving
-  # certificates. The kubeconfig uses the first entry. The IPs become the endpoints of the hosted
-  # cluster's `kubernetes` Service. If you list no IPs, the host names are resolved instead. All
-  # endpoints share the port of the first one, so entries with another port are skipped.
+  # `:port`. Required for type NodePort and for routes. Defaults to the load balancer's address, or to
+  # the Service's DNS name if there is no load balancer. All entries are added to the serving
+  # certificates. The kubeconfig uses the first entry. The port defaults to 443 with a route, and
+  # otherwise to the Service's node port or port.
   # @schema {items: {
   #   type: string,
   #   pattern: '^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?$',
   #   maxLength: 259}}
   externalAddresses: []
-  # -- Additional host names and IPs for the API servers' serving certificates. Wildcards are not
-  # supported.
+  # -- IPs or host names that become the endpoints of the hosted cluster's `kubernetes` Service, each
+  # with an optional `:port` that defaults to the Service's node port or port. They must lead to the
+  # API servers without routing by host name. Defaults to the IPs in `externalAddresses` that have the
+  # first IP's port, or else to the host names there, or else to the Service's address. With a route,
+  # this value is required unless the Service has type LoadBalancer.
+  # @schema {like: apiServer.externalAddresses}
+  endpointAddresses: []
+  # Expose the host names in `externalAddresses` through a Gateway. See docs/how-to/expose-the-api.md.
+  tlsRoute:
+    # -- Create Gateway API TLSRoutes for the API servers and for konnectivity.
+    enabled: false
+    # -- Gateways with a TLS listener in Passthrough mode, in the format of a route's `parentRefs`.
+    # @schema {items: {type: object, required: [name]}}
+    parentRefs: []
+    # -- Additional labels for the TLSRoutes.
+    # @schema {open: string}
+    labels: {}
+    # -- Annotations for the TLSRoutes.
+    # @schema {open: string}
+    annotations: {}
+  # Expose the host names in `externalAddresses` through an Ingress controller that passes TLS through.
+  ingress:
+    # -- Create Ingresses for the API servers and for konnectivity.
+    enabled: false
+    # -- Ingress class. Defaults to the management cluster's default class.
+    className: ""
+    # -- Additional labels for the Ingresses.
+    # @schema {open: string}
+    labels: {}
+    # -- Annotations for the Ingresses. They must make your controller pass TLS through.
+    # @schema {open: string}
+    annotations: {nginx.ingress.kubernetes.io/ssl-passthrough: "true"}
+  # -- Destinations that the API servers dial directly instead of through konnectivity, each as
+  # `HOST:PORT` with the host written as in its URL. List your audit, authentication and authorization
+  # webhooks and your tracing collector. A tenant's webhooks can reach these destinations too. JWT
+  # issuers need no entry.
+  # @schema {items: {type: string, pattern: '^(\[[0-9a-fA-F:]+\]|[-A-Za-z0-9_.]+):[1-9][0-9]{0,4}$'}}
+  directEgress: []
+  # -- Additional host names and IPs for the API servers' serving certificates. A name can be a
+  # wildcard such as `*.example.com`.
   # @schema {items: {
   #   type: string,
-  #   pattern: '^([0-9a-fA-F:]+|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)$',
+  #   pattern: '^([0-9a-fA-F:]+|(\*\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?\.)?[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)$',
   #   maxLength: 253}}
   certSANs: []
-  # -- Accepted issuers of ServiceAccount tokens. New tokens use the first issuer.
-  # @schema {items: {type: string, pattern: '^https?://'}, minItems: 1}
+  # -- Accepted issuers of ServiceAccount tokens. New tokens use the first issuer. Its discovery
+  # document names `<issuer>/openid/v1/jwks` as `jwks_uri`, unless `extraArgs` has
+  # `--service-account-jwks-uri`.
+  # @schema {items: {type: string, pattern: '^[^,]+$'}, minItems: 1, uniqueItems: true}
   serviceAccountIssuers: [https://kubernetes.default.svc]
+  # -- Let anyone read `/.well-known/openid-configuration` and `/openid/v1/jwks`, so that external
+  # systems can verify ServiceAccount tokens. Both documents hold only public data.
+  anonymousIssuerDiscovery: false
+  # Encryption of objects in etcd. See docs/how-to/encrypt-data.md.
+  encryption:
+    # -- Resources to encrypt in addition to Secrets, each written as `resource` or `resource.group`,
+    # for example `configmaps`.
+    # @schema {items: {type: string, pattern: '^[a-z0-9][-a-z0-9]*(\.[a-z0-9][-a-z0-9]*)*$'}}
+    resources: []
+    kms:
+      # -- Use of a KMS v2 plugin: `Disabled`, `DecryptOnly` or `Encrypt`. In a running cluster,
+      # change it one step at a time. Run the plugin as a sidecar in `apiServer.pod.initContainers`,
+      # with the volume `kms` mounted at `/run/kms`.
+      # @schema {enum: [Disabled, DecryptOnly, Encrypt]}
+      mode: Disabled
+      # -- Name of the provider. It is stored with each object, so you cannot change it later.
+      # @schema {pattern: '^[^:]+$'}
+      name: kms
+      # -- Path of the plugin's Unix socket.
+      # @schema {pattern: '^/'}
+      socket: /run/kms/kms.sock
+      # -- Timeout for each request to the plugin.
+      # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+      timeout: 3s
   # -- JWT (OIDC) authenticators, in the format of the `jwt` list of an AuthenticationConfiguration.
   # Changes apply without a restart. If kube-apiserver rejects the list, an Event reports the error.
   # @schema {items: {type: object, required: [issuer, claimMappings]}}
@@ -281,18 +378,17 @@ apiServer:
     omitStages: [RequestReceived]
   shutdown:
     # -- Time that an API server keeps accepting requests after SIGTERM, so that load balancers and
-    # kube-proxy can remove it first. At most 10m. Defaults to 15s for Service type ClusterIP, and
-    # to 30s for the other types.
+    # kube-proxy can remove it first. Defaults to 15s for Service type ClusterIP, and to 30s
+    # for the other types.
     # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
     delay: ""
-    # -- Longest time to spend closing open watches, from 1s to 10m. Closing them usually takes less
-    # than a second.
+    # -- Longest time to spend closing open watches. Closing them usually takes less than a second.
     # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
     watchGracePeriod: 25s
     # -- After `shutdown.delay`, answer new requests with 429 and Retry-After instead of rejecting
     # the connection.
     sendRetryAfter: false
-  # -- Minimum time before a crashed API server is restarted, at most 1m. The delay lets the Service
+  # -- Minimum time before a crashed API server is restarted. The delay lets the Service
   # remove the Pod from its endpoints, because a starting API server answers 403 until its caches
   # are filled. Defaults to 2s, or to 0s if there is only one replica.
   # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
@@ -408,6 +504,69 @@ cloudControllerManager:
   # @schema {like: pods}
   pod: {}
 
+# API servers reach kubelets, Pods and webhooks through konnectivity: agents on the nodes keep tunnels
+# open to these servers. See docs/explanation/konnectivity.md.
+konnectivity:
+  # -- Send the API servers' outgoing connections through the hosted cluster's nodes. If false, the API
+  # servers need a route to the nodes and Pods, and the hosted cluster's administrators can make them
+  # connect to any address in the management network.
+  enabled: true
+  # -- Number of konnectivity servers. Each agent connects to all of them.
+  # @schema {minimum: 1, maximum: 8}
+  replicas: 2
+  # -- Version of the konnectivity server. Older versions than 0.37.2 lack flags that Pilothouse sets.
+  # @schema {pattern: '^[0-9]+\.[0-9]+\.[0-9]+$'}
+  version: 0.37.2
+  # -- Override the konnectivity server image.
+  # @schema {like: etcd.image}
+  image: {repository: "", tag: "", digest: ""}
+  # -- Override the image of the konnectivity supervisor.
+  # @schema {like: etcd.image}
+  supervisorImage: {repository: "", tag: "", digest: ""}
+  # -- Host name or IP at which agents reach the servers, with an optional `:port`. With a route, this
+  # must be a host name of its own. For type NodePort, it defaults to the API's first endpoint address
+  # or external address. Otherwise it defaults to the Service's load balancer or cluster IP.
+  # @schema {maxLength: 259,
+  #   pattern: '^((\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?)?$'}
+  externalAddress: ""
+  service:
+    # -- Type of the Service for agents. Defaults to ClusterIP with a route, and otherwise to
+    # `apiServer.service.type`.
+    # @schema {enum: ["", ClusterIP, NodePort, LoadBalancer]}
+    type: ""
+    # -- Port of the Service and of its load balancer.
+    # @schema {minimum: 1, maximum: 65535}
+    port: 8132
+    # -- Node port of the Service. For type NodePort, it defaults to `apiServer.service.nodePort` + 1.
+    # @schema {minimum: 0, maximum: 65535}
+    nodePort: 0
+    # -- Additional labels for the Service.
+    # @schema {open: string}
+    labels: {}
+    # -- Annotations for the Service. The load balancer must not use source IP affinity.
+    # @schema {open: string}
+    annotations: {}
+    # -- Load balancer class. Defaults to that of the API servers.
+    loadBalancerClass: ""
+    # -- Client CIDRs that the load balancer allows. Defaults to those of the API servers.
+    # @schema {items: {type: string}}
+    loadBalancerSourceRanges: []
+  # -- Resources of the konnectivity container and its init container. GOMEMLIMIT is set to 90% of the
+  # memory limit.
+  # @schema {like: etcd.resources}
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
+    limits: {memory: 512Mi}
+  # -- Additional arguments for the konnectivity server, each written as `--flag=value`.
+  # @schema {like: etcd.extraArgs}
+  extraArgs: []
+  # -- Additional environment variables, in the format of a container spec.
+  # @schema {like: etcd.extraEnv}
+  extraEnv: []
+  # -- Override `pods` settings for konnectivity.
+  # @schema {like: pods}
+  pod: {}
+
 # The certificate-authority holds the CA keys and issues all certificates. New Pods cannot start
 # without it. Running Pods keep working for at least one day while it is down.
 certificateAuthority:
@@ -425,11 +584,17 @@ certificateAuthority:
   #     etcd-server, etcd-peer, etcd-member-client,
   #     apiserver-serving, apiserver-etcd-client, apiserver-kubelet-client, apiserver-front-proxy-client,
   #     controller-manager-client, controller-manager-serving, scheduler-client, scheduler-serving,
-  #     cloud-controller-manager-client, cloud-controller-manager-serving, cluster-bootstrap-client, administrator,
-  #     certificate-authority-serving, node-client, node-serving, kube-proxy-client]},
+  #     cloud-controller-manager-client, cloud-controller-manager-serving, cluster-bootstrap-client,
+  #     konnectivity-client, konnectivity-agent-serving, konnectivity-tunnel-serving, administrator,
+  #     etcd-backup-client, certificate-authority-serving, metrics-client, node-client, node-serving, kube-proxy-client]},
   #   open: string,
   #   additionalProperties: {type: string, pattern: '^([0-9]{1,6}[smhd]){1,4}$'}}
   lifetimes: {}
+  # -- Algorithm that signs ServiceAccount tokens: ES256 or RS256. Some clouds' workload identity
+  # requires RS256. To change it in a running cluster, also increase `rotation.serviceAccountKey`.
+  # Defaults to the algorithm of the current key, and to ES256 for a new cluster.
+  # @schema {enum: ["", ES256, RS256]}
+  serviceAccountAlgorithm: ""
   # Rotate keys and CAs without downtime. See docs/how-to/rotate-keys.md.
   rotation:
     # -- Sequence number of the key that signs ServiceAccount tokens. Increase it by one to rotate
@@ -449,8 +614,8 @@ certificateAuthority:
     # key and re-encrypt all Secrets. Decreasing it has no effect.
     # @schema {minimum: 1, maximum: 1000000}
     encryptionKey: 1
-    # -- Sequence number of the four CAs: cluster, etcd, etcd peer and front proxy. Increase it by
-    # one to rotate all four. Decreasing it has no effect. You must update external kubeconfigs and
+    # -- Sequence number of the CAs: cluster, etcd, etcd peer, front proxy and internal. Increase it by
+    # one to rotate all five. Decreasing it has no effect. You must update external kubeconfigs and
     # nodes during `certificateAuthorityOverlap`.
     # @schema {minimum: 1, maximum: 1000000}
     certificateAuthorities: 1
@@ -459,6 +624,17 @@ certificateAuthority:
     # during a rotation.
     # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
     certificateAuthorityOverlap: 7d
+    # -- Sequence number of the admin kubeconfig. Increase it to revoke all earlier admin
+    # kubeconfigs within seconds. Decreasing it has no effect while the release is installed.
+    # @schema {minimum: 1, maximum: 1000000}
+    adminKubeconfig: 1
+  tokenReview:
+    # -- Verify the tokens of the control plane's Pods with a TokenReview. Enable this if the
+    # management cluster's published keys cannot verify its ServiceAccount tokens.
+    enabled: false
+    # -- Create the ClusterRole and ClusterRoleBinding that allow TokenReviews. Set this to false if
+    # you may not create them, and ask an administrator of the management cluster to do so.
+    createClusterRole: true
   # -- Resources of the certificate-authority container.
   # @schema {like: etcd.resources}
   resources:
@@ -492,6 +668,170 @@ clusterBootstrap:
   # @schema {like: pods}
   pod: {}
 
+# Settings for the hosted cluster's nodes. See docs/how-to/connect-a-node.md.
+nodes:
+  # -- Address at which nodes reach the API servers, as `HOST:PORT`. The host must be in
+  # `apiServer.externalAddresses` or `apiServer.certSANs`. Defaults to the address in the kubeconfig.
+  # A node keeps the address with which it joined.
+  # @schema {pattern: '^((\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-.A-Za-z0-9]*[A-Za-z0-9])?):[1-9][0-9]{0,4})?$'}
+  joinAddress: ""
+  # -- Fields of the KubeletConfiguration that kubeadm installs, for example `{maxPods: 200}`. A node
+  # gets changes with `kubeadm upgrade node`.
+  # @schema {open: true, propertyNames: {not: {enum: [apiVersion, kind]}}}
+  kubeletConfiguration: {}
+  servingCertificates:
+    # -- Approve a kubelet's serving certificate if it has only the node's own names and addresses.
+    # `kubectl logs` and `kubectl exec` need this certificate.
+    approve: true
+    # -- CIDRs that must contain a node's IP addresses. An empty list allows all addresses.
+    # @schema {items: {type: string, pattern: '^[0-9a-fA-F.:]+/[0-9]+$'}}
+    allowedCIDRs: []
+    # -- Domains that must contain a node's DNS names, for example `nodes.example.com`. A node name
+    # without dots is always allowed. An empty list allows all names.
+    # @schema {items: {type: string, pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'}}
+    allowedDNSSuffixes: []
+  # -- Make a CA rotation wait until every node has joined again. If false, the rotation disconnects
+  # the nodes that have not.
+  delayCARotation: true
+
+# Add-ons that run on the hosted cluster's nodes. Disabling an add-on deletes its objects.
+addons:
+  # -- Names of image pull Secrets in the hosted cluster's `kube-system` namespace.
+  # @schema {items: {type: string, minLength: 1}}
+  imagePullSecrets: []
+  coreDNS:
+    # -- Run CoreDNS.
+    enabled: true
+    # -- Override the CoreDNS image. The default tag is v1.14.6.
+    # @schema {like: etcd.image}
+    image: {repository: "", tag: "", digest: ""}
+    # -- Resources of the container.
+    # @schema {like: etcd.resources}
+    resources:
+      requests: {cpu: 100m, memory: 70Mi}
+      limits: {memory: 170Mi}
+    # -- Number of CoreDNS replicas.
+    # @schema {minimum: 1, maximum: 1000}
+    replicas: 2
+    # -- Corefile that replaces the default and any edits. If empty, edits to the ConfigMap
+    # `kube-system/coredns` are kept.
+    corefile: ""
+  kubeProxy:
+    # -- Run kube-proxy. Disable it if your network plugin replaces kube-proxy.
+    enabled: true
+    # -- Override the kube-proxy image. The default tag is the version that all API servers run.
+    # @schema {like: etcd.image}
+    image: {repository: "", tag: "", digest: ""}
+    # -- Resources of the container.
+    # @schema {like: etcd.resources}
+    resources:
+      requests: {cpu: 50m, memory: 64Mi}
+    # -- Fields of the KubeProxyConfiguration, for example `{mode: nftables}`. The default mode is
+    # iptables.
+    # @schema {open: true, propertyNames: {not: {enum: [apiVersion, kind]}}}
+    configuration: {}
+  konnectivityAgent:
+    # -- Run a konnectivity agent on every node. Has no effect unless `konnectivity.enabled` is true.
+    enabled: true
+    # -- Override the agent image. The default tag is v0.37.2.
+    # @schema {like: etcd.image}
+    image: {repository: "", tag: "", digest: ""}
+    # -- Resources of the container.
+    # @schema {like: etcd.resources}
+    resources:
+      requests: {cpu: 10m, memory: 32Mi}
+      limits: {memory: 256Mi}
+
+# Back up etcd and all keys continuously. See docs/how-to/back-up-and-restore.md.
+backup:
+  # -- Location of the backups. Setting it turns the backup on. Use `s3://BUCKET/PREFIX`,
+  # `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX?account_name=NAME`, or the path of a volume in
+  # `backup.pod`. An S3 URL takes `?region=NAME&endpoint=URL`.
+  # @schema {pattern: '^((s3|gs|az)://[^/?@:]+([/?].*)?|(file://)?/.*)?$'}
+  url: ""
+  # -- age public keys, from `age-keygen`. Each of their identities can restore the cluster. Keep the
+  # identities outside the management cluster.
+  # @schema {items: {type: string, pattern: '^age1[a-z0-9]{58,}$'}}
+  recipients: []
+  # -- Secret whose keys are named like the provider's environment variables, such as
+  # `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Leave it empty for workload identity.
+  credentialsSecret: ""
+  # -- Annotations of etcd-backup's ServiceAccount, such as `eks.amazonaws.com/role-arn`.
+  # @schema {like: serviceAccountAnnotations}
+  serviceAccountAnnotations: {}
+  # -- PEM certificates of the store's CA. The public CAs are always trusted.
+  caBundle: ""
+  # -- Period for which every state stays restorable. The newest base is always kept.
+  # @schema {pattern: '^([1-9][0-9]{0,5}[smhd]){1,4}$'}
+  retention: 7d
+  # -- Longest time between two snapshots.
+  # @schema {like: backup.retention}
+  baseInterval: 24h
+  # -- Longest time that a change waits for others before it is uploaded. A longer delay saves
+  # requests and raises the RPO.
+  # @schema {like: backup.retention}
+  maxUploadDelay: 2s
+  # -- Egress rules that let etcd-backup reach the store, if `networkPolicies.egress.enabled` is set.
+  # @schema {like: networkPolicies.egress.to}
+  egress: []
+  # -- Override the etcd-backup image.
+  # @schema {like: etcd.image}
+  image: {repository: "", tag: "", digest: ""}
+  # -- Resources of the etcd-backup container. Its memory does not grow with the database.
+  # @schema {like: etcd.resources}
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
+    limits: {memory: 128Mi}
+  # -- Additional environment variables, such as `HTTPS_PROXY`.
+  # @schema {like: etcd.extraEnv}
+  extraEnv: []
+  # -- Override `pods` settings for etcd-backup.
+  # @schema {like: pods}
+  pod: {}
+
+# Create a new release from a backup, with the backup's CAs, keys and data. The release waits until
+# the backup can be read, and never starts empty. See docs/how-to/back-up-and-restore.md.
+restore:
+  # -- Location of the backups, in the format of `backup.url`. Setting it turns the restore on. A
+  # release that already has keys rejects it. A directory must be mounted in `etcd.pod`.
+  # @schema {like: backup.url}
+  url: ""
+  # -- Secret with the age identity that decrypts the backup, under the key `identity`. Delete it
+  # after the restore.
+  # @schema {pattern: '^([a-z0-9]([-.a-z0-9]*[a-z0-9])?)?$'}
+  identitySecret: ""
+  # -- Time to restore, such as `2026-12-24T18:30:00Z`. Defaults to the latest state.
+  # @schema {pattern: '^([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]+)?(Z|[-+][0-9]{2}:[0-9]{2}))?$'}
+  time: ""
+  # -- etcd revision to restore instead of a time. Every resourceVersion is a revision.
+  # @schema {minimum: 0}
+  revision: 0
+  # -- Cluster name or timeline ID from `pilothouse backup list`. Required if several clusters write
+  # to the same location.
+  cluster: ""
+  # -- Secret with the credentials of the store, in the format of `backup.credentialsSecret`.
+  # @schema {like: restore.identitySecret}
+  credentialsSecret: ""
+  # -- Annotations of etcd's ServiceAccount during the restore, for workload identity.
+  # @schema {like: serviceAccountAnnotations}
+  serviceAccountAnnotations: {}
+  # -- PEM certificates of the CAs that sign the store's certificate, in addition to the public CAs.
+  caBundle: ""
+  # -- Additional environment variables of the init container that downloads the backup.
+  # @schema {like: etcd.extraEnv}
+  extraEnv: []
+
+# Create a new release with your own CA, or from a kubeadm cluster. See
+# docs/how-to/migrate-from-kubeadm.md.
+import:
+  # -- Secret with the cluster CA: `tls.crt` and `tls.key`, or kubeadm's `ca.crt` and `ca.key`.
+  # `front-proxy-ca.crt`, `front-proxy-ca.key` and `sa.key` are used if they exist. Ignored during a
+  # restore.
+  # @schema {like: restore.identitySecret}
+  secretName: ""
+  # -- Wait for an etcd snapshot from `etcd-supervisor recover` instead of starting empty.
+  awaitSnapshot: false
+
 # -- Create PodDisruptionBudgets that let a node drain evict one Pod per component at a time. A
 # single-member etcd gets no budget.
 podDisruptionBudgets: true
@@ -499,8 +839,8 @@ podDisruptionBudgets: true
 networkPolicies:
   # -- Create NetworkPolicies that allow only the ingress traffic that each component needs.
   enabled: true
-  # -- Clients that may reach the API servers, in the format of a NetworkPolicy `from` list. An
-  # empty list allows all clients. The control plane's own Pods are always allowed.
+  # -- Clients that may reach the API servers and konnectivity, in the format of a NetworkPolicy
+  # `from` list. An empty list allows all clients. The control plane's own Pods are always allowed.
   # @schema {items: {type: object}}
   apiServerFrom: []
   # -- Clients that may scrape metrics, in the format of a NetworkPolicy `from` list. An empty list
@@ -515,13 +855,14 @@ networkPolicies:
     # @schema {items: {type: integer, minimum: 1, maximum: 65535}, minItems: 1}
     dnsPorts: [53]
     # -- Additional NetworkPolicy `egress` rules. You must allow the endpoint IPs of the management
-    # cluster's API server. Also allow your nodes, webhooks and identity providers.
+    # cluster's API server. Also allow your identity providers and `apiServer.directEgress`.
     # @schema {items: {type: object}}
     to: []
 
 podMonitor:
-  # -- Create a Prometheus Operator PodMonitor for the Pilothouse metrics. It also scrapes etcd if
-  # `etcd.metricsPort` is set. Allow Prometheus in `networkPolicies.metricsFrom`.
+  # -- Create a Prometheus Operator PodMonitor that scrapes all components. The certificate-authority
+  # issues and renews the client certificate for it. Allow Prometheus in
+  # `networkPolicies.metricsFrom`.
   enabled: false
   # -- Additional labels for the PodMonitor, for example to match the selector of your Prometheus.
   # @schema {open: string}
@@ -529,10 +870,35 @@ podMonitor:
   # -- Scrape interval, in seconds or minutes.
   # @schema {pattern: '^[0-9]+(s|m)$'}
   interval: 30s
-  # -- Name of a TLS Secret with a client certificate that may read `/metrics` in the hosted
-  # cluster. If set, the PodMonitor also scrapes the API servers, controller managers and
-  # schedulers. See "Scrape metrics" in the chart's README.
-  clientCertificateSecret: ""
+  # -- Rules that drop or rewrite samples before Prometheus stores them, in the format of a
+  # PodMonitor's `metricRelabelings`.
+  # @schema {items: {type: object}}
+  metricRelabelings: []
+
+prometheusRule:
+  # -- Create a Prometheus Operator PrometheusRule with alerts for this control plane. Requires
+  # `podMonitor.enabled`.
+  enabled: false
+  # -- Additional labels for the PrometheusRule, for example to match the selector of your Prometheus.
+  # @schema {open: string}
+  labels: {}
+  # -- Additional labels for every alert, for example to route it to a team.
+  # @schema {open: string}
+  alertLabels: {}
+  # -- Names of alerts to leave out.
+  # @schema {items: {type: string}}
+  disabledAlerts: []
+  # -- Location of the runbooks. Each alert links to its section of this page.
+  # @schema {minLength: 1}
+  runbookUrl: docs/runbooks.md
+
+grafanaDashboard:
+  # -- Create a ConfigMap with a Grafana dashboard. The dashboard shows every control plane that
+  # Prometheus scrapes, so enable it in one release only.
+  enabled: false
+  # -- Labels by which Grafana's sidecar finds the ConfigMap.
+  # @schema {open: string}
+  labels: {grafana_dashboard: "1"}
 
 # Settings for `helm test`.
 test:

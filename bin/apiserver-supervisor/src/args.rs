@@ -7,7 +7,10 @@ use std::time::Duration;
 use base_names::{Component, ports};
 use clap::Args;
 use humantime::parse_duration;
-use kubernetes_apiserver::{Apiserver, ApiserverConfiguration, CREDENTIALS, EtcdMembers};
+use kubernetes_apiserver::{
+    Apiserver, ApiserverConfiguration, CREDENTIALS, EgressSettings, EncryptionSettings, EtcdMembers,
+    FileSettings, KmsPlugin,
+};
 use supervisor_lifecycle::Configuration;
 use supervisor_probes::api_servers::ServingApiServers;
 use supervisor_runtime::{Context, Credentials, ReplicaService, RuntimeError, SupervisedComponent};
@@ -122,10 +125,60 @@ pub(crate) struct ApiserverArguments {
         conflicts_with = "serving_api_servers"
     )]
     api_server_supervisors: Option<ReplicaService>,
+    /// Headless Service and health port of all konnectivity supervisors (repeatable). Connections to
+    /// kubelets, Pods, webhooks and aggregated APIs then go through the agents on the nodes
+    #[arg(
+        long,
+        env = "PILOTHOUSE_KONNECTIVITY_SUPERVISORS",
+        value_name = "HOST:PORT",
+        value_delimiter = ','
+    )]
+    konnectivity_supervisors: Vec<ReplicaService>,
+    /// Webhook or tracing collector that is dialed directly instead of through konnectivity, written
+    /// as in its URL (repeatable). A tenant's webhooks can reach it too
+    #[arg(
+        long,
+        env = "PILOTHOUSE_DIRECT_EGRESS",
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        requires = "konnectivity_supervisors"
+    )]
+    direct_egress: Vec<ReplicaService>,
     /// JSON file with the `jwt` list of a Kubernetes `AuthenticationConfiguration`. Changes apply
     /// without a restart
     #[arg(long, env = "PILOTHOUSE_JWT_AUTHENTICATORS", value_name = "FILE")]
     jwt_authenticators: Option<PathBuf>,
+    /// Authenticate anonymous requests for /.well-known/openid-configuration and /openid/v1/jwks.
+    /// Also set this flag on cluster-bootstrap, which authorizes them
+    #[arg(long, env = "PILOTHOUSE_ANONYMOUS_ISSUER_DISCOVERY")]
+    anonymous_issuer_discovery: bool,
+    /// Resource to encrypt in addition to Secrets, such as configmaps or widgets.example.com
+    /// (repeatable). Also set this flag on cluster-bootstrap, which re-encrypts the objects
+    #[arg(
+        long = "encrypted-resource",
+        env = "PILOTHOUSE_ENCRYPTED_RESOURCE",
+        value_name = "RESOURCE",
+        value_delimiter = ','
+    )]
+    encrypted_resources: Vec<base_names::ResourceName>,
+    /// Absolute path of the Unix socket of a KMS v2 plugin that encrypts these resources
+    #[arg(long, env = "PILOTHOUSE_KMS_SOCKET", value_name = "FILE")]
+    kms_socket: Option<PathBuf>,
+    /// Name of the KMS provider. It is stored with each object, so it cannot be changed later
+    #[arg(
+        long,
+        env = "PILOTHOUSE_KMS_NAME",
+        default_value = "kms",
+        value_name = "NAME",
+        requires = "kms_socket"
+    )]
+    kms_name: String,
+    /// Timeout for each request to the KMS plugin
+    #[arg(long, env = "PILOTHOUSE_KMS_TIMEOUT", default_value = "3s", value_name = "DURATION", value_parser = parse_duration, requires = "kms_socket")]
+    kms_timeout: Duration,
+    /// Use the KMS plugin only to decrypt. Set this while you add or remove the plugin
+    #[arg(long, env = "PILOTHOUSE_KMS_DECRYPT_ONLY", requires = "kms_socket")]
+    kms_decrypt_only: bool,
 }
 
 impl ApiserverArguments {
@@ -152,6 +205,10 @@ impl ApiserverArguments {
             },
             api_server_supervisors: self.api_server_supervisors,
             etcd: EtcdMembers { endpoints: self.etcd_endpoints, replicas: self.etcd_members },
+            egress: EgressSettings {
+                konnectivity_supervisors: self.konnectivity_supervisors,
+                direct: self.direct_egress,
+            },
             bind_address: self.bind_address,
             secure_port: self.secure_port,
             advertise_address: self.advertise_address,
@@ -162,7 +219,19 @@ impl ApiserverArguments {
             min_restart_delay: self.min_restart_delay,
             send_retry_after: self.shutdown_send_retry_after,
             goaway_chance: self.goaway_chance,
-            jwt_authenticators: self.jwt_authenticators,
+            files: FileSettings {
+                jwt_authenticators: self.jwt_authenticators,
+                anonymous_issuer_discovery: self.anonymous_issuer_discovery,
+                encryption: EncryptionSettings {
+                    resources: self.encrypted_resources.iter().map(ToString::to_string).collect(),
+                    kms: self.kms_socket.map(|socket| KmsPlugin {
+                        name: self.kms_name,
+                        socket,
+                        timeout: self.kms_timeout,
+                        decrypt_only: self.kms_decrypt_only,
+                    }),
+                },
+            },
         }
     }
 }

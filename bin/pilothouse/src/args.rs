@@ -5,15 +5,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use base_names::Component;
+use backup_store::{StoreConfig, StoreUrl};
+use base_names::{Component, ResourceName};
 use base_telemetry::{LogArguments, LogFormat};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use cli_download::{Download, Mirror, Release};
 use cli_local::{
-    ClusterName, DEFAULT_NAME, LogRequest, NodeRequest, OrNone, Requested, RunOptions, StatePaths, UpRequest,
-    shell_quote,
+    ClusterName, DEFAULT_NAME, LogRequest, NodeRequest, OrNone, Requested, RequestedApi, RunOptions,
+    StatePaths, UpRequest, shell_quote,
 };
 use cli_status::{Access, ObjectName};
 use ipnet::IpNet;
@@ -64,11 +65,31 @@ pub(crate) enum Action {
     /// pods, deployments and statefulsets, and to get and create pods/portforward. The built-in role
     /// `edit` has these permissions.
     Status(StatusArguments),
-    /// Print the admin kubeconfig
+    /// Print the admin kubeconfig, or issue a short-lived one
+    ///
+    /// The admin kubeconfig is valid for up to a year, so give people one with --ttl instead. To
+    /// revoke both kinds, run `pilothouse rotate admin-kubeconfig`, or increase the Helm value
+    /// certificateAuthority.rotation.adminKubeconfig.
+    ///
+    /// With --release, you need permission to get the Secret RELEASE-kubeconfig. With --ttl, you
+    /// also need to list pods, and to get and create pods/portforward.
     Kubeconfig(KubeconfigArguments),
+    /// Collect the status, Events and logs into an archive for a bug report
+    ///
+    /// No Secret, key or etcd data is read. Credentials in logs and Pod specs are redacted. The
+    /// archive still contains names and addresses, so review it before you share it.
+    Diagnose(DiagnoseArguments),
     /// Print the logs of a component or instance
     Logs(LogsArguments),
-    /// Create the credentials that a node needs to join the cluster
+    /// Print a `kubeadm join` command with a new, short-lived token
+    ///
+    /// Run the command as root on each machine that should become a node. The token works for any
+    /// number of nodes until it expires. A local control plane needs `up --advertise-address`.
+    ///
+    /// With --release, you need permission to get the Secret RELEASE-kubeconfig, to list pods, and
+    /// to get and create pods/portforward.
+    JoinCommand(JoinArguments),
+    /// Create the credentials that a node needs to join the cluster without kubeadm
     ///
     /// The control plane must be running. The output directory gets kubelet.kubeconfig,
     /// kube-proxy.kubeconfig, their certificates and keys, kubelet-serving.crt, kubelet-serving.key
@@ -76,7 +97,7 @@ pub(crate) enum Action {
     ///
     /// The certificates are valid for one year. Run the command again to renew them.
     NodeCredentials(NodeCredentialsArguments),
-    /// Rotate a shared key or all CAs while the control plane runs
+    /// Rotate a shared key, all CAs or the admin kubeconfig while the control plane runs
     ///
     /// The command starts the rotation and returns. Follow its progress with `pilothouse status`.
     /// Components restart one replica at a time. An interrupted rotation resumes at the next start.
@@ -85,6 +106,12 @@ pub(crate) enum Action {
     /// overlap period (see `up --certificate-authority-overlap`). Then give them new certificates
     /// within a second period of the same length.
     Rotate(RotateArguments),
+    /// List, verify or create backups
+    ///
+    /// Without --from, the commands ask the running etcd-backup. With --release, you need permission
+    /// to list pods, and to get and create pods/exec.
+    #[command(subcommand)]
+    Backup(BackupCommand),
     /// Stop a control plane and keep its data
     Down(DownArguments),
     /// Download the Kubernetes and etcd binaries and print their directory
@@ -134,6 +161,12 @@ pub(crate) struct UpArguments {
     #[command(flatten)]
     addresses: Addresses,
     #[command(flatten)]
+    api: ApiArguments,
+    #[command(flatten)]
+    backup: Backups,
+    #[command(flatten)]
+    restore: cli_local::RestoreArguments,
+    #[command(flatten)]
     binaries: Binaries,
     #[command(flatten)]
     extra: ExtraArguments,
@@ -178,6 +211,74 @@ struct Addresses {
     /// Extra DNS name or IP address for the API server certificate (repeatable)
     #[arg(long = "certificate-name", value_name = "NAME", value_delimiter = ',')]
     certificate_names: Vec<OrNone<String>>,
+    /// YAML file with settings for nodes and add-ons, in the format of the chart's values `nodes` and
+    /// `addons`. Also accepts inline YAML in braces. The content is saved; `none` clears it
+    #[arg(long, value_name = "FILE", value_parser = crate::join::node_settings)]
+    node_settings: Option<OrNone<String>>,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Backup (saved)")]
+struct Backups {
+    /// Back up continuously to this store: a directory, or an s3, gs or az URL. `none` turns the
+    /// backup off
+    #[arg(id = "backup-to", long, value_name = "URL", value_parser = backup_url)]
+    url: Option<OrNone<StoreUrl>>,
+    /// age public key that can restore the backup, from `age-keygen` (repeatable)
+    #[arg(id = "backup-recipient", long, value_name = "KEY")]
+    recipients: Vec<pki_age::Recipient>,
+    /// Directory with one file per credential of the store, named like the provider's environment
+    /// variable [default: those variables]
+    #[arg(id = "backup-credentials", long, value_name = "DIR", value_parser = absolute_or_none)]
+    credentials: Option<OrNone<PathBuf>>,
+    /// PEM file with CA certificates of the store, in addition to the public CAs
+    #[arg(id = "backup-ca-file", long, value_name = "FILE", value_parser = absolute_or_none)]
+    ca_file: Option<OrNone<PathBuf>>,
+    /// Period for which every state stays restorable [default: 7d]
+    #[arg(id = "backup-retention", long, value_name = "DURATION", value_parser = positive_duration)]
+    retention: Option<Duration>,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Authentication and encryption (saved; `none` clears a file or list)")]
+struct ApiArguments {
+    /// JSON file with the `jwt` list of an `AuthenticationConfiguration`, for OIDC. Changes to the
+    /// file apply without a restart
+    #[arg(long, value_name = "FILE")]
+    jwt_authenticators: Option<OrNone<PathBuf>>,
+    /// Issuer of service account tokens (repeatable). New tokens use the first, and all are accepted
+    /// [default: the URL of the kubernetes Service]
+    #[arg(long = "service-account-issuer", value_name = "URL", value_delimiter = ',')]
+    service_account_issuers: Vec<OrNone<String>>,
+    /// Let anyone read /.well-known/openid-configuration and /openid/v1/jwks
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    anonymous_issuer_discovery: Option<bool>,
+    /// Resource to encrypt in addition to Secrets, such as configmaps (repeatable)
+    #[arg(long = "encrypted-resource", value_name = "RESOURCE", value_delimiter = ',')]
+    encrypted_resources: Vec<OrNone<ResourceName>>,
+    /// Unix socket of a KMS v2 plugin that encrypts these resources
+    #[arg(long, value_name = "FILE")]
+    kms_socket: Option<OrNone<PathBuf>>,
+    /// Name of the KMS provider. It is stored with each object [default: kms]
+    #[arg(long, value_name = "NAME")]
+    kms_name: Option<String>,
+    /// Use the KMS plugin only to decrypt, so that a key rotation moves all objects away from it
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    kms_decrypt_only: Option<bool>,
+}
+
+impl ApiArguments {
+    fn requested(self) -> RequestedApi {
+        RequestedApi {
+            jwt_authenticators: self.jwt_authenticators,
+            service_account_issuers: self.service_account_issuers,
+            anonymous_issuer_discovery: self.anonymous_issuer_discovery,
+            encrypted_resources: self.encrypted_resources,
+            kms_socket: self.kms_socket,
+            kms_name: self.kms_name,
+            kms_decrypt_only: self.kms_decrypt_only,
+        }
+    }
 }
 
 #[derive(Debug, Args)]
@@ -189,6 +290,9 @@ struct Binaries {
     /// instead of downloading them
     #[arg(long, env = "PILOTHOUSE_COMPONENTS", value_name = "DIR", conflicts_with = "kubernetes")]
     components: Option<PathBuf>,
+    /// Allow a Kubernetes version that is newer than the tested ones
+    #[arg(long)]
+    allow_untested_kubernetes: bool,
     /// Directory of the Pilothouse supervisor binaries [default: the directory of pilothouse]
     #[arg(long, env = "PILOTHOUSE_SUPERVISORS", value_name = "DIR")]
     supervisors: Option<PathBuf>,
@@ -242,6 +346,10 @@ struct ExtraArguments {
         allow_hyphen_values = true
     )]
     cloud_controller_manager: Vec<String>,
+    /// Extra flag for the supervisor of a component, such as etcd=--quota-backend-bytes=8589934592.
+    /// It replaces a flag of the same name. See `run --help` of each supervisor
+    #[arg(id = "supervisor-argument", long, value_name = "COMPONENT=FLAG", value_parser = supervisor_argument)]
+    supervisors: Vec<(Component, String)>,
 }
 
 #[derive(Debug, Args)]
@@ -250,6 +358,10 @@ struct Certificates {
     /// Lifetime of the certificates of one profile, such as etcd-server=20m (repeatable)
     #[arg(long = "lifetime", value_name = "PROFILE=DURATION")]
     lifetimes: Vec<String>,
+    /// Algorithm of new service account keys: ES256 or RS256. An existing key is replaced only by
+    /// `pilothouse rotate` [default: the algorithm of the current key, or ES256]
+    #[arg(long, value_name = "ALGORITHM")]
+    service_account_algorithm: Option<pki_certificates::TokenAlgorithm>,
     /// How long the old service account key stays trusted after a rotation. Set it to at least the
     /// longest token lifetime [default: 25h]
     #[arg(long, value_name = "DURATION")]
@@ -276,7 +388,7 @@ pub(crate) struct StatusArguments {
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Control plane installed with Helm")]
-struct HostedArguments {
+pub(crate) struct HostedArguments {
     /// Name of the Helm release, or its `nameOverride` if that is set
     #[arg(long, value_name = "NAME")]
     release: Option<ObjectName>,
@@ -306,10 +418,37 @@ pub(crate) enum Output {
 #[derive(Debug, Args)]
 pub(crate) struct KubeconfigArguments {
     /// Print the path of the file instead of its content
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["ttl", "release"])]
     pub(crate) path: bool,
+    /// Issue a new kubeconfig that expires after this time, such as 8h. The minimum is 10m
+    #[arg(long, value_name = "DURATION", value_parser = kubeconfig_ttl)]
+    pub(crate) ttl: Option<Duration>,
     #[command(flatten)]
     pub(crate) selection: Selection,
+    #[command(flatten)]
+    pub(crate) hosted: HostedArguments,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DiagnoseArguments {
+    /// File to write [default: pilothouse-NAME-TIME.tar.gz]
+    #[arg(short, long, value_name = "FILE")]
+    pub(crate) output: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) selection: Selection,
+    #[command(flatten)]
+    pub(crate) hosted: HostedArguments,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct JoinArguments {
+    /// Time until the token expires
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive_duration)]
+    pub(crate) ttl: Duration,
+    #[command(flatten)]
+    pub(crate) selection: Selection,
+    #[command(flatten)]
+    pub(crate) hosted: HostedArguments,
 }
 
 #[derive(Debug, Args)]
@@ -362,17 +501,104 @@ pub(crate) enum Target {
     /// The key that encrypts Secrets in etcd. All Secrets are re-encrypted before the old key is
     /// removed
     EncryptionKey,
-    /// The cluster, etcd, etcd peer and front proxy CAs
+    /// The cluster, etcd, etcd peer, front proxy and internal CAs
     CertificateAuthorities,
+    /// The admin kubeconfig. All earlier ones lose their permissions before the command returns
+    AdminKubeconfig,
 }
 
-impl From<Target> for RotationTarget {
-    fn from(target: Target) -> Self {
-        match target {
-            Target::ServiceAccountKey => Self::ServiceAccount,
-            Target::EncryptionKey => Self::Encryption,
-            Target::CertificateAuthorities => Self::CertificateAuthorities,
+impl Target {
+    /// The keys that rotate in stages. The admin kubeconfig is replaced in one step instead.
+    pub(crate) const fn staged(self) -> Option<RotationTarget> {
+        match self {
+            Self::ServiceAccountKey => Some(RotationTarget::ServiceAccount),
+            Self::EncryptionKey => Some(RotationTarget::Encryption),
+            Self::CertificateAuthorities => Some(RotationTarget::CertificateAuthorities),
+            Self::AdminKubeconfig => None,
         }
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Show the restorable periods and their gaps
+    List {
+        /// Print JSON
+        #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
+        output: Option<String>,
+        #[command(flatten)]
+        store: DirectStore,
+        #[command(flatten)]
+        service: BackupService,
+    },
+    /// Read every object back, and exit with 1 if one is damaged or missing
+    ///
+    /// The running etcd-backup checks its current timeline, and excludes damaged objects from
+    /// restores. With --from, nothing is changed, and the check includes that your identity opens
+    /// the key bundles.
+    #[command(mut_arg("from", |from| from.requires("identity")))]
+    Verify {
+        /// File with the age identity that decrypts the backup
+        #[arg(long, value_name = "FILE", requires = "from")]
+        identity: Option<PathBuf>,
+        /// Cluster name or timeline ID. Required if the store holds several clusters
+        #[arg(long, value_name = "NAME", requires = "from")]
+        cluster: Option<String>,
+        #[command(flatten)]
+        store: DirectStore,
+        #[command(flatten)]
+        service: BackupService,
+    },
+    /// Take a snapshot now, and wait until it is stored and verified
+    Create(BackupService),
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Store")]
+pub(crate) struct DirectStore {
+    /// Read this store directly: a directory, or an s3, gs or az URL
+    #[arg(long, value_name = "URL", conflicts_with = "release")]
+    from: Option<StoreUrl>,
+    /// Directory with one file per credential, named like the provider's environment variable
+    /// [default: those variables]
+    #[arg(long, value_name = "DIR", requires = "from")]
+    credentials: Option<PathBuf>,
+    /// PEM file with CA certificates of the store, in addition to the public CAs
+    #[arg(long, value_name = "FILE", requires = "from")]
+    ca_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct BackupService {
+    #[command(flatten)]
+    pub(crate) selection: Selection,
+    #[command(flatten)]
+    pub(crate) hosted: HostedArguments,
+}
+
+impl DirectStore {
+    pub(crate) fn config(self) -> Option<StoreConfig> {
+        Some(StoreConfig { url: self.from?, credentials: self.credentials, ca_file: self.ca_file })
+    }
+}
+
+impl Backups {
+    fn requested(self) -> cli_local::RequestedBackup {
+        let Self { url, recipients, credentials, ca_file, retention } = self;
+        cli_local::RequestedBackup { url, recipients, credentials, ca_file, retention }
+    }
+}
+
+/// A saved path must be absolute, because a later `up` can run in another working directory.
+fn absolute_or_none(text: &str) -> Result<OrNone<PathBuf>> {
+    Ok(OrNone(text.parse::<OrNone<PathBuf>>()?.0.map(std::path::absolute).transpose()?))
+}
+
+fn backup_url(text: &str) -> Result<OrNone<StoreUrl>> {
+    let given: OrNone<StoreUrl> = text.parse()?;
+    match given.0.as_ref().and_then(StoreUrl::directory) {
+        Some(directory) => Ok(std::path::absolute(directory)?.to_string_lossy().parse()?),
+        None => Ok(given),
     }
 }
 
@@ -385,9 +611,23 @@ pub(crate) struct DownArguments {
     pub(crate) selection: Selection,
 }
 
+fn supervisor_argument(text: &str) -> Result<(Component, String)> {
+    let parts = text.split_once('=').filter(|(_, flag)| flag.starts_with("--"));
+    let (name, flag) = parts.context("write it as COMPONENT=--flag=value")?;
+    let component = Component::ALL.into_iter().find(|component| component.name() == name);
+    let known = || format!("use one of these components: {}", Component::ALL.map(Component::name).join(", "));
+    Ok((component.with_context(known)?, flag.to_owned()))
+}
+
 fn positive_duration(text: &str) -> Result<Duration> {
     let duration = humantime::parse_duration(text)?;
     anyhow::ensure!(!duration.is_zero(), "the duration must be greater than zero");
+    Ok(duration)
+}
+
+fn kubeconfig_ttl(text: &str) -> Result<Duration> {
+    let duration = humantime::parse_duration(text)?;
+    anyhow::ensure!(duration >= cli_access::MIN_TTL, "Kubernetes signs certificates for at least 10m");
     Ok(duration)
 }
 
@@ -400,8 +640,8 @@ impl CommandLine {
             let message = format!(
                 "--release selects a control plane in a management cluster and {flag} a local one; use only one of them"
             );
-            let status = command.find_subcommand_mut("status");
-            status.unwrap_or(&mut Self::command()).error(ErrorKind::ArgumentConflict, message).exit();
+            let subcommand = command.find_subcommand_mut(matches.subcommand_name().unwrap_or_default());
+            subcommand.unwrap_or(&mut Self::command()).error(ErrorKind::ArgumentConflict, message).exit();
         }
         Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     }
@@ -410,8 +650,12 @@ impl CommandLine {
 /// Returns the flag that selects a local control plane although `--release` is given. Environment
 /// variables do not conflict, because they are also set for other commands.
 fn conflicting_local_flag(matches: &ArgMatches) -> Option<&'static str> {
-    let (_, status) = matches.subcommand().filter(|(name, _)| *name == "status")?;
-    let typed = |id: &str| status.value_source(id) == Some(ValueSource::CommandLine);
+    let (_, given) = matches.subcommand()?;
+    let given = given.subcommand().map_or(given, |(_, nested)| nested);
+    // Not every subcommand has these flags, and `value_source` requires a known ID.
+    let typed = |id: &str| {
+        given.try_contains_id(id).is_ok() && given.value_source(id) == Some(ValueSource::CommandLine)
+    };
     let flags = [("name", "--name"), ("state_dir", "--state-dir")];
     flags.into_iter().find(|(id, _)| typed("release") && typed(id)).map(|(_, flag)| flag)
 }
@@ -419,13 +663,19 @@ fn conflicting_local_flag(matches: &ArgMatches) -> Option<&'static str> {
 impl StatusArguments {
     /// Returns the hosted control plane that `--release` selects.
     pub(crate) fn access(&self) -> Option<Access> {
-        let hosted = &self.hosted;
+        self.hosted.access()
+    }
+}
+
+impl HostedArguments {
+    /// Returns the hosted control plane that `--release` selects.
+    pub(crate) fn access(&self) -> Option<Access> {
         Some(Access {
-            release: hosted.release.clone()?,
-            namespace: hosted.namespace.clone(),
-            kubeconfig: hosted.kubeconfig.clone(),
-            context: hosted.context.clone(),
-            timeout: hosted.timeout,
+            release: self.release.clone()?,
+            namespace: self.namespace.clone(),
+            kubeconfig: self.kubeconfig.clone(),
+            context: self.context.clone(),
+            timeout: self.timeout,
         })
     }
 }
@@ -455,7 +705,13 @@ impl UpArguments {
         let own_directory = || Some(std::env::current_exe().ok()?.parent()?.to_owned());
         let supervisors = self.binaries.supervisors.or_else(own_directory);
         let paths = self.selection.paths()?;
-        Ok(UpRequest {
+        let mut supervisor_arguments = self.extra.supervisors.clone();
+        if let Some(algorithm) = self.certificates.service_account_algorithm {
+            supervisor_arguments
+                .push((Component::CertificateAuthority, format!("--service-account-algorithm={algorithm}")));
+        }
+        let mut request = UpRequest {
+            seed: None,
             name: self.selection.name,
             requested: Requested {
                 etcd_members: self.sizes.etcd,
@@ -467,8 +723,11 @@ impl UpArguments {
                 service_subnets: self.addresses.service_subnets,
                 pod_subnets: self.addresses.pod_subnets,
                 certificate_names: self.addresses.certificate_names,
+                node_settings: self.addresses.node_settings,
                 components: self.binaries.components,
                 cloud_controller_manager: self.binaries.cloud_controller_manager,
+                api: self.api.requested(),
+                backup: self.backup.requested(),
                 purge_command: paths.command("down --purge"),
             },
             options: RunOptions {
@@ -487,12 +746,16 @@ impl UpArguments {
                     .certificate_authority_overlap
                     .unwrap_or_default(),
                 arguments: self.extra.by_component(),
+                supervisor_arguments,
+                allow_untested_kubernetes: self.binaries.allow_untested_kubernetes,
             },
             supervisors: supervisors.context("cannot locate the pilothouse binary; set --supervisors")?,
             kubernetes: self.binaries.download.kubernetes,
             mirror: self.binaries.download.mirror,
             paths,
-        })
+        };
+        request.seed = self.restore.seed(&mut request.requested);
+        Ok(request)
     }
 }
 

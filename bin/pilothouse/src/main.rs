@@ -1,6 +1,7 @@
 //! The `pilothouse` command. It parses the arguments, runs a subcommand and sets the exit code.
 
 mod args;
+mod join;
 
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use base_process::{InstalledSignals, Signals};
 use clap::CommandFactory as _;
+use cli_access::{AdminKubeconfig, Administrator};
 use cli_download::DownloadError;
 use cli_local::{Daemon, Display, PrepareError};
 use cli_status::{HostedControlPlane, InstanceStatus, table};
@@ -16,7 +18,7 @@ use supervisor_runtime::block_on;
 use time::OffsetDateTime;
 
 use crate::args::{
-    Action, CommandLine, KubeconfigArguments, Output, Selection, StatusArguments, UpArguments,
+    Action, BackupCommand, BackupService, CommandLine, DiagnoseArguments, KubeconfigArguments, Output, Selection, StatusArguments, UpArguments,
 };
 
 const SUCCESS: u8 = 0;
@@ -25,6 +27,8 @@ const USAGE: u8 = 2;
 const NOT_READY: u8 = 3;
 /// `EX_UNAVAILABLE`. On this code, `cargo xtask up` builds the binaries from source instead.
 const UNREACHABLE: u8 = 69;
+/// The timeout of each request to a local API server.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn main() -> ExitCode {
     // This comes first so that a signal that arrives during argument parsing is not lost.
@@ -56,7 +60,9 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             print_line(&cli_local::shell_exports(&manifest, &paths).join("\n"))
         }
         Action::Status(arguments) => status(&arguments, signals).await,
-        Action::Kubeconfig(arguments) => kubeconfig(&arguments),
+        Action::Kubeconfig(arguments) => interruptible(signals, kubeconfig(&arguments), None).await,
+        Action::Diagnose(arguments) => interruptible(signals, diagnose(&arguments), None).await,
+        Action::Backup(command) => interruptible(signals, backup(command), None).await,
         Action::Logs(arguments) => {
             let (paths, request) = (arguments.selection.paths()?, arguments.request());
             let plan = cli_local::Plan::load(&paths, &arguments.selection.name)?;
@@ -67,6 +73,7 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             }
             Ok(SUCCESS)
         }
+        Action::JoinCommand(arguments) => interruptible(signals, join::run(&arguments), None).await,
         Action::NodeCredentials(arguments) => {
             let (paths, request) = (arguments.selection.paths()?, arguments.request());
             let issue = async {
@@ -76,7 +83,10 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             interruptible(signals, issue, None).await
         }
         Action::Rotate(arguments) => {
-            let (paths, target) = (arguments.selection.paths()?, arguments.target.into());
+            let Some(target) = arguments.target.staged() else {
+                return interruptible(signals, revoke_kubeconfigs(&arguments.selection), None).await;
+            };
+            let paths = arguments.selection.paths()?;
             let rotate = async {
                 let number = cli_local::rotate(&paths, &arguments.selection.name, target).await?;
                 let (key, status) = (target.singular(), paths.command("status"));
@@ -228,14 +238,94 @@ fn render_status(arguments: &StatusArguments, statuses: &[InstanceStatus]) -> Re
     Ok(text)
 }
 
-fn kubeconfig(arguments: &KubeconfigArguments) -> Result<u8> {
-    let paths = arguments.selection.paths()?;
-    cli_local::read_manifest(&paths, &arguments.selection.name)?;
+async fn kubeconfig(arguments: &KubeconfigArguments) -> Result<u8> {
+    let text = match (arguments.hosted.access(), arguments.ttl) {
+        (Some(access), None) => AdminKubeconfig::of_release(&access).await?.text,
+        (Some(access), Some(ttl)) => issue_kubeconfig(&Administrator::of_release(&access).await?, ttl).await?,
+        (None, None) => {
+            let stored = local_kubeconfig(&arguments.selection)?;
+            if arguments.path { stored.origin + "\n" } else { stored.text }
+        }
+        (None, Some(ttl)) => {
+            issue_kubeconfig(&Administrator::direct(&local_kubeconfig(&arguments.selection)?, LOCAL_TIMEOUT)?, ttl).await?
+        }
+    };
+    print(text.as_bytes()).map(|_| SUCCESS)
+}
+
+async fn revoke_kubeconfigs(selection: &Selection) -> Result<u8> {
+    let paths = selection.paths()?;
+    let number = cli_local::revoke_admin_kubeconfigs(&paths, &selection.name).await?;
     let path = paths.kubeconfig();
-    let content = std::fs::read(&path).with_context(|| {
-        format!("cannot read {}; `{}` writes it during the first start", path.display(), paths.command("up"))
-    })?;
-    if arguments.path { print_line(&path.to_string_lossy()) } else { print(&content).map(|_| SUCCESS) }
+    print_line(&format!("Revoked all earlier admin kubeconfigs. Number {number} is in {}.", path.display()))
+}
+
+async fn issue_kubeconfig(administrator: &Administrator, ttl: Duration) -> Result<String> {
+    let (text, expires) = administrator.short_lived_kubeconfig(ttl).await?;
+    print_error(format_args!("the kubeconfig expires at {}", humantime::format_rfc3339_seconds(expires.into())));
+    Ok(text)
+}
+
+/// Reads the admin kubeconfig of a local control plane. Its origin is its path.
+fn local_kubeconfig(selection: &Selection) -> Result<AdminKubeconfig> {
+    let paths = selection.paths()?;
+    cli_local::read_manifest(&paths, &selection.name)?;
+    let (path, up) = (paths.kubeconfig(), paths.command("up"));
+    let origin = path.display().to_string();
+    let text = std::fs::read_to_string(&path)
+        .with_context(|| format!("cannot read {origin}; `{up}` writes it during the first start"))?;
+    Ok(AdminKubeconfig { origin, text })
+}
+
+/// Writes the archive and prints its path. Sources that cannot be read are only warnings.
+async fn diagnose(arguments: &DiagnoseArguments) -> Result<u8> {
+    let local = &arguments.selection;
+    let (name, archive) = match arguments.hosted.access() {
+        Some(access) => (access.release.to_string(), cli_diagnose::collect_hosted(&access).await?),
+        None => (local.name.to_string(), cli_diagnose::collect_local(&local.paths()?, &local.name).await?),
+    };
+    for problem in archive.problems() {
+        print_error(format_args!("warning: {problem}"));
+    }
+    let now = OffsetDateTime::now_utc();
+    // tar treats a file name with a colon as remote.
+    let time = humantime::format_rfc3339_seconds(now.into()).to_string().replace([':', '-'], "");
+    let root = format!("pilothouse-{name}-{time}");
+    let path = arguments.output.clone().unwrap_or_else(|| format!("{root}.tar.gz").into());
+    // Files are replaced by a rename, which would destroy a device or a link such as /dev/stdout.
+    let is_special = path.symlink_metadata().is_ok_and(|existing| !existing.is_file());
+    anyhow::ensure!(!is_special, "--output {}: not a regular file", path.display());
+    base_fs::write_private(&path, &archive.pack(&root, now)?)?;
+    print_line(&path.to_string_lossy())
+}
+
+async fn backup(command: BackupCommand) -> Result<u8> {
+    let response = match command {
+        BackupCommand::List { output, store, service } => match store.config() {
+            Some(store) => cli_backup::list(&store, output.is_some()).await?,
+            None => ask_backup(&service, cli_backup::Request::List { json: output.is_some() }).await?,
+        },
+        BackupCommand::Verify { identity, cluster, store, service } => match store.config().zip(identity) {
+            Some((store, identity)) => cli_backup::verify(&store, &identity, cluster.as_deref()).await?,
+            None => ask_backup(&service, cli_backup::Request::Verify).await?,
+        },
+        BackupCommand::Create(service) => ask_backup(&service, cli_backup::Request::Create).await?,
+    };
+    print(response.text.as_bytes())?;
+    Ok(if response.success { SUCCESS } else { FAILURE })
+}
+
+async fn ask_backup(service: &BackupService, request: cli_backup::Request) -> Result<cli_backup::Response> {
+    if let Some(access) = service.hosted.access() {
+        return Ok(cli_backup::ask_hosted(&access, request).await?);
+    }
+    let paths = service.selection.paths()?;
+    let manifest = cli_local::read_manifest(&paths, &service.selection.name)?;
+    anyhow::ensure!(
+        manifest.settings.backup.is_some(),
+        "this control plane has no backup; start it with --backup-to, or read a store with --from"
+    );
+    Ok(cli_backup::ask_local(&paths.runtime(&base_names::Component::EtcdBackup.instance(0)), request).await?)
 }
 
 /// Writes to stdout. Returns false if the reader has closed the pipe, as `| head` does.

@@ -42,6 +42,7 @@ fn help_texts() {
         "env",
         "status",
         "kubeconfig",
+        "diagnose",
         "logs",
         "node-credentials",
         "rotate",
@@ -235,4 +236,25 @@ fn a_foreign_directory_is_neither_used_nor_removed() {
         assert!(message.contains("not a state directory of pilothouse"), "{message}");
     }
     assert!(album.exists());
+}
+
+#[test]
+fn a_reserved_extra_argument_is_rejected_with_a_flag_that_up_has() {
+    let directory = TempDir::new().unwrap();
+    let oidc = "--kube-apiserver-argument=--oidc-issuer-url=https://example.com";
+    let error = rejection(&["up", "--state-dir", text(directory.path()), oidc], 2);
+    assert!(
+        error.contains("--oidc-issuer-url") && error.contains("set --jwt-authenticators instead"),
+        "{error}"
+    );
+
+    let help = help(&["up"]);
+    for (flag, reservation) in
+        base_names::Component::ALL.into_iter().flat_map(supervisor_flags::reserved_flags)
+    {
+        let alternative = reservation.alternative(supervisor_flags::Interface::Up).unwrap_or_default();
+        for named in alternative.split(' ').filter(|word| word.starts_with("--")) {
+            assert!(help.contains(&format!("  {named}")), "--{flag} names {named}, which `up` lacks");
+        }
+    }
 }

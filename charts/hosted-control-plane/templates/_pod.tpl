@@ -12,6 +12,7 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
   volumeGroup  True if the Pod has a data volume that needs fsGroup.
   capability   The file capability of the upstream binary, if it has one.
   annotations  Additional Pod annotations.
+  initContainers  Additional init containers, which run last.
 */}}
 
 {{/* The component's `pod` values, merged over the shared `pods` values. */}}
@@ -22,13 +23,23 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
 {{/* Metadata of a Pod template. */}}
 {{- define "pilothouse.podMetadata" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
-{{- $own := include "pilothouse.podLabels" (list .root .name) | fromYaml -}}
-labels:
-  {{- merge $own ($pod.labels | default dict) | toYaml | nindent 2 }}
-{{- with merge (deepCopy (.annotations | default dict)) ($pod.annotations | default dict) }}
-annotations:
-  {{- toYaml . | nindent 2 }}
+{{- $own := dict "labels" (include "pilothouse.podLabels" (list .root .name) | fromYaml) -}}
+{{- with .annotations }}{{ $_ := set $own "annotations" (deepCopy .) }}{{ end -}}
+{{ include "pilothouse.withPodValues" (list $own $pod) }}
 {{- end }}
+
+{{/* A Pod's metadata with the user's labels and annotations. Argument: list metadata pod-values. */}}
+{{- define "pilothouse.withPodValues" -}}
+{{- $pod := last . -}}
+{{- $metadata := merge (first .) (pick (deepCopy $pod) "labels" "annotations") -}}
+{{- if $pod.excludeFromServiceMesh -}}
+{{- $labels := dict "sidecar.istio.io/inject" "false" "istio.io/dataplane-mode" "none" "kuma.io/sidecar-injection" "disabled" -}}
+{{- $annotations := dict "linkerd.io/inject" "disabled" "consul.hashicorp.com/connect-inject" "false" -}}
+{{- $_ := set $metadata "labels" (merge (dict) $metadata.labels $labels) -}}
+{{- $_ := set $metadata "annotations" (merge (dict) ($metadata.annotations | default dict) $annotations) -}}
+{{- end -}}
+{{- if not $metadata.annotations }}{{ $_ := unset $metadata "annotations" }}{{ end -}}
+{{ toYaml $metadata }}
 {{- end }}
 
 {{/* The Pod spec without containers, volumes and the grace period. */}}
@@ -44,25 +55,33 @@ dnsConfig:
            resolver tries the cluster's search domains before external DNS servers (ADR 9). */}}
     - {name: ndots, value: "4"}
 securityContext:
-  runAsNonRoot: true
-  runAsUser: {{ .uid }}
-  runAsGroup: {{ .uid }}
-  {{- if .volumeGroup }}
-  {{- /* OnRootMismatch keeps the file modes on the data volume across restarts. */}}
-  fsGroup: {{ .uid }}
-  fsGroupChangePolicy: OnRootMismatch
-  {{- end }}
+  {{- include "pilothouse.podIdentity" (list .root .uid .volumeGroup) | nindent 2 }}
   seccompProfile: {type: RuntimeDefault}
-{{- with .root.Values.images.pullSecrets }}
-imagePullSecrets:
-  {{- range . }}
-  - name: {{ . | quote }}
-  {{- end }}
+{{- with include "pilothouse.imagePullSecrets" .root }}
+{{ . }}
 {{- end }}
 {{- include "pilothouse.scheduling" (list $pod (include "pilothouse.nodeFailureTolerations" . | fromYamlArray)) }}
 {{- with include "pilothouse.spread" (list . $pod) }}
 topologySpreadConstraints:
   {{- . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* The user and groups in a Pod's security context. Argument: list context uid needs-fsGroup. */}}
+{{- define "pilothouse.podIdentity" -}}
+{{- $uid := index . 1 -}}
+{{- $volumeGroup := and (gt (len .) 2) (last .) -}}
+runAsNonRoot: true
+{{- if not (first .).Values.platformAssignedIDs }}
+runAsUser: {{ $uid }}
+runAsGroup: {{ $uid }}
+{{- if $volumeGroup }}
+fsGroup: {{ $uid }}
+{{- end }}
+{{- end }}
+{{- if $volumeGroup }}
+{{- /* OnRootMismatch keeps the file modes on the data volume across restarts. */}}
+fsGroupChangePolicy: OnRootMismatch
 {{- end }}
 {{- end }}
 
@@ -130,7 +149,7 @@ tolerations:
 {{- define "pilothouse.initContainers" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
 {{- $copied := and (not .service) (eq .root.Values.images.supervisorDelivery "InitContainer") -}}
-{{- if or $copied $pod.initContainers -}}
+{{- if or $copied $pod.initContainers .initContainers -}}
 initContainers:
 {{- if $copied }}
   - name: install
@@ -147,7 +166,7 @@ initContainers:
     volumeMounts:
       - {name: supervisor, mountPath: /pilothouse}
 {{- end }}
-{{- with $pod.initContainers }}
+{{- with concat ($pod.initContainers | default list) (.initContainers | default list) }}
   {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -14,15 +14,22 @@
 {{- end }}
 
 {{- /* Versions. */}}
-{{- if not (regexMatch "^1\\.(35|36|37)\\." .Values.kubernetesVersion) }}
+{{- if include "pilothouse.untestedKubernetes" . }}
+{{- if not .Values.allowUntestedKubernetes }}
+{{- $errors = append $errors (printf "Pilothouse has not been tested with Kubernetes %s. Set kubernetesVersion to 1.35.x, 1.36.x or 1.37.x, or set allowUntestedKubernetes to true." .Values.kubernetesVersion) }}
+{{- end }}
+{{- else if not (regexMatch "^1\\.(35|36|37)\\." .Values.kubernetesVersion) }}
 {{- $errors = append $errors (printf "Kubernetes %s is not supported. Set kubernetesVersion to 1.35.x, 1.36.x or 1.37.x." .Values.kubernetesVersion) }}
 {{- end }}
 {{- if not (regexMatch "^3\\.(6|7)\\." .Values.etcd.version) }}
 {{- $errors = append $errors (printf "etcd %s is not supported. Set etcd.version to 3.6.x or 3.7.x." .Values.etcd.version) }}
 {{- end }}
 
-{{- /* Subnets. The limits for Service subnets are kube-apiserver's. A Pod subnet must hold at least
-       one node CIDR (/24 or /64), and kube-controller-manager allows at most 2^16 of them. */}}
+{{- /* Extra arguments and environment variables. */}}
+{{- $errors = concat $errors (include "pilothouse.extraSettingErrors" . | fromYamlArray) }}
+
+{{- /* Subnets. The limits are those of kube-apiserver and kube-controller-manager. A Service subnet
+       may lie inside the Pod subnet, because no node gets a Pod CIDR from that part. */}}
 {{- $services := .Values.network.serviceSubnets }}
 {{- $pods := .Values.network.podSubnets | default list }}
 {{- $valid := true }}
@@ -38,23 +45,28 @@
 {{- range $services }}
 {{- $service := . }}
 {{- $prefix := regexFind "[0-9]+$" $service | atoi }}
-{{- if lt $prefix (contains ":" $service | ternary 108 12) }}
-{{- $errors = append $errors (printf "The Service subnet %s is too large for kube-apiserver. Set network.serviceSubnets to a /12 or smaller range (IPv6: /108)." $service) }}
+{{- if lt $prefix (contains ":" $service | ternary 64 2) }}
+{{- $errors = append $errors (printf "The Service subnet %s is too large for kube-apiserver. Set network.serviceSubnets to a /2 or smaller range (IPv6: /64)." $service) }}
 {{- end }}
 {{- if and (eq $service (first $services)) (gt $prefix (contains ":" $service | ternary 125 29)) }}
 {{- $errors = append $errors (printf "The Service subnet %s is too small: kube-apiserver needs at least 8 addresses. Set the first entry of network.serviceSubnets to a /29 or larger range (IPv6: /125)." $service) }}
 {{- end }}
 {{- range $pods }}
-{{- if include "pilothouse.overlap" (list $service .) }}
-{{- $errors = append $errors (printf "The Service subnet %s and the Pod subnet %s overlap. Set network.serviceSubnets and network.podSubnets to separate ranges." $service .) }}
+{{- if and (include "pilothouse.overlap" (list $service .)) (le $prefix (regexFind "[0-9]+$" . | atoi)) }}
+{{- $errors = append $errors (printf "The Service subnet %s contains the Pod subnet %s, so no node would get a Pod CIDR. Set network.serviceSubnets and network.podSubnets to separate ranges." $service .) }}
 {{- end }}
 {{- end }}
 {{- end }}
 {{- range $pods }}
 {{- $prefix := regexFind "[0-9]+$" . | atoi }}
-{{- $node := contains ":" . | ternary 64 24 }}
-{{- if or (gt $prefix $node) (lt $prefix (sub $node 16 | int)) }}
-{{- $errors = append $errors (printf "The Pod subnet %s cannot be split into /%d node CIDRs. Set network.podSubnets to a range between /%d and /%d." . $node (sub $node 16) $node) }}
+{{- $ipv6 := contains ":" . }}
+{{- $flag := $ipv6 | ternary "node-cidr-mask-size-ipv6" "node-cidr-mask-size-ipv4" }}
+{{- $extra := $.Values.controllerManager.extraArgs }}
+{{- $node := coalesce (include "pilothouse.flagValue" (list $extra $flag) | atoi) (include "pilothouse.flagValue" (list $extra "node-cidr-mask-size") | atoi) ($ipv6 | ternary 64 24) }}
+{{- /* kube-controller-manager allows at most 2^16 IPv6 node CIDRs. */}}
+{{- $shortest := $ipv6 | ternary (max 0 (sub $node 16)) 0 | int }}
+{{- if or (gt $prefix $node) (lt $prefix $shortest) }}
+{{- $errors = append $errors (printf "The Pod subnet %s cannot be split into /%d node CIDRs. Set network.podSubnets to a range between /%d and /%d, or add --%s to controllerManager.extraArgs." . $node $shortest $node $flag) }}
 {{- end }}
 {{- end }}
 {{- range $key, $subnets := dict "network.serviceSubnets" $services "network.podSubnets" $pods }}
@@ -62,8 +74,8 @@
 {{- $errors = append $errors (printf "%s has two ranges of the same IP family. Set one range, or one IPv4 and one IPv6 range." $key) }}
 {{- end }}
 {{- end }}
-{{- if and $pods (ne (contains ":" (first $services)) (contains ":" (first $pods))) }}
-{{- $errors = append $errors "network.serviceSubnets and network.podSubnets begin with different IP families. List the families in the same order." }}
+{{- if and (eq (len $pods) 1) (ne (contains ":" (first $services)) (contains ":" (first $pods))) }}
+{{- $errors = append $errors "Pods could not reach the `kubernetes` Service, which has the IP family of the first Service subnet. Add a range of that family to network.podSubnets." }}
 {{- end }}
 {{- end }}
 
@@ -80,6 +92,9 @@
 {{- if and (ne $service.type "LoadBalancer") (or $service.loadBalancerClass $service.loadBalancerSourceRanges) }}
 {{- $errors = append $errors (printf "A %s Service has no load balancer. Set apiServer.service.type to LoadBalancer, or remove apiServer.service.loadBalancerClass and loadBalancerSourceRanges." $service.type) }}
 {{- end }}
+
+{{- /* Routes, konnectivity and egress. */}}
+{{- $errors = concat $errors (include "pilothouse.exposureErrors" . | fromYamlArray) }}
 
 {{- /* Names and addresses of the API servers. */}}
 {{- range $api.externalAddresses }}
@@ -101,7 +116,7 @@
 {{- end }}
 
 {{- /* Certificates must be reloaded within half their lifetime. client-go reloads every 5 minutes. */}}
-{{- $clientGo := list "apiserver-kubelet-client" "controller-manager-client" "scheduler-client" "cloud-controller-manager-client" "node-client" "kube-proxy-client" }}
+{{- $clientGo := list "apiserver-kubelet-client" "controller-manager-client" "scheduler-client" "cloud-controller-manager-client" "konnectivity-client" "node-client" "kube-proxy-client" }}
 {{- range $profile, $lifetime := .Values.certificateAuthority.lifetimes }}
 {{- $minimum := has $profile $clientGo | ternary "12m" "10s" }}
 {{- if lt (include "pilothouse.seconds" $lifetime | int64) (include "pilothouse.seconds" $minimum | int64) }}
@@ -109,19 +124,15 @@
 {{- end }}
 {{- end }}
 
-{{- /* Duration ranges: name, value, minimum, maximum. An empty value selects the default. */}}
+{{- /* Shortest durations: name, value, minimum. */}}
 {{- range list
-      (list "apiServer.shutdown.delay" $api.shutdown.delay "0s" "10m")
-      (list "apiServer.shutdown.watchGracePeriod" $api.shutdown.watchGracePeriod "1s" "10m")
-      (list "apiServer.minRestartDelay" $api.minRestartDelay "0s" "1m")
-      (list "etcd.defragmentation.settleTime" .Values.etcd.defragmentation.settleTime "6s" "")
-      (list "test.timeout" .Values.test.timeout "1s" "")
-      (list "test.stepTimeout" .Values.test.stepTimeout "1s" "") }}
+      (list "etcd.defragmentation.settleTime" .Values.etcd.defragmentation.settleTime "6s")
+      (list "apiServer.encryption.kms.timeout" $api.encryption.kms.timeout "1s")
+      (list "test.timeout" .Values.test.timeout "1s")
+      (list "test.stepTimeout" .Values.test.stepTimeout "1s") }}
 {{- $seconds := include "pilothouse.seconds" (index . 1) | int64 }}
 {{- if lt $seconds (include "pilothouse.seconds" (index . 2) | int64) }}
 {{- $errors = append $errors (printf "%s is too short. Set it to at least %s." (first .) (index . 2)) }}
-{{- else if and (last .) (gt $seconds (include "pilothouse.seconds" (last .) | int64)) }}
-{{- $errors = append $errors (printf "%s is too long. Set it to at most %s." (first .) (last .)) }}
 {{- end }}
 {{- end }}
 
@@ -153,8 +164,46 @@
 {{- end }}
 
 {{- /* Ports in etcd's Pod. */}}
+{{- if and .Values.prometheusRule.enabled (not .Values.podMonitor.enabled) }}
+{{- $errors = append $errors "The alerts need the metrics that the PodMonitor collects. Set podMonitor.enabled=true, or prometheusRule.enabled=false." }}
+{{- end }}
+{{- $alerts := include "pilothouse.alertNames" . | fromYamlArray }}
+{{- range .Values.prometheusRule.disabledAlerts }}
+{{- if not (has . $alerts) }}
+{{- $errors = append $errors (printf "There is no alert %s. Set prometheusRule.disabledAlerts to names from this list: %s." . (join ", " $alerts)) }}
+{{- end }}
+{{- end }}
 {{- if has (int .Values.etcd.metricsPort) (list 2379 2380 2381 8686) }}
 {{- $errors = append $errors (printf "Port %d is already used in etcd's Pod (2379 client, 2380 peer, 2381 HTTP, 8686 health). Set etcd.metricsPort to another port, such as 2382." (int .Values.etcd.metricsPort)) }}
+{{- end }}
+
+{{- /* Backup. */}}
+{{- $backup := .Values.backup }}
+{{- if and $backup.url (not $backup.recipients) }}
+{{- $errors = append $errors "A backup needs a key. Run `age-keygen`, keep its output outside the cluster, and add the public key to backup.recipients." }}
+{{- end }}
+{{- if and (not $backup.url) (or $backup.recipients $backup.credentialsSecret) }}
+{{- $errors = append $errors "A backup needs a location. Set backup.url, or remove backup.recipients and backup.credentialsSecret." }}
+{{- end }}
+{{- $postQuantum := list }}
+{{- range $backup.recipients }}{{ $postQuantum = append $postQuantum (gt (len .) 62) }}{{ end }}
+{{- if gt (len (uniq $postQuantum)) 1 }}
+{{- $errors = append $errors "age cannot mix post-quantum and X25519 keys. Use one kind in backup.recipients." }}
+{{- end }}
+
+{{- /* Restore and import. */}}
+{{- $restore := .Values.restore }}
+{{- if and $restore.url (not $restore.identitySecret) }}
+{{- $errors = append $errors "A restore needs the age identity of the backup. Set restore.identitySecret to the name of a Secret with the key `identity`." }}
+{{- end }}
+{{- if and (not $restore.url) (or $restore.time $restore.revision $restore.cluster $restore.identitySecret) }}
+{{- $errors = append $errors "A restore needs the location of the backups. Set restore.url, or remove the other restore values." }}
+{{- end }}
+{{- if and $restore.time $restore.revision }}
+{{- $errors = append $errors "A restore has one target. Set either restore.time or restore.revision." }}
+{{- end }}
+{{- if and .Values.import.secretName (not $restore.url) (gt (int .Values.certificateAuthority.rotation.certificateAuthorities) 1) }}
+{{- $errors = append $errors "A CA rotation replaces the imported CA with a generated, self-signed CA. Remove import.secretName to accept that, or set certificateAuthority.rotation.certificateAuthorities to 1." }}
 {{- end }}
 
 {{- /* The cloud controller manager. */}}

@@ -34,27 +34,33 @@ tests:
   - it: rejects an old Kubernetes version
     set: {kubernetesVersion: 1.34.9}
     asserts: [{failedTemplate: {errorPattern: "Set kubernetesVersion to 1.35.x, 1.36.x or 1.37.x"}}]
-  - it: rejects a future Kubernetes version
+  - it: rejects an untested Kubernetes version
     set: {kubernetesVersion: 1.38.0}
-    asserts: [{failedTemplate: {errorPattern: "Set kubernetesVersion"}}]
+    asserts: [{failedTemplate: {errorPattern: "or set allowUntestedKubernetes to true"}}]
+  - it: accepts an untested Kubernetes version on request
+    set: {kubernetesVersion: 1.38.0, allowUntestedKubernetes: true}
+    asserts: [{notFailedTemplate: {}}]
+  - it: rejects an old Kubernetes version even on request
+    set: {kubernetesVersion: 1.34.9, allowUntestedKubernetes: true}
+    asserts: [{failedTemplate: {errorPattern: "is not supported"}}]
   - it: rejects an unsupported etcd version
     set: {etcd.version: 3.5.21}
     asserts: [{failedTemplate: {errorPattern: "Set etcd.version to 3.6.x or 3.7.x"}}]
   - it: rejects a Pod subnet inside the Service subnet
     set: {network.podSubnets: [10.96.128.0/17]}
-    asserts: [{failedTemplate: {errorPattern: "10.96.0.0/16 and the Pod subnet 10.96.128.0/17 overlap"}}]
-  - it: rejects a Service subnet inside the Pod subnet
+    asserts: [{failedTemplate: {errorPattern: "10.96.0.0/16 contains the Pod subnet 10.96.128.0/17"}}]
+  - it: accepts a Service subnet inside the Pod subnet
     set: {network.podSubnets: [10.0.0.0/8]}
-    asserts: [{failedTemplate: {errorPattern: "overlap"}}]
+    asserts: [{notFailedTemplate: {}}]
   - it: rejects identical subnets
     set: {network.podSubnets: [10.96.0.0/16]}
-    asserts: [{failedTemplate: {errorPattern: "overlap"}}]
+    asserts: [{failedTemplate: {errorPattern: "contains the Pod subnet"}}]
   - it: accepts adjacent subnets
     set: {network.serviceSubnets: [10.96.0.0/16], network.podSubnets: [10.97.0.0/16]}
     asserts: [{notFailedTemplate: {}}]
   - it: rejects overlapping IPv6 subnets in different notations
-    set: {network.serviceSubnets: ["fd00:0::/112"], network.podSubnets: ["fd00::/48"]}
-    asserts: [{failedTemplate: {errorPattern: "overlap"}}]
+    set: {network.serviceSubnets: ["fd00:0::/64"], network.podSubnets: ["fd00::/64"]}
+    asserts: [{failedTemplate: {errorPattern: "contains the Pod subnet"}}]
   - it: accepts separate IPv6 subnets
     set: {network.serviceSubnets: ["fd00:96::/112"], network.podSubnets: ["fd00:244::/48"]}
     asserts: [{notFailedTemplate: {}}]
@@ -62,14 +68,17 @@ tests:
     set: {network.serviceSubnets: [10.96.0.0/16, "fd00:96::/112"], network.podSubnets: [10.244.0.0/16, "fd00:244::/48"]}
     asserts: [{notFailedTemplate: {}}]
   - it: rejects an overlap in the second IP family
-    set: {network.serviceSubnets: [10.96.0.0/16, "fd00:244::/112"], network.podSubnets: [10.244.0.0/16, "fd00:244::/48"]}
-    asserts: [{failedTemplate: {errorPattern: "fd00:244::/112 and the Pod subnet fd00:244::/48 overlap"}}]
+    set: {network.serviceSubnets: [10.96.0.0/16, "fd00:244::/64"], network.podSubnets: [10.244.0.0/16, "fd00:244::/64"]}
+    asserts: [{failedTemplate: {errorPattern: "fd00:244::/64 contains the Pod subnet fd00:244::/64"}}]
   - it: rejects two ranges of one IP family
     set: {network.serviceSubnets: [10.96.0.0/16, 10.97.0.0/16]}
     asserts: [{failedTemplate: {errorPattern: "two ranges of the same IP family"}}]
-  - it: rejects IP families in different orders
-    set: {network.serviceSubnets: [10.96.0.0/16], network.podSubnets: ["fd00:244::/48"]}
-    asserts: [{failedTemplate: {errorPattern: "in the same order"}}]
+  - it: rejects Pod subnets without the first IP family
+    set: {network.podSubnets: ["fd00:244::/48"]}
+    asserts: [{failedTemplate: {errorPattern: "Add a range of that family"}}]
+  - it: accepts IP families in different orders
+    set: {network.podSubnets: ["fd00:244::/48", 10.244.0.0/16]}
+    asserts: [{notFailedTemplate: {}}]
   - it: rejects a malformed subnet
     set: {network.podSubnets: [10.244.0/16]}
     asserts: [{failedTemplate: {errorPattern: "10.244.0/16 is not a valid CIDR"}}]
@@ -83,8 +92,11 @@ tests:
     set: {network.podSubnets: [10.244.0.1/16]}
     asserts: [{failedTemplate: {errorPattern: "Use the first address of the range"}}]
   - it: rejects a Service subnet that is too large
-    set: {network.serviceSubnets: [10.0.0.0/8], network.podSubnets: [172.16.0.0/16]}
-    asserts: [{failedTemplate: {errorPattern: "/12 or smaller"}}]
+    set: {network.serviceSubnets: [10.96.0.0/16, "fd00:2::/63"]}
+    asserts: [{failedTemplate: {errorPattern: "fd00:2::/63 is too large"}}]
+  - it: accepts large Service subnets
+    set: {network.serviceSubnets: [10.0.0.0/9, "fd00:2::/64"]}
+    asserts: [{notFailedTemplate: {}}]
   - it: rejects a Service subnet that is too small
     set: {network.serviceSubnets: [10.96.0.0/30]}
     asserts: [{failedTemplate: {errorPattern: "10.96.0.0/30 is too small.* at least 8 addresses"}}]
@@ -93,7 +105,13 @@ tests:
     asserts: [{notFailedTemplate: {}}]
   - it: rejects a Pod subnet smaller than a node CIDR
     set: {network.podSubnets: [10.244.0.0/26]}
-    asserts: [{failedTemplate: {errorPattern: "between /8 and /24"}}]
+    asserts: [{failedTemplate: {errorPattern: "between /0 and /24"}}]
+  - it: accepts a small Pod subnet with small node CIDRs
+    set: {network.podSubnets: [10.244.0.0/26], controllerManager.extraArgs: [--node-cidr-mask-size=28]}
+    asserts: [{notFailedTemplate: {}}]
+  - it: rejects too many IPv6 node CIDRs
+    set: {network.podSubnets: [10.244.0.0/16, "fd00::/47"]}
+    asserts: [{failedTemplate: {errorPattern: "between /48 and /64"}}]
   - it: accepts an empty list of Pod subnets
     set: {network.podSubnets: []}
     asserts: [{notFailedTemplate: {}}]
@@ -138,9 +156,6 @@ tests:
   - it: rejects a host name with an empty label
     set: {apiServer.externalAddresses: [api..example.com]}
     asserts: [{failedTemplate: {errorPattern: "/apiServer/externalAddresses/0"}}]
-  - it: rejects a wildcard SAN
-    set: {apiServer.certSANs: ["*.example.com"]}
-    asserts: [{failedTemplate: {errorPattern: "/apiServer/certSANs/0"}}]
   - it: rejects an invalid IP as a SAN
     set: {apiServer.certSANs: ["2001:db8"]}
     asserts: [{failedTemplate: {errorPattern: "apiServer.certSANs: 2001:db8 is not an IPv6 address"}}]
@@ -226,14 +241,84 @@ tests:
   - it: reports all errors at once
     set: {kubernetesVersion: 1.30.0, etcd.quota: 9Gi}
     asserts: [{failedTemplate: {errorPattern: "Set kubernetesVersion(.|\n)*Set etcd.quota"}}]
-  - it: rejects durations that are out of range
-    set:
-      apiServer.shutdown: {delay: 10m1s, watchGracePeriod: 0s}
-      apiServer.minRestartDelay: 61s
-      etcd.defragmentation.settleTime: 5s
-    asserts:
-      - failedTemplate:
-          errorPattern: "delay is too long(.|\n)*watchGracePeriod is too short(.|\n)*minRestartDelay is too long(.|\n)*settleTime is too short"
+  - it: rejects durations that are too short
+    set: {apiServer.encryption.kms.timeout: 0s, test.timeout: 0s}
+    asserts: [{failedTemplate: {errorPattern: "kms.timeout is too short(.|\n)*test.timeout is too short"}}]
+  - it: rejects a short settle time
+    set: {etcd.defragmentation.settleTime: 5s}
+    asserts: [{failedTemplate: {errorPattern: "settleTime is too short"}}]
+  - it: accepts any shutdown durations
+    set: {apiServer.shutdown: {delay: 11m, watchGracePeriod: 0s}, apiServer.minRestartDelay: 2m}
+    asserts: [{notFailedTemplate: {}}]
   - it: rejects a duration without a unit
     set: {apiServer.shutdown.delay: "15"}
     asserts: [{failedTemplate: {errorPattern: "/apiServer/shutdown/delay"}}]
+  - it: names the value that replaces a reserved flag
+    set: {apiServer.extraArgs: ["--oidc_issuer_url=https://example.com"]}
+    asserts: [{failedTemplate: {errorPattern: "--oidc-issuer-url is not allowed.* set apiServer.jwtAuthenticators instead"}}]
+  - it: accepts an etcd variable
+    set: {etcd.extraEnv: [{name: ETCD_ELECTION_TIMEOUT, value: "5000"}]}
+    asserts: [{notFailedTemplate: {}}]
+  - it: rejects an etcd variable for a reserved flag
+    set: {etcd.extraEnv: [{name: ETCD_QUOTA_BACKEND_BYTES, value: "1"}]}
+    asserts: [{failedTemplate: {errorPattern: "ETCD_QUOTA_BACKEND_BYTES is not allowed.* set etcd.quota instead"}}]
+  - it: rejects an etcd variable that repeats an argument
+    set: {etcd.extraEnv: [{name: ETCD_LOG_LEVEL, value: debug}], etcd.extraArgs: [--log-level=info]}
+    asserts: [{failedTemplate: {errorPattern: "etcd rejects both together"}}]
+  - it: rejects a variable that the chart sets
+    set: {scheduler.extraEnv: [{name: POD_IP, value: a}]}
+    asserts: [{failedTemplate: {errorPattern: "POD_IP is not allowed"}}]
+  - it: rejects an argument that overrides a value
+    set: {apiServer.audit.enabled: true, apiServer.extraArgs: [--audit-policy-file=/a]}
+    asserts: [{failedTemplate: {errorPattern: "would override apiServer.audit.enabled"}}]
+  - it: accepts an issuer that is not a URL
+    set: {apiServer.serviceAccountIssuers: [kubernetes/serviceaccount]}
+    asserts: [{notFailedTemplate: {}}]
+  - it: rejects a route without an address for Pods
+    set: {apiServer.ingress.enabled: true, apiServer.externalAddresses: [api.example.com]}
+    asserts: [{failedTemplate: {errorPattern: "Set apiServer.endpointAddresses"}}]
+  - it: rejects a route without a host name
+    set: {apiServer.ingress.enabled: true, apiServer.externalAddresses: [192.0.2.1]}
+    asserts: [{failedTemplate: {errorPattern: "Add a host name to apiServer.externalAddresses"}}]
+  - it: rejects one host name for the API and konnectivity
+    set: {apiServer.ingress.enabled: true, apiServer.externalAddresses: [a.example.com], konnectivity.externalAddress: a.example.com}
+    asserts: [{failedTemplate: {errorPattern: "Set konnectivity.externalAddress to a second name"}}]
+  - it: rejects a TLSRoute without the Gateway API
+    set: {apiServer.tlsRoute.enabled: true}
+    asserts: [{failedTemplate: {errorPattern: "Install the Gateway API CRDs"}}]
+  - it: rejects a TLSRoute without a Gateway
+    set: {apiServer.tlsRoute.enabled: true}
+    asserts: [{failedTemplate: {errorPattern: "Set apiServer.tlsRoute.parentRefs"}}]
+  - it: rejects endpoint addresses with two ports
+    set: {apiServer.endpointAddresses: ["192.0.2.1:1", "192.0.2.2:2"]}
+    asserts: [{failedTemplate: {errorPattern: "all with one port"}}]
+  - it: rejects a loopback endpoint
+    set: {apiServer.endpointAddresses: [127.0.0.1]}
+    asserts: [{failedTemplate: {errorPattern: "is a loopback address"}}]
+  - it: rejects an additional port that the API uses
+    set: {apiServer.service.additionalPorts: [{name: other, port: 6443}]}
+    asserts: [{failedTemplate: {errorPattern: "Set another name and port"}}]
+  - it: rejects a load balancer that may be public by accident
+    set: {apiServer.service: {type: LoadBalancer, annotations: {internal: "true"}}}
+    asserts: [{failedTemplate: {errorPattern: "Set konnectivity.service.annotations"}}]
+  - it: rejects a node port for konnectivity without an address
+    set: {konnectivity.service.type: NodePort}
+    asserts: [{failedTemplate: {errorPattern: "Set konnectivity.service.nodePort and konnectivity.externalAddress"}}]
+  - it: rejects an audit webhook that would use the tunnel
+    set: {apiServer.extraArgs: [--audit-webhook-config-file=/etc/audit]}
+    asserts: [{failedTemplate: {errorPattern: "apiServer.directEgress"}}]
+  - it: rejects a wildcard for a top-level domain
+    set: {apiServer.certSANs: ["*.com"]}
+    asserts: [{failedTemplate: {errorPattern: "certSANs"}}]
+  - it: rejects a restore without an identity
+    set: {restore.url: "s3://backups/demo"}
+    asserts: [{failedTemplate: {errorPattern: "Set restore.identitySecret"}}]
+  - it: rejects a restore target without a store
+    set: {restore.time: "2026-12-24T18:30:00Z"}
+    asserts: [{failedTemplate: {errorPattern: "Set restore.url"}}]
+  - it: rejects two restore targets
+    set: {restore: {url: "s3://backups/demo", identitySecret: age, time: "2026-12-24T18:30:00Z", revision: 5}}
+    asserts: [{failedTemplate: {errorPattern: "Set either restore.time or restore.revision"}}]
+  - it: rejects a rotation that would replace an imported CA
+    set: {import.secretName: ca, certificateAuthority.rotation.certificateAuthorities: 2}
+    asserts: [{failedTemplate: {errorPattern: "Remove import.secretName"}}]

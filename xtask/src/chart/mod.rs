@@ -27,7 +27,7 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Action {
-    /// Generate values.schema.json and docs/reference/values.md from values.yaml.
+    /// Generate values.schema.json, docs/reference/values.md and reserved-flags.json.
     Generate,
     /// Check the generated files, lint the charts, run their unit tests and validate their objects.
     Check,
@@ -60,16 +60,30 @@ fn annotated() -> Result<Annotated> {
     Annotated::parse(&read(&folder().join("values.yaml"))?)
 }
 
-fn generated() -> Result<[Generated; 2]> {
+fn generated() -> Result<[Generated; 3]> {
     let annotated = annotated()?;
     let schema = serde_json::to_string_pretty(&schema::schema(&annotated)?)? + "\n";
     Ok([
         Generated { path: folder().join("values.schema.json"), content: schema },
+        Generated { path: folder().join("reserved-flags.json"), content: reserved_flags()? },
         Generated {
             path: checkout::root().join("docs/reference/values.md"),
             content: table::page(&annotated),
         },
     ])
+}
+
+/// The flags that the chart rejects in `extraArgs`, with their messages, by section of values.yaml.
+fn reserved_flags() -> Result<String> {
+    let mut sections = serde_json::Map::new();
+    for component in base_names::Component::ALL {
+        for (flag, reservation) in supervisor_flags::reserved_flags(component) {
+            let section =
+                sections.entry(component.descriptor().values_key).or_insert(serde_json::Value::Null);
+            section[flag] = reservation.explain(supervisor_flags::Interface::Chart).into();
+        }
+    }
+    Ok(serde_json::to_string_pretty(&sections)? + "\n")
 }
 
 impl Generated {

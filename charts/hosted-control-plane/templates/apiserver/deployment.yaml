@@ -1,5 +1,7 @@
 {{- $api := .Values.apiServer }}
+{{- $kms := $api.encryption.kms }}
 {{- $annotations := dict }}
+{{- $direct := include "pilothouse.directEgress" . | fromYamlArray }}
 {{- if $api.audit.enabled }}
 {{- /* The policy is a Pod annotation, so each Pod keeps the policy it was created with. With a
        ConfigMap, a restarted old API server would read the new policy, which may be invalid. */}}
@@ -26,6 +28,12 @@ spec:
       {{- include "pilothouse.podMetadata" $component | nindent 6 }}
     spec:
       {{- include "pilothouse.podSpec" $component | nindent 6 }}
+      {{- if and .Values.konnectivity.enabled (not (has "kubernetes.default.svc:443" $direct)) }}
+      {{- /* kube-apiserver takes this name to mean itself and uses no egress selection for it. In this
+             Pod, the name would resolve to the management cluster's API. */}}
+      hostAliases:
+        - {ip: 127.0.0.1, hostnames: [kubernetes.default.svc]}
+      {{- end }}
       terminationGracePeriodSeconds: {{ include "pilothouse.apiServerGracePeriod" . }}
       {{- include "pilothouse.initContainers" $component | nindent 6 }}
       containers:
@@ -38,6 +46,10 @@ spec:
             - --api-server-replicas={{ include "pilothouse.host" (list $ "kube-apiserver-replicas") }}:6443
             - --api-server-supervisors={{ include "pilothouse.host" (list $ "kube-apiserver-addresses") }}:8686
             - --advertise-address=$(POD_IP)
+            {{- if .Values.konnectivity.enabled }}
+            - --konnectivity-supervisors={{ include "pilothouse.host" (list $ "konnectivity-addresses") }}:8686
+            {{- include "pilothouse.repeated" (list "--direct-egress" $direct) | nindent 12 }}
+            {{- end }}
             - {{ printf "--bind-address=%s" .Values.listenAddress | quote }}
             {{- include "pilothouse.repeated" (list "--service-subnet" .Values.network.serviceSubnets) | nindent 12 }}
             {{- include "pilothouse.repeated" (list "--service-account-issuer" $api.serviceAccountIssuers) | nindent 12 }}
@@ -54,6 +66,18 @@ spec:
             {{- if $api.jwtAuthenticators }}
             - --jwt-authenticators=/etc/pilothouse/authentication/jwt.json
             {{- end }}
+            {{- if $api.anonymousIssuerDiscovery }}
+            - --anonymous-issuer-discovery
+            {{- end }}
+            {{- include "pilothouse.repeated" (list "--encrypted-resource" $api.encryption.resources) | nindent 12 }}
+            {{- if ne $kms.mode "Disabled" }}
+            - {{ printf "--kms-socket=%s" $kms.socket | quote }}
+            - {{ printf "--kms-name=%s" $kms.name | quote }}
+            - --kms-timeout={{ include "pilothouse.seconds" $kms.timeout }}s
+            {{- end }}
+            {{- if eq $kms.mode "DecryptOnly" }}
+            - --kms-decrypt-only
+            {{- end }}
             {{- $own := include "pilothouse.featureGates" . | fromYamlArray }}
             {{- if $api.audit.enabled }}
             {{- $own = concat $own (list "--audit-policy-file=/etc/pilothouse/audit/policy.json" "--audit-log-path=-") }}
@@ -67,6 +91,9 @@ spec:
             {{- if $api.jwtAuthenticators }}
             - {name: authentication, mountPath: /etc/pilothouse/authentication, readOnly: true}
             {{- end }}
+            {{- if ne $kms.mode "Disabled" }}
+            - {name: kms, mountPath: /run/kms}
+            {{- end }}
             {{- if $api.audit.enabled }}
             - {name: audit, mountPath: /etc/pilothouse/audit, readOnly: true}
             {{- end }}
@@ -75,6 +102,10 @@ spec:
         {{- if $api.jwtAuthenticators }}
         - name: authentication
           configMap: {name: {{ include "pilothouse.name" (list $ "authentication") }}}
+        {{- end }}
+        {{- if ne $kms.mode "Disabled" }}
+        - name: kms
+          emptyDir: {medium: Memory, sizeLimit: 1Mi}
         {{- end }}
         {{- if $api.audit.enabled }}
         - name: audit

@@ -1,7 +1,7 @@
 {{- if .Values.cloudControllerManager.enabled }}
 {{- $values := .Values.cloudControllerManager }}
 {{- $component := dict "root" $ "name" "cloud-controller-manager" "binary" "cloud-controller-manager-supervisor" "uid" 10006 "values" $values
-      "image" (include "pilothouse.image" (list $values.image "" "")) }}
+      "image" (include "pilothouse.mirroredImage" (list $ $values.image "" "")) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:

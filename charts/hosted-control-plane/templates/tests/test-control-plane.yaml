@@ -38,26 +38,19 @@ data:
 apiVersion: v1
 kind: Pod
 metadata:
-  {{- include "pilothouse.metadata" (list $ "test") | nindent 2 }}
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- $metadata := include "pilothouse.metadata" (list $ "test") | fromYaml }}
+  {{- $_ := set $metadata "annotations" (dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded") }}
+  {{- include "pilothouse.withPodValues" (list $metadata .Values.pods) | nindent 2 }}
 spec:
   restartPolicy: Never
   activeDeadlineSeconds: {{ $deadline }}
   automountServiceAccountToken: false
   enableServiceLinks: false
   securityContext:
-    runAsNonRoot: true
-    runAsUser: 10008
-    runAsGroup: 10008
-    fsGroup: 10008
+    {{- include "pilothouse.podIdentity" (list $ 10008 true) | nindent 4 }}
     seccompProfile: {type: RuntimeDefault}
-  {{- with .Values.images.pullSecrets }}
-  imagePullSecrets:
-    {{- range . }}
-    - name: {{ . | quote }}
-    {{- end }}
+  {{- with include "pilothouse.imagePullSecrets" $ }}
+  {{- . | nindent 2 }}
   {{- end }}
   {{- with include "pilothouse.scheduling" (list .Values.pods list) | trim }}
   {{- . | nindent 2 }}
@@ -98,7 +91,7 @@ spec:
        external one. Argument: list context arguments. */}}
 {{- define "pilothouse.testArguments" -}}
 - --kubeconfig=/kubeconfig/value
-- --server=https://{{ include "pilothouse.host" (list (first .) "kube-apiserver") }}:6443
+- --server={{ include "pilothouse.apiServerURL" (first .) }}
 {{- range last . }}
 - {{ . | quote }}
 {{- end }}
@@ -112,6 +105,8 @@ args:
   {{- include "pilothouse.testArguments" (list $root (index . 2)) | nindent 2 }}
 env:
   - {name: KUBECACHEDIR, value: /cache}
+  {{- /* kubectl connects only to the API servers, even if the platform injects HTTPS_PROXY. */}}
+  - {name: NO_PROXY, value: "*"}
 resources:
   {{- toYaml $root.Values.test.resources | nindent 2 }}
 {{ include "pilothouse.containerSecurity" "" }}

@@ -2,8 +2,7 @@
 
 /// The prefix of Pilothouse's variables. The flag `--some-flag` is also `PILOTHOUSE_SOME_FLAG`.
 pub const PREFIX: &str = "PILOTHOUSE_";
-/// The prefix of variables that etcd and etcdctl read as flags. Children do not inherit them,
-/// because etcd exits if a variable duplicates a flag.
+/// The prefix of variables that etcd reads as flags.
 pub const ETCD_PREFIX: &str = "ETCD_";
 /// Go's soft memory limit. For children it defaults to 90% of the container's memory limit.
 pub const GOMEMLIMIT: &str = "GOMEMLIMIT";
@@ -11,3 +10,5 @@ pub const GOMEMLIMIT: &str = "GOMEMLIMIT";
 pub const HTTP2_READ_IDLE_TIMEOUT_SECONDS: &str = "HTTP2_READ_IDLE_TIMEOUT_SECONDS";
 /// Seconds until client-go closes a connection after an unanswered ping. The default is 15.
 pub const HTTP2_PING_TIMEOUT_SECONDS: &str = "HTTP2_PING_TIMEOUT_SECONDS";
+/// The hosts that a Go program reaches without `HTTPS_PROXY`, separated by commas. `*` means all.
+pub const NO_PROXY: &str = "NO_PROXY";

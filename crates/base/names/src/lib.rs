@@ -8,8 +8,11 @@ pub mod files;
 pub mod labels;
 pub mod objects;
 pub mod ports;
+mod resource_name;
+pub mod restore;
 pub mod timings;
 
 pub use component::{Component, Descriptor, ShutdownStage};
 pub use dns_label::is_dns_label;
 pub use objects::ReleaseObjects;
+pub use resource_name::ResourceName;

@@ -12,13 +12,15 @@ mod file_capabilities;
 mod identity;
 mod orphans;
 mod pidfd;
+mod relay;
 mod signals;
 mod spawn;
 
 pub use capture::{CaptureError, Captured, capture};
 pub use child::{Child, ChildExit, WaitError};
-pub use identity::{IdentityError, ProcessHandle, ProcessIdentity};
+pub use identity::{IdentityError, ProcessHandle, ProcessIdentity, cpu_time};
 pub use nix::sys::signal::Signal;
 pub use orphans::kill_orphans;
+pub use relay::Relay;
 pub use signals::{InstalledSignals, SignalError, Signals};
-pub use spawn::{Output, Spawn, SpawnError};
+pub use spawn::{Output, Spawn, SpawnError, environment_variables};

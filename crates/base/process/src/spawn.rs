@@ -1,7 +1,7 @@
 //! The builder that spawns a [`Child`].
 
 use std::ffi::{OsStr, OsString};
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 
 use crate::before_exec::{OwnHostname, Plan, Step, read_failed_step};
 use crate::file_capabilities::has_capabilities;
-use crate::{Child, orphans};
+use crate::{Child, Relay, orphans};
 
 /// The destination of a child's standard output and standard error. Standard input is `/dev/null`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -228,8 +228,30 @@ impl Spawn {
 
     /// Starts the child and returns once exec has succeeded. Requires a tokio runtime with I/O.
     pub fn start(&self) -> Result<Child, SpawnError> {
-        let (stdout, stderr) = self.open_output()?;
-        self.start_with(stdout, stderr)
+        let Some(file) = self.open_output()? else {
+            return self.start_with(Stdio::inherit(), Stdio::inherit());
+        };
+        let second = file.try_clone().map_err(|error| self.set_up_error(error))?;
+        self.start_with(file.into(), second.into())
+    }
+
+    /// Like [`Self::start`], and calls `observe` on another thread with each line that the child
+    /// writes to standard error. The lines still reach the [`Output`].
+    pub fn start_observed(
+        &self,
+        observe: impl FnMut(&[u8]) + Send + 'static,
+    ) -> Result<(Child, Relay), SpawnError> {
+        // A duplicate, because `io::stderr` has a lock that a stalled write would hold.
+        let (stdout, destination) = match self.open_output()? {
+            None => (Stdio::inherit(), io::stderr().as_fd().try_clone_to_owned().map(File::from)),
+            Some(file) => {
+                let second = file.try_clone();
+                (file.into(), second)
+            }
+        };
+        let relay = destination.and_then(|destination| Relay::start(destination, observe));
+        let (relay, stderr) = relay.map_err(|error| self.set_up_error(error))?;
+        Ok((self.start_with(stdout, stderr)?, relay))
     }
 
     pub(crate) fn start_with(&self, stdout: Stdio, stderr: Stdio) -> Result<Child, SpawnError> {
@@ -280,18 +302,15 @@ impl Spawn {
         command
     }
 
-    fn open_output(&self) -> Result<(Stdio, Stdio), SpawnError> {
-        match &self.output {
-            Output::Inherit => Ok((Stdio::inherit(), Stdio::inherit())),
-            Output::Discard => Ok((Stdio::null(), Stdio::null())),
-            Output::Append(path) => {
-                let error = |source| SpawnError::OutputFile { path: path.clone(), source };
-                let file =
-                    OpenOptions::new().append(true).create(true).mode(0o600).open(path).map_err(error)?;
-                let second = file.try_clone().map_err(error)?;
-                Ok((file.into(), second.into()))
-            }
-        }
+    /// Returns `None` if the child inherits the parent's streams.
+    fn open_output(&self) -> Result<Option<File>, SpawnError> {
+        let (path, create) = match &self.output {
+            Output::Inherit => return Ok(None),
+            Output::Discard => (Path::new("/dev/null"), false),
+            Output::Append(path) => (path.as_path(), true),
+        };
+        let file = OpenOptions::new().append(true).create(create).mode(0o600).open(path);
+        file.map(Some).map_err(|source| SpawnError::OutputFile { path: path.to_owned(), source })
     }
 
     fn explain(&self, step: Option<Step>, source: io::Error) -> SpawnError {
@@ -318,4 +337,10 @@ impl Spawn {
 
 fn is_main_thread() -> bool {
     nix::unistd::gettid() == nix::unistd::getpid()
+}
+
+/// Returns the variables that children inherit. Bytes that are not UTF-8 are replaced.
+pub fn environment_variables() -> impl Iterator<Item = (String, String)> {
+    let text = |text: OsString| text.to_string_lossy().into_owned();
+    std::env::vars_os().map(move |(name, value)| (text(name), text(value)))
 }

@@ -20,7 +20,8 @@ pub(crate) const ETCD_BINARIES: [&str; 3] = ["etcd", "etcdutl", "etcdctl"];
 /// A Kubernetes version and the etcd version that runs with it.
 ///
 /// Parses from `1.37`, which selects the pinned patch version, or from `1.37.2` or `v1.37.2`. The
-/// default is the newest pinned release.
+/// default is the newest pinned release. A newer minor version needs its patch version, and runs with
+/// the newest pinned etcd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Release {
     minor: u32,
@@ -31,7 +32,7 @@ pub struct Release {
 /// The text is not a supported Kubernetes version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "unsupported Kubernetes version; use {}, optionally with a patch version",
+    "unsupported Kubernetes version; use {}, optionally with a patch version, or a newer release with its patch version",
     PINNED.map(|release| format!("1.{}", release.minor)).join(", ")
 )]
 pub struct UnsupportedVersion;
@@ -88,6 +89,9 @@ impl FromStr for Release {
         let pinned = |minor| PINNED.into_iter().find(|release| release.minor == minor);
         match numbers[..] {
             [1, minor] => pinned(minor),
+            [1, minor, patch] if minor > Self::default().minor => {
+                Some(Self { minor, patch, ..Self::default() })
+            }
             [1, minor, patch] => pinned(minor).map(|release| Self { patch, ..release }),
             _ => None,
         }
@@ -196,6 +200,7 @@ mod tests {
     fn a_minor_version_selects_the_pinned_patch_version() {
         assert_eq!("1.35".parse(), Ok(PINNED[0]));
         assert_eq!("v1.35.99".parse(), Ok(Release { patch: 99, ..PINNED[0] }));
+        assert_eq!("1.99.1".parse(), Ok(Release { minor: 99, patch: 1, ..Release::default() }));
         for invalid in ["", "1", "1.30", "1.370", "2.37", "1.37.", "1.37.2.1", "1.37.0-rc.1", "latest"] {
             assert_eq!(invalid.parse::<Release>(), Err(UnsupportedVersion), "{invalid}");
         }

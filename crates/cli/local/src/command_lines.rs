@@ -24,9 +24,12 @@ pub(crate) fn arguments(inputs: &PlanInputs<'_>, component: Component, ordinal: 
         Component::KubeControllerManager => kube_controller_manager(&mut line),
         Component::KubeScheduler | Component::CloudControllerManager => leader_elected(&mut line),
         Component::ClusterBootstrap => cluster_bootstrap(&mut line),
-        // Pilothouse does not run nodes.
-        Component::Node => {}
+        Component::EtcdBackup => etcd_backup(&mut line),
+        // Pilothouse does not run nodes, and API servers on one machine reach them without a tunnel.
+        Component::Node | Component::Konnectivity => {}
     }
+    line.arguments.extend(inputs.settings.api.arguments(component));
+    line.overrides();
     line.child();
     line.arguments
 }
@@ -54,6 +57,10 @@ fn certificate_authority(line: &mut Line<'_>) {
     line.repeated("--lifetime", &line.inputs.options.lifetimes);
     line.path("--desired-keys-file", &paths.desired_keys());
     line.path("--kubeconfig", &paths.kubeconfig());
+    if let Some(backup) = &settings.backup {
+        line.repeated("--backup-recipient", &backup.recipients);
+    }
+    line.path("--version-record", &paths.version_record());
     for component in Component::ALL.into_iter().filter(|known| *known != Component::CertificateAuthority) {
         for ordinal in 0..count(settings, component) {
             let health = address(line.inputs, component, ordinal, PortUse::Health);
@@ -88,6 +95,13 @@ fn etcd(line: &mut Line<'_>) {
     }
     line.flag("--listen-address", LOOPBACK);
     line.flag("--http-port", line.address(PortUse::EtcdHttp).port());
+    if inputs.settings.restored {
+        line.arguments.push("--await-restore".to_owned());
+        line.repeated(
+            "--restore-service-subnet",
+            inputs.settings.service_subnets.get(..1).unwrap_or_default(),
+        );
+    }
     line.supervision(ETCD_SHUTDOWN_TIMEOUT);
     line.flag("--max-shutdown-delay", format!("{ETCD_MAX_SHUTDOWN_DELAY}s"));
 }
@@ -95,10 +109,7 @@ fn etcd(line: &mut Line<'_>) {
 fn kube_apiserver(line: &mut Line<'_>) {
     line.common();
     let inputs = line.inputs;
-    for ordinal in 0..inputs.settings.etcd_members {
-        let client = address(inputs, Component::Etcd, ordinal, PortUse::Secure);
-        line.flag("--etcd-endpoint", format!("https://{client}"));
-    }
+    line.etcd_endpoints();
     line.path("--version-record", &inputs.paths.version_record());
     line.serving_api_servers();
     line.serving();
@@ -126,6 +137,10 @@ fn leader_elected(line: &mut Line<'_>) {
     let inputs = line.inputs;
     line.flag("--api-server", proxy_url(inputs.settings));
     line.serving_api_servers();
+    for ordinal in 0..count(inputs.settings, Component::KubeApiserver) {
+        let health = address(inputs, Component::KubeApiserver, ordinal, PortUse::Health);
+        line.flag("--api-server-health-port", health.port());
+    }
     line.serving();
     line.supervision(CONTROLLER_SHUTDOWN_TIMEOUT);
 }
@@ -137,6 +152,31 @@ fn cluster_bootstrap(line: &mut Line<'_>) {
     if let Some(address) = settings.advertise_address {
         line.flag("--endpoint-address", address);
         line.flag("--endpoint-port", settings.port);
+        line.flag("--join-address", SocketAddr::new(address, settings.port));
+    }
+    line.flag("--cluster-name", line.inputs.name);
+    line.repeated("--service-subnet", &settings.service_subnets);
+    line.repeated("--pod-subnet", &settings.pod_subnets);
+    line.repeated("--reserved-name", &settings.certificate_names);
+    line.repeated("--node-settings", settings.node_settings.as_slice());
+    line.path("--version-record", &line.inputs.paths.version_record());
+}
+
+fn etcd_backup(line: &mut Line<'_>) {
+    line.common();
+    line.flag("--cluster-name", line.inputs.name);
+    line.etcd_endpoints();
+    let Some(backup) = &line.inputs.settings.backup else { return };
+    line.flag("--store-url", &backup.url);
+    for (flag, path) in
+        [("--store-credentials-dir", &backup.credentials), ("--store-ca-file", &backup.ca_file)]
+    {
+        if let Some(path) = path {
+            line.path(flag, path);
+        }
+    }
+    if let Some(seconds) = backup.retention_seconds {
+        line.flag("--retention", format!("{seconds}s"));
     }
 }
 
@@ -202,6 +242,13 @@ impl<'a> Line<'a> {
         }
     }
 
+    fn etcd_endpoints(&mut self) {
+        for ordinal in 0..self.inputs.settings.etcd_members {
+            let client = address(self.inputs, Component::Etcd, ordinal, PortUse::Secure);
+            self.flag("--etcd-endpoint", format!("https://{client}"));
+        }
+    }
+
     fn serving(&mut self) {
         self.flag("--bind-address", LOOPBACK);
         self.flag("--secure-port", self.address(PortUse::Secure).port());
@@ -224,6 +271,21 @@ impl<'a> Line<'a> {
             self.flag("--replica-health", format!("http://{health}"));
         }
         self.path("--termination-message-path", &self.inputs.paths.termination_message(&self.name));
+    }
+
+    /// Appends the user's arguments for the Pilothouse binary. They replace flags of the same name.
+    fn overrides(&mut self) {
+        let given = self.inputs.options.supervisor_arguments.iter().filter(|(it, _)| *it == self.component);
+        let given: Vec<String> = given.map(|(_, argument)| argument.clone()).collect();
+        let mut replaced = false;
+        self.arguments.retain(|word| {
+            // A word without dashes is the value of the flag before it.
+            if word.starts_with("--") {
+                replaced = given.iter().any(|it| it.split('=').next() == word.split('=').next());
+            }
+            !replaced
+        });
+        self.arguments.extend(given);
     }
 
     /// Appends `--`, the upstream binary and the user's extra arguments.

@@ -21,6 +21,7 @@ use crate::pid_file::PidFile;
 use crate::plan::{Plan, PlanInputs, RunOptions};
 use crate::port_check::{self, PortError, Reservation};
 use crate::ports::{BLOCK_SIZE, HIGHEST, LOWEST, PortBlock};
+use crate::seed::{Seed, SeedError};
 use crate::settings::{OrNone, Requested, Settings, SettingsError};
 use crate::state_directory::{
     FORMAT_VERSION, Manifest, StateDirectory, StateError, read_manifest, sibling_manifests,
@@ -44,6 +45,8 @@ pub struct UpRequest {
     pub kubernetes: Option<Release>,
     /// The mirror to download from.
     pub mirror: Option<Mirror>,
+    /// The backup or cluster that a new control plane starts from.
+    pub seed: Option<Seed>,
 }
 
 /// A control plane cannot be started.
@@ -72,6 +75,9 @@ pub enum PrepareError {
     /// The version record cannot be read.
     #[error(transparent)]
     Record(#[from] StoreError),
+    /// The backup or the imported cluster cannot be used.
+    #[error(transparent)]
+    Seed(#[from] SeedError),
     /// A port is not available.
     #[error(transparent)]
     Port(#[from] PortError),
@@ -121,6 +127,7 @@ pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepar
     write_own_pid_file(&paths, false);
     leftovers::stop(&leftovers::find(&paths), &paths, |line| display.message(line)).await;
 
+    settings.restored |= request.seed.as_ref().is_some_and(Seed::has_data);
     let (manifest, ports) = manifest(&directory, request.name, settings)?;
     let plan = Plan::new(&PlanInputs {
         name: &manifest.name,
@@ -132,7 +139,14 @@ pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepar
     });
     check_supervisors(&plan)?;
     port_check::all_free(&plan)?;
+    if let Some(seed) = &request.seed {
+        let version = check_components(&manifest.settings).await?.into();
+        Box::pin(seed.write(&paths, &manifest.settings, version, display)).await?;
+    }
     directory.record(manifest.clone())?;
+    if request.seed.is_some() {
+        base_fs::remove_file(&paths.purged())?;
+    }
     for instance in &plan.instances {
         base_fs::create_private_directory(&paths.instance(&instance.name))?;
     }
@@ -154,7 +168,14 @@ async fn resolve_settings(
     request: &UpRequest,
     recorded: Option<&Manifest>,
 ) -> Result<Settings, PrepareError> {
+    check_extra_settings(&request.options)?;
+    if request.seed.is_some() && recorded.is_some() {
+        return Err(SeedError::Exists(request.paths.clone()).into());
+    }
     let mut requested = request.requested.clone();
+    for path in [&mut requested.api.jwt_authenticators, &mut requested.api.kms_socket] {
+        *path = path.take().map(|given| OrNone(given.0.map(absolute)));
+    }
     requested.components = requested.components.map(absolute);
     requested.cloud_controller_manager =
         requested.cloud_controller_manager.map(|given| OrNone(given.0.map(absolute)));
@@ -174,6 +195,21 @@ async fn resolve_settings(
     Ok(settings)
 }
 
+/// Rejects the extra arguments and variables that a supervisor would reject after its start.
+fn check_extra_settings(options: &RunOptions) -> Result<(), SettingsError> {
+    for component in base_names::Component::ALL {
+        let given = options.arguments.iter().filter(|(it, _)| *it == component);
+        let given: Vec<String> = given.map(|(_, argument)| argument.clone()).collect();
+        let rejected = |error| SettingsError::Extra { component, error: Box::new(error) };
+        supervisor_flags::check_extra_arguments(component, &given).map_err(rejected)?;
+        if component == base_names::Component::Etcd {
+            let inherited = base_process::environment_variables();
+            supervisor_flags::with_etcd_environment(Vec::new(), &given, inherited).map_err(rejected)?;
+        }
+    }
+    Ok(())
+}
+
 /// Resolves the settings and checks the binaries against the version skew policy.
 ///
 /// The API server supervisors repeat this check. Doing it here reports the error before anything
@@ -184,6 +220,15 @@ async fn checked_settings(
 ) -> Result<Settings, PrepareError> {
     let settings = resolve_settings(request, recorded).await?;
     let version = check_components(&settings).await?;
+    Box::pin(request.requested.backup.check(settings.backup.as_ref(), request.paths.root())).await?;
+    if !version.is_tested() {
+        if !request.options.allow_untested_kubernetes {
+            return Err(SettingsError::Untested(version).into());
+        }
+        base_telemetry::print_stderr(&format!(
+            "Warning: Pilothouse has not been tested with Kubernetes {version}."
+        ));
+    }
     let previous = match recorded {
         Some(_) => VersionRecord::file(request.paths.version_record()).read().await?,
         // A record without a manifest is left over from an interrupted purge.
@@ -275,6 +320,7 @@ mod tests {
             options: RunOptions::default(),
             supervisors: "/nowhere".into(),
             kubernetes: None,
+            seed: None,
             mirror: Some("http://127.0.0.1:1".parse().unwrap()),
         }
     }
@@ -305,6 +351,22 @@ mod tests {
             "{error}"
         );
         assert_eq!(fs::read(manifest).unwrap(), fs::read(recorded).unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_newer_kubernetes_needs_consent() {
+        let parent = TempDir::new().unwrap();
+        let directory = parent.path().join("components");
+        components(&directory, "");
+        for name in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
+            base_fs::write_private(&directory.join(name), b"#!/bin/sh\necho Kubernetes v1.99.0\n").unwrap();
+            fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        let mut request = request(parent.path(), 1);
+        let error = checked_settings(&request, None).await.unwrap_err().to_string();
+        assert!(error.contains("1.99.0") && error.ends_with("--allow-untested-kubernetes"), "{error}");
+        request.options.allow_untested_kubernetes = true;
+        checked_settings(&request, None).await.unwrap();
     }
 
     #[tokio::test]

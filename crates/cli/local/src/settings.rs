@@ -9,6 +9,9 @@ use ipnet::IpNet;
 use pki_certificates::SubjectAltName;
 use serde::{Deserialize, Serialize};
 
+use crate::api_settings::{ApiSettings, RequestedApi};
+use crate::backup_settings::{BackupSettings, RequestedBackup};
+
 /// The value of a stored flag. The word `none` parses to `None` and clears the stored value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OrNone<T>(pub Option<T>);
@@ -42,10 +45,16 @@ pub struct Requested {
     pub pod_subnets: Vec<OrNone<IpNet>>,
     /// Extra DNS names or IP addresses for the API server certificates.
     pub certificate_names: Vec<OrNone<String>>,
+    /// The settings for nodes and add-ons, as validated JSON.
+    pub node_settings: Option<OrNone<String>>,
     /// The directory of the upstream binaries.
     pub components: Option<PathBuf>,
     /// The path of a cloud controller manager binary.
     pub cloud_controller_manager: Option<OrNone<PathBuf>>,
+    /// Authentication and encryption.
+    pub api: RequestedApi,
+    /// The backup.
+    pub backup: RequestedBackup,
     /// The command that removes this control plane, for error messages.
     pub purge_command: String,
 }
@@ -72,10 +81,22 @@ pub struct Settings {
     pub pod_subnets: Vec<IpNet>,
     /// Extra DNS names or IP addresses for the API server certificates.
     pub certificate_names: Vec<String>,
+    /// The settings for nodes and add-ons, as JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_settings: Option<String>,
     /// The absolute path of the directory of the upstream binaries.
     pub components: PathBuf,
     /// The path of a cloud controller manager binary.
     pub cloud_controller_manager: Option<PathBuf>,
+    /// Whether etcd was set to start from a backup or a snapshot. It then never starts empty.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restored: bool,
+    /// Authentication and encryption.
+    #[serde(default)]
+    pub api: ApiSettings,
+    /// The backup, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupSettings>,
 }
 
 /// A flag has an invalid value.
@@ -99,9 +120,9 @@ pub enum SettingsError {
         "--advertise-address {0}: use an address that other machines can reach, or `none` to serve only 127.0.0.1"
     )]
     AdvertiseAddress(IpAddr),
-    /// A Service range and a Pod range overlap.
+    /// A Service range contains a Pod range.
     #[error(
-        "--service-subnet {service} and --pod-subnet {pod} overlap; use ranges with no address in common"
+        "--service-subnet {service} contains --pod-subnet {pod}, so no node would get a Pod CIDR; use ranges with no address in common"
     )]
     Overlap {
         /// The Service range.
@@ -130,6 +151,25 @@ pub enum SettingsError {
         "--certificate-name {0:?}: use an IP address or a DNS name without wildcards, such as api.example.org"
     )]
     CertificateName(String),
+    /// The backup flags are incomplete, or the store cannot be used.
+    #[error("{0}")]
+    Backup(String),
+    /// A KMS setting is given without a plugin.
+    #[error("--kms-name and --kms-decrypt-only need a KMS plugin; set --kms-socket")]
+    NoKmsSocket,
+    /// An extra argument or environment variable would not be applied as given.
+    #[error("{component}: {}", error.explain(supervisor_flags::Interface::Up))]
+    Extra {
+        /// The component that it is for.
+        component: Component,
+        /// The problem.
+        error: Box<supervisor_flags::ArgumentError>,
+    },
+    /// The Kubernetes version is newer than the tested ones.
+    #[error(
+        "Pilothouse has not been tested with Kubernetes {0}; use an older version, or set --allow-untested-kubernetes"
+    )]
+    Untested(supervisor_flags::KubernetesVersion),
     /// No directory of upstream binaries is given or stored.
     #[error("no upstream binaries are selected; set --kubernetes or --components")]
     NoComponents,
@@ -170,7 +210,11 @@ impl Requested {
         let pick = |requested: Option<u32>, of: fn(&Settings) -> u32, default| {
             requested.or(recorded.map(of)).unwrap_or(default)
         };
+        let needs_kms = self.api.kms_name.is_some() || self.api.kms_decrypt_only == Some(true);
         let settings = Settings {
+            backup: self.backup.resolve(recorded.and_then(|known| known.backup.as_ref()))?,
+            restored: recorded.is_some_and(|known| known.restored),
+            api: self.api.resolve(recorded.map(|it| it.api.clone()).unwrap_or_default()),
             etcd_members: pick(self.etcd_members, |known| known.etcd_members, 3),
             api_servers: pick(self.api_servers, |known| known.api_servers, 2),
             controller_managers: pick(self.controller_managers, |known| known.controller_managers, 2),
@@ -184,6 +228,7 @@ impl Requested {
             },
             pod_subnets: all_or(self.pod_subnets, recorded.map(|it| &it.pod_subnets)),
             certificate_names: all_or(self.certificate_names, recorded.map(|it| &it.certificate_names)),
+            node_settings: one_or(self.node_settings, recorded.and_then(|it| it.node_settings.clone())),
             components: self
                 .components
                 .or_else(|| recorded.map(|known| known.components.clone()))
@@ -193,6 +238,9 @@ impl Requested {
                 recorded.and_then(|it| it.cloud_controller_manager.clone()),
             ),
         };
+        if needs_kms && !settings.api.has_kms() {
+            return Err(SettingsError::NoKmsSocket);
+        }
         settings.check()?;
         Ok(settings)
     }
@@ -250,7 +298,7 @@ impl Settings {
         }
         self.check_subnets()?;
         // The certificate authority applies the same rule and would exit at every start.
-        match self.certificate_names.iter().find(|name| name.parse::<SubjectAltName>().is_err()) {
+        match self.certificate_names.iter().find(|name| SubjectAltName::parse_with_wildcard(name).is_err()) {
             Some(name) => Err(SettingsError::CertificateName(name.clone())),
             None => Ok(()),
         }
@@ -270,19 +318,20 @@ impl Settings {
             }
         }
         for service in &self.service_subnets {
-            // kube-apiserver rejects more than 20 host bits, in both IP families.
-            let bits = subnet_bits(service);
-            if bits > 20 {
+            // The limits of kube-apiserver's `ServiceIPRange` and `NewIPAllocator`.
+            let shortest = if is_v4(service) { 2 } else { 64 };
+            if service.prefix_len() < shortest {
                 let reason =
-                    "Kubernetes allows at most 20 bits of Service addresses; use a longer prefix".to_owned();
+                    format!("the range is too large for kube-apiserver; use /{shortest} or a longer prefix");
                 return Err(SettingsError::Subnet { flag: "--service-subnet", given: *service, reason });
             }
-            if bits < 3 {
+            if subnet_bits(service) < 3 && self.service_subnets.first() == Some(service) {
                 let reason = "the range has too few addresses; use a shorter prefix".to_owned();
                 return Err(SettingsError::Subnet { flag: "--service-subnet", given: *service, reason });
             }
             for pod in &self.pod_subnets {
-                if overlap(service, pod) {
+                // kube-controller-manager skips a Service range inside the Pod range.
+                if service.contains(pod) {
                     return Err(SettingsError::Overlap { service: *service, pod: *pod });
                 }
             }
@@ -324,12 +373,12 @@ fn check_subnet(flag: &'static str, subnet: &IpNet) -> Result<(), SettingsError>
 }
 
 /// Returns the given value if the flag is present, and the stored value otherwise.
-fn one_or<T>(requested: Option<OrNone<T>>, recorded: Option<T>) -> Option<T> {
+pub(crate) fn one_or<T>(requested: Option<OrNone<T>>, recorded: Option<T>) -> Option<T> {
     requested.map_or(recorded, |given| given.0)
 }
 
 /// Like [`one_or`], for a flag that can be repeated.
-fn all_or<T: Clone>(requested: Vec<OrNone<T>>, recorded: Option<&Vec<T>>) -> Vec<T> {
+pub(crate) fn all_or<T: Clone>(requested: Vec<OrNone<T>>, recorded: Option<&Vec<T>>) -> Vec<T> {
     if requested.is_empty() {
         recorded.cloned().unwrap_or_default()
     } else {
@@ -353,10 +402,6 @@ fn is_v4(subnet: &IpNet) -> bool {
 
 fn subnet_bits(subnet: &IpNet) -> u8 {
     subnet.max_prefix_len() - subnet.prefix_len()
-}
-
-fn overlap(first: &IpNet, second: &IpNet) -> bool {
-    first.contains(second) || second.contains(first)
 }
 
 #[cfg(test)]

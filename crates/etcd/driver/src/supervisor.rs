@@ -1,10 +1,10 @@
 //! Connects an etcd member to the generic supervisor lifecycle.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use base_fs::FileLock;
+use base_names::environment::NO_PROXY;
 use base_process::ChildExit;
 use base_wait::{Progress, Silent};
 use supervisor_lifecycle::{ChildCommand, Health, PrepareError, Supervised};
@@ -42,7 +42,7 @@ impl EtcdSupervisor {
         Ok(Self {
             binary: UpstreamBinary::new(context.child.program.clone()),
             member: Rc::new(Member::new(configuration, &context)?),
-            recovery: Rc::new(Recovery::new(context.restart_requester.clone(), &context.child.program)),
+            recovery: Rc::new(Recovery::new(context.clone())),
             volume_lock: RefCell::default(),
             child: RefCell::default(),
             tasks: RefCell::default(),
@@ -55,11 +55,28 @@ impl EtcdSupervisor {
         Rc::clone(&self.child.borrow())
     }
 
+    /// Returns the command for `arguments`, adapted to the `ETCD_*` variables that etcd inherits.
+    fn command(&self, arguments: Vec<String>) -> Result<ChildCommand, PrepareError> {
+        let child = &self.context.child;
+        let inherited = base_process::environment_variables();
+        let command = supervisor_flags::with_etcd_environment(arguments, &child.extra_arguments, inherited);
+        let supervisor_flags::EtcdCommand { arguments, mut environment } =
+            command.map_err(|error| PrepareError {
+                what: error.to_string(),
+                remedy: "correct the environment of the supervisor".to_owned(),
+                source: None,
+            })?;
+        // etcd connects only to its peers.
+        environment.insert(NO_PROXY.to_owned(), "*".to_owned());
+        Ok(ChildCommand { program: child.program.clone(), arguments, environment })
+    }
+
     /// Runs the preflight checks and the planner, and returns etcd's arguments.
     async fn prepare_planned_start(&self, progress: &dyn Progress) -> Result<Vec<String>, PrepareError> {
         // Validate the flags before changing anything in the cluster. All kinds of start use the
         // same flags with different values.
         let arguments = Start::on_data(&self.member).arguments(&self.member, &self.context)?;
+        let arguments = self.command(arguments)?.arguments;
         let etcd_version =
             self.binary.validate_etcd(&arguments, &self.context.child.extra_arguments, &Silent).await?;
         self.lock_volume(progress).await;
@@ -112,7 +129,7 @@ impl EtcdSupervisor {
         let mut tasks = self.tasks.borrow_mut();
         tasks.spawn_local(membership::reconcile(member(), self.child()));
         tasks.spawn_local(health::monitor(member(), self.child()));
-        tasks.spawn_local(defrag::run(member(), self.child()));
+        tasks.spawn_local(defrag::run(member(), self.child(), self.context.restart_requester.clone()));
         tasks.spawn_local(rollout::run(member(), self.child()));
         tasks.spawn_local(recovery::monitor(member(), self.child(), Rc::clone(&self.recovery)));
     }
@@ -128,11 +145,7 @@ impl Supervised for EtcdSupervisor {
             Box::pin(self.prepare_planned_start(progress)).await?
         };
         self.spawn_tasks();
-        Ok(ChildCommand {
-            program: self.context.child.program.clone(),
-            arguments,
-            environment: BTreeMap::new(),
-        })
+        self.command(arguments)
     }
 
     async fn health(&self) -> Health {
@@ -175,6 +188,7 @@ impl Supervised for EtcdSupervisor {
         }
         member.peer_status.update(|status| {
             status.defragmenting = false;
+            status.has_led = false;
             status.data_deleted = false;
             status.restarting_to_leave = self.restart_to_leave.get();
         });

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use base_fs::{FileError, read_limited, read_private, write_private};
 use pki_certificates::{SharedKeySet, sha256_hex};
-use supervisor_flags::{authentication_configuration, encryption_configuration, encryption_keys};
+use supervisor_flags::{
+    EncryptionSettings, authentication_configuration, encryption_configuration, encryption_keys,
+};
 use supervisor_lifecycle::PrepareError;
 use supervisor_runtime::Paths;
 
@@ -49,12 +51,23 @@ impl RenderError {
     }
 }
 
+/// The operator's settings for the generated files.
+#[derive(Debug, Clone, Default)]
+pub struct FileSettings {
+    /// A JSON list of entries for the `jwt` list of the `AuthenticationConfiguration`.
+    pub jwt_authenticators: Option<PathBuf>,
+    /// Whether anonymous requests may read the discovery documents of the ServiceAccount issuer.
+    pub anonymous_issuer_discovery: bool,
+    /// What is encrypted in etcd, and how.
+    pub encryption: EncryptionSettings,
+}
+
 /// The generated files and their sources.
 #[derive(Debug)]
 pub(crate) struct ConfigFiles {
     generation: PathBuf,
     keys: PathBuf,
-    jwt: Option<PathBuf>,
+    settings: FileSettings,
     authentication: PathBuf,
     encryption: PathBuf,
     written: RefCell<Written>,
@@ -78,11 +91,11 @@ pub(crate) struct FileHashes {
 }
 
 impl ConfigFiles {
-    pub(crate) fn new(paths: &Paths, jwt: Option<PathBuf>) -> Self {
+    pub(crate) fn new(paths: &Paths, settings: FileSettings) -> Self {
         Self {
             generation: paths.shared_key(SharedKeySet::Encryption, SharedKeySet::GENERATION),
             keys: paths.shared_key(SharedKeySet::Encryption, SharedKeySet::ENCRYPTION),
-            jwt,
+            settings,
             authentication: paths.configuration(AUTHENTICATION),
             encryption: paths.configuration(ENCRYPTION),
             written: RefCell::default(),
@@ -135,11 +148,14 @@ impl ConfigFiles {
     }
 
     fn render_authentication(&self) -> Result<serde_json::Value, RenderError> {
-        let Some(path) = &self.jwt else { return Ok(authentication_configuration(&[])) };
+        let discovery = self.settings.anonymous_issuer_discovery;
+        let Some(path) = &self.settings.jwt_authenticators else {
+            return Ok(authentication_configuration(&[], discovery));
+        };
         let bytes = read_limited(path, MAX_FILE_SIZE)?;
         let jwt: Vec<serde_json::Value> = serde_json::from_slice(&bytes)
             .map_err(|source| RenderError::Jwt { path: path.clone(), source })?;
-        Ok(authentication_configuration(&jwt))
+        Ok(authentication_configuration(&jwt, discovery))
     }
 
     fn render_encryption(&self) -> Result<(u64, serde_json::Value), RenderError> {
@@ -153,7 +169,7 @@ impl ConfigFiles {
             }
             let keys = encryption_keys(&bytes)
                 .map_err(|source| RenderError::Keys { path: self.keys.clone(), source })?;
-            return Ok((generation, encryption_configuration(&keys)));
+            return Ok((generation, encryption_configuration(&keys, &self.settings.encryption)));
         }
     }
 }
@@ -208,7 +224,7 @@ mod tests {
         base_fs::create_private_directory(source.parent().unwrap()).unwrap();
         base_fs::create_private_directory(paths.configuration("").as_path()).unwrap();
         write_private(&source.with_file_name(SharedKeySet::GENERATION), b"1").unwrap();
-        let config_files = ConfigFiles::new(&paths, None);
+        let config_files = ConfigFiles::new(&paths, FileSettings::default());
         assert!(matches!(config_files.refresh(), Err(RenderError::File(_))));
 
         let read = || read_private(&paths.configuration(ENCRYPTION), MAX_FILE_SIZE).unwrap();
@@ -235,7 +251,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let jwt = directory.path().join("jwt.json");
         base_fs::write_public(&jwt, br#"[{"issuer":{"url":"https://login.example.com"}}]"#).unwrap();
-        let config_files = ConfigFiles::new(&Paths::new(directory.path().to_owned()), Some(jwt.clone()));
+        let config_files = ConfigFiles::new(
+            &Paths::new(directory.path().to_owned()),
+            FileSettings { jwt_authenticators: Some(jwt.clone()), ..FileSettings::default() },
+        );
         assert_eq!(
             config_files.render_authentication().unwrap()["jwt"][0]["issuer"]["url"],
             "https://login.example.com"

@@ -7,10 +7,12 @@ use std::time::Duration;
 use base_names::timings::REQUEST_TIMEOUT;
 
 use crate::KubernetesVersion;
-use crate::argument::{ArgumentError, Arguments, Rules};
+use crate::argument::{ArgumentError, Arguments, Rules, entries};
+use crate::authentication::JWKS_PATH;
 use crate::etcd::TlsServerFiles;
-use crate::leader_elected::{ALLOWED_FRONT_PROXY_NAME, RESERVED_FILE, RequestHeader};
+use crate::leader_elected::{ALLOWED_FRONT_PROXY_NAME, RequestHeader, TLS_CIPHER_SUITES};
 use crate::peer_proxy::peer_proxy_enabled;
+use crate::reserved::{FILE, Reservation, Reserved};
 
 /// The PEM files of the API server's etcd client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,6 +72,8 @@ pub struct ApiserverFlags {
     pub authentication_configuration: PathBuf,
     /// The rendered `EncryptionConfiguration`.
     pub encryption_configuration: PathBuf,
+    /// The rendered `EgressSelectorConfiguration`, if outgoing connections use a tunnel.
+    pub egress_configuration: Option<PathBuf>,
     /// Time from SIGTERM until new requests are rejected, so that load balancers notice /readyz.
     pub shutdown_delay: Duration,
     /// Period over which open watches are closed. Without it, they delay shutdown by 60 s.
@@ -81,53 +85,113 @@ pub struct ApiserverFlags {
     pub goaway_chance: Option<f64>,
 }
 
-const RESERVED_LISTEN: &str =
-    "set the supervisor's --bind-address, --secure-port and --advertise-address instead";
-const RESERVED_ISSUER: &str = "set the supervisor's --service-account-issuer instead";
-const RESERVED_AUTHENTICATION: &str = "the supervisor generates the AuthenticationConfiguration; pass its `jwt` list with --jwt-authenticators instead";
-const RESERVED_ENCRYPTION: &str =
-    "the supervisor generates the EncryptionConfiguration from the control plane's shared keys";
-const RESERVED_DRAIN: &str = "the shutdown timeout depends on it; set the supervisor's --shutdown-delay and --watch-grace-period instead";
-const RESERVED_REQUEST_TIMEOUT: &str = "encryption key rotation and the shutdown timeout depend on its value";
+pub(crate) const RESERVED_SERVICE_SUBNET: Reservation =
+    Reservation::because("several components must agree on it")
+        .value("network.serviceSubnets")
+        .flag("--service-subnet");
+const ADDRESS: &str = "probes and other replicas must reach the API server there";
+const RESERVED_ISSUER: Reservation = Reservation::because("the supervisor derives other flags from it")
+    .value("apiServer.serviceAccountIssuers")
+    .flag("--service-account-issuer");
+const RESERVED_JWT: Reservation =
+    Reservation::because("the supervisor generates the AuthenticationConfiguration")
+        .value("apiServer.jwtAuthenticators")
+        .flag("--jwt-authenticators");
+const RESERVED_ENCRYPTION: Reservation =
+    Reservation::because("the supervisor generates the EncryptionConfiguration")
+        .value("apiServer.encryption")
+        .flag("--encrypted-resource or --kms-socket");
+const RESERVED_DRAIN: Reservation = Reservation::because("the shutdown timeout depends on it");
+const RESERVED_REQUEST_TIMEOUT: Reservation =
+    Reservation::because("encryption key rotation and the shutdown timeout depend on its value");
 
-const RESERVED: &[(&str, &str)] = &[
-    ("etcd-servers", "set the supervisor's --etcd-endpoint instead"),
-    ("etcd-cafile", RESERVED_FILE),
-    ("etcd-certfile", RESERVED_FILE),
-    ("etcd-keyfile", RESERVED_FILE),
-    ("bind-address", RESERVED_LISTEN),
-    ("secure-port", RESERVED_LISTEN),
-    ("advertise-address", RESERVED_LISTEN),
-    ("endpoint-reconciler-type", "cluster-bootstrap manages the endpoints of the `kubernetes` Service"),
-    ("service-cluster-ip-range", "set the supervisor's --service-subnet instead"),
+const RESERVED: Reserved = &[
+    (
+        "etcd-servers",
+        Reservation::because("the API server must use the control plane's own etcd")
+            .supervisor("--etcd-endpoint"),
+    ),
+    ("etcd-cafile", FILE),
+    ("etcd-certfile", FILE),
+    ("etcd-keyfile", FILE),
+    (
+        "bind-address",
+        Reservation::because(ADDRESS)
+            .value("listenAddress")
+            .up("--advertise-address")
+            .supervisor("--bind-address"),
+    ),
+    (
+        "secure-port",
+        Reservation::because(ADDRESS)
+            .value("apiServer.service.port")
+            .up("--port")
+            .supervisor("--secure-port"),
+    ),
+    (
+        "advertise-address",
+        Reservation::because(ADDRESS).value("apiServer.externalAddresses").flag("--advertise-address"),
+    ),
+    (
+        "endpoint-reconciler-type",
+        Reservation::because("cluster-bootstrap manages the endpoints of the `kubernetes` Service"),
+    ),
+    ("service-cluster-ip-range", RESERVED_SERVICE_SUBNET),
     ("service-account-issuer", RESERVED_ISSUER),
-    ("service-account-key-file", RESERVED_FILE),
-    ("service-account-signing-key-file", RESERVED_FILE),
-    ("service-account-signing-endpoint", RESERVED_FILE),
-    ("client-ca-file", RESERVED_FILE),
-    ("tls-cert-file", RESERVED_FILE),
-    ("tls-private-key-file", RESERVED_FILE),
-    ("cert-dir", RESERVED_FILE),
-    ("proxy-client-cert-file", RESERVED_FILE),
-    ("proxy-client-key-file", RESERVED_FILE),
-    ("kubelet-client-certificate", RESERVED_FILE),
-    ("kubelet-client-key", RESERVED_FILE),
-    ("kubelet-certificate-authority", RESERVED_FILE),
-    ("requestheader-client-ca-file", RESERVED_FILE),
-    ("requestheader-allowed-names", "only the control plane's own front proxy may authenticate other users"),
-    ("authentication-config", RESERVED_AUTHENTICATION),
-    ("anonymous-auth", RESERVED_AUTHENTICATION),
-    ("oidc-*", RESERVED_AUTHENTICATION),
+    ("service-account-key-file", FILE),
+    ("service-account-signing-key-file", FILE),
+    ("service-account-signing-endpoint", FILE),
+    ("client-ca-file", FILE),
+    ("tls-cert-file", FILE),
+    ("tls-private-key-file", FILE),
+    ("cert-dir", FILE),
+    ("proxy-client-cert-file", FILE),
+    ("proxy-client-key-file", FILE),
+    ("kubelet-client-certificate", FILE),
+    ("kubelet-client-key", FILE),
+    ("kubelet-certificate-authority", FILE),
+    ("requestheader-client-ca-file", FILE),
+    (
+        "requestheader-allowed-names",
+        Reservation::because("only the control plane's own front proxy may authenticate other users"),
+    ),
+    ("authentication-config", RESERVED_JWT),
+    (
+        "anonymous-auth",
+        Reservation::because("anonymous requests are already limited to health checks and cluster-info")
+            .value("apiServer.anonymousIssuerDiscovery")
+            .flag("--anonymous-issuer-discovery"),
+    ),
+    ("oidc-*", RESERVED_JWT),
     ("encryption-provider-config", RESERVED_ENCRYPTION),
     ("encryption-provider-config-automatic-reload", RESERVED_ENCRYPTION),
-    ("shutdown-delay-duration", RESERVED_DRAIN),
-    ("shutdown-watch-termination-grace-period", RESERVED_DRAIN),
+    (
+        "shutdown-delay-duration",
+        RESERVED_DRAIN
+            .value("apiServer.shutdown.delay")
+            .up("--supervisor-argument kube-apiserver=--shutdown-delay=DURATION")
+            .supervisor("--shutdown-delay"),
+    ),
+    (
+        "shutdown-watch-termination-grace-period",
+        RESERVED_DRAIN
+            .value("apiServer.shutdown.watchGracePeriod")
+            .up("--supervisor-argument kube-apiserver=--watch-grace-period=DURATION")
+            .supervisor("--watch-grace-period"),
+    ),
     ("request-timeout", RESERVED_REQUEST_TIMEOUT),
 ];
 
-const RULES: Rules = Rules {
+/// Reserved only while the supervisor provides a tunnel.
+const EGRESS_FLAG: &str = "egress-selector-config-file";
+const RESERVED_EGRESS: Reservation =
+    Reservation::because("the supervisor generates the EgressSelectorConfiguration for konnectivity")
+        .supervisor("--direct-egress");
+
+pub(crate) const RULES: Rules = Rules {
     reserved: &[RESERVED],
-    extended: &["enable-admission-plugins", "authorization-mode"],
+    // The order of these lists has no effect. The supervisor's probes need the default headers.
+    extended: &["enable-admission-plugins", "requestheader-username-headers", "requestheader-group-headers"],
     supersedes: &[("authorization-config", "authorization-mode")],
 };
 
@@ -158,9 +222,12 @@ pub fn kube_apiserver(
     if peer_proxy_enabled(version, user)? {
         arguments.file("peer-ca-file", &flags.serving.trusted_authority);
     }
+    // kube-apiserver exits if a plugin is both enabled and disabled.
+    if !entries(user, "disable-admission-plugins")?.iter().any(|plugin| plugin == "NodeRestriction") {
+        arguments.set("enable-admission-plugins", "NodeRestriction");
+    }
     arguments
         .set("authorization-mode", "Node,RBAC")
-        .set("enable-admission-plugins", "NodeRestriction")
         .file("authentication-config", &flags.authentication_configuration)
         .set("enable-bootstrap-token-auth", true)
         .file("encryption-provider-config", &flags.encryption_configuration)
@@ -169,6 +236,15 @@ pub fn kube_apiserver(
         .set("shutdown-send-retry-after", flags.send_retry_after)
         .set("shutdown-watch-termination-grace-period", go_duration(flags.watch_grace_period))
         .set("request-timeout", go_duration(REQUEST_TIMEOUT));
+    if let Some(file) = &flags.egress_configuration {
+        if !entries(user, EGRESS_FLAG)?.is_empty() {
+            return Err(ArgumentError::Reserved {
+                flag: EGRESS_FLAG.to_owned(),
+                reservation: RESERVED_EGRESS,
+            });
+        }
+        arguments.file(EGRESS_FLAG, file);
+    }
     if let Some(chance) = flags.goaway_chance {
         arguments.set("goaway-chance", chance);
     }
@@ -180,6 +256,7 @@ fn serving(arguments: &mut Arguments, flags: &ApiserverFlags) {
         .file("tls-cert-file", &flags.serving.certificate)
         .file("tls-private-key-file", &flags.serving.key)
         .set("tls-min-version", "VersionTLS12")
+        .set("tls-cipher-suites", TLS_CIPHER_SUITES)
         .file("client-ca-file", &flags.serving.trusted_authority)
         .file("requestheader-client-ca-file", &flags.request_header.authority)
         .set("requestheader-allowed-names", ALLOWED_FRONT_PROXY_NAME)
@@ -191,6 +268,11 @@ fn serving(arguments: &mut Arguments, flags: &ApiserverFlags) {
 fn tokens(arguments: &mut Arguments, flags: &ApiserverFlags) {
     for issuer in &flags.service_account_issuers {
         arguments.set("service-account-issuer", issuer);
+    }
+    // The default is the address of whichever replica answers. Other issuers have no discovery
+    // document, and kube-apiserver accepts only an https URL here.
+    if let Some(issuer) = flags.service_account_issuers.first().filter(|it| it.starts_with("https://")) {
+        arguments.set("service-account-jwks-uri", format!("{}{JWKS_PATH}", issuer.trim_end_matches('/')));
     }
     arguments
         .file("service-account-key-file", &flags.service_account.verification_keys)
@@ -209,7 +291,7 @@ fn outbound(arguments: &mut Arguments, flags: &ApiserverFlags) {
 }
 
 /// Formats a duration for a Go flag, without loss of precision.
-fn go_duration(duration: Duration) -> String {
+pub(crate) fn go_duration(duration: Duration) -> String {
     match duration.subsec_nanos() {
         0 => format!("{}s", duration.as_secs()),
         nanos if nanos % 1_000_000 == 0 => format!("{}ms", duration.as_millis()),

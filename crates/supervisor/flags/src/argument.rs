@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::reserved::{self, Interface, Reservation, Reserved};
+
 /// A rejected extra argument.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ArgumentError {
@@ -12,17 +14,48 @@ pub enum ArgumentError {
         argument: String,
     },
     /// A flag that only the supervisor may set.
-    #[error("--{flag} is not allowed as an extra argument: {reason}")]
+    #[error("{}", self.explain(Interface::Supervisor))]
     Reserved {
         /// The flag's name without dashes.
         flag: String,
         /// The reason, and the alternative if there is one.
-        reason: &'static str,
+        reservation: Reservation,
+    },
+    /// An environment variable that stands for a reserved flag.
+    #[error("{}", self.explain(Interface::Supervisor))]
+    ReservedVariable {
+        /// The variable's name.
+        name: String,
+        /// The reason, and the alternative if there is one.
+        reservation: Reservation,
+    },
+    /// An environment variable that stands for one of the extra arguments.
+    #[error(
+        "the environment variable {name} and the extra argument --{flag} set the same flag; remove one of them"
+    )]
+    Conflict {
+        /// The variable's name.
+        name: String,
+        /// The flag's name without dashes.
+        flag: String,
     },
 }
 
-/// Reserved flags, each with its reason.
-type Reserved = &'static [(&'static str, &'static str)];
+impl ArgumentError {
+    /// Returns the message with a remedy for a user of `interface`.
+    #[must_use]
+    pub fn explain(&self, interface: Interface) -> String {
+        match self {
+            Self::Reserved { flag, reservation } => {
+                format!("--{flag} is not allowed as an extra argument: {}", reservation.explain(interface))
+            }
+            Self::ReservedVariable { name, reservation } => {
+                format!("the environment variable {name} is not allowed: {}", reservation.explain(interface))
+            }
+            Self::NotAFlag { .. } | Self::Conflict { .. } => self.to_string(),
+        }
+    }
+}
 
 /// The merge rules of a component. By default, a user's flag replaces the supervisor's.
 #[derive(Debug, Clone, Copy)]
@@ -59,8 +92,9 @@ impl Arguments {
     pub(crate) fn join(mut self, user: &[String], rules: &Rules) -> Result<Vec<String>, ArgumentError> {
         let given = parse(user)?;
         for (flag, _value) in &given {
-            if let Some(reason) = rules.reserved_reason(flag) {
-                return Err(ArgumentError::Reserved { flag: flag.clone(), reason });
+            let mut tables = rules.reserved.iter().chain([&reserved::GENERAL]);
+            if let Some(reservation) = tables.find_map(|table| reserved::find(table, flag)) {
+                return Err(ArgumentError::Reserved { flag: flag.clone(), reservation });
             }
         }
         let mut added: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -101,29 +135,6 @@ impl Arguments {
     }
 }
 
-impl Rules {
-    fn reserved_reason(&self, flag: &str) -> Option<&'static str> {
-        let general: &[(&str, &str)] = &[
-            ("help", "run the upstream binary directly to see its help"),
-            ("version", "run the upstream binary directly to see its version"),
-        ];
-        self.reserved
-            .iter()
-            .copied()
-            .flatten()
-            .chain(general)
-            .find(|(name, _)| matches(name, flag))
-            .map(|(_, reason)| *reason)
-    }
-}
-
-fn matches(pattern: &str, flag: &str) -> bool {
-    match pattern.strip_suffix('*') {
-        Some(prefix) => flag.starts_with(prefix),
-        None => pattern == flag,
-    }
-}
-
 fn union(defaults: &str, user_value: &[&str]) -> String {
     let mut entries: Vec<&str> = defaults.split(',').collect();
     for entry in user_value {
@@ -142,7 +153,7 @@ pub(crate) fn entries(user: &[String], flag: &str) -> Result<Vec<String>, Argume
 }
 
 /// Parses `--flag=value`, `--flag value`, `--flag` and Go's single-dash forms.
-fn parse(user: &[String]) -> Result<Vec<(String, Option<String>)>, ArgumentError> {
+pub(crate) fn parse(user: &[String]) -> Result<Vec<(String, Option<String>)>, ArgumentError> {
     let mut flags: Vec<(String, Option<String>)> = Vec::new();
     for argument in user {
         let Some(stripped) = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-')) else {
@@ -174,7 +185,10 @@ mod tests {
     use super::*;
 
     const RULES: Rules = Rules {
-        reserved: &[&[("etcd-servers", "set --etcd-endpoint")], &[("oidc-*", "use a file")]],
+        reserved: &[
+            &[("etcd-servers", Reservation::because("it is ours").supervisor("--etcd-endpoint"))],
+            &[("oidc-*", reserved::FILE)],
+        ],
         extended: &["enable-admission-plugins"],
         supersedes: &[("authorization-config", "authorization-mode")],
     };
@@ -246,7 +260,7 @@ mod tests {
         }
         assert_eq!(
             join(&["--etcd-servers=x"]).unwrap_err().to_string(),
-            "--etcd-servers is not allowed as an extra argument: set --etcd-endpoint"
+            "--etcd-servers is not allowed as an extra argument: it is ours; set the supervisor's --etcd-endpoint instead"
         );
     }
 

@@ -6,14 +6,20 @@
 
 use serde_json::{Value, json};
 
-/// The only paths that allow anonymous requests. `kubeadm join` starts by reading `cluster-info`.
+/// The paths that always allow anonymous requests. `kubeadm join` starts by reading `cluster-info`.
 pub const ANONYMOUS_PATHS: [&str; 4] =
     ["/livez", "/readyz", "/healthz", "/api/v1/namespaces/kube-public/configmaps/cluster-info"];
 
-/// Renders the file with the user's `jwt` entries. All supported Kubernetes versions accept v1.
+/// The path of the public keys that verify ServiceAccount tokens.
+pub(crate) const JWKS_PATH: &str = "/openid/v1/jwks";
+const ISSUER_DISCOVERY_PATHS: [&str; 2] = ["/.well-known/openid-configuration", JWKS_PATH];
+
+/// Renders the file with the user's `jwt` entries. With `issuer_discovery`, anonymous requests may
+/// also read the documents that describe the ServiceAccount issuer. All supported Kubernetes versions accept v1.
 #[must_use]
-pub fn authentication_configuration(jwt: &[Value]) -> Value {
-    let conditions: Vec<Value> = ANONYMOUS_PATHS.iter().map(|path| json!({ "path": path })).collect();
+pub fn authentication_configuration(jwt: &[Value], issuer_discovery: bool) -> Value {
+    let paths = ANONYMOUS_PATHS.iter().chain(ISSUER_DISCOVERY_PATHS.iter().filter(|_| issuer_discovery));
+    let conditions: Vec<Value> = paths.map(|path| json!({ "path": path })).collect();
     let mut configuration = json!({
         "apiVersion": "apiserver.config.k8s.io/v1",
         "kind": "AuthenticationConfiguration",

@@ -20,7 +20,8 @@ mod tests {
 
     #[test]
     fn http2_timeouts_do_not_override_inherited_values() {
-        let resulting = |is_set: fn(&str) -> bool| client_go_environment(is_set).into_iter().collect::<Vec<_>>();
+        let resulting =
+            |is_set: fn(&str) -> bool| client_go_environment(is_set).into_iter().collect::<Vec<_>>();
         let own = ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned()));
         assert_eq!(resulting(|_| false), [own[1].clone(), own[0].clone()]);
         assert_eq!(resulting(|name| name == HTTP2_PING_TIMEOUT_SECONDS), [own[0].clone()]);

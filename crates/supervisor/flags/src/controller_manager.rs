@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 
 use crate::KubernetesVersion;
+use crate::apiserver::RESERVED_SERVICE_SUBNET;
 use crate::argument::{ArgumentError, Rules};
 use crate::leader_elected::{self, LeaderElectedFlags};
+use crate::reserved::{FILE, Reservation, Reserved};
 
 /// The inputs of kube-controller-manager's command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,21 +30,25 @@ pub struct ControllerManagerFlags {
     pub cluster_name: Option<String>,
 }
 
-const RESERVED_SIGNING: &str =
-    "the supervisor obtains the signing certificate and key from the certificate authority";
+const RESERVED_SIGNING: Reservation = Reservation::because(
+    "the supervisor obtains the signing certificate and key from the certificate authority",
+);
 
-const RULES: Rules =
+pub(crate) const RULES: Rules =
     Rules { reserved: &[leader_elected::RESERVED, RESERVED], extended: &[], supersedes: &[] };
 
-const RESERVED: &[(&str, &str)] = &[
-    ("root-ca-file", leader_elected::RESERVED_FILE),
-    ("service-account-private-key-file", leader_elected::RESERVED_FILE),
+const RESERVED: Reserved = &[
+    ("root-ca-file", FILE),
+    ("service-account-private-key-file", FILE),
     ("cluster-signing-cert-file", RESERVED_SIGNING),
     ("cluster-signing-key-file", RESERVED_SIGNING),
-    ("allocate-node-cidrs", "set the supervisor's --pod-subnet instead"),
-    ("cluster-cidr", "set the supervisor's --pod-subnet instead"),
-    ("service-cluster-ip-range", "set the supervisor's --service-subnet instead"),
-    ("cluster-name", "set the supervisor's --cluster-name instead"),
+    (
+        "cluster-cidr",
+        Reservation::because("several components must agree on it")
+            .value("network.podSubnets")
+            .flag("--pod-subnet"),
+    ),
+    ("service-cluster-ip-range", RESERVED_SERVICE_SUBNET),
 ];
 
 /// Returns kube-controller-manager's arguments, merged with the `user`'s extra arguments. They are
@@ -59,6 +65,8 @@ pub fn kube_controller_manager(
         .file("service-account-private-key-file", &flags.service_account_key)
         .file("cluster-signing-cert-file", &flags.cluster_signing_certificate)
         .file("cluster-signing-key-file", &flags.cluster_signing_key)
+        // CIS 1.3.1. Upstream keeps 12,500, which would fill a small etcd and the API servers' caches.
+        .set("terminated-pod-gc-threshold", 1000)
         .set("controllers", "*,bootstrapsigner,tokencleaner");
     if !flags.pod_subnets.is_empty() {
         arguments.set("allocate-node-cidrs", true).set("cluster-cidr", flags.pod_subnets.join(","));

@@ -1,8 +1,11 @@
-//! The `EncryptionConfiguration`, which encrypts Secrets with secretbox. The first key encrypts and
-//! all keys decrypt. Key material never appears in errors or in `Debug` output.
+//! The `EncryptionConfiguration`, which encrypts Secrets and other resources with secretbox or a KMS
+//! plugin. The first key encrypts and all keys decrypt. Key material never appears in errors or in
+//! `Debug` output.
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -25,6 +28,28 @@ impl fmt::Debug for EncryptionKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("EncryptionKey").field("name", &self.name).finish_non_exhaustive()
     }
+}
+
+/// What is encrypted, and with which provider.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct EncryptionSettings {
+    /// Resources to encrypt in addition to Secrets, as `resource` or `resource.group`.
+    pub resources: Vec<String>,
+    /// A KMS v2 plugin.
+    pub kms: Option<KmsPlugin>,
+}
+
+/// A KMS v2 plugin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KmsPlugin {
+    /// The name that prefixes every object encrypted with this plugin.
+    pub name: String,
+    /// The absolute path of its Unix socket.
+    pub socket: PathBuf,
+    /// The timeout of each request.
+    pub timeout: Duration,
+    /// Whether secretbox still encrypts. This is the step between no plugin and an encrypting one.
+    pub decrypt_only: bool,
 }
 
 /// An invalid set of keys.
@@ -78,17 +103,34 @@ pub fn encryption_keys(bytes: &[u8]) -> Result<Vec<EncryptionKey>, EncryptionKey
     Ok(keys)
 }
 
-/// Renders the file. The `identity` provider comes last, so that unencrypted objects stay readable.
+/// Renders the file. The first provider encrypts. `identity` keeps unencrypted objects readable.
+///
+/// All other resources are written unencrypted, but can be decrypted with the keys. Otherwise a
+/// change of the list would make objects unreadable: for old replicas during the rollout, and for
+/// all replicas after a removal. kube-apiserver does not accept a KMS plugin in a second entry.
 #[must_use]
-pub fn encryption_configuration(keys: &[EncryptionKey]) -> Value {
+pub fn encryption_configuration(keys: &[EncryptionKey], settings: &EncryptionSettings) -> Value {
     let keys: Vec<Value> = keys.iter().map(|key| json!({ "name": key.name, "secret": key.secret })).collect();
+    let (secretbox, identity) = (json!({ "secretbox": { "keys": keys } }), json!({ "identity": {} }));
+    let mut providers = vec![secretbox.clone(), identity.clone()];
+    if let Some(kms) = &settings.kms {
+        let plugin = json!({
+            "apiVersion": "v2",
+            "name": kms.name,
+            "endpoint": format!("unix://{}", kms.socket.display()),
+            "timeout": crate::apiserver::go_duration(kms.timeout),
+        });
+        providers.insert(usize::from(kms.decrypt_only), json!({ "kms": plugin }));
+    }
+    let resources: BTreeSet<&str> =
+        settings.resources.iter().map(String::as_str).chain(["secrets"]).collect();
     json!({
         "apiVersion": "apiserver.config.k8s.io/v1",
         "kind": "EncryptionConfiguration",
-        "resources": [{
-            "resources": ["secrets"],
-            "providers": [{ "secretbox": { "keys": keys } }, { "identity": {} }],
-        }],
+        "resources": [
+            { "resources": resources, "providers": providers },
+            { "resources": ["*.*"], "providers": [identity, secretbox] },
+        ],
     })
 }
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use crate::argument::{ArgumentError, Arguments, Rules};
+use crate::reserved::{FILE, Reservation, Reserved};
 
 /// The inputs of etcd's command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,19 +59,34 @@ pub struct TlsServerFiles {
     pub key: PathBuf,
 }
 
-const RESERVED_FILE: &str = "the supervisor obtains and renews this certificate";
-const RESERVED_CLUSTER: &str =
-    "the supervisor chooses how this member starts, from the cluster record and the live member list";
-const RESERVED_ADDRESS: &str = "set the supervisor's --member, --listen-address and --http-port instead";
+const RESERVED_CLUSTER: Reservation = Reservation::because(
+    "the supervisor chooses how this member starts, from the cluster record and the live member list",
+);
+const RESERVED_ADDRESS: Reservation =
+    Reservation::because("the supervisors and the API servers must reach the member there")
+        .supervisor("--member, --listen-address or --http-port");
 
-const RESERVED: &[(&str, &str)] = &[
-    ("name", "set the supervisor's --instance-name instead"),
-    ("data-dir", "set the supervisor's --data-directory instead"),
+pub(crate) const RESERVED: Reserved = &[
+    ("name", Reservation::because("the member has the name of its instance").supervisor("--instance-name")),
+    (
+        "data-dir",
+        Reservation::because("the supervisor inspects the data before each start")
+            .value("etcd.storage")
+            .up("--state-dir")
+            .supervisor("--data-directory"),
+    ),
     (
         "wal-dir",
-        "the write-ahead log must stay under --data-directory, so that a lost or moved volume is detected",
+        Reservation::because(
+            "the write-ahead log must stay in the data directory, so that a lost or moved volume is detected",
+        ),
     ),
-    ("config-file", "etcd would ignore every other argument; pass individual flags instead"),
+    (
+        "config-file",
+        Reservation::because("etcd would ignore every other argument")
+            .value("etcd.extraArgs")
+            .up("--etcd-argument"),
+    ),
     ("listen-peer-urls", RESERVED_ADDRESS),
     ("initial-advertise-peer-urls", RESERVED_ADDRESS),
     ("listen-client-urls", RESERVED_ADDRESS),
@@ -79,39 +95,54 @@ const RESERVED: &[(&str, &str)] = &[
     ("initial-cluster*", RESERVED_CLUSTER),
     ("discovery*", RESERVED_CLUSTER),
     ("force-new-cluster", RESERVED_CLUSTER),
-    ("strict-reconfig-check", "without it, a membership change can break the quorum"),
-    ("quota-backend-bytes", "set the supervisor's --quota-backend-bytes instead"),
-    ("cert-file", RESERVED_FILE),
-    ("key-file", RESERVED_FILE),
-    ("client-cert-file", RESERVED_FILE),
-    ("client-key-file", RESERVED_FILE),
-    ("trusted-ca-file", RESERVED_FILE),
-    ("client-cert-auth", "without it, any client that reaches the port can read and write every object"),
-    ("auto-tls", RESERVED_FILE),
-    ("peer-cert-file", RESERVED_FILE),
-    ("peer-key-file", RESERVED_FILE),
-    ("peer-client-cert-file", RESERVED_FILE),
-    ("peer-client-key-file", RESERVED_FILE),
-    ("peer-trusted-ca-file", RESERVED_FILE),
-    ("peer-client-cert-auth", "without it, any client that reaches the port can act as a member"),
-    ("peer-auto-tls", RESERVED_FILE),
+    ("strict-reconfig-check", Reservation::because("without it, a membership change can break the quorum")),
+    (
+        "quota-backend-bytes",
+        Reservation::because("defragmentation depends on it")
+            .value("etcd.quota")
+            .up("--supervisor-argument etcd=--quota-backend-bytes=BYTES")
+            .supervisor("--quota-backend-bytes"),
+    ),
+    ("cert-file", FILE),
+    ("key-file", FILE),
+    ("client-cert-file", FILE),
+    ("client-key-file", FILE),
+    ("trusted-ca-file", FILE),
+    (
+        "client-cert-auth",
+        Reservation::because("without it, any client that reaches the port can read and write every object"),
+    ),
+    ("auto-tls", FILE),
+    ("peer-cert-file", FILE),
+    ("peer-key-file", FILE),
+    ("peer-client-cert-file", FILE),
+    ("peer-client-key-file", FILE),
+    ("peer-trusted-ca-file", FILE),
+    (
+        "peer-client-cert-auth",
+        Reservation::because("without it, any client that reaches the port can act as a member"),
+    ),
+    ("peer-auto-tls", FILE),
     (
         "peer-skip-client-san-verification",
-        "peer addresses change, and the dedicated peer CA already authenticates peers",
+        Reservation::because("peer addresses change, and the dedicated peer CA already authenticates peers"),
     ),
-    ("enable-grpc-gateway", "with HTTP and gRPC on one port, every shutdown aborts the requests in flight"),
-    ("unsafe-no-fsync", "a machine failure would lose acknowledged writes"),
+    (
+        "enable-grpc-gateway",
+        Reservation::because("with HTTP and gRPC on one port, every shutdown aborts the requests in flight"),
+    ),
+    ("unsafe-no-fsync", Reservation::because("a machine failure would lose acknowledged writes")),
 ];
 
 /// If a feature gate appears twice, etcd uses the last value (`featureGate.Set`), which is the
 /// user's.
-const RULES: Rules = Rules { reserved: &[RESERVED], extended: &["feature-gates"], supersedes: &[] };
+pub(crate) const RULES: Rules =
+    Rules { reserved: &[RESERVED], extended: &["feature-gates"], supersedes: &[] };
 
 /// Returns etcd's arguments, merged with the `user`'s extra arguments.
 ///
 /// `InitialCorruptCheck` is left to the user: members that start together query each other before
-/// any of them serves, and wait 7 s for each peer. etcd exits if a flag is also set as an `ETCD_*`
-/// environment variable.
+/// any of them serves, and wait 7 s for each peer.
 pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentError> {
     let initial_cluster: Vec<String> =
         flags.initial_cluster.iter().map(|(name, peer_url)| format!("{name}={peer_url}")).collect();

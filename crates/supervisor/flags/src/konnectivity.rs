@@ -28,7 +28,8 @@ pub struct KonnectivityFlags {
     pub replicas: u32,
 }
 
-const RESERVED_LISTEN: Reservation = Reservation::because("the supervisors and Services depend on the server's listeners");
+const RESERVED_LISTEN: Reservation =
+    Reservation::because("the supervisors and Services depend on the server's listeners");
 const RESERVED_AGENTS: Reservation = Reservation::because("only the cluster's own agents may connect");
 const RESERVED_COUNT: Reservation = Reservation::because("agents depend on it to find all servers");
 
@@ -52,7 +53,10 @@ const RESERVED: Reserved = &[
     ("server-count", RESERVED_COUNT),
     ("enable-lease-controller", RESERVED_COUNT),
     ("lease-*", RESERVED_COUNT),
-    ("graceful-shutdown-timeout", Reservation::because("the supervisor drains the server before it sends SIGTERM")),
+    (
+        "graceful-shutdown-timeout",
+        Reservation::because("the supervisor drains the server before it sends SIGTERM"),
+    ),
 ];
 
 pub(crate) const RULES: Rules = Rules { reserved: &[RESERVED], extended: &[], supersedes: &[] };

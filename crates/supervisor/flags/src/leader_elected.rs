@@ -5,6 +5,14 @@ use std::path::PathBuf;
 
 use crate::argument::Arguments;
 use crate::etcd::TlsServerFiles;
+use crate::reserved::{FILE, Reservation, Reserved};
+
+/// The TLS 1.2 cipher suites with forward secrecy and authenticated encryption (CIS 1.2.29). Go's
+/// defaults add CBC suites. TLS 1.3 is not configurable.
+pub(crate) const TLS_CIPHER_SUITES: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,\
+    TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,\
+    TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,\
+    TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256";
 
 /// The common name in the front-proxy client's certificate.
 pub(crate) const ALLOWED_FRONT_PROXY_NAME: &str = "front-proxy-client";
@@ -31,26 +39,27 @@ pub struct LeaderElectedFlags {
     pub request_header: RequestHeader,
 }
 
-/// The reason for reserving a flag that names a certificate or key.
-pub(crate) const RESERVED_FILE: &str = "the supervisor obtains and renews this file";
-const RESERVED_API_SERVER: &str = "set the supervisor's --api-server instead";
-const RESERVED_LISTEN: &str = "set the supervisor's --bind-address and --secure-port instead";
-const RESERVED_LEASE: &str =
-    "the supervisor releases the default leader Lease when the component exits, so all replicas must use it";
+const RESERVED_API_SERVER: Reservation =
+    Reservation::because("the component must use the control plane's own API servers")
+        .supervisor("--api-server");
+const RESERVED_LISTEN: Reservation = Reservation::because("the supervisor probes the component there");
+const RESERVED_LEASE: Reservation = Reservation::because(
+    "the supervisor releases the default leader Lease when the component exits, so all replicas must use it",
+);
 
 /// The flags that are reserved in all three components.
-pub(crate) const RESERVED: &[(&str, &str)] = &[
+pub(crate) const RESERVED: Reserved = &[
     ("kubeconfig", RESERVED_API_SERVER),
     ("master", RESERVED_API_SERVER),
     ("authentication-kubeconfig", RESERVED_API_SERVER),
     ("authorization-kubeconfig", RESERVED_API_SERVER),
-    ("bind-address", RESERVED_LISTEN),
-    ("secure-port", RESERVED_LISTEN),
-    ("tls-cert-file", RESERVED_FILE),
-    ("tls-private-key-file", RESERVED_FILE),
-    ("cert-dir", RESERVED_FILE),
-    ("client-ca-file", RESERVED_FILE),
-    ("requestheader-client-ca-file", RESERVED_FILE),
+    ("bind-address", RESERVED_LISTEN.value("listenAddress").supervisor("--bind-address")),
+    ("secure-port", RESERVED_LISTEN.supervisor("--secure-port")),
+    ("tls-cert-file", FILE),
+    ("tls-private-key-file", FILE),
+    ("cert-dir", FILE),
+    ("client-ca-file", FILE),
+    ("requestheader-client-ca-file", FILE),
     ("leader-elect", RESERVED_LEASE),
     ("leader-elect-resource-lock", RESERVED_LEASE),
     ("leader-elect-resource-name", RESERVED_LEASE),
@@ -69,6 +78,7 @@ impl LeaderElectedFlags {
             .file("tls-cert-file", &self.serving.certificate)
             .file("tls-private-key-file", &self.serving.key)
             .set("tls-min-version", "VersionTLS12")
+            .set("tls-cipher-suites", TLS_CIPHER_SUITES)
             .file("client-ca-file", &self.serving.trusted_authority)
             .file("requestheader-client-ca-file", &self.request_header.authority)
             .set("requestheader-allowed-names", ALLOWED_FRONT_PROXY_NAME)

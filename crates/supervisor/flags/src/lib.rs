@@ -6,12 +6,16 @@
 mod apiserver;
 mod argument;
 mod authentication;
+mod client_go;
 mod cloud_controller_manager;
 mod controller_manager;
 mod encryption;
 mod etcd;
+mod etcd_environment;
+mod konnectivity;
 mod leader_elected;
 mod peer_proxy;
+mod reserved;
 mod scheduler;
 pub mod skew;
 mod version;
@@ -19,10 +23,17 @@ mod version;
 pub use apiserver::{ApiserverFlags, EtcdClientFiles, ServiceAccountFiles, kube_apiserver};
 pub use argument::ArgumentError;
 pub use authentication::{ANONYMOUS_PATHS, authentication_configuration};
+pub use client_go::client_go_environment;
 pub use cloud_controller_manager::{CloudControllerManagerFlags, cloud_controller_manager};
 pub use controller_manager::{ControllerManagerFlags, kube_controller_manager};
-pub use encryption::{EncryptionKey, EncryptionKeyError, encryption_configuration, encryption_keys};
+pub use encryption::{
+    EncryptionKey, EncryptionKeyError, EncryptionSettings, KmsPlugin, encryption_configuration,
+    encryption_keys,
+};
 pub use etcd::{EtcdFlags, InitialClusterState, TlsServerFiles, etcd};
+pub use etcd_environment::{EtcdCommand, with_etcd_environment};
+pub use konnectivity::{KonnectivityFlags, konnectivity_server};
 pub use leader_elected::{LeaderElectedFlags, RequestHeader};
+pub use reserved::{Interface, Reservation, check_extra_arguments, reserved_flags};
 pub use scheduler::{SchedulerFlags, kube_scheduler};
 pub use version::{EtcdVersion, KubernetesVersion, Release, VersionError};

@@ -4,6 +4,7 @@
 use crate::KubernetesVersion;
 use crate::argument::{ArgumentError, Rules};
 use crate::leader_elected::{self, LeaderElectedFlags};
+use crate::reserved::{EXITS, Reserved};
 
 /// The inputs of kube-scheduler's command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,10 +13,9 @@ pub struct SchedulerFlags {
     pub common: LeaderElectedFlags,
 }
 
-const RESERVED: &[(&str, &str)] =
-    &[("write-config-to", "it makes the scheduler exit; run the upstream binary directly instead")];
+const RESERVED: Reserved = &[("write-config-to", EXITS)];
 
-const RULES: Rules =
+pub(crate) const RULES: Rules =
     Rules { reserved: &[leader_elected::RESERVED, RESERVED], extended: &[], supersedes: &[] };
 
 /// Returns kube-scheduler's arguments, merged with the `user`'s extra arguments. They are the same

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// Supported Kubernetes minor versions.
-const SUPPORTED_KUBERNETES: std::ops::RangeInclusive<u32> = 35..=37;
+/// Tested Kubernetes minor versions. Newer ones are allowed on request.
+const TESTED_KUBERNETES: std::ops::RangeInclusive<u32> = 35..=37;
 /// Supported etcd minor versions.
 const SUPPORTED_ETCD: std::ops::RangeInclusive<u32> = 6..=7;
 
@@ -28,7 +28,7 @@ pub enum VersionError {
     },
 }
 
-/// A supported Kubernetes version. Older versions sort first.
+/// A Kubernetes version that is tested or newer than those. Older versions sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KubernetesVersion {
     minor: u32,
@@ -36,13 +36,13 @@ pub struct KubernetesVersion {
 }
 
 impl KubernetesVersion {
-    /// The first release of the newest supported minor version.
-    pub const NEWEST: Self = Self { minor: *SUPPORTED_KUBERNETES.end(), patch: 0 };
+    /// The first release of the newest tested minor version.
+    pub const NEWEST: Self = Self { minor: *TESTED_KUBERNETES.end(), patch: 0 };
 
     /// Reads `kube-apiserver --version` ("Kubernetes v1.37.2") or a `gitVersion` ("v1.37.2+vendor").
     pub fn parse(output: &str) -> Result<Self, VersionError> {
         let [major, minor, patch] = numbers(output)?;
-        if major != 1 || !SUPPORTED_KUBERNETES.contains(&minor) {
+        if major != 1 || minor < *TESTED_KUBERNETES.start() {
             let found = format!("{major}.{minor}.{patch}");
             return Err(VersionError::Unsupported {
                 product: "Kubernetes",
@@ -51,6 +51,12 @@ impl KubernetesVersion {
             });
         }
         Ok(Self { minor, patch })
+    }
+
+    /// Returns whether Pilothouse has been tested with this minor version.
+    #[must_use]
+    pub fn is_tested(self) -> bool {
+        TESTED_KUBERNETES.contains(&self.minor)
     }
 
     /// Returns 37 for 1.37.2.
@@ -182,7 +188,8 @@ mod tests {
             KubernetesVersion::parse("Kubernetes v1.34.9").unwrap_err().to_string(),
             "Kubernetes 1.34.9 is not supported; use 1.35, 1.36 or 1.37"
         );
-        assert!(KubernetesVersion::parse("Kubernetes v1.38.0").is_err());
+        assert!(!KubernetesVersion::parse("Kubernetes v1.38.0").unwrap().is_tested());
+        assert!(KubernetesVersion::parse("Kubernetes v2.38.0").is_err());
         assert!(matches!(
             KubernetesVersion::parse("command not found"),
             Err(VersionError::Unreadable { .. })

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use supervisor_flags::{
-    ApiserverFlags, CloudControllerManagerFlags, ControllerManagerFlags, EtcdClientFiles, EtcdFlags,
-    InitialClusterState, KubernetesVersion, LeaderElectedFlags, RequestHeader, SchedulerFlags,
-    ServiceAccountFiles, TlsServerFiles,
+    ApiserverFlags, CloudControllerManagerFlags, ControllerManagerFlags, EncryptionSettings, EtcdClientFiles,
+    EtcdFlags, InitialClusterState, KmsPlugin, KubernetesVersion, LeaderElectedFlags, RequestHeader,
+    SchedulerFlags, ServiceAccountFiles, TlsServerFiles,
 };
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -57,6 +57,7 @@ fn apiserver_flags() -> ApiserverFlags {
         kubelet_authority: path("trust/cluster.crt"),
         authentication_configuration: path("configuration/authentication.json"),
         encryption_configuration: path("configuration/encryption.json"),
+        egress_configuration: None,
         shutdown_delay: Duration::from_secs(15),
         watch_grace_period: Duration::from_secs(25),
         send_retry_after: true,
@@ -215,10 +216,55 @@ fn reserved_flags_are_rejected_with_a_reason() {
 fn configuration_files() {
     let jwt =
         serde_json::json!({ "issuer": { "url": "https://login.example.com", "audiences": ["kubernetes"] } });
-    let authentication = supervisor_flags::authentication_configuration(&[jwt]);
+    let authentication = supervisor_flags::authentication_configuration(&[jwt], true);
     insta::assert_snapshot!("authentication", serde_json::to_string_pretty(&authentication).unwrap());
     let keys = br#"[{"name":"key1","secret":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}]"#;
-    let encryption =
-        supervisor_flags::encryption_configuration(&supervisor_flags::encryption_keys(keys).unwrap());
+    let keys = supervisor_flags::encryption_keys(keys).unwrap();
+    let encryption = supervisor_flags::encryption_configuration(&keys, &EncryptionSettings::default());
     insta::assert_snapshot!("encryption", serde_json::to_string_pretty(&encryption).unwrap());
+}
+
+#[test]
+fn a_kms_plugin_decrypts_before_it_encrypts() {
+    for (decrypt_only, order) in
+        [(true, ["secretbox", "kms", "identity"]), (false, ["kms", "secretbox", "identity"])]
+    {
+        let timeout = Duration::from_secs(3);
+        let kms = Some(KmsPlugin { name: "kms".into(), socket: path("kms.sock"), timeout, decrypt_only });
+        let settings = EncryptionSettings { resources: vec!["secrets".into(), "configmaps".into()], kms };
+        let listed = &supervisor_flags::encryption_configuration(&[], &settings)["resources"][0];
+        assert_eq!(listed["resources"], serde_json::json!(["configmaps", "secrets"]));
+        let providers = listed["providers"].as_array().unwrap().iter();
+        assert_eq!(providers.flat_map(|it| it.as_object().unwrap().keys()).collect::<Vec<_>>(), order);
+    }
+}
+
+/// Returns the values of one flag in kube-apiserver's arguments.
+fn values_of(flag: &str, flags: &ApiserverFlags, user: &str) -> Vec<String> {
+    let argv = supervisor_flags::kube_apiserver(version("v1.37.2"), flags, &[user.to_owned()]).unwrap();
+    argv.iter()
+        .filter_map(|argument| Some(argument.strip_prefix(flag)?.strip_prefix('=')?.to_owned()))
+        .collect()
+}
+
+#[test]
+fn authorizers_and_admission_plugins_are_applied_as_given() {
+    let flags = apiserver_flags();
+    for modes in ["Node,Webhook,RBAC", "RBAC"] {
+        let given = format!("--authorization-mode={modes}");
+        assert_eq!(values_of("--authorization-mode", &flags, &given), [modes]);
+    }
+    let disabled = "--disable-admission-plugins=NodeRestriction";
+    assert_eq!(values_of("--enable-admission-plugins", &flags, disabled), [""; 0]);
+}
+
+#[test]
+fn the_jwks_uri_follows_the_first_issuer() {
+    let uri = |issuer: &str, user| {
+        let flags = ApiserverFlags { service_account_issuers: vec![issuer.into()], ..apiserver_flags() };
+        values_of("--service-account-jwks-uri", &flags, user)
+    };
+    assert_eq!(uri("https://example.com/a/", "--v=1"), ["https://example.com/a/openid/v1/jwks"]);
+    assert_eq!(uri("https://example.com", "--service-account-jwks-uri=https://keys"), ["https://keys"]);
+    assert_eq!(uri("kubernetes/serviceaccount", "--v=1"), [""; 0]);
 }

@@ -16,8 +16,8 @@ pub struct ChildCommand {
     /// The arguments without the program name. They must not contain secrets, because argv is
     /// public.
     pub arguments: Vec<String>,
-    /// Variables to add to the inherited environment, from which `PILOTHOUSE_*` and `ETCD_*` are
-    /// removed. They must not contain secrets.
+    /// Variables to add to the inherited environment, from which `PILOTHOUSE_*` is removed. They
+    /// must not contain secrets. `supervisor-runtime` adds the hosts in `NO_PROXY` to inherited ones.
     pub environment: BTreeMap<String, String>,
 }
 

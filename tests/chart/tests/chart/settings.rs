@@ -36,6 +36,11 @@ fn values(component: Component) -> Value {
         values["supervisorImage"] =
             json!({"repository": format!("example.com/supervisor-{name}"), "tag": "next"});
     }
+    if let (Component::EtcdBackup, Some(fields)) = (component, values.as_object_mut()) {
+        fields.remove("replicas");
+        fields.insert("url".to_owned(), json!("s3://backups/demo"));
+        fields.insert("recipients".to_owned(), json!([format!("age1{}", "q".repeat(58))]));
+    }
     if component == Component::CloudControllerManager {
         values["enabled"] = json!(true);
         values["command"] = json!("/cloud");
@@ -142,5 +147,82 @@ fn cluster_wide_values_reach_the_components_that_need_them() -> Result<()> {
             .collect();
         assert_eq!(found, expected, "{component}: in this order");
     }
+    Ok(())
+}
+
+#[test]
+fn reserved_flags_are_rejected_with_a_value_that_exists() -> Result<()> {
+    let defaults = chart_tests::read_chart_file(CHART, "values.yaml")?;
+    for component in Component::ALL.into_iter().filter(|component| component.has_child()) {
+        let reserved = supervisor_flags::reserved_flags(component);
+        let given: Vec<String> =
+            reserved.keys().map(|flag| format!("--{}=1", flag.replace('*', "x"))).collect();
+        let key = component.descriptor().values_key;
+        let error =
+            with(&[format!("{key}.extraArgs={}", json!(given))]).err().context("a rejection")?.to_string();
+        for (flag, reservation) in reserved {
+            let (flag, text) =
+                (flag.replace('*', "x"), reservation.explain(supervisor_flags::Interface::Chart));
+            assert!(
+                error.contains(&format!("{key}.extraArgs: --{flag} is not allowed: {text}.")),
+                "{flag}: {error}"
+            );
+            if let Some(value) = reservation.alternative(supervisor_flags::Interface::Chart) {
+                let pointer = format!("/{}", value.replace('.', "/"));
+                assert!(defaults.pointer(&pointer).is_some(), "--{flag} names {value}, which does not exist");
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_variable_that_a_flag_would_override_is_rejected() -> Result<()> {
+    for component in Component::ALL {
+        let key = component.descriptor().values_key;
+        let render = |name: &str| {
+            let setting = format!("{key}.extraEnv={}", json!([{"name": name, "value": "1"}]));
+            Rendered::of(CHART, &[crate::EVERYTHING], &[&setting])
+        };
+        let error = render("PILOTHOUSE_LOG_LEVEL").err().context(key)?.to_string();
+        assert!(error.contains(&format!("{key}.extraEnv: PILOTHOUSE_LOG_LEVEL is not allowed")), "{error}");
+        render("PILOTHOUSE_MAX_CRASHES")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn global_image_settings_and_platform_ids_reach_every_pod() -> Result<()> {
+    let settings = [
+        r#"global={"imageRegistry":"mirror.test:5000/cache","imagePullSecrets":["one",{"name":"two"}]}"#,
+        r#"images.pullSecrets=["two","three"]"#,
+        r#"images.pilothouse="registry.test/team/pilothouse""#,
+        &format!(r#"clusterBootstrap.image.digest="{DIGEST}""#),
+        r#"scheduler.image.repository="library/scheduler""#,
+        "apiServer.pod.initContainers=[]",
+        "platformAssignedIDs=true",
+    ];
+    let rendered = Rendered::of(CHART, &[crate::EVERYTHING], &settings)?;
+    let mut images = Vec::new();
+    for (name, pod) in rendered.pods() {
+        assert_eq!(
+            pod["spec"]["imagePullSecrets"],
+            json!([{"name": "one"}, {"name": "two"}, {"name": "three"}]),
+            "{name}"
+        );
+        for field in ["runAsUser", "runAsGroup", "fsGroup"] {
+            assert!(!pod.to_string().contains(&format!("\"{field}\"")), "{name} sets {field}");
+        }
+        for container in chart_tests::containers(pod) {
+            let path = container["image"].as_str().and_then(|it| it.strip_prefix("mirror.test:5000/cache/"));
+            images.push(path.with_context(|| format!("{name}: {}", container["image"]))?);
+        }
+    }
+    for expected in [&format!("team/pilothouse/cluster-bootstrap@{DIGEST}"), "library/scheduler:v", "etcd:"] {
+        assert!(images.iter().any(|image| image.starts_with(expected)), "no {expected} in {images:?}");
+    }
+    // The images of the add-ons appear in configuration, not in Pods.
+    let upstream = rendered.objects().find(|object| object.to_string().contains("registry.k8s.io"));
+    assert_eq!(upstream, None);
     Ok(())
 }

@@ -45,7 +45,7 @@ async fn invalid_flags_are_explained_and_create_no_state() {
     )
     .await;
     assert_up_fails(
-        &["--service-subnet", "10.0.0.0/16", "--pod-subnet", "10.0.0.0/8"],
+        &["--service-subnet", "10.0.0.0/8", "--pod-subnet", "10.0.0.0/16"],
         &state,
         2,
         &["10.0.0.0/16", "10.0.0.0/8", "no address in common"],

@@ -39,7 +39,10 @@ async fn rotating_both_keys_is_invisible_to_clients() {
     let first_token = token(&client).await.unwrap();
     assert_eq!(servers.accept(&first_token).await, [Some(true); 2]);
     assert!(
-        stored_secrets(&plane).await.values().all(|value| value.starts_with("k8s:enc:secretbox:v1:key1:"))
+        stored_objects(&plane, "secrets")
+            .await
+            .values()
+            .all(|value| value.starts_with("k8s:enc:secretbox:v1:key1:"))
     );
 
     let writer = Writer::start(client.clone(), NAMESPACE, Duration::from_millis(50));
@@ -117,7 +120,7 @@ async fn rotating_both_keys_is_invisible_to_clients() {
     assert!(report.failed.values().sum::<u32>() <= 6, "{:?}", report.failed);
     assert!(seen.tokens > 100 && seen.acceptances > 500 && seen.reads > 100, "{seen:?}");
 
-    let stored = stored_secrets(&plane).await;
+    let stored = stored_objects(&plane, "secrets").await;
     assert!(stored.len() >= SECRETS);
     for (name, value) in stored {
         assert!(value.starts_with("k8s:enc:secretbox:v1:key2:"), "{name} is encrypted with an older key");
@@ -193,8 +196,8 @@ fn content_of(data: Option<BTreeMap<String, k8s_openapi::ByteString>>) -> String
     String::from_utf8(data.unwrap()["content"].0.clone()).unwrap()
 }
 
-/// The etcd key and the first bytes of the stored value of every Secret.
-async fn stored_secrets(plane: &ControlPlane) -> BTreeMap<String, String> {
+/// The etcd key and the first bytes of the stored value of every object of a resource.
+pub(crate) async fn stored_objects(plane: &ControlPlane, resource: &str) -> BTreeMap<String, String> {
     let urls = plane.instance("etcd-0").await.child_flag("listen-client-urls").unwrap();
     let runtime = plane.state_directory().join("instances/kube-apiserver-0/runtime");
     let certificate_dir = runtime.join("certificates/apiserver-etcd-client");
@@ -206,7 +209,7 @@ async fn stored_secrets(plane: &ControlPlane) -> BTreeMap<String, String> {
             file("--cert", &certificate_dir.join("tls.crt")),
             file("--key", &certificate_dir.join("tls.key")),
         ])
-        .arguments(["get", "/registry/secrets/", "--prefix", "-w", "json"])
+        .arguments(["get", &format!("/registry/{resource}/"), "--prefix", "-w", "json"])
         .allow_any_thread();
     let captured = capture(&spawn, Duration::from_secs(20)).await.expect("etcdctl runs");
     let answer: Value = serde_json::from_slice(&captured.stdout).expect("etcdctl answers");

@@ -47,11 +47,11 @@ fn errors_name_the_flag_and_the_valid_values() {
         let advertise_address = Some(address.parse().unwrap());
         assert!(rejection(Requested { advertise_address, ..requested() }).contains(address));
     }
-    for name in ["", "-a.example.org", "api_server", "a..b", "http://a", "*.example.org"] {
+    for name in ["", "-a.example.org", "api_server", "a..b", "http://a", "*.org"] {
         let certificate_names = vec![name.parse().unwrap()];
         assert!(rejection(Requested { certificate_names, ..requested() }).contains("DNS name"), "{name}");
     }
-    let names = ["api.example.org", "192.0.2.1", "fd00::1"];
+    let names = ["api.example.org", "*.example.org", "192.0.2.1", "fd00::1"];
     let certificate_names = names.map(|name| name.parse().unwrap()).to_vec();
     assert!(Requested { certificate_names, ..requested() }.resolve(None).is_ok());
 }
@@ -59,15 +59,15 @@ fn errors_name_the_flag_and_the_valid_values() {
 #[test]
 fn an_invalid_stored_certificate_name_is_rejected_until_it_is_replaced() {
     let sound = requested().resolve(None).unwrap();
-    let recorded = Settings { certificate_names: vec!["*.example.org".to_owned()], ..sound };
+    let recorded = Settings { certificate_names: vec!["*.org".to_owned()], ..sound };
     let rejected = Requested::default().resolve(Some(&recorded)).unwrap_err().to_string();
-    assert!(rejected.starts_with("--certificate-name \"*.example.org\""), "{rejected}");
+    assert!(rejected.starts_with("--certificate-name \"*.org\""), "{rejected}");
     let certificate_names = vec!["api.example.org".parse().unwrap()];
     assert!(Requested { certificate_names, ..Requested::default() }.resolve(Some(&recorded)).is_ok());
 }
 
 #[test]
-fn subnets_must_be_valid_and_disjoint() {
+fn subnets_must_be_usable_by_kubernetes() {
     let subnets = |service: &[&str], pod: &[&str]| {
         let service_subnets = service.iter().map(|text| text.parse().unwrap()).collect();
         let pod_subnets = pod.iter().map(|text| text.parse().unwrap()).collect();
@@ -76,10 +76,11 @@ fn subnets_must_be_valid_and_disjoint() {
     assert!(subnets(&["10.96.0.0/16"], &["10.244.0.0/16"]).is_ok());
     assert!(subnets(&["10.96.0.0/16", "fd00:96::/112"], &["10.244.0.0/16", "fd00:244::/56"]).is_ok());
     let message = |result: Result<Settings, SettingsError>| result.unwrap_err().to_string();
-    assert!(message(subnets(&["10.96.0.0/16"], &["10.0.0.0/8"])).contains("overlap"));
-    assert!(message(subnets(&["10.96.0.0/16"], &["10.96.4.0/24"])).contains("overlap"));
+    assert!(subnets(&["10.96.0.0/16"], &["10.0.0.0/8"]).is_ok());
+    assert!(subnets(&["10.0.0.0/9", "fd00:2::/64"], &[]).is_ok());
+    assert!(message(subnets(&["10.96.0.0/16"], &["10.96.4.0/24"])).contains("no node would get"));
     assert!(message(subnets(&["10.96.0.0/16", "10.97.0.0/16"], &[])).contains("IPv6"));
-    assert!(message(subnets(&["10.0.0.0/8"], &[])).contains("20 bits"));
+    assert!(message(subnets(&["fd00::/63"], &[])).contains("use /64"));
     assert!(message(subnets(&["10.96.0.0/31"], &[])).contains("too few"));
     assert!(message(subnets(&["10.96.1.0/16"], &[])).contains("use 10.96.0.0/16"));
     assert!(message(subnets(&["127.0.0.0/16"], &[])).contains("loopback"));
@@ -179,7 +180,7 @@ proptest! {
     ) {
         let settled = Requested { certificate_names: vec![OrNone(Some(name))], ..requested() }.resolve(None);
         for taken in settled.map(|settings| settings.certificate_names).unwrap_or_default() {
-            prop_assert!(taken.parse::<SubjectAltName>().is_ok(), "{}", taken);
+            prop_assert!(SubjectAltName::parse_with_wildcard(&taken).is_ok(), "{}", taken);
         }
     }
 }

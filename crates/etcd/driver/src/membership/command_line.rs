@@ -70,8 +70,8 @@ impl Start {
         }
     }
 
-    /// Renders etcd's arguments, including those that the operator added.
-    pub(crate) fn arguments(self, member: &Member, context: &Context) -> Result<Vec<String>, PrepareError> {
+    /// Returns the settings that the supervisor owns.
+    pub(crate) fn flags(self, member: &Member, context: &Context) -> EtcdFlags {
         let me = member.desired.me();
         let tls = |profile, authority| {
             let files = context.paths.tls_files(profile, authority);
@@ -81,7 +81,7 @@ impl Start {
                 key: files.key,
             }
         };
-        let flags = EtcdFlags {
+        EtcdFlags {
             name: member.name.clone(),
             data_directory: member.volume.data(),
             listen_peer_urls: vec![listen_url(member.addresses.peer)],
@@ -95,10 +95,15 @@ impl Start {
             client_tls: tls(Profile::EtcdServer, Authority::Etcd),
             peer_tls: tls(Profile::EtcdPeer, Authority::EtcdPeer),
             quota_backend_bytes: member.configuration.quota_backend_bytes,
-        };
+        }
+    }
+
+    /// Renders etcd's arguments, including those that the operator added.
+    pub(crate) fn arguments(self, member: &Member, context: &Context) -> Result<Vec<String>, PrepareError> {
+        let flags = self.flags(member, context);
         supervisor_flags::etcd(&flags, &context.child.extra_arguments).map_err(|error| PrepareError {
             what: error.to_string(),
-            remedy: "remove it from the arguments after --".to_owned(),
+            remedy: "correct the arguments after --".to_owned(),
             source: None,
         })
     }

@@ -63,7 +63,7 @@ impl BinaryError {
             }
             Self::NoVersion { .. } => "pass the path of the upstream binary after --",
             Self::Version { .. } => "use a supported release",
-            Self::Argument(_) => "remove it from the arguments after --",
+            Self::Argument(_) => "correct the arguments after --",
             Self::Flags { from_operator: true, .. } => "correct or remove that argument after --",
             Self::Flags { from_operator: false, .. } => {
                 "the supervisor sets this flag; use an unmodified upstream binary of a supported release"

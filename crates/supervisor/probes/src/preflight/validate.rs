@@ -39,6 +39,9 @@ impl UpstreamBinary {
         let answer = if argv == guess { answer } else { self.run_version(&argv, progress).await? };
         match answer {
             VersionOutput::Version(_) => {
+                if !version.is_tested() {
+                    tracing::warn!(%version, "Pilothouse has not been tested with this Kubernetes version");
+                }
                 let validated = Validated { version, argv };
                 self.cache(guess, validated.clone());
                 Ok(validated)
