@@ -2,6 +2,7 @@
 //! `etcd-planner`. Every request has a timeout, and retries are left to the caller.
 
 mod client;
+mod data;
 mod error;
 mod rejoin_lock;
 

@@ -1,19 +1,23 @@
-//! Recovery from the permanent loss of a majority.
+//! Recovery from the permanent loss of a majority, and restore from a backup.
 //!
 //! The `recover` command writes a request to a member's volume. The supervisor of that member
 //! validates the request with the planner, responds, and carries it out if it is confirmed.
 
+mod build;
 mod command;
 mod etcdutl;
 mod files;
 mod monitor;
+mod private_etcd;
 mod requests;
+mod staged;
 mod state;
 mod steps;
 mod view;
 
 pub use command::{RecoverCommand, Snapshot};
 pub(crate) use monitor::monitor;
+pub(crate) use staged::restore_staged;
 pub(crate) use state::Recovery;
 pub(crate) use steps::{Advance, advance};
 

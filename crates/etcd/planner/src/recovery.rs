@@ -1,7 +1,9 @@
 //! Plans the manual recovery from a permanently lost majority: whether it is allowed, what may be
 //! lost, and which steps it takes. The operator must name the lost members. No I/O.
 
+mod content;
 mod report;
+mod revision;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -13,7 +15,9 @@ use crate::ClusterId;
 use crate::observation::{Data, PeerVolume};
 use crate::quorum::has_quorum;
 
+pub use content::{UnreadableSecrets, service_subnet_rejection};
 pub use report::report;
+pub use revision::first_revision;
 pub use steps::{Phase, RecordState, RecoveryProgress, RecoveryStep, Verdict, next_recovery_step};
 pub use validation::{Rejection, validate};
 
@@ -71,6 +75,8 @@ pub struct RecoveryView {
     pub etcdutl: Result<String, String>,
     /// The content of the snapshot file, or why it is invalid. `None` if no file was given.
     pub snapshot: Option<Result<SnapshotContent, String>>,
+    /// Says why the member's etcd cannot read the snapshot, if their versions do not fit.
+    pub version_mismatch: Option<String>,
     /// Describes the shortage if the volume cannot hold a second copy of the data.
     pub space_shortage: Option<String>,
 }
@@ -91,7 +97,7 @@ pub struct OtherMember {
 }
 
 /// A summary of a snapshot file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotContent {
     /// The revision at which it was taken.
     pub revision: i64,
@@ -99,6 +105,8 @@ pub struct SnapshotContent {
     pub keys: u64,
     /// The file size.
     pub bytes: u64,
+    /// The version of the etcd that wrote it. `None` before etcd 3.6.
+    pub version: Option<String>,
 }
 
 impl RecoveryView {

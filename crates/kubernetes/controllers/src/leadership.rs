@@ -1,10 +1,12 @@
 //! Reports the leader in the status, and releases the Lease of a child that has exited. Releasing
 //! requires a hostname that is unique to this instance.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use crate::lease::{LeaderLease, ReleaseOutcome, is_held_by_host, own_hostname};
+use crate::restore::RestoreDetector;
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use net_health::{State, StatusRegistry};
@@ -22,6 +24,8 @@ pub(crate) struct Leadership {
     registry: StatusRegistry,
     /// The hostname that identifies the child, if it is unique to this instance.
     hostname: Option<String>,
+    /// Whether etcd was restored under the current child.
+    pub(crate) restore: Cell<RestoreDetector>,
 }
 
 impl Leadership {
@@ -32,7 +36,7 @@ impl Leadership {
                 registry.detail("leaseRelease", &format!("off: {error}"));
             })
             .ok();
-        Self { lease, registry, hostname }
+        Self { lease, registry, hostname, restore: Cell::default() }
     }
 
     /// Polls the Lease until the handle is dropped. Must be called in a `LocalSet`.
@@ -46,8 +50,13 @@ impl Leadership {
     }
 
     async fn poll(&self) {
-        match self.lease.holder().await {
-            Ok(holder) => self.publish(holder.as_deref()),
+        match self.lease.read().await {
+            Ok((holder, version)) => {
+                if let Some(version) = version {
+                    self.restore.set(self.restore.get().observe(version));
+                }
+                self.publish(holder.as_deref());
+            }
             Err(error) => {
                 tracing::debug!(error = error_chain(&error), "cannot read the leader Lease");
                 // Unknown, not false: the child may still lead.

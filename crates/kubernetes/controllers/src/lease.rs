@@ -64,11 +64,12 @@ impl LeaderLease {
         Self { server, server_name, files, namespace, name, client: RefCell::new(None) }
     }
 
-    /// Returns the current holder, if any.
-    pub(crate) async fn holder(&self) -> Result<Option<String>, LeaseError> {
+    /// Returns the current holder and the resource version, if any.
+    pub(crate) async fn read(&self) -> Result<(Option<String>, Option<u64>), LeaseError> {
         let api = self.api()?;
         let lease = self.handle_error(api.get_opt(self.name).await)?;
-        Ok(lease.as_ref().map(holder_of).filter(|holder| !holder.is_empty()).map(str::to_owned))
+        let holder = lease.as_ref().map(holder_of).filter(|holder| !holder.is_empty()).map(str::to_owned);
+        Ok((holder, lease.and_then(|lease| lease.metadata.resource_version?.parse().ok())))
     }
 
     /// Releases the Lease if a process on `hostname` holds it. The caller must know that this

@@ -100,22 +100,24 @@ fn promised(report: &str) -> i64 {
     rest.split_whitespace().next().unwrap().parse().unwrap()
 }
 
-/// Waits until all API servers have restarted, which they do when etcd's cluster ID changes.
-async fn until_replaced(plane: &ControlPlane, before: &[Instance]) {
+/// Waits until all instances of `component` have restarted, which a recovery makes them do.
+async fn until_replaced(plane: &ControlPlane, before: &[Instance], component: &str) {
     let servers = |instances: &[Instance]| -> BTreeMap<String, Option<u32>> {
-        let servers = instances.iter().filter(|instance| instance.component == "kube-apiserver");
+        let servers = instances.iter().filter(|instance| instance.component == component);
         servers.map(|instance| (instance.name.clone(), instance.pid)).collect()
     };
     let old = servers(before);
     plane
-        .until("API servers replaced", RECOVERY_TIMEOUT, |instances| {
+        .until(&format!("{component} replaced"), RECOVERY_TIMEOUT, |instances| {
             servers(instances).iter().all(|(name, pid)| pid.is_some() && *pid != old[name])
         })
         .await;
 }
 
 async fn until_back(plane: &ControlPlane, before: &[Instance]) {
-    until_replaced(plane, before).await;
+    for component in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
+        until_replaced(plane, before, component).await;
+    }
     plane.until_ready(RECOVERY_TIMEOUT).await;
 }
 
@@ -230,7 +232,7 @@ async fn an_api_server_drops_its_cache_when_the_only_member_starts_empty() {
     let began = tokio::time::Instant::now();
     let (code, printed) = recover(&plane, "etcd-0", &["--force-new-empty-cluster", "--yes"]).await;
     assert_eq!(code, 0, "{printed}");
-    until_replaced(&plane, &before).await;
+    until_replaced(&plane, &before, "kube-apiserver").await;
     println!("the API server restarted after {:?}", began.elapsed());
     eventually("the cache is empty, like etcd", RECOVERY_TIMEOUT, async || {
         let reported = names(&maps, &cached()).await.map_err(|error| error.to_string())?;

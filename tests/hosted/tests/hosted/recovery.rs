@@ -2,7 +2,7 @@
 //!
 //! The test uses only the commands that the status output and the how-to guides name.
 
-mod runbook;
+pub(crate) mod runbook;
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use tokio::time::Instant;
 use runbook::Operator;
 
 /// 3 etcd, 2 API servers, 2 controller-managers, 1 scheduler, 2 certificate-authorities, 1
-/// cluster-bootstrap.
-const PODS: usize = 11;
+/// cluster-bootstrap, 2 konnectivity servers.
+const PODS: usize = 13;
 const TIMEOUT: Duration = Duration::from_secs(240);
 const WRITTEN: [&str; 3] = ["one", "two", "three"];
 const SURVIVOR: &str = "demo-etcd-0";
@@ -97,7 +97,7 @@ async fn recover_from_snapshot(plane: &HostedControlPlane<'_>, tenant: &Tenant) 
 }
 
 async fn recover_from_backup(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
-    let page = "back-up-and-restore.md";
+    let page = "back-up-manually.md";
     let operator = Operator::new(plane.release, tenant);
     println!("{}", operator.run_block("manage-etcd-space.md", "Run etcdctl", 0).await);
     operator.run_block(page, "Back up", 0).await;

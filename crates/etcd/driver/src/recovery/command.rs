@@ -11,14 +11,15 @@ use base_fs::{FileError, FileLock, copy_private};
 use etcd_planner::recovery::RecoveryRequest;
 use tokio::time::{Instant, sleep};
 
+use super::etcdutl::time_for_size;
 use super::files::{Request, Response, Stage};
 use crate::record::random_identifier;
-use crate::volume::{VolumeError, VolumeFiles};
+use crate::volume::{DATABASE, VolumeError, VolumeFiles};
 
 /// The supervisor polls every second and queries the members within seconds, but it may have to
 /// read its own database first.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
-/// Allows for a large database on a slow disk.
+/// Both timeouts grow with the size of the database.
 const WORK_TIMEOUT: Duration = Duration::from_secs(1200);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The request was rejected, or the recovery failed.
@@ -68,14 +69,10 @@ enum CommandError {
         path.display()
     )]
     NoSupervisor { path: PathBuf },
-    #[error(
-        "the supervisor did not respond within {RESPONSE_TIMEOUT:?}, and nothing was changed; see its log or /statusz"
-    )]
-    NoResponse,
-    #[error(
-        "the recovery is still running after {WORK_TIMEOUT:?}; follow it in the supervisor's log or /statusz"
-    )]
-    NotDone,
+    #[error("the supervisor did not respond within {0:?}, and nothing was changed; see its log or /statusz")]
+    NoResponse(Duration),
+    #[error("the recovery is still running after {0:?}; follow it in the supervisor's log or /statusz")]
+    NotDone(Duration),
     #[error("copying the snapshot was interrupted")]
     Interrupted(#[source] tokio::task::JoinError),
     #[error("cannot write to standard output")]
@@ -112,13 +109,23 @@ impl RecoverCommand {
             options: self.request,
             bump_revision: self.bump_revision,
             confirmed: self.confirmed,
+            staged: false,
+            highest_revision: 0,
         };
         files.write_recovery_request(&request)?;
         base_telemetry::print_stderr(
             "Waiting for the supervisor, which queries every member and may have to read its database first.",
         );
-        let response = wait_for_response(&files, &nonce, RESPONSE_TIMEOUT, |_| true).await?;
-        let response = response.ok_or(CommandError::NoResponse)?;
+        let source = if self.snapshot.is_some() {
+            files.recovery_snapshot(&nonce)
+        } else {
+            files.data().join(DATABASE)
+        };
+        let for_size = time_for_size(&source).await;
+        // After the restore, etcd reads the database once more.
+        let (response_timeout, work_timeout) = (RESPONSE_TIMEOUT + for_size, WORK_TIMEOUT + 2 * for_size);
+        let response = wait_for_response(&files, &nonce, response_timeout, |_| true).await?;
+        let response = response.ok_or(CommandError::NoResponse(response_timeout))?;
         print(&response.text)?;
         match response.stage {
             Stage::Rejected => return Ok(EXIT_FAILED),
@@ -132,8 +139,8 @@ impl RecoverCommand {
             "\nWaiting for the new cluster to serve. Interrupting this command does not stop the recovery.\n",
         )?;
         let is_final = |response: &Response| matches!(response.stage, Stage::Rejected | Stage::Serving);
-        let response = wait_for_response(&files, &nonce, WORK_TIMEOUT, is_final).await?;
-        let response = response.ok_or(CommandError::NotDone)?;
+        let response = wait_for_response(&files, &nonce, work_timeout, is_final).await?;
+        let response = response.ok_or(CommandError::NotDone(work_timeout))?;
         if response.stage == Stage::Rejected {
             print(&response.text)?;
             return Ok(EXIT_FAILED);

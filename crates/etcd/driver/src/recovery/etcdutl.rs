@@ -10,9 +10,19 @@ use etcd_planner::recovery::SnapshotContent;
 use serde::Deserialize;
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
-/// etcdutl copies and reads the whole database: up to 8 GiB (etcd's suggested maximum) on a slow
-/// disk.
+/// The timeout for a small database. [`time_for_size`] extends it.
 const WORK_TIMEOUT: Duration = Duration::from_secs(600);
+/// A restore copies the file, hashes it and reads every key. On a slow network disk, each of these
+/// passes manages 5 MiB/s.
+const SLOWEST_BYTES_PER_SECOND: u64 = 1536 * 1024;
+
+/// The time that one run of etcdutl may need because of the size of `database`.
+pub(crate) async fn time_for_size(database: &Path) -> Duration {
+    let path = database.to_owned();
+    // A hung disk must not block the health endpoints. etcdutl reports an unreadable file.
+    let bytes = tokio::task::spawn_blocking(move || path.metadata().map_or(0, |it| it.len())).await;
+    Duration::from_secs(bytes.unwrap_or(0) / SLOWEST_BYTES_PER_SECOND)
+}
 
 /// A failed run of etcdutl.
 #[derive(Debug, thiserror::Error)]
@@ -44,6 +54,7 @@ struct Status {
     revision: i64,
     total_key: u64,
     total_size: u64,
+    version: Option<String>,
 }
 
 impl Etcdutl {
@@ -62,10 +73,16 @@ impl Etcdutl {
     pub(crate) async fn status(&self, snapshot: &Path) -> Result<SnapshotContent, EtcdutlError> {
         let action = "snapshot status";
         let arguments = ["snapshot", "status", &snapshot.display().to_string(), "--write-out=json"];
-        let output = self.run(action, &arguments.map(str::to_owned), WORK_TIMEOUT).await?;
+        let timeout = WORK_TIMEOUT + time_for_size(snapshot).await;
+        let output = self.run(action, &arguments.map(str::to_owned), timeout).await?;
         let status: Status =
             serde_json::from_str(output.trim()).map_err(|error| self.failed(action, error.to_string()))?;
-        Ok(SnapshotContent { revision: status.revision, keys: status.total_key, bytes: status.total_size })
+        Ok(SnapshotContent {
+            revision: status.revision,
+            keys: status.total_key,
+            bytes: status.total_size,
+            version: status.version,
+        })
     }
 
     /// Creates `into`, which must not exist, as the data directory of a new single-member cluster.
@@ -92,7 +109,7 @@ impl Etcdutl {
         if !has_checksum {
             arguments.push("--skip-hash-check".to_owned());
         }
-        self.run("snapshot restore", &arguments, WORK_TIMEOUT).await.map(drop)
+        self.run("snapshot restore", &arguments, WORK_TIMEOUT + time_for_size(database).await).await.map(drop)
     }
 
     async fn run(
@@ -122,5 +139,18 @@ impl Etcdutl {
 
     fn failed(&self, action: &'static str, message: String) -> EtcdutlError {
         EtcdutlError::Failed { program: self.program.clone(), action, message }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_large_database_gets_more_time() {
+        let sparse = tempfile::NamedTempFile::new().unwrap();
+        assert_eq!(time_for_size(sparse.path()).await, Duration::ZERO);
+        sparse.as_file().set_len(8 << 30).unwrap();
+        assert!(time_for_size(sparse.path()).await > Duration::from_mins(90));
     }
 }

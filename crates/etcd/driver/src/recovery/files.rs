@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use etcd_planner::ClusterId;
-use etcd_planner::recovery::{Phase, Position, RecoveryRequest};
+use etcd_planner::recovery::{Phase, Position, RecoveryRequest, SnapshotContent};
 use serde::{Deserialize, Serialize};
 
 use crate::volume::{DATABASE, VolumeError, VolumeFiles, io_error, remove_directory, remove_files};
@@ -26,6 +26,12 @@ pub(crate) struct Request {
     pub(crate) bump_revision: u64,
     /// `false` requests only the report.
     pub(crate) confirmed: bool,
+    /// Whether the snapshot is that of a staged restore, whose changes must be applied too.
+    #[serde(default)]
+    pub(crate) staged: bool,
+    /// The highest revision in the backup store, or 0.
+    #[serde(default)]
+    pub(crate) highest_revision: i64,
 }
 
 /// The progress of an accepted recovery, from which a restarted supervisor resumes.
@@ -45,6 +51,10 @@ pub(crate) struct Checkpoint {
     /// The other members that were considered. Some may appear only in etcd's own member list.
     #[serde(default)]
     pub(crate) others: Vec<String>,
+    /// The content of the snapshot, stored because reading it again would take as long as a restore.
+    pub(crate) snapshot: Option<SnapshotContent>,
+    /// The revision at which the new cluster starts, once its data is built.
+    pub(crate) first_revision: Option<i64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -191,6 +201,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_init_container_of_a_restore_knows_where_the_database_is() {
+        let files = VolumeFiles::new("/volume".into());
+        assert_eq!(files.database(), files.root.join(base_names::restore::MEMBER_DATABASE));
+    }
+
+    #[test]
     fn snapshot_copies_are_removed_including_partial_ones() {
         let volume = tempfile::tempdir().unwrap();
         let files = VolumeFiles::new(volume.path().to_owned());
@@ -223,13 +239,22 @@ mod tests {
         let options =
             RecoveryRequest { source: RecoverySource::Snapshot, lost: Vec::new(), discard_data: Vec::new() };
         let checkpoint = Checkpoint {
-            request: Request { nonce: "1".into(), options, bump_revision: 0, confirmed: true },
+            request: Request {
+                nonce: "1".into(),
+                options,
+                bump_revision: 0,
+                confirmed: true,
+                staged: false,
+                highest_revision: 0,
+            },
             phase: Phase::Requested,
             token: String::new(),
             previous: None,
             report: String::new(),
             position: None,
             others: Vec::new(),
+            snapshot: None,
+            first_revision: None,
         };
         std::fs::File::create(files.recovery_snapshot("1")).unwrap();
         files.write_recovery_checkpoint(&checkpoint).unwrap();

@@ -12,6 +12,7 @@ use super::requests::{RECOVERY_DETAIL, handle_request, respond};
 use super::state::Recovery;
 use super::view::read_record;
 use crate::child::Child;
+use crate::configuration::STARTUP_TIMEOUT;
 use crate::error::StepError;
 use crate::member::Member;
 use crate::volume::VolumeFiles;
@@ -33,6 +34,8 @@ pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>, recovery: Rc<R
         child: &child,
         recovery: &recovery,
         started: Instant::now(),
+        replay_started: Instant::now(),
+        cpu_time: None,
         response_read: false,
         installed: None,
         restart_requested: None,
@@ -53,6 +56,9 @@ struct Monitor<'a> {
     child: &'a Child,
     recovery: &'a Recovery,
     started: Instant,
+    replay_started: Instant,
+    /// etcd's CPU time in the previous round.
+    cpu_time: Option<Duration>,
     response_read: bool,
     /// The nonce of a recovery that is waiting for this process to serve.
     installed: Option<String>,
@@ -82,7 +88,7 @@ impl Monitor<'_> {
         };
         if self.restart_requested.is_none_or(|at| at.elapsed() >= RESTART_REQUEST_INTERVAL) {
             self.restart_requested = Some(Instant::now());
-            self.recovery.restart.request(reason);
+            self.recovery.context.restart_requester.request(reason);
         }
         Ok(())
     }
@@ -107,7 +113,14 @@ impl Monitor<'_> {
 
     /// Whether etcd has applied its whole log to its database.
     async fn has_replayed(&mut self) -> Result<bool, StepError> {
-        if self.child.member_id().is_some() || self.started.elapsed() >= MAX_REPLAY_TIME {
+        if self.child.member_id().is_some() {
+            return Ok(true);
+        }
+        if self.is_loading().await {
+            (self.replay_started, self.database_change) = (Instant::now(), None);
+            return Ok(false);
+        }
+        if self.replay_started.elapsed() >= MAX_REPLAY_TIME {
             return Ok(true);
         }
         let Some(modified) = self.member.volume.blocking(|volume| Ok(volume.database_written())).await?
@@ -118,7 +131,17 @@ impl Monitor<'_> {
             self.database_change = Some((modified, Instant::now()));
         }
         let idle = self.database_change.is_some_and(|(_, since)| since.elapsed() >= REPLAY_IDLE);
-        Ok(idle && self.started.elapsed() >= MIN_REPLAY_TIME)
+        Ok(idle && self.replay_started.elapsed() >= MIN_REPLAY_TIME)
+    }
+
+    /// Whether etcd is still reading a large database. The file does not change meanwhile, although
+    /// the replay has not begun. etcd serves its peer port only afterwards.
+    async fn is_loading(&mut self) -> bool {
+        let cpu_time = self.member.status.document().pid.and_then(base_process::cpu_time);
+        let works = std::mem::replace(&mut self.cpu_time, cpu_time) != cpu_time;
+        works
+            && self.started.elapsed() < STARTUP_TIMEOUT
+            && self.member.etcd.stored_member_list().await.is_none()
     }
 
     /// Reads the record while the member does not serve. Otherwise, the membership task reads it.

@@ -49,6 +49,8 @@ pub(super) async fn handle_request(member: &Member, etcdutl: &Etcdutl) -> Result
             report: text.clone(),
             position: view.position.map(Into::into),
             others: view.others.into_iter().map(|other| other.name).collect(),
+            snapshot: view.snapshot.and_then(Result::ok),
+            first_revision: None,
         };
         save_checkpoint(member, checkpoint).await?;
         member.status.detail(RECOVERY_DETAIL, "in progress");

@@ -1,23 +1,26 @@
 //! The recovery state that lasts as long as the supervisor.
 
 use std::cell::Cell;
-use std::path::Path;
 
-use supervisor_runtime::RestartRequester;
+use supervisor_runtime::Context;
+use tokio::time::Instant;
 
 use super::etcdutl::Etcdutl;
 
 /// Shared by the recovery monitor, which runs with etcd, and the steps, which run between
 /// processes.
 pub(crate) struct Recovery {
-    pub(super) restart: RestartRequester,
+    pub(super) context: Context,
     pub(super) etcdutl: Etcdutl,
     /// Whether the most recent etcd process applied its whole log to its database.
     pub(super) replayed: Cell<bool>,
+    /// When a failed attempt at a staged restore was noticed.
+    pub(super) restore_failed: Cell<Option<Instant>>,
 }
 
 impl Recovery {
-    pub(crate) fn new(restart: RestartRequester, etcd: &Path) -> Self {
-        Self { restart, etcdutl: Etcdutl::next_to(etcd), replayed: Cell::new(false) }
+    pub(crate) fn new(context: Context) -> Self {
+        let etcdutl = Etcdutl::next_to(&context.child.program);
+        Self { context, etcdutl, replayed: Cell::new(false), restore_failed: Cell::new(None) }
     }
 }

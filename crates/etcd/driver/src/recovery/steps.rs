@@ -5,7 +5,7 @@ use etcd_planner::recovery::{
     Phase, RecoveryProgress, RecoverySource, RecoveryStep, Verdict, next_recovery_step, validate,
 };
 
-use super::etcdutl::{Etcdutl, EtcdutlError, NewCluster};
+use super::build::build;
 use super::files::{Checkpoint, Stage};
 use super::requests::{RECOVERY_DETAIL, describe, handle_request, respond, save_checkpoint};
 use super::state::Recovery;
@@ -51,16 +51,20 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
             return Ok(Advance::Idle);
         }
         RecoveryStep::Build => {
+            let mut first_revision = None;
             if checkpoint.request.options.source != RecoverySource::Nothing {
                 volume.blocking(VolumeFiles::remove_built).await?;
-                if let Err(error) = restore(member, &recovery.etcdutl, &checkpoint).await {
-                    let reason = error_chain(&error);
-                    abort(member, checkpoint, &reason).await?;
-                    return Ok(Advance::Completed(RecoveryStep::Abandon(reason)));
+                match Box::pin(build(member, recovery, &checkpoint)).await {
+                    Ok(revision) => first_revision = revision,
+                    Err(error) => {
+                        let reason = error_chain(&error);
+                        abort(member, checkpoint, &reason).await?;
+                        return Ok(Advance::Completed(RecoveryStep::Abandon(reason)));
+                    }
                 }
                 volume.blocking(VolumeFiles::sync).await?;
             }
-            save_checkpoint(member, Checkpoint { phase: Phase::Built, ..checkpoint }).await?;
+            save_checkpoint(member, Checkpoint { phase: Phase::Built, first_revision, ..checkpoint }).await?;
         }
         RecoveryStep::SwitchRecord => switch_record(member, &checkpoint).await?,
         RecoveryStep::MarkSwitched => {
@@ -79,6 +83,7 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
             let text = "the new cluster's data is installed".to_owned();
             respond(member, checkpoint.request.nonce, Stage::Installed, text).await?;
             volume.blocking(VolumeFiles::remove_recovery_snapshots).await?;
+            volume.blocking(VolumeFiles::remove_staging).await?;
             volume.blocking(VolumeFiles::remove_recovery_checkpoint).await?;
         }
     }
@@ -107,25 +112,6 @@ async fn progress(
     })
 }
 
-/// Builds the new data directory from the snapshot or from the member's own database.
-async fn restore(member: &Member, etcdutl: &Etcdutl, checkpoint: &Checkpoint) -> Result<(), EtcdutlError> {
-    let Checkpoint { request, token, .. } = checkpoint;
-    let from_snapshot = request.options.source == RecoverySource::Snapshot;
-    let database = if from_snapshot {
-        member.volume.recovery_snapshot(&request.nonce)
-    } else {
-        member.volume.database()
-    };
-    let cluster = NewCluster {
-        name: &member.name,
-        peer_url: &member.desired.me().peer_url,
-        token,
-        bump_revision: request.bump_revision,
-    };
-    tracing::warn!(database = %database.display(), "restoring into a new cluster");
-    etcdutl.restore(&database, from_snapshot, &member.volume.built(), &cluster).await
-}
-
 /// Points the cluster record at the new cluster and marks the old one as abandoned.
 async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> Result<(), StepError> {
     let mut volume = member.volume.blocking(VolumeFiles::read).await?;
@@ -146,6 +132,7 @@ async fn switch_record(member: &Member, checkpoint: &Checkpoint) -> Result<(), S
         if record.recovery == checkpoint.previous {
             let nonce = &checkpoint.request.nonce;
             record.apply_recovery(nonce, &checkpoint.token, members.clone(), survivor, old_cluster.clone());
+            record.first_revision = record.first_revision.max(checkpoint.first_revision);
         }
     };
     if member.record.read().await?.is_none() {

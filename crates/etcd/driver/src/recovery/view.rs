@@ -8,6 +8,8 @@ use etcd_planner::recovery::{
     OtherMember, Position, RecordState, RecoverySource, RecoveryView, SnapshotContent,
 };
 use etcd_planner::{ClusterId, Data, ListedMember, PeerVolume};
+use supervisor_flags::Release;
+use supervisor_flags::skew::{self, SkewCheck};
 
 use super::etcdutl::Etcdutl;
 use super::files::{Checkpoint, Request};
@@ -47,8 +49,9 @@ pub(super) async fn observe(
     let surplus = surplus_voters(listed, earlier, is_surplus);
     others.extend(surplus);
     let record = record_state(member).await;
-    let snapshot = match request.options.source {
-        RecoverySource::Snapshot => Some(inspect_snapshot(member, etcdutl, request).await?),
+    let snapshot = match (request.options.source, checkpoint.and_then(|it| it.snapshot.clone())) {
+        (_, Some(inspected)) => Some(Ok(inspected)),
+        (RecoverySource::Snapshot, None) => Some(inspect_snapshot(member, etcdutl, request).await?),
         _ => None,
     };
     let stored = checkpoint.and_then(|checkpoint| checkpoint.position).map(Position::from);
@@ -64,6 +67,7 @@ pub(super) async fn observe(
         others,
         record,
         etcdutl: etcdutl.version().await.map_err(|error| error_chain(&error)),
+        version_mismatch: snapshot.iter().flatten().find_map(|content| version_mismatch(member, content)),
         snapshot,
         space_shortage: space_shortage(member, request).await?,
     })
@@ -131,6 +135,13 @@ async fn inspect_snapshot(
     etcdutl: &Etcdutl,
     request: &Request,
 ) -> Result<Result<SnapshotContent, String>, StepError> {
+    if request.staged
+        && let Some(summary) = member.volume.blocking(VolumeFiles::staged_summary).await?
+    {
+        // The download was verified, and etcdutl verifies the checksum again.
+        let version = Some(summary.etcd_version);
+        return Ok(Ok(SnapshotContent { revision: summary.revision, keys: 0, bytes: 0, version }));
+    }
     let path = member.volume.recovery_snapshot(&request.nonce);
     let file = path.clone();
     let bytes =
@@ -143,6 +154,13 @@ async fn inspect_snapshot(
         };
     let content = etcdutl.status(&path).await;
     Ok(content.map(|content| SnapshotContent { bytes, ..content }).map_err(|error| error_chain(&error)))
+}
+
+/// etcdutl restores a snapshot of any version, and etcd then exits at every start.
+fn version_mismatch(member: &Member, snapshot: &SnapshotContent) -> Option<String> {
+    let (own, written_by) = (member.version.get()?, Release::parse(snapshot.version.as_deref()?).ok()?);
+    matches!(skew::etcd_member(own, Some(written_by)), SkewCheck::Rejected(_))
+        .then(|| format!("the snapshot is from etcd {}, which etcd {own} cannot read", written_by.series()))
 }
 
 /// Describes the shortage if a second data directory, with a database and a new log, does not fit.

@@ -16,7 +16,7 @@ const MAY_BE_SLOW: &str = "\nThe members with data are enough for a quorum. If t
 pub fn report(request: &RecoveryRequest, view: &RecoveryView, rejections: &[Rejection]) -> String {
     let mut text = table(request, view);
     // Writing to a String cannot fail.
-    if let Some(Ok(snapshot)) = view.snapshot {
+    if let Some(Ok(snapshot)) = &view.snapshot {
         let _ = writeln!(
             text,
             "\nThe snapshot is valid: revision {}, {} keys, {} bytes.",
@@ -116,7 +116,8 @@ fn effects(request: &RecoveryRequest, view: &RecoveryView) -> String {
              - every write after the snapshot was taken\n\
              \nWhat the recovery does:\n\
              - It restores the snapshot into a new cluster with {me} as the only member.\n\
-             - The new cluster starts at a revision far above the snapshot's revision.\n{OTHERS}"
+             - The new cluster starts at a revision far above the snapshot's revision.\n\
+             - It stops without a change if Secrets in the snapshot need an encryption key that is missing.\n{OTHERS}"
         ),
         RecoverySource::Nothing => "\nWhat is lost: every stored object.\n\
              \nWhat the recovery does:\n\

@@ -31,6 +31,7 @@ fn lost_majority() -> RecoveryView {
         record: RecordState::Present { recovery: None },
         etcdutl: Ok("3.7.3".into()),
         snapshot: None,
+        version_mismatch: None,
         space_shortage: None,
     }
 }

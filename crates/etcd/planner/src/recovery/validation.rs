@@ -104,6 +104,10 @@ fn prerequisites(view: &RecoveryView) -> Vec<Rejection> {
     if let Some(Err(why)) = &view.snapshot {
         rejections.push(rejection(why.clone(), "use a file written by `etcdctl snapshot save`"));
     }
+    if let Some(why) = &view.version_mismatch {
+        rejections
+            .push(rejection(why.clone(), "run the etcd version of the snapshot, or the next minor version"));
+    }
     if let Some(lack) = &view.space_shortage {
         rejections.push(rejection(lack.clone(), "expand the volume or free space on it"));
     }

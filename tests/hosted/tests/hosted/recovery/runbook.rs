@@ -10,11 +10,22 @@ use crate::shell::Shell;
 pub(crate) struct Operator<'a> {
     release: &'a Release<'a>,
     shell: Shell,
+    install_arguments: String,
 }
 
 impl<'a> Operator<'a> {
     pub(crate) fn new(release: &'a Release<'a>, tenant: &Tenant) -> Self {
-        Self { release, shell: Shell::new(tenant) }
+        Self { release, shell: Shell::new(tenant), install_arguments: String::new() }
+    }
+
+    /// Adds arguments to the guides' `helm install`.
+    pub(crate) fn with_install_arguments(self, arguments: &str) -> Self {
+        Self { install_arguments: arguments.to_owned(), ..self }
+    }
+
+    /// The working directory of the commands.
+    pub(crate) fn directory(&self) -> &Path {
+        self.shell.directory()
     }
 
     /// Runs block `number` under `heading` on a page in docs/how-to. Returns its output.
@@ -30,6 +41,6 @@ impl<'a> Operator<'a> {
         let block = section.split("```").nth(2 * number + 1).expect("the block exists");
         let block = block.strip_prefix("sh\n").expect("the block holds shell commands");
         let (namespace, chart) = (self.release.namespace(), chart().display().to_string());
-        block.replace("-n tenant ", &format!("-n {namespace} ")).replace(" CHART ", &format!(" {chart} "))
+        block.replace("-n tenant ", &format!("-n {namespace} ")).replace(" CHART ", &format!(" {chart} {} ", self.install_arguments))
     }
 }

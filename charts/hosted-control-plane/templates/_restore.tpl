@@ -1,0 +1,110 @@
+{{/* Restore from a backup, and import of an existing cluster. Argument: context, unless noted. */}}
+
+{{/* Identifies a restore. The key Secrets record it, so that a changed value is rejected instead of
+     being ignored. The query of the URL only says how to reach the store. */}}
+{{- define "pilothouse.restoreRequest" -}}
+{{- with .Values.restore -}}
+{{ .url | splitList "?" | first }}
+{{- with .cluster }} ({{ . }}){{ end }}
+{{- with .time }} at {{ . }}{{ end }}
+{{- with .revision }} at revision {{ int64 . }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* Flags of the certificate-authority. A backup has the imported keys, so a restore ignores `import`. */}}
+{{- define "pilothouse.keySourceArguments" -}}
+{{- if .Values.restore.url -}}
+- {{ printf "--restore-request=%s" (include "pilothouse.restoreRequest" .) | quote }}
+- --restore-identity-secret={{ .Values.restore.identitySecret }}
+{{- else if .Values.import.secretName -}}
+- --import-secret={{ .Values.import.secretName }}
+{{- end }}
+{{- end }}
+
+{{/* RBAC rules that the certificate-authority needs for those flags. */}}
+{{- define "pilothouse.keySourceRules" -}}
+{{- with .Values.restore.url | empty | ternary .Values.import.secretName .Values.restore.identitySecret -}}
+- apiGroups: [""]
+  resources: [secrets]
+  resourceNames: [{{ . | quote }}]
+  verbs: [get]
+{{- end }}
+{{- if .Values.restore.url }}
+{{ include "pilothouse.rule" (list . "" "configmaps" (list "restore") (list "get")) }}
+{{ include "pilothouse.rule" (list . "" "configmaps" (list "version-record") (list "create" "patch")) }}
+{{- end }}
+{{- end }}
+
+{{/* The init container that stages the backup on etcd's volume, as a YAML list. */}}
+{{- define "pilothouse.restoreContainers" -}}
+{{- $restore := .Values.restore -}}
+{{- if $restore.url -}}
+- name: restore
+  image: {{ include "pilothouse.pilothouseImage" (list . .Values.backup.image "etcd-backup") | quote }}
+  imagePullPolicy: {{ .Values.images.pullPolicy }}
+  command: [/etcd-backup]
+  args:
+    - restore
+    - --release={{ include "pilothouse.release" . }}
+    - --pod-name=$(POD_NAME)
+    - {{ printf "--request=%s" (include "pilothouse.restoreRequest" .) | quote }}
+    - {{ printf "--store-url=%s" $restore.url | quote }}
+    - --identity-file=/var/run/secrets/restore/identity/identity
+    {{- if $restore.credentialsSecret }}
+    - --store-credentials-dir=/var/run/secrets/restore/credentials
+    {{- end }}
+    {{- if $restore.caBundle }}
+    - --store-ca-file=/etc/pilothouse/restore/ca.crt
+    {{- end }}
+    {{- with $restore.cluster }}
+    - {{ printf "--cluster=%s" . | quote }}
+    {{- end }}
+    {{- with $restore.time }}
+    - --time={{ . }}
+    {{- end }}
+    {{- with $restore.revision }}
+    - --revision={{ int64 . }}
+    {{- end }}
+    {{- include "pilothouse.logArguments" . | nindent 4 }}
+  env:
+    - name: POD_NAME
+      valueFrom: {fieldRef: {fieldPath: metadata.name}}
+    {{- with $restore.extraEnv }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+  resources:
+    {{- toYaml .Values.etcd.resources | nindent 4 }}
+  {{- include "pilothouse.containerSecurity" "" | nindent 2 }}
+  terminationMessagePolicy: FallbackToLogsOnError
+  volumeMounts:
+    - {name: data, mountPath: /var/lib/etcd}
+    - {name: management, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+    - {name: restore-identity, mountPath: /var/run/secrets/restore/identity, readOnly: true}
+    {{- if $restore.credentialsSecret }}
+    - {name: restore-credentials, mountPath: /var/run/secrets/restore/credentials, readOnly: true}
+    {{- end }}
+    {{- if $restore.caBundle }}
+    - {name: restore-ca, mountPath: /etc/pilothouse/restore, readOnly: true}
+    {{- end }}
+    {{- with (include "pilothouse.podValues" (dict "root" . "values" .Values.etcd) | fromYaml).volumeMounts }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+{{- else -}}
+[]
+{{- end }}
+{{- end }}
+
+{{/* The volumes that only that container mounts. The Secrets are optional, so that etcd's Pods still
+     start after the operator has deleted them. */}}
+{{- define "pilothouse.restoreVolumes" -}}
+- name: restore-identity
+  secret: {secretName: {{ .Values.restore.identitySecret | quote }}, optional: true}
+{{- with .Values.restore.credentialsSecret }}
+- name: restore-credentials
+  secret: {secretName: {{ . | quote }}, optional: true}
+{{- end }}
+{{- if .Values.restore.caBundle }}
+- name: restore-ca
+  configMap: {name: {{ include "pilothouse.name" (list . "restore-ca") }}, optional: true}
+{{- end }}
+{{- end }}

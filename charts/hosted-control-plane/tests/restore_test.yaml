@@ -1,0 +1,34 @@
+suite: restore and import
+templates:
+  - etcd/statefulset.yaml
+  - etcd/restore.yaml
+  - certificate-authority/deployment.yaml
+  - certificate-authority/rbac.yaml
+release: {name: demo}
+tests:
+  - it: has no restore by default
+    template: etcd/statefulset.yaml
+    asserts:
+      - lengthEqual: {path: spec.template.spec.initContainers, count: 1}
+      - notContains: {path: "spec.template.spec.containers[0].args", content: --await-restore}
+  - it: gives the identity only to the init container, and lets etcd start without it
+    template: etcd/statefulset.yaml
+    set: &restore {restore: {url: "s3://b/p?region=r", identitySecret: age, revision: 1800000000000001}, import.secretName: ca}
+    asserts:
+      - contains: {path: "spec.template.spec.initContainers[1].args", content: --revision=1800000000000001}
+      - contains: {path: "spec.template.spec.initContainers[1].args", content: --request=s3://b/p at revision 1800000000000001}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --await-restore}
+      - notContains: {path: "spec.template.spec.containers[0].volumeMounts", content: {name: restore-identity}, any: true}
+      - contains: {path: spec.template.spec.volumes, content: {name: restore-identity, secret: {secretName: age, optional: true}}}
+  - it: names the same restore to the certificate-authority, and prefers it to an import
+    template: certificate-authority/deployment.yaml
+    set: *restore
+    asserts:
+      - contains: {path: "spec.template.spec.containers[0].args", content: --restore-request=s3://b/p at revision 1800000000000001}
+      - notContains: {path: "spec.template.spec.containers[0].args", content: --import-secret=ca}
+  - it: lets the certificate-authority read the imported CA
+    template: certificate-authority/rbac.yaml
+    documentIndex: 1
+    set: {import.secretName: ca}
+    asserts:
+      - contains: {path: rules, content: {apiGroups: [""], resources: [secrets], resourceNames: [ca], verbs: [get]}}

@@ -1,0 +1,20 @@
+//! The names through which the steps of a restore hand over their results.
+
+/// The directory on an etcd member's volume that holds the data to restore.
+pub const DIRECTORY: &str = "restore";
+/// The etcd snapshot in [`DIRECTORY`]. It is written last.
+pub const SNAPSHOT: &str = "snapshot.db";
+/// The database of a member that has data, relative to its volume.
+pub const MEMBER_DATABASE: &str = "member-data/member/snap/db";
+
+/// The key of the operator's age identity in its Secret.
+pub const IDENTITY: &str = "identity";
+
+/// In the restore ConfigMap: the description of the restore that the other entries belong to.
+pub const REQUEST: &str = "request";
+/// In the restore ConfigMap: the progress of the download, or why it waits.
+pub const STATUS: &str = "status";
+/// In the restore ConfigMap: the encrypted keys of the newest key bundle.
+pub const NEWEST_KEYS: &str = "newest-keys.age";
+/// In the restore ConfigMap: the encrypted keys of the key bundle at the restored point.
+pub const TARGET_KEYS: &str = "target-keys.age";

@@ -1,0 +1,70 @@
+//! The flags of `up` that restore a backup or import a cluster.
+
+use std::path::PathBuf;
+
+use backup_restore::{Source, parse_time, target};
+use backup_store::{StoreConfig, StoreUrl};
+use clap::Args;
+use time::OffsetDateTime;
+
+use crate::{OrNone, Requested, Seed};
+
+/// kubeadm's default issuer, then ours. Tokens of the imported cluster name the first.
+const IMPORT_ISSUERS: [&str; 2] =
+    ["https://kubernetes.default.svc.cluster.local", "https://kubernetes.default.svc"];
+
+/// The flags that select a [`Seed`].
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Restore and import (only for a new control plane)")]
+pub struct RestoreArguments {
+    /// Restore the keys and data from this backup store: a directory, or an s3, gs or az URL
+    #[arg(long, value_name = "URL", requires = "restore_identity")]
+    restore_from: Option<StoreUrl>,
+    /// File with the age identity that decrypts the backup
+    #[arg(long, value_name = "FILE", requires = "restore_from")]
+    restore_identity: Option<PathBuf>,
+    /// Restore the state at this time, such as 2026-12-24T18:30:00Z [default: the latest state]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "restore_from")]
+    restore_time: Option<OffsetDateTime>,
+    /// Restore the state at this etcd revision, which is a resourceVersion
+    #[arg(long, value_name = "NUMBER", requires = "restore_from", conflicts_with = "restore_time")]
+    restore_revision: Option<i64>,
+    /// Cluster name or timeline ID from `pilothouse backup list`. Required if the store holds several
+    /// clusters
+    #[arg(long, value_name = "NAME", requires = "restore_from")]
+    restore_cluster: Option<String>,
+    /// Directory with one file per credential of the store, named like the provider's environment
+    /// variable [default: those variables]
+    #[arg(long, value_name = "DIR", requires = "restore_from")]
+    restore_credentials: Option<PathBuf>,
+    /// PEM file with CA certificates of the store, in addition to the public CAs
+    #[arg(long, value_name = "FILE", requires = "restore_from")]
+    restore_ca_file: Option<PathBuf>,
+    /// Use the CA in this directory: ca.crt and ca.key. Also uses front-proxy-ca.crt,
+    /// front-proxy-ca.key and sa.key if they exist, as in kubeadm's /etc/kubernetes/pki
+    #[arg(long, value_name = "DIR", conflicts_with = "restore_from")]
+    import_pki: Option<PathBuf>,
+    /// Start from this etcd snapshot of the imported cluster. Tokens of kubeadm's default issuer stay
+    /// valid unless you set --service-account-issuer
+    #[arg(long, value_name = "FILE", requires = "import_pki")]
+    import_snapshot: Option<PathBuf>,
+}
+
+impl RestoreArguments {
+    /// Returns the source of the new control plane, and adapts the stored settings to it.
+    pub fn seed(self, requested: &mut Requested) -> Option<Seed> {
+        if self.import_snapshot.is_some() && requested.api.service_account_issuers.is_empty() {
+            requested.api.service_account_issuers =
+                IMPORT_ISSUERS.map(|it| OrNone(Some(it.to_owned()))).into();
+        }
+        let Some((url, identity_file)) = self.restore_from.zip(self.restore_identity) else {
+            return self.import_pki.map(|pki| Seed::Import { pki, snapshot: self.import_snapshot });
+        };
+        Some(Seed::Backup(Box::new(Source {
+            store: StoreConfig { url, credentials: self.restore_credentials, ca_file: self.restore_ca_file },
+            identity_file,
+            cluster: self.restore_cluster,
+            target: target(self.restore_time, self.restore_revision),
+        })))
+    }
+}

@@ -1,0 +1,95 @@
+//! Replaces the bootstrap of an empty cluster with a recovery from a staged backup.
+//!
+//! The startup planner decides to bootstrap only if there is no cluster record and no member has
+//! data. A restore therefore never overwrites a cluster.
+
+use std::time::Duration;
+
+use backup_staging::{Staging, Summary};
+use etcd_planner::recovery::{RecoveryRequest, RecoverySource};
+use tokio::time::Instant;
+
+use super::DEFAULT_BUMP_REVISION;
+use super::files::{Request, Stage};
+use super::state::Recovery;
+use crate::error::StepError;
+use crate::member::Member;
+use crate::record::random_identifier;
+use crate::volume::{VolumeError, VolumeFiles, io_error, remove_directory};
+
+/// The time until a failed restore is tried again. An attempt may read the whole database.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+const MAX_SUMMARY_BYTES: u64 = 16 * 1024;
+
+/// Requests a recovery from the staged snapshot. Returns why the member must wait instead.
+pub(crate) async fn restore_staged(
+    member: &Member,
+    recovery: &Recovery,
+) -> Result<Option<String>, StepError> {
+    let volume = &member.volume;
+    let known = member.desired.known();
+    let others: Vec<String> =
+        known.iter().map(|it| it.name.clone()).filter(|it| *it != member.name).collect();
+    if !volume.blocking(|volume| Ok(volume.staging().snapshot().exists())).await? {
+        let lost: Vec<String> = others.iter().map(|name| format!(" --lost {name}")).collect();
+        return Ok(Some(format!(
+            "this control plane is set to be restored, so it does not start empty. The first member restores a \
+             backup automatically. To restore a snapshot file, run `etcd-supervisor recover --snapshot FILE{}`",
+            lost.concat()
+        )));
+    }
+    if let Some(response) = volume.blocking(VolumeFiles::recovery_response).await?
+        && response.stage == Stage::Rejected
+    {
+        let failed = recovery.restore_failed.get().unwrap_or_else(Instant::now);
+        let is_due = failed.elapsed() >= RETRY_INTERVAL;
+        recovery.restore_failed.set((!is_due).then_some(failed));
+        if !is_due {
+            return Ok(Some(last_paragraph(&response.text)));
+        }
+    }
+    let summary = volume.blocking(VolumeFiles::staged_summary).await?;
+    let request = Request {
+        nonce: random_identifier(),
+        options: RecoveryRequest { source: RecoverySource::Snapshot, lost: others, discard_data: Vec::new() },
+        bump_revision: DEFAULT_BUMP_REVISION,
+        confirmed: true,
+        staged: true,
+        highest_revision: summary.map_or(0, |summary| summary.highest_revision),
+    };
+    let submit = move |volume: &VolumeFiles| {
+        volume.remove_recovery_snapshots()?;
+        // An aborted recovery deletes its snapshot, so it gets a second name for the file.
+        let link = volume.recovery_snapshot(&request.nonce);
+        std::fs::hard_link(volume.staging().snapshot(), &link).map_err(io_error("create", &link))?;
+        volume.write_recovery_request(&request)
+    };
+    volume.blocking(submit).await?;
+    Ok(None)
+}
+
+/// The reasons at the end of a report, as one line.
+fn last_paragraph(report: &str) -> String {
+    report.trim().rsplit("\n\n").next().unwrap_or_default().replace("\n- ", " ")
+}
+
+impl VolumeFiles {
+    pub(super) fn staging(&self) -> Staging {
+        Staging::on_volume(&self.root)
+    }
+
+    pub(super) fn staged_summary(&self) -> Result<Option<Summary>, VolumeError> {
+        let path = self.staging().summary();
+        match base_fs::read_limited(&path, MAX_SUMMARY_BYTES) {
+            Ok(bytes) => {
+                serde_json::from_slice(&bytes).map_err(|source| VolumeError::Damaged { path, source })
+            }
+            Err(error) if error.is_not_found() => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(super) fn remove_staging(&self) -> Result<(), VolumeError> {
+        remove_directory(self.staging().directory())
+    }
+}

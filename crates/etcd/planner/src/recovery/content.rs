@@ -1,0 +1,116 @@
+//! Decides whether the API servers can use the Kubernetes objects in a restored database.
+
+use std::collections::BTreeMap;
+
+/// The prefix of an encrypted value: `k8s:enc:PROVIDER:VERSION:KEY:`.
+const ENCRYPTED: &[u8] = b"k8s:enc:";
+/// Longer than any such prefix. It keeps a damaged value out of messages.
+const MAX_PREFIX: usize = 128;
+
+/// Counts the stored Secrets whose key the API servers lack. One such Secret keeps every API server
+/// from becoming ready.
+#[derive(Debug)]
+pub struct UnreadableSecrets<'a> {
+    known: &'a [String],
+    /// The number of Secrets by provider and key name.
+    counts: BTreeMap<(String, String), u64>,
+}
+
+impl<'a> UnreadableSecrets<'a> {
+    /// `known` holds the names of the control plane's secretbox keys.
+    #[must_use]
+    pub fn new(known: &'a [String]) -> Self {
+        Self { known, counts: BTreeMap::new() }
+    }
+
+    /// Checks one stored value. The keys of a KMS plugin are not known here, so they pass.
+    pub fn check(&mut self, value: &[u8]) {
+        let Some(rest) = value.strip_prefix(ENCRYPTED) else { return };
+        let prefix = String::from_utf8_lossy(&rest[..rest.len().min(MAX_PREFIX)]);
+        let mut parts = prefix.split(':');
+        let (provider, key) = (parts.next().unwrap_or_default(), parts.nth(1).unwrap_or_default());
+        if provider != "kms" && (provider != "secretbox" || !self.known.iter().any(|known| known == key)) {
+            *self.counts.entry((provider.to_owned(), key.to_owned())).or_default() += 1;
+        }
+    }
+
+    /// Returns the problem and its remedy, if any Secret is unreadable.
+    #[must_use]
+    pub fn rejection(&self) -> Option<String> {
+        let ((provider, key), count) = self.counts.first_key_value()?;
+        let remedy = if provider == "secretbox" {
+            format!(
+                "this control plane has {}; restore the keys from the time of the snapshot first",
+                self.known.join(" and ")
+            )
+        } else {
+            "decrypt them in the source cluster and take a new snapshot".to_owned()
+        };
+        Some(format!(
+            "{count} Secrets in the snapshot are encrypted with the {provider} key {key:?}: {remedy}"
+        ))
+    }
+}
+
+/// Returns why the stored default `ServiceCIDR` object rules out the Service subnet `expected`.
+///
+/// The object is protobuf, in which `spec.cidrs` is a string field with the number 1. The subnets
+/// are the only such strings that look like a CIDR.
+#[must_use]
+pub fn service_subnet_rejection(stored: &[u8], expected: &str) -> Option<String> {
+    let string_at = |start: usize| {
+        let [0x0a, length, rest @ ..] = stored.get(start..)? else { return None };
+        str::from_utf8(rest.get(..usize::from(*length))?).ok()
+    };
+    let is_subnet = |text: &&str| {
+        let parts = text.split_once('/');
+        parts.is_some_and(|(address, bits)| {
+            address.parse::<std::net::IpAddr>().is_ok() && bits.parse::<u8>().is_ok()
+        })
+    };
+    let found = (0..stored.len()).filter_map(string_at).find(is_subnet)?;
+    (found != expected).then(|| {
+        format!(
+            "the snapshot has the Service subnet {found}, but {expected} is configured; set \
+             network.serviceSubnets, or --service-subnet on one machine, to {found}"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rejection(values: &[&[u8]]) -> Option<String> {
+        let known = ["key2".to_owned(), "key3".to_owned()];
+        let mut secrets = UnreadableSecrets::new(&known);
+        for value in values {
+            secrets.check(value);
+        }
+        secrets.rejection()
+    }
+
+    #[test]
+    fn only_secrets_with_an_unknown_key_are_rejected() {
+        assert_eq!(
+            rejection(&[b"k8s\0plain", b"k8s:enc:secretbox:v1:key3:\xff", b"k8s:enc:kms:v2:vault:"]),
+            None
+        );
+        let old = rejection(&[b"k8s:enc:secretbox:v1:key1:a", b"k8s:enc:secretbox:v1:key1:b"]).unwrap();
+        assert!(
+            old.starts_with("2 Secrets") && old.contains("\"key1\"") && old.contains("key2 and key3"),
+            "{old}"
+        );
+        let other = rejection(&[b"k8s:enc:aescbc:v1:key2:a"]).unwrap();
+        assert!(other.contains("aescbc") && other.contains("decrypt them"), "{other}");
+    }
+
+    #[test]
+    fn only_the_first_service_subnet_must_match() {
+        let stored = b"k8s\0\n\x0akubernetes\x12\x1a\n\x0c10.96.0.0/12\n\x0afd00::/112\x1a";
+        assert_eq!(service_subnet_rejection(stored, "10.96.0.0/12"), None);
+        for other in ["10.96.0.0/16", "fd00::/112"] {
+            assert!(service_subnet_rejection(stored, other).unwrap().ends_with("to 10.96.0.0/12"));
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Chooses the revision at which a recovered cluster starts.
+
+use std::time::Duration;
+
+/// Returns the first revision of a recovered cluster.
+///
+/// A client that sees a revision twice misses events without an error. `known` is the highest
+/// revision that any source names, and `bump` covers the writes that were lost after it.
+///
+/// That alone repeats the revisions if one snapshot is restored twice and nothing recorded the first
+/// restore. The result is therefore also at least the Unix time in microseconds, which no cluster
+/// overtakes. It stays below 2^53, the limit of a JSON number, until the year 2255.
+#[must_use]
+pub fn first_revision(known: i64, bump: u64, since_epoch: Duration) -> i64 {
+    let clock = i64::try_from(since_epoch.as_micros()).unwrap_or(0);
+    known.saturating_add_unsigned(bump).max(clock)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const BUMP: u64 = 1_000_000_000;
+    const NOW: u64 = 1_800_000_000;
+
+    proptest! {
+        #[test]
+        fn a_second_restore_of_one_snapshot_never_reuses_a_revision(
+            snapshot in 1..10_000_000_000_i64,
+            seconds_between in 1..100_000_u32,
+            writes_per_second in 0..10_000_u32,
+            wrong_clock in 0..NOW,
+        ) {
+            let first = first_revision(snapshot, BUMP, Duration::from_secs(NOW));
+            let last_used = first + i64::from(seconds_between * writes_per_second);
+            let later = Duration::from_secs(NOW + u64::from(seconds_between));
+            // The clock suffices without a record of the first restore, and the record without a clock.
+            prop_assert!(first_revision(snapshot, BUMP, later) > last_used);
+            prop_assert!(first_revision(first, BUMP, Duration::from_secs(wrong_clock)) > last_used);
+        }
+    }
+}

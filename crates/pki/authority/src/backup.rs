@@ -1,0 +1,114 @@
+//! Builds the key bundle that etcd-backup stores next to etcd's data.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use aws_lc_rs::hmac;
+use base_names::objects::VERSION_RECORD_KEY;
+use base_telemetry::error_chain;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ipnet::IpNet;
+use k8s_openapi::api::core::v1::ConfigMap;
+use net_management_api::{ManagementApi, find};
+use pki_age::{AgeError, Identity, KeyBundle, Recipient};
+use pki_certificates::{BackupKeys, sha256_hex};
+use serde::{Deserialize, Serialize};
+
+use crate::AuthorityKeys;
+use crate::generate::{FORMAT_VERSION, json};
+use crate::key_set_id::KeySetId;
+use crate::rotation::StoredKeys;
+
+const MAX_VERSION_RECORD_BYTES: u64 = 1024;
+
+/// The plaintext of the keys in a bundle. It is the same on one machine and in a release.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct BundledKeys {
+    pub(crate) format_version: u32,
+    /// Each CA and shared key set with its rotation stage, by [`KeySetId::name`].
+    pub(crate) key_sets: BTreeMap<String, StoredKeys>,
+    /// The number of the valid admin kubeconfigs, so that a restore does not undo a revocation.
+    pub(crate) admin_kubeconfig: u64,
+    /// The content of the version record, once it exists.
+    pub(crate) kubernetes_version: Option<String>,
+    pub(crate) service_subnets: Vec<IpNet>,
+}
+
+/// Where the version record is stored.
+#[derive(Debug)]
+pub(crate) enum VersionRecord {
+    Unknown,
+    File(PathBuf),
+    ConfigMap(ManagementApi, String),
+}
+
+/// What a bundle needs besides the keys.
+#[derive(Debug)]
+pub(crate) struct Bundler {
+    pub(crate) recipients: Vec<Recipient>,
+    pub(crate) service_subnets: Vec<IpNet>,
+    pub(crate) version_record: VersionRecord,
+}
+
+impl Bundler {
+    /// Reads the version record. The error is a message for the caller.
+    pub(crate) async fn kubernetes_version(&self) -> Result<Option<String>, String> {
+        match &self.version_record {
+            VersionRecord::Unknown => Ok(None),
+            VersionRecord::File(path) => match base_fs::read_limited(path, MAX_VERSION_RECORD_BYTES) {
+                Ok(content) => Ok(Some(String::from_utf8_lossy(&content).into_owned())),
+                Err(error) if error.is_not_found() => Ok(None),
+                Err(error) => Err(error_chain(&error)),
+            },
+            VersionRecord::ConfigMap(api, name) => {
+                let found = find::<ConfigMap>(api, name).await.map_err(|error| error.summary())?;
+                Ok(found.and_then(|found| found.data?.remove(VERSION_RECORD_KEY)))
+            }
+        }
+    }
+
+    /// Encrypts the current keys to the operator's recipients.
+    pub(crate) fn bundle(
+        &self,
+        keys: &AuthorityKeys,
+        kubernetes_version: Option<String>,
+    ) -> Result<BackupKeys, AgeError> {
+        let stored = || KeySetId::ALL.iter().filter_map(|id| Some((*id, keys.stored(*id)?)));
+        let plaintext = json(&BundledKeys {
+            format_version: FORMAT_VERSION,
+            key_sets: stored().map(|(id, stored)| (id.name().to_owned(), portable(stored))).collect(),
+            admin_kubeconfig: keys.admin_kubeconfig(),
+            kubernetes_version,
+            service_subnets: self.service_subnets.clone(),
+        });
+        let identity = data_identity(keys);
+        let recipients: Vec<String> = self.recipients.iter().map(ToString::to_string).collect();
+        Ok(BackupKeys {
+            bundle: STANDARD.encode(KeyBundle::encrypt(&self.recipients, &identity, &plaintext)?),
+            bundle_id: sha256_hex(&json(&(sha256_hex(&plaintext), recipients))),
+            generations: stored().map(|(id, stored)| (id.published_name(), stored.keys.generation)).collect(),
+            identity,
+        })
+    }
+}
+
+/// Removes the checksum, which a restore computes again, and the elapsed time, whose every update
+/// would make a new bundle. A restored rotation therefore repeats the wait of its stage.
+fn portable(mut stored: StoredKeys) -> StoredKeys {
+    stored.checksum = None;
+    if let Some(rotation) = &mut stored.rotation {
+        rotation.checkpoint = None;
+    }
+    stored
+}
+
+/// Derives the identity that encrypts etcd's data from the manifest. The manifest holds hashes of
+/// private keys and is stored with them, so it is secret. Unlike any key, it survives rotations.
+fn data_identity(keys: &AuthorityKeys) -> String {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, keys.manifest_hash().as_bytes());
+    let mut seed = [0; 32];
+    seed.copy_from_slice(hmac::sign(&key, b"pilothouse backup data identity").as_ref());
+    Identity::text_from_seed(&seed)
+}

@@ -1,0 +1,192 @@
+//! Creates the keys of a new control plane from a backup, or from an existing PKI.
+//!
+//! The result has a new manifest that names its origin. Every key set carries its own checksum, as
+//! it would after a rotation, so both stores read it without special cases.
+
+mod provided;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use base_fs::{FileError, create_directory_once};
+use ipnet::IpNet;
+use pki_age::{AgeError, Identity};
+use pki_certificates::{Authority, SharedKeySet, sha256_hex};
+use time::OffsetDateTime;
+
+pub use self::provided::PROVIDED_FILES;
+pub(crate) use self::provided::cluster_authority;
+use crate::GenerateError;
+use crate::backup::BundledKeys;
+use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json, stored_file};
+use crate::key_set_id::KeySetId;
+use crate::keys::SigningAuthority;
+use crate::rotation::{Rotation, Stage, StoredKeys};
+
+/// The origin of keys that the operator provided.
+pub(crate) const IMPORTED: &str = "import";
+
+/// The complete keys of a new control plane, before they are stored.
+#[derive(Debug)]
+pub struct ImportedKeys {
+    pub(crate) manifest: SecretBytes,
+    pub(crate) stored: BTreeMap<KeySetId, StoredKeys>,
+    /// The version record at the restored point, such as `1.37.2`.
+    pub kubernetes_version: Option<String>,
+    /// The start of the SHA-256 of the cluster CA's certificate, by which operators recognize it.
+    pub fingerprint: String,
+}
+
+/// Bytes that `Debug` does not print.
+pub(crate) struct SecretBytes(pub(crate) Vec<u8>);
+
+impl std::fmt::Debug for SecretBytes {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("<secret>")
+    }
+}
+
+/// The encrypted keys of two key bundles.
+#[derive(Debug, Clone, Copy)]
+pub struct BundlePair<'a> {
+    /// From the newest bundle. It has the CAs and the signing key that nodes and Pods use now.
+    pub newest: &'a [u8],
+    /// From the bundle at the restored point. It has the keys that encrypt the restored Secrets.
+    pub at_target: &'a [u8],
+}
+
+/// Keys cannot be restored or imported. Nothing was stored.
+#[derive(Debug, thiserror::Error)]
+pub enum ImportError {
+    /// The identity is wrong, or the bundle is damaged.
+    #[error("cannot decrypt the key bundle")]
+    Decrypt(#[from] AgeError),
+    /// The bundle has another format.
+    #[error("cannot use the key bundle: {0}; restore it with the Pilothouse release that wrote it")]
+    Bundle(String),
+    /// Existing Services would have addresses outside the range.
+    #[error(
+        "the backup has the Service subnet {backup}, but {given} is configured; set \
+         network.serviceSubnets, or --service-subnet on one machine, to {backup}"
+    )]
+    ServiceSubnet {
+        /// The first subnet of the backup.
+        backup: IpNet,
+        /// The first configured subnet.
+        given: IpNet,
+    },
+    /// A provided file is missing or unusable.
+    #[error("cannot import {file}: {problem}")]
+    Provided {
+        /// The name of the file.
+        file: &'static str,
+        /// The defect and its remedy.
+        problem: String,
+    },
+    /// The remaining keys cannot be generated.
+    #[error(transparent)]
+    Generate(#[from] GenerateError),
+    /// The directory cannot be written.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The directory is not empty.
+    #[error("{0} already holds keys; restore or import only into a new control plane")]
+    Exists(String),
+}
+
+impl ImportedKeys {
+    /// Opens the bundles of a restore. `origin` describes the restore in the manifest.
+    pub fn from_backup(
+        bundles: BundlePair<'_>,
+        identity: &Identity,
+        origin: &str,
+        service_subnets: &[IpNet],
+    ) -> Result<Self, ImportError> {
+        let (mut newest, mut at_target) =
+            (open(bundles.newest, identity)?, open(bundles.at_target, identity)?);
+        // A second subnet can be added to a cluster, but the first one never changes.
+        if let (Some(&backup), Some(&given)) = (at_target.service_subnets.first(), service_subnets.first())
+            && backup != given
+        {
+            return Err(ImportError::ServiceSubnet { backup, given });
+        }
+        let mut stored = BTreeMap::new();
+        for id in *KeySetId::ALL {
+            let encrypts = id == KeySetId::Shared(SharedKeySet::Encryption);
+            let bundle = if encrypts { &mut at_target } else { &mut newest };
+            let keys = bundle.key_sets.remove(id.name());
+            stored.insert(id, keys.ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?);
+        }
+        let keys = Self::with_manifest(stored, origin, Some(newest.admin_kubeconfig))?;
+        Ok(Self { kubernetes_version: at_target.kubernetes_version, ..keys })
+    }
+
+    /// Takes the CAs and the service account key from `files`, by the names in [`PROVIDED_FILES`],
+    /// and generates all other keys. Only the cluster CA is required.
+    pub fn from_files(
+        files: &BTreeMap<String, String>,
+        tokens: Option<pki_certificates::TokenAlgorithm>,
+        now: OffsetDateTime,
+    ) -> Result<Self, ImportError> {
+        Self::with_manifest(provided::key_sets(files, tokens, now)?, IMPORTED, None)
+    }
+
+    /// The manifest depends only on the cluster CA, so that concurrent replicas write the same one.
+    fn with_manifest(
+        mut stored: BTreeMap<KeySetId, StoredKeys>,
+        origin: &str,
+        admin_kubeconfig: Option<u64>,
+    ) -> Result<Self, ImportError> {
+        let id = KeySetId::Authority(Authority::Cluster);
+        let cluster = stored.get(&id).ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?;
+        let signing =
+            SigningAuthority::of(cluster).map_err(|error| ImportError::Bundle(error.to_string()))?;
+        let created = signing.not_before;
+        let manifest = json(&Manifest {
+            format_version: FORMAT_VERSION,
+            created,
+            sha256: BTreeMap::from([("origin".to_owned(), sha256_hex(&json(&cluster.keys)))]),
+            origin: Some(origin.to_owned()),
+            admin_kubeconfig,
+        });
+        let hash = sha256_hex(&manifest);
+        for (id, set) in &mut stored {
+            let mut keys = set.keys.clone();
+            if matches!(id, KeySetId::Authority(_)) {
+                keys.files.insert(StoredKeys::BUNDLE.to_owned(), set.bundle());
+            }
+            let rotation = set.rotation.take().unwrap_or_else(|| Rotation::new(1, Stage::Settled, created));
+            *set = StoredKeys::with_checksum(*id, keys, rotation, &hash);
+        }
+        Ok(Self {
+            manifest: SecretBytes(manifest),
+            stored,
+            kubernetes_version: None,
+            fingerprint: signing.fingerprint,
+        })
+    }
+
+    /// Atomically writes the keys into `directory`, which must be missing or empty.
+    pub fn write_directory(&self, directory: &Path) -> Result<(), ImportError> {
+        let sets = self.stored.iter().map(|(id, stored)| (stored_file(*id), json(stored)));
+        let files: Vec<_> = sets.chain([(MANIFEST.to_owned(), self.manifest.0.clone())]).collect();
+        if create_directory_once(directory, &files)? {
+            Ok(())
+        } else {
+            Err(ImportError::Exists(directory.display().to_string()))
+        }
+    }
+}
+
+fn open(ciphertext: &[u8], identity: &Identity) -> Result<BundledKeys, ImportError> {
+    // serde_json's message may quote a key.
+    let keys: BundledKeys = serde_json::from_slice(&identity.decrypt(ciphertext)?)
+        .map_err(|error| ImportError::Bundle(format!("line {} has an unknown format", error.line())))?;
+    if keys.format_version == FORMAT_VERSION {
+        Ok(keys)
+    } else {
+        Err(ImportError::Bundle(format!("it has format version {}", keys.format_version)))
+    }
+}

@@ -1,0 +1,198 @@
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use pki_age::KeyBundle;
+use pki_certificates::{BackupKeys, CertificateInfo, TokenAlgorithm};
+use proptest::prelude::*;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use time::Duration;
+use time::macros::datetime;
+
+use super::*;
+use crate::AuthorityKeys;
+use crate::backup::{Bundler, VersionRecord};
+use crate::rotation::next_stage;
+
+const NOW: OffsetDateTime = datetime!(2026-12-01 12:00 UTC);
+const ENCRYPTION: KeySetId = KeySetId::Shared(SharedKeySet::Encryption);
+
+fn subnets(first: &str) -> Vec<IpNet> {
+    vec![first.parse().unwrap()]
+}
+
+fn identity(seed: u8) -> Identity {
+    Identity::text_from_seed(&[seed; 32]).parse().unwrap()
+}
+
+fn new_keys() -> AuthorityKeys {
+    let directory = tempfile::tempdir().unwrap();
+    AuthorityKeys::open_or_create(&directory.path().join("keys"), NOW, None).unwrap().0
+}
+
+fn bundle(keys: &AuthorityKeys, version: &str) -> BackupKeys {
+    let bundler = Bundler {
+        recipients: vec![identity(1).recipient().clone()],
+        service_subnets: subnets("10.96.0.0/12"),
+        version_record: VersionRecord::Unknown,
+    };
+    bundler.bundle(keys, Some(version.to_owned())).unwrap()
+}
+
+fn restore(
+    newest: &BackupKeys,
+    at_target: &BackupKeys,
+    seed: u8,
+    subnet: &str,
+) -> Result<ImportedKeys, ImportError> {
+    let keys =
+        |it: &BackupKeys| KeyBundle::open(&STANDARD.decode(&it.bundle).unwrap(), &identity(1)).unwrap().keys;
+    let bundles = BundlePair { newest: &keys(newest), at_target: &keys(at_target) };
+    ImportedKeys::from_backup(bundles, &identity(seed), "a test", &subnets(subnet))
+}
+
+/// Stores the keys in a directory and reads them as the certificate authority does.
+fn read_back(imported: &ImportedKeys) -> AuthorityKeys {
+    let parent = tempfile::tempdir().unwrap();
+    let directory = parent.path().join("keys");
+    imported.write_directory(&directory).unwrap();
+    assert!(matches!(imported.write_directory(&directory), Err(ImportError::Exists(_))));
+    let (keys, origin) = AuthorityKeys::open_or_create(&directory, NOW, None).unwrap();
+    assert_eq!(origin, crate::Origin::Existing);
+    keys
+}
+
+fn advance(keys: &AuthorityKeys, id: KeySetId) {
+    let before = keys.stored(id).unwrap();
+    let to = match (before.position().stage, id) {
+        (Stage::Settled, _) => Stage::Introduced,
+        (Stage::Introduced, _) => Stage::Used,
+        (Stage::Used, _) => Stage::Retiring,
+        (Stage::Retiring, KeySetId::Authority(_)) => Stage::Dropped,
+        _ => Stage::Settled,
+    };
+    keys.adopt(id, next_stage(id, &before, to, keys.manifest_hash(), NOW, None).unwrap()).unwrap();
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(12))]
+
+    #[test]
+    fn a_restore_has_the_newest_keys_and_the_encryption_keys_of_its_target(
+        earlier in proptest::collection::vec(0..KeySetId::ALL.len(), 0..25),
+        later in proptest::collection::vec(0..KeySetId::ALL.len(), 0..25),
+    ) {
+        let keys = new_keys();
+        for index in earlier {
+            advance(&keys, KeySetId::ALL[index]);
+        }
+        let (at_target, encryption) = (bundle(&keys, "1.36.1"), keys.stored(ENCRYPTION).unwrap());
+        for index in later {
+            advance(&keys, KeySetId::ALL[index]);
+        }
+        keys.raise_admin_kubeconfig(3);
+        let newest = bundle(&keys, "1.37.2");
+        prop_assert_eq!(&newest.identity, &at_target.identity);
+
+        let imported = restore(&newest, &at_target, 1, "10.96.0.0/12").unwrap();
+        prop_assert_eq!(imported.kubernetes_version.as_deref(), Some("1.36.1"));
+        let restored = read_back(&imported);
+        prop_assert_eq!(restored.admin_kubeconfig(), 3);
+        for id in *KeySetId::ALL {
+            let expected = if id == ENCRYPTION { encryption.clone() } else { keys.stored(id).unwrap() };
+            let found = restored.stored(id).unwrap();
+            let place = |it: &StoredKeys| (it.position().key, it.position().stage, it.keys.generation, it.bundle());
+            prop_assert_eq!(place(&found), place(&expected));
+            prop_assert!(expected.keys.files.iter().all(|(name, text)| found.keys.files[name] == *text));
+            // The rotation can be finished, which needs the key that was not in use yet.
+            for _stage in 0..5 {
+                advance(&restored, id);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_bundle_id_changes_with_a_stage_or_the_version_but_not_with_time() {
+    let keys = new_keys();
+    let id = |version| bundle(&keys, version).bundle_id;
+    let first = id("1.36.1");
+    assert_eq!(first, id("1.36.1"));
+    assert_ne!(first, id("1.37.2"));
+    advance(&keys, ENCRYPTION);
+    let introduced = id("1.36.1");
+    assert_ne!(introduced, first);
+    let elapsed = std::time::Duration::from_secs(9);
+    let later =
+        keys.stored(ENCRYPTION).unwrap().with_checkpoint(ENCRYPTION, keys.manifest_hash(), elapsed, NOW);
+    keys.adopt(ENCRYPTION, later.unwrap()).unwrap();
+    assert_eq!(id("1.36.1"), introduced);
+    assert_ne!(bundle(&new_keys(), "1.36.1").identity, bundle(&keys, "1.36.1").identity);
+}
+
+#[test]
+fn a_wrong_identity_or_service_subnet_is_rejected() {
+    let bundle = bundle(&new_keys(), "1.37.2");
+    let error = restore(&bundle, &bundle, 2, "10.96.0.0/12").unwrap_err();
+    assert!(matches!(error, ImportError::Decrypt(AgeError::WrongIdentity)), "{error}");
+    let error = restore(&bundle, &bundle, 1, "10.96.0.0/16").unwrap_err().to_string();
+    assert!(error.contains("has the Service subnet 10.96.0.0/12"), "{error}");
+}
+
+fn parameters(name: &str) -> CertificateParams {
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name.push(DnType::CommonName, name);
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    (parameters.not_before, parameters.not_after) = (NOW - Duration::days(9), NOW + Duration::days(365));
+    parameters
+}
+
+fn self_signed(change: impl FnOnce(&mut CertificateParams)) -> (String, String) {
+    let (mut parameters, key) = (parameters("provided"), KeyPair::generate().unwrap());
+    change(&mut parameters);
+    (parameters.self_signed(&key).unwrap().pem(), key.serialize_pem())
+}
+
+fn import(files: &[(&str, &str)]) -> Result<ImportedKeys, ImportError> {
+    let files = files.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
+    ImportedKeys::from_files(&files, Some(TokenAlgorithm::Es256), NOW)
+}
+
+#[test]
+fn only_the_intermediate_of_a_tls_secret_is_trusted() {
+    let (root_key, key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let root = parameters("root").self_signed(&root_key).unwrap().pem();
+    let own = parameters("own").signed_by(&key, &Issuer::new(parameters("root"), root_key)).unwrap().pem();
+    let files = [("tls.crt", &*format!("{own}{root}")), ("tls.key", &key.serialize_pem()), ("ca.crt", &root)];
+    let (first, second) = (import(&files).unwrap(), import(&files).unwrap());
+    assert_eq!(first.manifest.0, second.manifest.0, "replicas must agree on the manifest");
+    let keys = read_back(&first);
+    assert_eq!(keys.bundle(Authority::Cluster), own);
+    let etcd = CertificateInfo::parse(keys.bundle(Authority::Etcd).as_bytes(), None, None).unwrap();
+    assert_eq!(etcd.issuer, Authority::Etcd.common_name(1));
+    assert_eq!(keys.stored(ENCRYPTION).unwrap().position().stage, Stage::Retiring);
+    advance(&keys, ENCRYPTION);
+    assert!(keys.stored(ENCRYPTION).unwrap().position().is_idle(1));
+    assert_eq!(keys.encryption_key_names(), ["key1"]);
+}
+
+#[test]
+fn unusable_files_are_rejected_by_name() {
+    let (certificate, key) = self_signed(|_| {});
+    let expired = self_signed(|it| it.not_after = NOW - Duration::days(1));
+    let early = self_signed(|it| it.not_before = NOW + Duration::days(1));
+    let leaf = self_signed(|it| it.is_ca = IsCa::ExplicitNoCa);
+    let valid = [("ca.crt", certificate.as_str()), ("ca.key", &key)];
+    let with = |more: &[(&'static str, &str)]| import(&[&valid[..], more].concat()).unwrap_err().to_string();
+    for (error, expected) in [
+        (import(&valid[..1]).unwrap_err().to_string(), "ca.key: it is missing"),
+        (with(&[("ca.key", &leaf.1)]), "ca.crt: it has no certificate that matches ca.key"),
+        (with(&[("ca.key", "text")]), "ca.key: it is not an unencrypted private key"),
+        (with(&[("ca.crt", &expired.0), ("ca.key", &expired.1)]), "ca.crt: it expired on 2026-11-30"),
+        (with(&[("ca.crt", &early.0), ("ca.key", &early.1)]), "ca.crt: it is not valid before"),
+        (with(&[("ca.crt", &leaf.0), ("ca.key", &leaf.1)]), "ca.crt: it is not a CA certificate"),
+        (with(&[("front-proxy-ca.crt", &certificate)]), "front-proxy-ca.key: it is missing"),
+        (with(&[("front-proxy-ca.crt", &certificate), ("front-proxy-ca.key", &key)]), "separate front-proxy"),
+        (with(&[("sa.key", &certificate)]), "sa.key: it is not an unencrypted private key"),
+    ] {
+        assert!(error.contains(expected) && !error.contains("BEGIN"), "{error}");
+    }
+}

@@ -1,0 +1,179 @@
+//! Creates the key Secrets of a release from a backup or from a provided CA.
+//!
+//! The Secret with the manifest is written last. Until then the normal bootstrap never runs, so no
+//! key is generated in place of one that should have been restored.
+
+use std::collections::BTreeMap;
+
+use base_names::labels::recommended;
+use base_names::objects::VERSION_RECORD_KEY;
+use base_names::{Component, restore};
+use ipnet::IpNet;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::api::ObjectMeta;
+use net_management_api::{create_only, find};
+use pki_certificates::{Authority, sha256_hex};
+use time::OffsetDateTime;
+
+use super::secret_contents::stored_data;
+use super::secret_plan::ORDER;
+use super::secret_store::{SecretStore, SecretStoreError};
+use crate::generate::MANIFEST;
+use crate::import::{BundlePair, IMPORTED, ImportedKeys, cluster_authority};
+use crate::key_set_id::KeySetId;
+
+/// Where the keys of a new release come from, instead of being generated.
+#[derive(Debug, Clone)]
+pub enum KeySource {
+    /// The key bundles that `etcd-backup restore` writes into the release's restore ConfigMap.
+    Backup {
+        /// The description of the restore, as given to `etcd-backup restore --request`.
+        request: String,
+        /// The Secret with the operator's age identity.
+        identity_secret: String,
+        /// The configured Service subnets, which must match the backup.
+        service_subnets: Vec<IpNet>,
+    },
+    /// A Secret with the files of [`crate::PROVIDED_FILES`].
+    Provided {
+        /// The name of the Secret.
+        secret: String,
+    },
+}
+
+impl KeySource {
+    fn origin(&self) -> &str {
+        match self {
+            Self::Backup { request, .. } => request,
+            Self::Provided { .. } => IMPORTED,
+        }
+    }
+}
+
+impl SecretStore {
+    /// Creates the missing key Secrets from `source`. Succeeds without reading the source again if
+    /// they were created from it earlier, and fails if they have another origin.
+    pub(super) async fn import(
+        &self,
+        source: &KeySource,
+        now: OffsetDateTime,
+    ) -> Result<(), SecretStoreError> {
+        let secrets = self.read().await?;
+        let foreign = || SecretStoreError::OtherOrigin {
+            wanted: source.origin().to_owned(),
+            secrets: secrets.keys().map(|id| id.secret(&self.objects)).collect(),
+        };
+        if let Some(manifest) = self.contents(&secrets, |contents| contents.manifest())? {
+            let same = manifest.origin.as_deref() == Some(source.origin());
+            return if same && self.is_still_provided(source, &secrets, now).await? {
+                Ok(())
+            } else {
+                Err(foreign())
+            };
+        }
+        let keys = self.load(source, now).await?;
+        let hash = sha256_hex(&keys.manifest.0);
+        for (id, secret) in &secrets {
+            let data = secret.data.clone().unwrap_or_default();
+            let stored = self.contents(&secrets, |contents| contents.stored_keys(*id, &data));
+            if !stored.is_ok_and(|stored| stored.verify_checksum(*id, &hash) == Some(true)) {
+                return Err(foreign());
+            }
+        }
+        if let Some(version) = &keys.kubernetes_version {
+            self.create_version_record(version).await?;
+        }
+        for id in ORDER.into_iter().rev().filter(|id| !secrets.contains_key(id)) {
+            let mut data = stored_data(id, &keys.stored[&id]);
+            if id == ORDER[0] {
+                data.insert(MANIFEST.to_owned(), ByteString(keys.manifest.0.clone()));
+            }
+            self.write(id, data).await?;
+        }
+        tracing::info!(
+            origin = source.origin(),
+            cluster_ca = keys.fingerprint,
+            "created the key Secrets from existing keys"
+        );
+        Ok(())
+    }
+
+    /// Whether the stored cluster CA has the key of the provided one. The operator may have deleted
+    /// the provided Secret since the import.
+    async fn is_still_provided(
+        &self,
+        source: &KeySource,
+        secrets: &BTreeMap<KeySetId, Secret>,
+        now: OffsetDateTime,
+    ) -> Result<bool, SecretStoreError> {
+        let KeySource::Provided { secret } = source else { return Ok(true) };
+        let Some(files) = self.files(secret).await? else { return Ok(true) };
+        let provided = cluster_authority(&files, now)?;
+        let stored = secrets.get(&KeySetId::Authority(Authority::Cluster)).and_then(|it| it.data.as_ref());
+        let name = base_names::files::LEAF_KEY;
+        Ok(stored.and_then(|data| data.get(name)).map(|key| key.0.as_slice())
+            == provided.keys.files.get(name).map(String::as_bytes))
+    }
+
+    async fn load(&self, source: &KeySource, now: OffsetDateTime) -> Result<ImportedKeys, SecretStoreError> {
+        let awaited = SecretStoreError::Awaited;
+        let missing = |name: &str| awaited(format!("Secret {name} does not exist; create it"));
+        let (request, identity_secret, service_subnets) = match source {
+            KeySource::Provided { secret } => {
+                let files = self.files(secret).await?.ok_or_else(|| missing(secret))?;
+                return Ok(ImportedKeys::from_files(&files, self.token_algorithm, now)?);
+            }
+            KeySource::Backup { request, identity_secret, service_subnets } => {
+                (request, identity_secret, service_subnets)
+            }
+        };
+        let files = self.files(identity_secret).await?.ok_or_else(|| missing(identity_secret))?;
+        let identity = files.get(restore::IDENTITY).and_then(|text| text.parse().ok()).ok_or_else(|| {
+            awaited(format!(
+                "Secret {identity_secret} has no age identity under the key {}",
+                restore::IDENTITY
+            ))
+        })?;
+        let handover = find::<ConfigMap>(&self.api, &self.objects.restore()).await?.unwrap_or_default();
+        let (text, bundles) = (handover.data.unwrap_or_default(), handover.binary_data.unwrap_or_default());
+        let pod = self.objects.etcd_member(0);
+        match text.get(restore::REQUEST) {
+            None => return Err(awaited(format!("Pod {pod} has not started to read the backup"))),
+            Some(other) if other != request => {
+                return Err(awaited(format!("Pod {pod} still restores {other}; delete the Pod")));
+            }
+            Some(_) => {}
+        }
+        let Some((newest, at_target)) =
+            bundles.get(restore::NEWEST_KEYS).zip(bundles.get(restore::TARGET_KEYS))
+        else {
+            let status = text.get(restore::STATUS).map_or("", String::as_str);
+            return Err(awaited(format!("Pod {pod} has not restored the backup yet: {status}")));
+        };
+        let bundles = BundlePair { newest: &newest.0, at_target: &at_target.0 };
+        Ok(ImportedKeys::from_backup(bundles, &identity, request, service_subnets)?)
+    }
+
+    /// The entries of an operator's Secret as text, or `None` if it does not exist.
+    async fn files(&self, name: &str) -> Result<Option<BTreeMap<String, String>>, SecretStoreError> {
+        let text = |(key, value): (String, ByteString)| (key, String::from_utf8_lossy(&value.0).into_owned());
+        let found = find::<Secret>(&self.api, name).await?;
+        Ok(found.map(|secret| secret.data.unwrap_or_default().into_iter().map(text).collect()))
+    }
+
+    /// With the record, API servers reject a version that cannot read the restored data (ADR 14).
+    async fn create_version_record(&self, version: &str) -> Result<(), SecretStoreError> {
+        let record = ConfigMap {
+            metadata: ObjectMeta {
+                name: Some(self.objects.version_record()),
+                labels: Some(recommended(Some(&self.objects), Component::KubeApiserver)),
+                ..ObjectMeta::default()
+            },
+            data: Some(BTreeMap::from([(VERSION_RECORD_KEY.to_owned(), version.to_owned())])),
+            ..ConfigMap::default()
+        };
+        create_only(&self.api, &self.creator, &record).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! Imports a control plane whose certificates and flags kubeadm generated.
+
+use std::time::Duration;
+
+use test_harness::{
+    ControlPlane, KubeadmControlPlane, OldCredentials, SMALLEST, client, create_secret, create_token,
+    eventually, has_secret, older_components,
+};
+
+use crate::key_rotation::stored_objects;
+
+const SUBNET: &str = "--service-subnet=10.96.0.0/12";
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+fn importing(old: &KubeadmControlPlane, snapshot: &str, more: &[&str]) -> ControlPlane {
+    let pki = old.file("pki").display().to_string();
+    ControlPlane::planned(
+        &[&SMALLEST[..], &["--import-pki", &pki, "--import-snapshot", snapshot], more].concat(),
+    )
+}
+
+/// Asserts that etcd waits for `reason`, and that no cluster was created.
+async fn assert_waits(mut plane: ControlPlane, reason: &str) {
+    plane.start();
+    let says = |seen: &String| seen.contains(reason);
+    plane
+        .until(reason, TIMEOUT, |all| all.iter().any(|it| it.last_observation.as_ref().is_some_and(says)))
+        .await;
+    assert!(!plane.state_directory().join("cluster-record.json").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_kubeadm_cluster_keeps_its_credentials_and_its_secrets_get_encrypted() {
+    let mut old = KubeadmControlPlane::start().await;
+    let admin = client(&old.file("super-admin.conf")).await;
+    let token = create_token(&admin, "shop", "worker").await;
+    let revision = create_secret(&admin, "shop", "password").await;
+    old.stop_api_server();
+    let snapshot = old.snapshot("snapshot.db").await;
+    old.etcdctl(&["put", "/registry/secrets/shop/other", "k8s:enc:aescbc:v1:old:data"]).await;
+    let encrypted = old.snapshot("encrypted.db").await;
+
+    println!("unusable snapshots");
+    assert_waits(importing(&old, &snapshot, &[]), "the snapshot has the Service subnet 10.96.0.0/12").await;
+    assert_waits(importing(&old, &encrypted, &[SUBNET]), "encrypted with the aescbc key \"old\"").await;
+    let mut older = importing(&old, &snapshot, &[SUBNET]);
+    older.set_components(&older_components()[0]);
+    assert_waits(older, "the snapshot is from etcd 3.7, which etcd 3.6").await;
+
+    println!("the import");
+    let mut plane = importing(&old, &snapshot, &[SUBNET]);
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+    let url = format!("https://127.0.0.1:{}", plane.port());
+    let super_admin = OldCredentials::read(&old.file("super-admin.conf")).await;
+    assert!(has_secret(&super_admin.client(&url), "shop", "password").await);
+    assert_eq!(super_admin.with_token(&token).user_at(&url).await, "system:serviceaccount:shop:worker");
+    for (file, user) in [("admin.conf", "kubernetes-admin"), ("kubelet.conf", "system:node:old-node")] {
+        assert_eq!(OldCredentials::read(&old.file(file)).await.user_at(&url).await, user);
+    }
+    let new_admin = client(&plane.kubeconfig()).await;
+    assert!(create_secret(&new_admin, "shop", "new").await > revision + 1_000_000_000);
+    eventually("all Secrets are encrypted", TIMEOUT, async || {
+        let (stored, rotations) = (stored_objects(&plane, "secrets").await, plane.rotations().await);
+        let encrypted =
+            stored.values().filter(|value| value.starts_with("k8s:enc:secretbox:v1:key1:")).count();
+        if encrypted == 2 && !rotations["encryption"].in_progress { Ok(()) } else { Err((stored, rotations)) }
+    })
+    .await;
+    assert!(has_secret(&new_admin, "shop", "password").await);
+
+    println!("a key that does not match");
+    std::fs::copy(old.file("pki/sa.key"), old.file("pki/ca.key")).unwrap();
+    importing(&old, &snapshot, &[SUBNET]).assert_start_fails(&["no certificate that matches ca.key"]).await;
+}
