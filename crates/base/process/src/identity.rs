@@ -127,6 +127,15 @@ pub(crate) struct Stat {
     pub(crate) parent: i32,
     /// In clock ticks since boot.
     pub(crate) start_time: u64,
+    /// User and system time, in clock ticks.
+    cpu_time: u64,
+}
+
+/// Returns the CPU time that a process has used, in steps of 10 ms (`USER_HZ`). Returns `None` if
+/// the process is gone or `/proc` cannot be read.
+#[must_use]
+pub fn cpu_time(pid: u32) -> Option<std::time::Duration> {
+    Some(std::time::Duration::from_millis(stat_of(pid).ok()??.cpu_time.saturating_mul(10)))
 }
 
 pub(crate) fn stat_of(pid: u32) -> Result<Option<Stat>, IdentityError> {
@@ -143,6 +152,7 @@ fn parse_stat(content: &str) -> Option<Stat> {
         exited: matches!(*fields.first()?, "Z" | "X" | "x"),
         parent: fields.get(1)?.parse().ok()?,
         start_time: fields.get(19)?.parse().ok()?,
+        cpu_time: fields.get(11..13)?.iter().map(|ticks| ticks.parse::<u64>().ok()).sum::<Option<u64>>()?,
     })
 }
 
@@ -163,7 +173,10 @@ mod tests {
     #[test]
     fn a_name_with_spaces_and_parentheses_does_not_shift_the_fields() {
         let line = "42 (a) b) (c)) Z 7 42 42 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 123456 9 10 11";
-        assert_eq!(parse_stat(line), Some(Stat { exited: true, parent: 7, start_time: 123_456 }));
+        assert_eq!(
+            parse_stat(line),
+            Some(Stat { exited: true, parent: 7, start_time: 123_456, cpu_time: 11 })
+        );
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::time::Duration;
 use base_names::Component;
 use cli_status::InstanceStatus;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
-use net_health::State;
+use net_health::{LAST_CRASH_DETAIL, State};
 use tokio::time::Instant;
 
 use crate::plan::Instance;
@@ -54,17 +54,22 @@ impl Row {
     /// Describes an instance that this process runs.
     pub(crate) fn from_view(instance: &Instance, view: &View) -> Self {
         let document = view.document.as_ref();
+        let starting = document.filter(|it| matches!(it.state, State::Waiting | State::Starting));
+        let crash = starting.and_then(|it| it.details.get(LAST_CRASH_DETAIL)).map(String::as_str);
         let phase = match view.process {
             Process::BackingOff { .. } => Phase::Failed,
             Process::Stopping { .. } => Phase::Stopping,
             Process::Stopped => Phase::Stopped,
             _ if view.ready => Phase::Ready,
             _ if document.is_some_and(|document| document.state == State::Restarting) => Phase::Failed,
+            _ if crash.is_some() => Phase::Failed,
             _ => Phase::NotReady,
         };
         let detail = match (&view.process, document) {
             (Process::BackingOff { reason, .. }, _) => format!("Restarting: supervisor {reason}"),
-            (_, Some(it)) => describe(&it.state.to_string(), &it.reason, it.last_observation.as_deref()),
+            (_, Some(it)) => {
+                describe(&it.state.to_string(), &it.reason, it.last_observation.as_deref(), crash)
+            }
             (_, None) => "the health endpoints do not respond".to_owned(),
         };
         Self { name: instance.name.clone(), component: instance.component, phase, detail }
@@ -73,14 +78,15 @@ impl Row {
     /// Describes an instance that another process is starting.
     pub(crate) fn starting(status: &InstanceStatus) -> Self {
         let supervisor_exited = status.supervisor_pid.is_none() && status.supervisor_restarts > 0;
+        let crash = status.unexplained_crash();
         let phase = if status.ready {
             Phase::Ready
-        } else if supervisor_exited || status.state == State::Restarting.to_string() {
+        } else if supervisor_exited || crash.is_some() || status.state == State::Restarting.to_string() {
             Phase::Failed
         } else {
             Phase::NotReady
         };
-        let detail = describe(&status.state, &status.reason, status.last_observation.as_deref());
+        let detail = describe(&status.state, &status.reason, status.last_observation.as_deref(), crash);
         Self { name: status.name.clone(), component: status.component, phase, detail }
     }
 
@@ -95,11 +101,12 @@ impl Row {
     }
 }
 
-fn describe(state: &str, reason: &str, observation: Option<&str>) -> String {
+fn describe(state: &str, reason: &str, observation: Option<&str>, crash: Option<&str>) -> String {
     let text = match observation.filter(|seen| !seen.is_empty() && *seen != reason) {
         Some(seen) => format!("{state}: {reason} (last seen: {seen})"),
         None => format!("{state}: {reason}"),
     };
+    let text = crash.map_or(text.clone(), |crash| format!("{text}; last crash: {crash}"));
     // The text comes from other programs and can hold line breaks and terminal escape sequences.
     text.replace(char::is_control, " ")
 }
@@ -402,7 +409,7 @@ mod tests {
 
     #[test]
     fn details_hold_no_control_characters() {
-        assert_eq!(describe("Waiting", "a\nb", Some("\x1b[31m")), "Waiting: a b (last seen:  [31m)");
+        assert_eq!(describe("Waiting", "a\nb", Some("\x1b[31m"), None), "Waiting: a b (last seen:  [31m)");
     }
 
     #[test]

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use base_names::Component;
-use net_health::{ALARM_DETAIL, AuthorityInUse, CertificateStatus, RotationStatus, StatusDocument};
+use net_health::{
+    ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, LAST_CRASH_DETAIL, RotationStatus, State,
+    StatusDocument,
+};
 use serde::Serialize;
 use time::OffsetDateTime;
 
@@ -56,6 +59,9 @@ pub struct InstanceStatus {
     /// The rotations of shared keys and CAs. Only the certificate authority reports them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rotations: Vec<RotationStatus>,
+    /// The state of the backup. Only etcd-backup reports it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
     /// Component-specific details.
     pub details: BTreeMap<String, String>,
 }
@@ -89,8 +95,17 @@ impl InstanceStatus {
             key_generations: BTreeMap::new(),
             authorities: BTreeMap::new(),
             rotations: Vec::new(),
+            backup: None,
             details: BTreeMap::new(),
         }
+    }
+
+    /// Returns the child's last crash while the next child is starting. Before that, the reason has
+    /// the crash.
+    #[must_use]
+    pub fn unexplained_crash(&self) -> Option<&str> {
+        let is_starting = [State::Waiting, State::Starting].iter().any(|it| it.to_string() == self.state);
+        self.details.get(LAST_CRASH_DETAIL).map(String::as_str).filter(|_| is_starting)
     }
 
     /// Overwrites the row's fields with those from the supervisor's status document.
@@ -116,6 +131,7 @@ impl InstanceStatus {
             key_generations: document.key_generations,
             authorities: document.authorities,
             rotations: document.rotations,
+            backup: document.backup,
             details: document.details,
             ..self
         };

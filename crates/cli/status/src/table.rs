@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::io::Write as _;
 
-use net_health::RESTART_DETAIL;
+use net_health::{RESTART_DETAIL, SLOW_DETAIL};
 use tabwriter::TabWriter;
 use time::OffsetDateTime;
 
@@ -15,7 +15,7 @@ const HEADINGS: [&str; 9] =
 /// The index of the column that is omitted if no instance runs in a Pod.
 const NODE: usize = 7;
 
-/// Formats one line per instance, with aligned columns.
+/// Formats one line per instance, with aligned columns, and a summary of the nodes.
 #[must_use]
 pub fn table(statuses: &[InstanceStatus], now: OffsetDateTime) -> String {
     let has_nodes = statuses.iter().any(|status| status.node.is_some());
@@ -30,6 +30,7 @@ pub fn table(statuses: &[InstanceStatus], now: OffsetDateTime) -> String {
         let _ = writeln!(writer, "{}", row.join("\t"));
     }
     String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
+        + &crate::nodes::summary(statuses)
 }
 
 fn cells(status: &InstanceStatus, now: OffsetDateTime) -> [String; 9] {
@@ -65,6 +66,15 @@ fn reason(status: &InstanceStatus, now: OffsetDateTime) -> String {
     if let Some(off) = status.details.get(LEASE_RELEASE).filter(|clearing| clearing.starts_with("off")) {
         // Writing to a String cannot fail.
         let _ = write!(reason, "; lease release is {off}");
+    }
+    if let Some(crash) = status.unexplained_crash() {
+        let _ = write!(reason, "; last crash: {crash}");
+    }
+    if let Some(slow) = status.details.get(SLOW_DETAIL).filter(|_| status.ready) {
+        let _ = write!(reason, "; {slow}");
+    }
+    if let Some(agents) = status.details.get(net_health::AGENTS_DETAIL) {
+        let _ = write!(reason, "; agents: {agents}");
     }
     if let Some(waits) = status.details.get(RESTART_DETAIL) {
         let _ = write!(reason, "; restart pending {waits}");

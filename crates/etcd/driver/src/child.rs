@@ -67,6 +67,7 @@ pub(crate) struct Maintenance {
 
 /// The health monitor's findings about a member that does not serve or has lost its data.
 #[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent findings")]
 pub(crate) struct Diagnosis {
     /// How many peers serve linearizable reads.
     pub(crate) peers_serving: usize,
@@ -78,6 +79,8 @@ pub(crate) struct Diagnosis {
     pub(crate) defragmenting: bool,
     /// Whether the member is a learner that is still receiving the leader's data.
     pub(crate) receiving_data: bool,
+    /// Whether the member is loading a database that has replaced the one it served.
+    pub(crate) loading_database: bool,
 }
 
 /// Probe results and diagnoses, and the liveness that follows from them.
@@ -116,6 +119,11 @@ impl HealthState {
             && self.defragmenting_since.is_some_and(|since| since.elapsed() < DEFRAGMENT_TIMEOUT)
     }
 
+    /// Whether loading a new database explains why the member is unresponsive.
+    pub(crate) fn is_loading_database(&self) -> bool {
+        self.recent_diagnosis().is_some_and(|diagnosis| diagnosis.loading_database)
+    }
+
     /// Whether the quorum may depend on this member. That is the case if it serves, served just
     /// before a possible election, or is defragmenting, during which it still votes.
     pub(crate) fn may_be_voting(&self) -> bool {
@@ -125,8 +133,8 @@ impl HealthState {
     /// The member's liveness, given the result of etcd's own `/livez`.
     ///
     /// Liveness fails only while the peers have a quorum without this member, since peers that
-    /// serve may depend on its vote. A member that is defragmenting or receiving its first copy of
-    /// the data is expected to be unresponsive. Members whose data directories were deleted are
+    /// serve may depend on its vote. A member that is defragmenting, or receiving or loading a copy
+    /// of the data, is expected to be unresponsive. Members whose data directories were deleted are
     /// replaced one at a time, because together they may hold the last copy.
     pub(crate) fn liveness(&self, livez: Result<(), String>) -> Result<(), String> {
         let diagnosis = self.recent_diagnosis().filter(|found| has_quorum(found.peers_serving, found.voters));
@@ -134,7 +142,7 @@ impl HealthState {
         if self.data_deleted && !diagnosis.peer_is_replaced_first {
             return Err("its data directory was deleted".to_owned());
         }
-        if self.is_defragmenting() || diagnosis.receiving_data {
+        if self.is_defragmenting() || diagnosis.receiving_data || diagnosis.loading_database {
             return Ok(());
         }
         livez.map_err(|reason| format!("{reason}, while its peers have quorum"))

@@ -33,6 +33,10 @@ pub struct EtcdConfiguration {
     pub update_settle_time: Duration,
     /// When to defragment. With `None`, members are defragmented only once they reach the quota.
     pub defragmentation: Option<DefragmentationPolicy>,
+    /// Whether to wait for a backup or snapshot where an empty cluster would be bootstrapped.
+    pub await_restore: bool,
+    /// The first Service subnet, as Kubernetes prints it. A snapshot with another one is rejected.
+    pub restore_service_subnet: Option<String>,
 }
 
 /// The certificates that etcd needs. It reloads certificates on each handshake, but reads trust
@@ -49,7 +53,7 @@ pub const CREDENTIALS: Credentials = Credentials {
 
 /// etcd serves nothing until it has read its database or received a new one from the leader. If it
 /// is killed earlier, it starts over. This allows for 8 GiB, etcd's suggested maximum, at 5 MiB/s.
-const STARTUP_TIMEOUT: Duration = Duration::from_mins(30);
+pub(crate) const STARTUP_TIMEOUT: Duration = Duration::from_mins(30);
 
 impl EtcdConfiguration {
     /// The default lifecycle settings. The shutdown delay, the shutdown and the final leader check

@@ -11,6 +11,7 @@ use etcd_planner::{
     DatabaseSpace, DefragmentationAction, Defragmenter, ListedMember, MemberId, MemberSpace, SpaceView,
 };
 use net_health::ALARM_DETAIL;
+use supervisor_runtime::RestartRequester;
 use tokio::time::Instant;
 
 use crate::child::Child;
@@ -32,13 +33,14 @@ const CORRUPT_WITHOUT_MAJORITY: &str = "CORRUPT; the members' data differs and e
 const CORRUPT_SINGLE_MEMBER: &str = "CORRUPT; the alarm was restored with the data, and there is no other member to differ from. Run `etcdctl alarm disarm`";
 
 /// Runs until it is dropped.
-pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
+pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartRequester) {
     let policy = member.configuration.defragmentation;
     let line = |key, log_message| StatusLine::new(&member.status, key, log_message);
     let now = Instant::now();
     let mut manager = SpaceManager {
         member: &member,
         child: &child,
+        restarts,
         started: now,
         planner: Defragmenter::new(policy),
         check_interval: policy.map(|policy| IDLE_INTERVAL.min(policy.stable_period)),
@@ -62,6 +64,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
 struct SpaceManager<'a> {
     member: &'a Member,
     child: &'a Child,
+    restarts: RestartRequester,
     started: Instant,
     planner: Defragmenter,
     /// `None` if members are defragmented only after the quota is exceeded.
@@ -99,6 +102,7 @@ impl SpaceManager<'_> {
         let etcd = self.member.etcd.grpc().await?;
         let status = etcd.status(REQUEST_TIMEOUT).await?;
         if !status.is_leader() {
+            self.planner.observe_follower(status.member, status.database_bytes, self.started.elapsed());
             self.reset();
             self.corrupt.clear();
             return Ok(());
@@ -142,6 +146,7 @@ impl SpaceManager<'_> {
             DefragmentationAction::Defragment(id) => {
                 Box::pin(self.defragment(&etcd, &view, &listed, id)).await;
             }
+            DefragmentationAction::MoveClients(id) => Box::pin(self.move_clients(&etcd, &view, id)).await,
             DefragmentationAction::Disarm => {
                 for id in alarms.no_space {
                     etcd.disarm_no_space(id).await?;
@@ -175,6 +180,7 @@ impl SpaceManager<'_> {
             votes: listed.started && !listed.learner,
             serves: false,
             defragmenting: false,
+            has_led: listed.id == local.member,
             database: databases.get(&listed.id).copied(),
             disk_free_bytes: None,
         });
@@ -203,6 +209,7 @@ impl SpaceManager<'_> {
                 space.serves = serving.contains(&known.name);
                 space.disk_free_bytes = supervisor.disk_free_bytes;
                 space.defragmenting = supervisor.defragmenting;
+                space.has_led = supervisor.has_led;
             }
         }
         // No member can join while writes are rejected, so a stuck change must not block the fix.
@@ -257,12 +264,39 @@ impl SpaceManager<'_> {
             Some(client) => {
                 self.report(view.writes_stopped, &format!("{} is being defragmented", target.name));
                 let result = defragment_and_log(self.member, &client, target).await;
-                self.last_error = result.err().map(|error| error.to_string());
-                self.planner.finished(self.started.elapsed());
+                self.record(result);
             }
             None => self.planner.canceled(),
         }
         maintenance.borrow_mut().defragmenting = None;
+    }
+
+    /// Moves the clients of the member `id` away, unless the plan became stale while it was being
+    /// made. The next leader's supervisor carries on.
+    async fn move_clients(&mut self, etcd: &MemberClient, view: &SpaceView, id: MemberId) {
+        let leads = etcd.confirm_leadership(REQUEST_TIMEOUT).await;
+        let pods_change = {
+            let maintenance = self.child.maintenance.borrow();
+            maintenance.evicting || maintenance.pod_change.is_some()
+        };
+        if !leads || pods_change {
+            return self.planner.canceled();
+        }
+        if id == view.me {
+            self.restarts.request("moving the API servers to another member before this one is defragmented");
+            return self.record(Ok(()));
+        }
+        tracing::info!(successor = %id, "transferring leadership to a member that must restart before it is defragmented");
+        let result = etcd.transfer_leadership(id).await;
+        self.record(result.inspect_err(|error| tracing::warn!(%error, "cannot transfer leadership")));
+    }
+
+    fn record(&mut self, result: Result<(), EtcdError>) {
+        match result {
+            Ok(()) => self.planner.finished(self.started.elapsed()),
+            Err(_) => self.planner.failed(self.started.elapsed()),
+        }
+        self.last_error = result.err().map(|error| error.to_string());
     }
 }
 

@@ -1,5 +1,6 @@
 //! Readiness and liveness of the local etcd.
 
+mod database_load;
 mod defrag_progress;
 mod monitor;
 mod replicas;
@@ -34,6 +35,8 @@ pub(crate) async fn probe(member: &Member, child: &Child) -> Health {
     let explain = |error: EtcdError| {
         if health.is_defragmenting() {
             "it is being defragmented and will serve again afterwards".to_owned()
+        } else if health.is_loading_database() {
+            "it is loading a new database and will serve again afterwards".to_owned()
         } else if let Some(remedy) = &health.too_few_replicas {
             remedy.clone()
         } else if error.is_from_learner() {

@@ -4,6 +4,8 @@
 //! fragment again quickly. Normally all members must be serving and no other change may be in
 //! progress. After a NOSPACE alarm, a quorum is enough. A member is skipped if little space would
 //! be reclaimed, or if its disk cannot hold a second copy of the database.
+//!
+//! A large member that may have clients is restarted first, which moves them to another member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -43,6 +45,11 @@ pub const NEAR_QUOTA_PERCENT: u64 = 80;
 pub const NEAR_QUOTA_FREE_PERCENT: u64 = 10;
 /// A database of at least this share of the quota would soon raise NOSPACE again.
 pub const STILL_FULL_PERCENT: u64 = 90;
+/// With this much data in use, a defragmentation blocks the member's clients about as long as a
+/// restart of the leader pauses writes (0.7 s, ADR 18).
+const RESTART_FIRST_BYTES: u64 = 100 * MIB;
+/// With fewer members, a restart would break the quorum.
+const MIN_MEMBERS_TO_RESTART: usize = 3;
 const MIB: u64 = 1024 * 1024;
 
 /// Thresholds for automatic defragmentation.
@@ -83,6 +90,7 @@ pub struct SpaceView {
 
 /// A member and its database.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct MemberSpace {
     /// The member ID.
     pub id: MemberId,
@@ -94,6 +102,9 @@ pub struct MemberSpace {
     pub serves: bool,
     /// Whether the member's supervisor reports a running defragmentation, including a manual one.
     pub defragmenting: bool,
+    /// Whether the member's process has been the leader. API servers connect to the leader, and
+    /// keep those connections when it loses leadership.
+    pub has_led: bool,
     /// The database sizes, or `None` if the member did not respond.
     pub database: Option<DatabaseSpace>,
     /// Free disk space in bytes, as reported by the member's supervisor.
@@ -128,8 +139,13 @@ pub enum DefragmentationAction {
     Nothing,
     /// Compact the history up to the view's revision, then call [`Defragmenter::compacted`].
     Compact,
-    /// Defragment this member, then call [`Defragmenter::finished`] or [`Defragmenter::canceled`].
+    /// Defragment this member, then call [`Defragmenter::finished`], [`Defragmenter::failed`] or
+    /// [`Defragmenter::canceled`].
     Defragment(MemberId),
+    /// Move this member's clients away, then call the same methods. The local member restarts,
+    /// because only a graceful shutdown moves clients without failing their writes. Any other member
+    /// is made the leader, so that its own supervisor does the same.
+    MoveClients(MemberId),
     /// Disarm the NOSPACE alarm, because no serving member is nearly full.
     Disarm,
 }
@@ -142,9 +158,11 @@ pub struct Defragmenter {
     stable: Option<StablePeriod>,
     /// The last compaction during the current NOSPACE alarm.
     compacted: Option<Compacted>,
-    /// The member that is being defragmented, and why.
-    running: Option<(MemberId, DefragmentationReason)>,
+    /// The member that is being defragmented, why, and whether only its clients are moved.
+    running: Option<(MemberId, DefragmentationReason, bool)>,
     last: BTreeMap<MemberId, LastRun>,
+    /// The size of the local member's file when it was last observed as a follower.
+    own_file_bytes: u64,
 }
 
 /// A period in which nothing blocked defragmentation and the same members were serving.
@@ -169,18 +187,42 @@ struct LastRun {
     compacted: Option<i64>,
     /// How many earlier defragmentations followed each other closely.
     streak: u32,
+    failed: bool,
+    /// Whether the run only moved the member's clients away.
+    moved_clients: bool,
 }
 
 impl Defragmenter {
     /// Creates a planner. Without a policy, it only acts during a NOSPACE alarm.
     #[must_use]
     pub fn new(policy: Option<DefragmentationPolicy>) -> Self {
-        Self { policy, stable: None, compacted: None, running: None, last: BTreeMap::new() }
+        Self {
+            policy,
+            stable: None,
+            compacted: None,
+            running: None,
+            last: BTreeMap::new(),
+            own_file_bytes: 0,
+        }
     }
 
     /// Restarts the stable period. Call this whenever the local member is not the leader.
     pub fn reset(&mut self) {
         self.stable = None;
+    }
+
+    /// Records the file size of the local member `me` while it is a follower.
+    ///
+    /// A file shrinks only when it is defragmented. If this member becomes the leader, it thus backs
+    /// off like its predecessor. Otherwise, a database that refills quickly would make one leader
+    /// after another restart.
+    pub fn observe_follower(&mut self, me: MemberId, file_bytes: u64, now: Duration) {
+        if file_bytes < std::mem::replace(&mut self.own_file_bytes, file_bytes) {
+            self.last.insert(
+                me,
+                LastRun { ended: now, compacted: None, streak: 0, failed: false, moved_clients: false },
+            );
+        }
     }
 
     /// Whether any member is due. If not, the caller can skip collecting the rest of the view.
@@ -192,7 +234,7 @@ impl Defragmenter {
     /// Returns the action to take now. `now` is the time on any monotonic clock.
     pub fn plan(&mut self, view: &SpaceView, now: Duration) -> DefragmentationPlan {
         self.last.retain(|id, _| view.members.iter().any(|member| member.id == *id));
-        if let Some((running, _)) = self.running {
+        if let Some((running, ..)) = self.running {
             let member = view.members.iter().find(|member| member.id == running);
             let name = member.map_or_else(|| running.to_string(), |member| member.name.clone());
             return self.wait(Some(format!("{name} is being defragmented")));
@@ -209,9 +251,16 @@ impl Defragmenter {
         }
         let candidates = self.candidates(view);
         let due: Vec<Candidate<'_>> = candidates.iter().copied().filter(|it| self.is_due(it, now)).collect();
-        // Followers go before the leader, and the largest gain goes first.
+        let may_restart = self.may_restart(view, &candidates);
+        let moves_clients = |it: &Candidate<'_>| {
+            may_restart && it.member.has_led && it.database.used_bytes >= RESTART_FIRST_BYTES
+        };
+        // Followers go before the leader, and the largest gain goes first. Members whose clients
+        // must move go last. Among those the leader goes first, because its restart may make another
+        // one the leader without a transfer, which can fail a write.
         let next = due.iter().filter(|due| due.fits()).max_by_key(|due| {
-            (due.member.id != view.me, due.database.free_bytes(), std::cmp::Reverse(&due.member.name))
+            let (moves, leads) = (moves_clients(due), due.member.id == view.me);
+            (!moves, moves == leads, due.database.free_bytes(), std::cmp::Reverse(&due.member.name))
         });
         let full = quota_full_status(&candidates);
         let status = |text: String| Some(full.iter().cloned().chain([text]).collect::<Vec<_>>().join("; "));
@@ -255,11 +304,22 @@ impl Defragmenter {
             self.stable = Some(stable);
             return DefragmentationPlan { status: status(text), action: DefragmentationAction::Nothing };
         }
-        self.running = Some((next.member.id, next.reason));
-        DefragmentationPlan {
-            status: status(text),
-            action: DefragmentationAction::Defragment(next.member.id),
-        }
+        self.running = Some((next.member.id, next.reason, moves_clients(next)));
+        let action = if moves_clients(next) {
+            DefragmentationAction::MoveClients
+        } else {
+            DefragmentationAction::Defragment
+        };
+        DefragmentationPlan { status: status(text), action: action(next.member.id) }
+    }
+
+    /// A restart does not help while writes are stopped anyway. After a failure, each next leader
+    /// would fail the same way and restart too.
+    fn may_restart(&self, view: &SpaceView, candidates: &[Candidate<'_>]) -> bool {
+        let has_failed = |it: &Candidate<'_>| self.last.get(&it.member.id).is_some_and(|last| last.failed);
+        !view.writes_stopped
+            && view.members.len() >= MIN_MEMBERS_TO_RESTART
+            && !candidates.iter().any(has_failed)
     }
 
     /// Records a compaction up to `revision`, or a failed one if `revision` is `None`.
@@ -276,14 +336,23 @@ impl Defragmenter {
         self.running = None;
     }
 
-    /// Records that the running defragmentation has finished, successfully or not.
+    /// Records that the running action has succeeded.
     pub fn finished(&mut self, now: Duration) {
-        let Some((member, reason)) = self.running.take() else { return };
-        let before = self.last.get(&member).copied();
+        self.ended(false, now);
+    }
+
+    /// Records that the running action has failed.
+    pub fn failed(&mut self, now: Duration) {
+        self.ended(true, now);
+    }
+
+    fn ended(&mut self, failed: bool, now: Duration) {
+        let Some((member, reason, moved_clients)) = self.running.take() else { return };
+        let before = self.last.get(&member).copied().filter(|last| !last.moved_clients);
         let soon = |last: &LastRun| now.saturating_sub(last.ended) < 2 * self.backoff(reason, last);
         let streak = before.filter(soon).map_or(0, |last| last.streak.saturating_add(1));
         let compacted = self.compacted.map(|it| it.revision);
-        self.last.insert(member, LastRun { ended: now, compacted, streak });
+        self.last.insert(member, LastRun { ended: now, compacted, streak, failed, moved_clients });
     }
 
     fn wait(&mut self, status: Option<String>) -> DefragmentationPlan {
@@ -310,7 +379,8 @@ impl Defragmenter {
     }
 
     fn is_due(&self, Candidate { member, reason, .. }: &Candidate<'_>, now: Duration) -> bool {
-        let last = self.last.get(&member.id);
+        // Once its clients have moved, the member's defragmentation follows without a backoff.
+        let last = self.last.get(&member.id).filter(|last| !last.moved_clients || member.has_led);
         last.is_none_or(|last| now.saturating_sub(last.ended) >= self.backoff(*reason, last))
     }
 

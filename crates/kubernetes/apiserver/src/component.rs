@@ -3,38 +3,35 @@
 //! The child starts only after etcd responds. Otherwise it would exit after 20 s (no connection) or
 //! 33 s (no quorum).
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base_names::environment::NO_PROXY;
 use base_wait::{Pace, Progress, Silent, wait_for};
 use net_health::HealthClient;
 use net_proxy::Proxy;
 use pki_certificates::{Authority, Profile};
 use supervisor_flags::{Release, kube_apiserver};
 use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
-use supervisor_probes::health::HealthProbe;
 use supervisor_probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
 use supervisor_runtime::{Context, RuntimeError};
-use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::ApiserverConfiguration;
 use crate::config_files::{ConfigFiles, RenderError};
+use crate::direct_hosts::direct_hosts;
 use crate::drain::no_quorum;
+use crate::egress::{Egress, Peers};
 use crate::etcd_read::{EtcdCluster, EtcdQuorum};
 use crate::first_start::FirstStart;
 use crate::flags::flags;
-use crate::liveness::alive;
-use crate::readiness::Readiness;
+use crate::health::Probes;
 use crate::reload::ReloadTracker;
 use crate::upgrade::{Recording, Upgrades};
-
-/// Time a health poll waits for a response. The lifecycle allows 1.4 s per poll.
-const PROBE_WAIT: Duration = Duration::from_millis(1200);
 
 /// One kube-apiserver.
 #[derive(Debug)]
@@ -47,10 +44,7 @@ pub struct Apiserver {
     first_start: FirstStart,
     config_files: ConfigFiles,
     loaded: ReloadTracker,
-    livez: HealthProbe,
-    readyz: HealthProbe,
-    readiness: RefCell<Readiness>,
-    began: Instant,
+    probes: Probes,
     upgrades: Rc<Upgrades>,
     recording: Recording,
     /// The etcd cluster that responded when the child was prepared.
@@ -58,13 +52,14 @@ pub struct Apiserver {
     /// The etcd cluster that responded most recently.
     serving: Rc<Cell<Option<EtcdCluster>>>,
     _proxy: Option<Proxy>,
+    _egress: Option<Egress>,
     /// Updates `serving` if there is no proxy to do so.
     _cluster_id_poller: Option<AbortOnDropHandle<()>>,
 }
 
 impl Apiserver {
     /// Creates the hooks and starts polling etcd's members. Must be called in a `LocalSet`. Fails
-    /// if the etcd proxy cannot be started.
+    /// if a proxy cannot be started.
     pub fn new(configuration: ApiserverConfiguration, context: Context) -> Result<Self, RuntimeError> {
         let paths = &context.paths;
         let etcd_client = paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
@@ -72,15 +67,16 @@ impl Apiserver {
         let report = move |line: &str| registry.detail("etcdMembers", line);
         let serving = Rc::default();
         let proxy = configuration.etcd.proxy(&etcd_client, Rc::clone(&serving), report)?;
-        let bundle = paths.trust(Authority::Cluster);
+        let front_proxy = paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::Cluster);
+        let supervisors = HealthClient::new(SUPERVISOR_TIMEOUT)?;
         let base =
             format!("https://{}", local_address(configuration.bind_address, configuration.secure_port));
         let upgrades = Upgrades {
             record: configuration.version_record.clone(),
             serving: configuration.serving_api_servers.clone(),
             supervisors: configuration.api_server_supervisors.clone(),
-            health: HealthClient::new(SUPERVISOR_TIMEOUT)?,
-            files: paths.tls_files(Profile::ApiserverKubeletClient, Authority::Cluster),
+            health: supervisors.clone(),
+            files: front_proxy.clone(),
             note: paths.configuration(ALLOWED_VERSION),
             registry: context.registry.clone(),
             events: context.events.clone(),
@@ -94,26 +90,19 @@ impl Apiserver {
             display_name: configuration.etcd.to_string(),
             files: etcd_client,
         };
+        let own = std::net::SocketAddr::new(configuration.advertise_address, configuration.secure_port);
+        let peers = Peers { name: configuration.api_server_supervisors.clone(), own };
         Ok(Self {
+            _egress: Egress::start(&configuration.egress, peers, paths, &context.registry)?,
             upgrades: Rc::new(upgrades),
             recording: Recording::default(),
             binary: UpstreamBinary::new(context.child.program.clone()),
             first_start: FirstStart::new(etcd.clone(), &context.instance),
             _cluster_id_poller: proxy.is_none().then(|| etcd.clone().poll_cluster_id(Rc::clone(&serving))),
+            probes: Probes::new(&base, &front_proxy, etcd.clone(), supervisors, &context),
             etcd,
-            config_files: ConfigFiles::new(paths, configuration.jwt_authenticators.clone()),
-            // The kubelet client certificate is also authorized to read metrics.
-            loaded: ReloadTracker::new(
-                &base,
-                bundle.clone(),
-                paths.tls_files(Profile::ApiserverKubeletClient, Authority::Cluster),
-                context.registry.clone(),
-                context.events.clone(),
-            ),
-            livez: HealthProbe::new(format!("{base}/livez?exclude=etcd"), bundle.clone()),
-            readyz: HealthProbe::new(format!("{base}/readyz?verbose"), bundle),
-            readiness: RefCell::default(),
-            began: Instant::now(),
+            config_files: ConfigFiles::new(paths, configuration.files.clone()),
+            loaded: ReloadTracker::new(&base, front_proxy, context.registry.clone(), context.events.clone()),
             prepared_with: Cell::new(None),
             serving,
             _proxy: proxy,
@@ -139,9 +128,7 @@ const ALLOWED_VERSION: &str = "allowed-version";
 impl Supervised for Apiserver {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         self.recording.end();
-        self.livez.reset();
-        self.readyz.reset();
-        self.readiness.take();
+        self.probes.reset();
         retry_while_disk_full(progress, || self.config_files.refresh(), RenderError::is_disk_full).await?;
         let mut etcd = self.etcd.clone();
         let quorum = async { Ok(wait_for(&mut etcd, Pace::EAGER, progress).await) };
@@ -159,10 +146,11 @@ impl Supervised for Apiserver {
         // The keys may have changed during the waits.
         self.config_files.refresh_or_warn();
         self.loaded.child_starts(&self.config_files.files());
+        let direct = direct_hosts(&self.etcd.endpoints, self.configuration.advertise_address);
         Ok(ChildCommand {
             program: self.context.child.program.clone(),
             arguments: validated.argv,
-            environment: BTreeMap::new(),
+            environment: BTreeMap::from([(NO_PROXY.to_owned(), direct)]),
         })
     }
 
@@ -174,14 +162,11 @@ impl Supervised for Apiserver {
             // the new cluster will reuse.
             self.context.restart_requester.request("etcd's cluster ID has changed");
         }
-        let (livez, readyz) = tokio::join!(self.livez.poll(PROBE_WAIT), self.readyz.poll(PROBE_WAIT));
+        let (health, readyz) = self.probes.poll().await;
         if let (Some(response), Some(cluster)) = (&readyz, self.prepared_with.get()) {
             self.first_start.observe(response, cluster);
         }
-        let slow = || Err("/livez is slow to respond".to_owned());
-        let alive = livez.map_or_else(slow, |response| alive(&response));
-        let ready = self.readiness.borrow_mut().update(readyz, alive.is_ok(), self.began.elapsed());
-        Health { alive, ready }
+        health
     }
 
     async fn can_restart(&self) -> Result<(), String> {

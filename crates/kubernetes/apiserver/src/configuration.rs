@@ -1,7 +1,6 @@
 //! The settings, credentials and timeouts of an API server.
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
 use std::time::Duration;
 
 use base_names::timings::REQUEST_TIMEOUT;
@@ -19,6 +18,8 @@ use crate::EtcdMembers;
 pub struct ApiserverConfiguration {
     /// The addresses of etcd.
     pub etcd: EtcdMembers,
+    /// Where outgoing connections go.
+    pub egress: crate::EgressSettings,
     /// The listen address. Unless it is unspecified, the serving certificate must include it.
     pub bind_address: IpAddr,
     /// The listen port.
@@ -47,8 +48,8 @@ pub struct ApiserverConfiguration {
     /// The supervisors of all API servers, ready or not. If `None`, only serving API servers are
     /// known.
     pub api_server_supervisors: Option<ReplicaService>,
-    /// A JSON list of entries for the `jwt` list of the `AuthenticationConfiguration`.
-    pub jwt_authenticators: Option<PathBuf>,
+    /// The settings of authentication and encryption.
+    pub files: crate::FileSettings,
 }
 
 /// The certificates and keys of an API server.
@@ -117,6 +118,7 @@ mod tests {
     fn death_by_sigterm_during_startup_is_a_clean_exit() {
         let configuration = ApiserverConfiguration {
             etcd: EtcdMembers { endpoints: Vec::new(), replicas: None },
+            egress: crate::EgressSettings::default(),
             bind_address: Ipv4Addr::LOCALHOST.into(),
             secure_port: 6443,
             advertise_address: Ipv4Addr::LOCALHOST.into(),
@@ -130,7 +132,7 @@ mod tests {
             version_record: None,
             serving_api_servers: ServingApiServers::Listed(Vec::new()),
             api_server_supervisors: None,
-            jwt_authenticators: None,
+            files: crate::FileSettings::default(),
         };
         let good = configuration.policy().clean_exits;
         assert!(good.contain(ChildExit::Exited(0)));

@@ -6,6 +6,7 @@ use supervisor_runtime::Paths;
 
 use crate::ApiserverConfiguration;
 use crate::config_files::{AUTHENTICATION, ENCRYPTION};
+use crate::egress::EGRESS_CONFIGURATION;
 
 pub(crate) fn flags(
     configuration: &ApiserverConfiguration,
@@ -45,6 +46,10 @@ pub(crate) fn flags(
         kubelet_authority: kubelet.authority,
         authentication_configuration: paths.configuration(AUTHENTICATION),
         encryption_configuration: paths.configuration(ENCRYPTION),
+        egress_configuration: configuration
+            .egress
+            .is_tunneled()
+            .then(|| paths.configuration(EGRESS_CONFIGURATION)),
         shutdown_delay: configuration.shutdown_delay,
         watch_grace_period: configuration.watch_grace_period,
         send_retry_after: configuration.send_retry_after,

@@ -6,16 +6,22 @@
 mod component;
 mod config_files;
 mod configuration;
+mod direct_hosts;
 mod drain;
+mod egress;
 mod etcd_proxy;
 mod etcd_read;
 mod first_start;
 mod flags;
+mod health;
 mod liveness;
 mod readiness;
 mod reload;
 mod upgrade;
 
 pub use component::Apiserver;
+pub use config_files::FileSettings;
 pub use configuration::{ApiserverConfiguration, CREDENTIALS};
+pub use egress::EgressSettings;
 pub use etcd_proxy::EtcdMembers;
+pub use supervisor_flags::{EncryptionSettings, KmsPlugin};

@@ -7,15 +7,15 @@ use supervisor_probes::health::HealthResponse;
 /// that etcd blocks terminates the process after 30 s anyway.
 pub(crate) fn alive(response: &HealthResponse) -> Result<(), String> {
     match response {
-        // Any response shows that the server is alive, such as 403 before its RBAC roles exist or
-        // 429 during a drain.
+        // Any response shows that the server is alive, such as 401 with a wrong clock or 429
+        // during a drain.
         HealthResponse::Healthy | HealthResponse::Other(_) => Ok(()),
         HealthResponse::Failing(checks) => {
             let own: Vec<&str> =
                 checks.iter().map(String::as_str).filter(|check| !waits_for_etcd(check)).collect();
             if own.is_empty() { Ok(()) } else { Err(format!("failed: {}", own.join(", "))) }
         }
-        HealthResponse::Unreachable(why) => Err(why.clone()),
+        HealthResponse::TimedOut | HealthResponse::Unreachable(_) => Err(response.to_string()),
     }
 }
 
@@ -49,6 +49,6 @@ mod tests {
     #[test]
     fn its_own_checks_and_a_timeout_fail_liveness() {
         assert_eq!(alive(&failing(&["etcd", "log"])), Err("failed: log".to_owned()));
-        assert!(alive(&HealthResponse::Unreachable("request timed out".into())).is_err());
+        assert!(alive(&HealthResponse::TimedOut).is_err());
     }
 }

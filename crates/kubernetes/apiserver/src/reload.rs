@@ -2,13 +2,13 @@
 //! change, the file hash in its metrics confirms the reload.
 
 use std::cell::{Cell, RefCell};
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
 use base_telemetry::error_chain;
 use net_health::StatusRegistry;
 use net_tls::{TlsFiles, http_client};
+use supervisor_probes::health::privileged;
 use supervisor_runtime::PodEvents;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -43,8 +43,7 @@ const AUTHENTICATORS_DETAIL: &str = "jwtAuthenticators";
 #[derive(Debug)]
 pub(crate) struct ReloadTracker {
     metrics: String,
-    authority: PathBuf,
-    identity: TlsFiles,
+    front_proxy: TlsFiles,
     state: Rc<ReloadState>,
     /// The time of the last scrape.
     last_scrape: Cell<Option<Instant>>,
@@ -64,15 +63,13 @@ impl ReloadTracker {
     /// Returns a tracker for the API server at the URL `base`.
     pub(crate) fn new(
         base: &str,
-        authority: PathBuf,
-        identity: TlsFiles,
+        front_proxy: TlsFiles,
         registry: StatusRegistry,
         events: PodEvents,
     ) -> Self {
         Self {
             metrics: format!("{base}/metrics"),
-            authority,
-            identity,
+            front_proxy,
             state: Rc::new(ReloadState::new(registry, events)),
             last_scrape: Cell::new(None),
             in_progress: RefCell::new(None),
@@ -109,7 +106,7 @@ impl ReloadTracker {
         }
         self.last_scrape.set(Some(Instant::now()));
         // A new client each time: scrapes are rare, and the certificate may have been renewed.
-        let client = match http_client(&self.authority, Some(&self.identity), SCRAPE_TIMEOUT) {
+        let client = match http_client(&self.front_proxy.authority, Some(&self.front_proxy), SCRAPE_TIMEOUT) {
             Ok(client) => client,
             Err(error) => return self.state.scrape_failed(keys, &error_chain(&error)),
         };
@@ -221,16 +218,12 @@ impl ReloadState {
 }
 
 async fn scrape(client: &reqwest::Client, url: &str) -> Result<String, String> {
-    let response = client
-        .get(url)
+    let response = privileged(client.get(url))
         .send()
         .await
         .map_err(|error| supervisor_probes::health::describe_request_error(&error))?;
     if !response.status().is_success() {
-        return Err(format!(
-            "{url} returned HTTP {}; check that cluster-bootstrap has bound the role system:monitoring",
-            response.status().as_u16()
-        ));
+        return Err(format!("{url} returned HTTP {}", response.status().as_u16()));
     }
     response.text().await.map_err(|error| supervisor_probes::health::describe_request_error(&error))
 }
@@ -273,12 +266,11 @@ mod tests {
         let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0");
         let loaded = ReloadTracker::new(
             "https://127.0.0.1:1",
-            root.path().to_owned(),
             TlsFiles { authority: "a".into(), certificate: "c".into(), key: "k".into() },
             registry.clone(),
             PodEvents::disabled(Component::KubeApiserver),
         );
-        let config_files = ConfigFiles::new(&paths, None);
+        let config_files = ConfigFiles::new(&paths, crate::FileSettings::default());
         let rotation = async {
             for generation in [1, 2, 3] {
                 let key = r#"[{"name":"key","secret":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}]"#;

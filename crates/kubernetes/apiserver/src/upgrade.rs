@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base_fs::{read_limited, write_private};
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
-use net_health::{HealthClient, StatusRegistry};
+use net_health::{HealthClient, StatusRegistry, VERSION_DETAIL};
 use net_tls::TlsFiles;
 use supervisor_flags::Release;
 use supervisor_flags::skew::SkewCheck;
@@ -28,7 +28,6 @@ const RECORD_INTERVAL: Duration = Duration::from_secs(2);
 /// Time for which all API servers must serve one version before it is recorded. Cluster DNS lags by
 /// up to 5 s, and an API server that has just become unready may return.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
-const VERSION_DETAIL: &str = "kubernetesVersion";
 const RECORD_DETAIL: &str = "versionRecord";
 
 /// The inputs of the version check.
@@ -39,7 +38,7 @@ pub(crate) struct Upgrades {
     /// The supervisors of all API servers, ready or not.
     pub(crate) supervisors: Option<ReplicaService>,
     pub(crate) health: HealthClient,
-    /// The client certificate for other API servers.
+    /// The front-proxy certificate, for requests to other API servers.
     pub(crate) files: TlsFiles,
     /// A local file with the version that this instance was allowed to start. It permits a restart
     /// while the record is unavailable.

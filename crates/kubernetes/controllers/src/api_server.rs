@@ -1,6 +1,8 @@
 //! The API server checks of a component: readiness and version skew. All requests use the
-//! component's own certificate, because an API server that rejects it is of no use.
+//! component's own certificate, because an API server that rejects it is of no use. If the hosted
+//! cluster's RBAC or flow control blocks such a request, the API servers' supervisors answer instead.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use base_wait::{CheckResult, Condition};
@@ -8,17 +10,20 @@ use net_proxy::ProxyWatch;
 use net_tls::TlsFiles;
 use supervisor_flags::Release;
 use supervisor_flags::skew::SkewCheck;
-use supervisor_probes::api_servers::{ApiServer, ServingApiServers};
+use supervisor_probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
 use supervisor_probes::health::{HealthResponse, get_health};
 use supervisor_runtime::PodEvents;
 use tokio::task::JoinSet;
 
 /// /readyz takes 4 s on an API server that has just lost etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// A request that takes longer may be waiting in a flow control queue.
+pub(crate) const QUEUED_AFTER: Duration = Duration::from_millis(1300);
 
 /// The condition that an API server is ready, over the same path that the child uses.
 pub(crate) struct ReadyApiServer<'a> {
     pub(crate) server: &'a ApiServer,
+    pub(crate) supervisors: &'a ApiServerSupervisors,
     /// The proxy, if there is one.
     pub(crate) proxy: Option<ProxyWatch>,
     /// The address for status messages.
@@ -37,9 +42,20 @@ impl Condition for ReadyApiServer<'_> {
         if let Some(why) = self.proxy.as_mut().and_then(ProxyWatch::unavailable_reason) {
             return CheckResult::NotYet(why);
         }
-        let response = match self.server.client(self.files, REQUEST_TIMEOUT) {
-            Ok(client) => readiness(&client, &self.server.url()).await,
-            Err(error) => HealthResponse::Unreachable(base_telemetry::error_chain(&error)),
+        let mut request = pin!(async {
+            match self.server.client(self.files, REQUEST_TIMEOUT) {
+                Ok(client) => get_health(&client, &format!("{}/readyz", self.server.url())).await,
+                Err(error) => HealthResponse::Unreachable(base_telemetry::error_chain(&error)),
+            }
+        });
+        let prompt = tokio::time::timeout(QUEUED_AFTER, &mut request).await.ok();
+        if prompt.as_ref().is_none_or(HealthResponse::is_denied) && self.supervisors.any_is_responsive().await
+        {
+            return CheckResult::Met(());
+        }
+        let response = match prompt {
+            Some(response) => response,
+            None => request.await,
         };
         match response.healthy() {
             Ok(()) => CheckResult::Met(()),
@@ -58,6 +74,7 @@ impl Condition for ReadyApiServer<'_> {
 /// The condition that the version skew rules allow this component to start.
 pub(crate) struct NewEnoughApiServers<'a> {
     pub(crate) servers: &'a ServingApiServers,
+    pub(crate) supervisors: &'a ApiServerSupervisors,
     /// The proxy, if there is one. Backends that it has lost are skipped.
     pub(crate) proxy: Option<ProxyWatch>,
     pub(crate) files: &'a TlsFiles,
@@ -75,7 +92,11 @@ impl Condition for NewEnoughApiServers<'_> {
     async fn check(&mut self) -> CheckResult<()> {
         // Unresponsive API servers serve no clients, so they do not count.
         let lost = self.proxy.as_ref().map(ProxyWatch::lost).unwrap_or_default();
-        let serving = match self.servers.versions_of_ready(&lost, self.files, REQUEST_TIMEOUT).await {
+        let serving = match self
+            .servers
+            .versions_of_ready(&lost, self.supervisors, self.files, REQUEST_TIMEOUT)
+            .await
+        {
             Ok(found) => found.versions,
             Err(error) => return CheckResult::NotYet(base_telemetry::error_chain(&error)),
         };
@@ -91,23 +112,24 @@ impl Condition for NewEnoughApiServers<'_> {
 }
 
 /// Checks that at least one API server is serving and not shutting down. The error is the last
-/// response. etcd checks are excluded, because an etcd outage may be brief.
+/// response. etcd checks are excluded, because an etcd outage may be brief. An API server that
+/// denies the request may still accept the release of a Lease.
 pub(crate) async fn any_remains(servers: &ServingApiServers, files: &TlsFiles) -> Result<(), String> {
     let mut responses = JoinSet::new();
     for server in servers.list().await.map_err(|error| base_telemetry::error_chain(&error))? {
         let client =
             server.client(files, REQUEST_TIMEOUT).map_err(|error| base_telemetry::error_chain(&error))?;
         let url = format!("{}/readyz?exclude=etcd&exclude=etcd-readiness", server.url());
-        responses.spawn(async move { get_health(&client, &url).await.healthy() });
+        responses.spawn(async move {
+            match get_health(&client, &url).await {
+                HealthResponse::Other(403) => Ok(()),
+                response => response.healthy(),
+            }
+        });
     }
     let mut last = Err("there are no API servers".to_owned());
     while let (Err(_), Some(response)) = (&last, responses.join_next().await) {
         last = response.unwrap_or_else(|error| Err(error.to_string()));
     }
     last
-}
-
-/// Requests /readyz of the API server at `url`.
-pub(crate) async fn readiness(client: &reqwest::Client, url: &str) -> HealthResponse {
-    get_health(client, &format!("{url}/readyz")).await
 }

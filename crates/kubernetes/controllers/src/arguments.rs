@@ -33,6 +33,15 @@ pub struct LeaderElectedArguments {
         conflicts_with = "serving_api_servers"
     )]
     api_server_replicas: Option<ReplicaService>,
+    /// Health port of the API servers' supervisors: one for all, or one per --serving-api-server.
+    /// They are asked if the hosted cluster's RBAC or flow control blocks this component's probes
+    #[arg(
+        long = "api-server-health-port",
+        env = "PILOTHOUSE_API_SERVER_HEALTH_PORT",
+        value_name = "PORT",
+        value_delimiter = ','
+    )]
+    api_server_health_ports: Vec<u16>,
     /// Address on which the component serves health and metrics
     #[arg(long, env = "PILOTHOUSE_BIND_ADDRESS", default_value = "0.0.0.0", value_name = "IP")]
     bind_address: IpAddr,
@@ -65,6 +74,7 @@ impl LeaderElectedArguments {
             kind,
             api_server: self.api_server,
             serving_api_servers,
+            api_server_health_ports: self.api_server_health_ports,
             bind_address: self.bind_address,
             secure_port: self.secure_port.unwrap_or(kind.component().descriptor().ports[0].1),
             pod_subnets: Vec::new(),

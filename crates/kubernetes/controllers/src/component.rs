@@ -1,12 +1,11 @@
 //! The lifecycle hooks of a leader-elected component.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use crate::lease::LeaderLease;
 use base_fs::{FileError, write_private};
-use base_names::environment::{HTTP2_PING_TIMEOUT_SECONDS, HTTP2_READ_IDLE_TIMEOUT_SECONDS};
+use base_names::environment::NO_PROXY;
 use base_wait::{CheckResult, Condition as _, Pace, Progress, Silent, wait_for};
 use net_proxy::Proxy;
 use net_tls::TlsFiles;
@@ -14,7 +13,7 @@ use pki_certificates::Authority;
 use pki_certificates::kubeconfig::{CredentialPaths, Server, render_with_files};
 use supervisor_flags::{KubernetesVersion, Release};
 use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
-use supervisor_probes::api_servers::ApiServer;
+use supervisor_probes::api_servers::{ApiServer, ApiServerSupervisors};
 use supervisor_probes::health::{HealthProbe, HealthResponse};
 use supervisor_probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
@@ -26,6 +25,7 @@ use crate::configuration::KUBECONFIG;
 use crate::kind::LEASE_NAMESPACE;
 use crate::leadership::Leadership;
 use crate::proxy::{ApiServerBackends, DISCONNECT_AFTER};
+use crate::restore::RestoreDetector;
 use crate::scheduler_configuration::names_kubeconfig;
 use crate::shutdown::no_api_server_remains;
 use crate::{ControllerConfiguration, Kind};
@@ -37,9 +37,6 @@ const PROBE_WAIT: Duration = Duration::from_millis(1200);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(12);
 /// The same after a crash, where the lifecycle allows 5 s. The next start tries again.
 const RELEASE_TIMEOUT_AFTER_CRASH: Duration = Duration::from_secs(3);
-/// These make client-go drop a connection to a dead node after 8 s instead of 45 s.
-const CLIENT_ENVIRONMENT: [(&str, &str); 2] =
-    [(HTTP2_READ_IDLE_TIMEOUT_SECONDS, "5"), (HTTP2_PING_TIMEOUT_SECONDS, "3")];
 
 /// One leader-elected component.
 pub struct Controller {
@@ -49,6 +46,7 @@ pub struct Controller {
     identity: TlsFiles,
     /// The API server, over the same path that the child uses.
     api_server: ApiServer,
+    supervisors: ApiServerSupervisors,
     liveness: HealthProbe,
     readiness: Option<HealthProbe>,
     leadership: Rc<Leadership>,
@@ -65,7 +63,11 @@ impl Controller {
         let bundle = context.paths.trust(Authority::Cluster);
         let base =
             format!("https://{}", local_address(configuration.bind_address, configuration.secure_port));
-        let proxy = proxy(&configuration, &identity, &context)?;
+        let supervisors = ApiServerSupervisors::new(
+            configuration.serving_api_servers.clone(),
+            configuration.api_server_health_ports.clone(),
+        )?;
+        let proxy = proxy(&configuration, &supervisors, &identity, &context)?;
         let api_server = match &proxy {
             Some(proxy) => ApiServer::through(proxy.address(), &configuration.api_server),
             None => ApiServer::At(configuration.api_server.clone()),
@@ -88,6 +90,7 @@ impl Controller {
             leadership,
             identity,
             api_server,
+            supervisors,
             configuration,
             context,
             proxy,
@@ -114,6 +117,7 @@ impl Controller {
     fn ready_api_server(&self) -> ReadyApiServer<'_> {
         ReadyApiServer {
             server: &self.api_server,
+            supervisors: &self.supervisors,
             proxy: self.proxy.as_ref().map(Proxy::watch),
             display_name: &self.configuration.api_server,
             files: &self.identity,
@@ -156,24 +160,30 @@ impl Controller {
     }
 }
 
-/// Returns the variables of [`CLIENT_ENVIRONMENT`] that the child would not inherit.
-fn client_environment(is_set: impl Fn(&str) -> bool) -> BTreeMap<String, String> {
-    let missing = CLIENT_ENVIRONMENT.into_iter().filter(|(name, _)| !is_set(name));
-    missing.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+/// Informers stay unsynced while the hosted cluster's RBAC denies a list. A restart would not help.
+fn is_alive(response: &HealthResponse) -> Result<(), String> {
+    match response {
+        HealthResponse::Failing(checks) if checks.iter().all(|check| check == "informer-sync") => Ok(()),
+        response => response.healthy(),
+    }
 }
 
 /// Starts a proxy to the ready API servers if there can be several. A Service would keep sending
 /// connections to a dead one until Kubernetes notices that its node is gone.
 fn proxy(
     configuration: &ControllerConfiguration,
+    supervisors: &ApiServerSupervisors,
     identity: &TlsFiles,
     context: &Context,
 ) -> Result<Option<Proxy>, RuntimeError> {
     if !configuration.serving_api_servers.may_be_several() {
         return Ok(None);
     }
-    let servers =
-        ApiServerBackends { servers: configuration.serving_api_servers.clone(), files: identity.clone() };
+    let servers = ApiServerBackends {
+        servers: configuration.serving_api_servers.clone(),
+        supervisors: supervisors.clone(),
+        files: identity.clone(),
+    };
     let registry = context.registry.clone();
     let report = move |line: &str| registry.detail("apiServers", line);
     Proxy::start("API server", servers, DISCONNECT_AFTER, report).map(Some).map_err(RuntimeError::proxy_port)
@@ -199,9 +209,10 @@ impl Supervised for Controller {
         let ((arguments, version), ()) = tokio::try_join!(self.validated(), ready)?;
         if let Some(version) = version {
             let own = Release::from(version);
-            self.context.registry.detail("kubernetesVersion", &own.to_string());
+            self.context.registry.detail(net_health::VERSION_DETAIL, &own.to_string());
             let mut servers = NewEnoughApiServers {
                 servers: &self.configuration.serving_api_servers,
+                supervisors: &self.supervisors,
                 proxy: self.proxy.as_ref().map(Proxy::watch),
                 files: &self.identity,
                 events: &self.context.events,
@@ -210,17 +221,23 @@ impl Supervised for Controller {
             wait_for(&mut servers, Pace::EAGER, progress).await;
         }
         wait_for_port(self.configuration.listen_address(), progress).await?;
-        let environment = client_environment(|name| std::env::var_os(name).is_some());
+        let mut environment =
+            supervisor_flags::client_go_environment(|name| std::env::var_os(name).is_some());
+        environment.extend(self.api_server.dialed_host().map(|host| (NO_PROXY.to_owned(), host)));
+        self.leadership.restore.take();
         Ok(ChildCommand { program: self.context.child.program.clone(), arguments, environment })
     }
 
     async fn health(&self) -> Health {
+        if self.leadership.restore.get() == RestoreDetector::Restored {
+            self.context.restart_requester.request("etcd was restored, so the child's caches are stale");
+        }
         let slow = || HealthResponse::Unreachable("slow to respond".to_owned());
         let liveness = async { self.liveness.poll(PROBE_WAIT).await.unwrap_or_else(slow) };
         let readiness = async { Some(self.readiness.as_ref()?.poll(PROBE_WAIT).await.unwrap_or_else(slow)) };
         let (alive, ready, ()) = tokio::join!(liveness, readiness, self.restart_if_locked_out());
         let ready = ready.unwrap_or_else(|| alive.clone());
-        Health { alive: alive.healthy(), ready: ready.healthy() }
+        Health { alive: is_alive(&alive), ready: ready.healthy() }
     }
 
     async fn can_restart(&self) -> Result<(), String> {
@@ -250,19 +267,5 @@ impl Supervised for Controller {
                 tracing::info!(why, "no API server remains; leaving the leader Lease to expire");
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn http2_timeouts_do_not_override_inherited_values() {
-        let resulting = |is_set: fn(&str) -> bool| client_environment(is_set).into_iter().collect::<Vec<_>>();
-        let own = CLIENT_ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        assert_eq!(resulting(|_| false), [own[1].clone(), own[0].clone()]);
-        assert_eq!(resulting(|name| name == HTTP2_PING_TIMEOUT_SECONDS), [own[0].clone()]);
-        assert_eq!(resulting(|_| true), []);
     }
 }

@@ -23,6 +23,8 @@ pub struct ControllerConfiguration {
     pub api_server: String,
     /// The individual API servers, for the proxy and the version check.
     pub serving_api_servers: ServingApiServers,
+    /// The health ports of their supervisors: none, one for all, or one per listed API server.
+    pub api_server_health_ports: Vec<u16>,
     /// The listen address for health and metrics. Unless it is unspecified, the serving certificate
     /// must include it.
     pub bind_address: IpAddr,

@@ -11,6 +11,7 @@ mod kind;
 mod leadership;
 mod lease;
 mod proxy;
+mod restore;
 mod scheduler_configuration;
 mod shutdown;
 

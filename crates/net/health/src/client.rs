@@ -76,6 +76,22 @@ impl HealthClient {
         serde_json::from_slice(&body).map_err(|source| HealthClientError::InvalidResponse { url, source })
     }
 
+    /// Returns whether one of the instances at `endpoints` is ready and not slow. They are queried
+    /// concurrently, so that an unreachable one causes no delay.
+    pub async fn any_is_responsive(&self, endpoints: Vec<String>) -> bool {
+        let query = |endpoint: String| {
+            let client = self.clone();
+            async move { client.status(&endpoint).await.is_ok_and(|document| document.is_responsive()) }
+        };
+        let mut queries: tokio::task::JoinSet<bool> = endpoints.into_iter().map(query).collect();
+        while let Some(result) = queries.join_next().await {
+            if result.unwrap_or(false) {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Returns whether `/readyz` at `endpoint` succeeds.
     pub async fn is_ready(&self, endpoint: &str) -> bool {
         self.succeeds(endpoint, "readyz").await

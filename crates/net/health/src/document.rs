@@ -42,6 +42,22 @@ pub const RESTART_DETAIL: &str = "restart";
 /// The key in `details` under which the etcd leader's supervisor reports why etcd rejects writes.
 pub const ALARM_DETAIL: &str = "alarm";
 
+/// The key in `details` with the exit status and last error of a crashed child, until the next child
+/// is ready.
+pub const LAST_CRASH_DETAIL: &str = "lastCrash";
+
+/// The key in `details` that is present while an API server responds slowly.
+pub const SLOW_DETAIL: &str = "slow";
+
+/// The key in `details` with the Kubernetes version of the child.
+pub const VERSION_DETAIL: &str = "kubernetesVersion";
+
+/// The key in `details` with the number of agents that are connected to a konnectivity server.
+pub const AGENTS_DETAIL: &str = "agents";
+
+/// The key in `details` that is present while a konnectivity server must get no new tunnels.
+pub const DRAINING_DETAIL: &str = "draining";
+
 /// How a component loads a renewed certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -122,6 +138,38 @@ pub struct RotationStatus {
     pub waiting_for: Option<String>,
 }
 
+/// The state of the continuous backup.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupStatus {
+    /// The folder in the store to which this cluster writes. Null until the store has responded.
+    pub timeline: Option<String>,
+    /// The recovery point objective: the age in seconds of the oldest change that is not stored
+    /// yet, or 0 if all are. Renewals of Kubernetes Leases do not count. While etcd-backup cannot
+    /// follow etcd, the time since the backup was last known to be complete.
+    pub rpo_seconds: f64,
+    /// The earliest restorable time. Null until the first base is stored.
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub earliest: Option<OffsetDateTime>,
+    /// The latest restorable time.
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub latest: Option<OffsetDateTime>,
+    /// The latest restorable etcd revision.
+    pub latest_revision: Option<u64>,
+    /// The number of periods between `earliest` and `latest` that cannot be restored.
+    pub gaps: u32,
+    /// When the newest base was taken.
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub last_base: Option<OffsetDateTime>,
+    /// When a verification last found no damage. It lists the timeline and reads new objects back.
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub last_verification: Option<OffsetDateTime>,
+    /// The damage that the last verification found. Null if it found none.
+    pub verification_failure: Option<String>,
+    /// The number of objects that were uploaded since etcd-backup started.
+    pub uploads: u64,
+}
+
 /// The status of an instance and its child process.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -163,6 +211,9 @@ pub struct StatusDocument {
     /// The rotations of shared keys and CAs. Only the certificate authority reports them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rotations: Vec<RotationStatus>,
+    /// The state of the backup. Only etcd-backup reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
     /// Component-specific details, such as the etcd member ID or whether this replica is the
     /// leader.
     pub details: BTreeMap<String, String>,
@@ -173,6 +224,18 @@ pub struct StatusDocument {
 }
 
 impl StatusDocument {
+    /// Returns whether the instance is ready and has not been slow recently.
+    #[must_use]
+    pub fn is_responsive(&self) -> bool {
+        self.ready && !self.details.contains_key(SLOW_DETAIL)
+    }
+
+    /// Returns the number of agents of a konnectivity server.
+    #[must_use]
+    pub fn agents(&self) -> Option<u32> {
+        self.details.get(AGENTS_DETAIL)?.parse().ok()
+    }
+
     /// Returns whether the instance is the leader of its component. Returns `None` if the component
     /// has no leader or the leader is unknown.
     #[must_use]

@@ -14,8 +14,9 @@ mod server;
 
 pub use client::{HealthClient, HealthClientError};
 pub use document::{
-    ALARM_DETAIL, AuthorityInUse, CertificateStatus, RESTART_DETAIL, ReloadBehavior, RotationStatus, State,
-    StatusDocument,
+    AGENTS_DETAIL, ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, DRAINING_DETAIL,
+    LAST_CRASH_DETAIL, RESTART_DETAIL, ReloadBehavior, RotationStatus, SLOW_DETAIL, State, StatusDocument,
+    VERSION_DETAIL,
 };
 pub use registry::{MAX_READINESS_AGE, StatusRegistry};
 pub use server::{BindError, HealthServer};

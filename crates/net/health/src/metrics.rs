@@ -6,13 +6,14 @@
 use std::fmt;
 use std::sync::atomic::AtomicU64;
 
-use prometheus_client::encoding::{EncodeLabelSet, text::encode as encode_text};
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::document::{State, StatusDocument};
+use crate::document::{BackupStatus, State, StatusDocument};
 
 /// Content type of the OpenMetrics text format.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -98,6 +99,18 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
         expiry,
     );
 
+    let renewal = Family::<ProfileLabel, Gauge>::default();
+    for certificate in &document.certificates {
+        renewal
+            .get_or_create(&ProfileLabel { profile: certificate.profile.clone() })
+            .set(certificate.renew_at.unix_timestamp());
+    }
+    registry.register(
+        "certificate_renewal_timestamp_seconds",
+        "Unix time at which the certificate is due for renewal",
+        renewal,
+    );
+
     let generations = Family::<KeySetLabel, Gauge>::default();
     for (name, generation) in &document.key_generations {
         generations
@@ -111,8 +124,48 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
     );
 
     let mut text = String::new();
-    encode_text(&mut text, &registry)?;
+    encode_registry(&mut text, &registry)?;
+    if let Some(backup) = &document.backup {
+        encode_registry(&mut text, &backup_metrics(backup))?;
+    }
+    encode_eof(&mut text)?;
     Ok(text)
+}
+
+fn backup_metrics(backup: &BackupStatus) -> Registry {
+    let mut registry = Registry::with_prefix("pilothouse_backup");
+    let rpo = Gauge::<f64, AtomicU64>::default();
+    rpo.set(backup.rpo_seconds);
+    registry.register("rpo_seconds", "Age of the oldest change that is not backed up, or 0", rpo);
+    let unix = |time: Option<time::OffsetDateTime>| time.map_or(0, time::OffsetDateTime::unix_timestamp);
+    for (name, help, value) in [
+        (
+            "earliest_restorable_timestamp_seconds",
+            "Earliest restorable Unix time, or 0",
+            unix(backup.earliest),
+        ),
+        ("latest_restorable_timestamp_seconds", "Latest restorable Unix time, or 0", unix(backup.latest)),
+        ("gaps", "Number of periods that cannot be restored", i64::from(backup.gaps)),
+        ("last_base_timestamp_seconds", "Unix time of the newest base, or 0", unix(backup.last_base)),
+        (
+            "last_verification_timestamp_seconds",
+            "Unix time of the last verification that found no damage, or 0",
+            unix(backup.last_verification),
+        ),
+        (
+            "verification_failed",
+            "1 if the last verification found damage, and 0 if not",
+            i64::from(backup.verification_failure.is_some()),
+        ),
+    ] {
+        let gauge = Gauge::<i64>::default();
+        gauge.set(value);
+        registry.register(name, help, gauge);
+    }
+    let uploads = Counter::<u64, AtomicU64>::default();
+    uploads.inc_by(backup.uploads);
+    registry.register("uploads", "Number of objects uploaded since etcd-backup started", uploads);
+    registry
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ fn metrics_page_is_up_to_date() {
     // A metric with labels appears in the output only if it has a sample.
     let registry = StatusRegistry::new("etcd-0", Component::Etcd, "0");
     registry.key_generation("encryption", 1);
+    registry.backup(crate::BackupStatus::default());
     let time = OffsetDateTime::UNIX_EPOCH;
     registry.certificate(CertificateStatus {
         profile: "etcd-server".into(),
@@ -35,7 +36,8 @@ fn metrics_page_is_up_to_date() {
     });
     let mut page = format!(
         "# Metrics\n\nEvery supervisor and service serves these metrics at `/metrics` on its health port ({} in a\n\
-         Pod), in the OpenMetrics text format. The upstream components serve their own metrics.\n\n\
+         Pod), in the OpenMetrics text format. The upstream components serve their own metrics.\n\
+         Only etcd-backup serves the `pilothouse_backup` metrics.\n\n\
          | Name | Type | Labels | Meaning |\n|---|---|---|---|\n",
         base_names::ports::HEALTH
     );
@@ -107,6 +109,7 @@ fn json_type(rust: &str) -> String {
         "String" | "Component" => "string".into(),
         "bool" => "boolean".into(),
         "u32" | "u64" => "integer".into(),
+        "f64" => "number".into(),
         "OffsetDateTime" => "RFC 3339 time".into(),
         "serde_json::Value" => "object".into(),
         name => format!("[{name}](#{})", name.to_lowercase()),

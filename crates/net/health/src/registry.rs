@@ -7,7 +7,9 @@ use base_names::Component;
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use crate::document::{AuthorityInUse, CertificateStatus, RotationStatus, State, StatusDocument};
+use crate::document::{
+    AuthorityInUse, BackupStatus, CertificateStatus, RotationStatus, State, StatusDocument,
+};
 
 /// A readiness result that is older than this counts as not ready.
 pub const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
@@ -47,6 +49,7 @@ impl StatusRegistry {
             authorities: std::collections::BTreeMap::new(),
             rotations: Vec::new(),
             details: std::collections::BTreeMap::new(),
+            backup: None,
             peer: None,
         };
         let inner = Inner { document, ready_at: None, alive: Ok(()) };
@@ -158,6 +161,11 @@ impl StatusRegistry {
             Some(known) => *known = status,
             None => rotations.push(status),
         }
+    }
+
+    /// Replaces the state of the backup.
+    pub fn backup(&self, status: BackupStatus) {
+        self.lock().document.backup = Some(status);
     }
 
     /// Changes the reason without changing the state or logging.

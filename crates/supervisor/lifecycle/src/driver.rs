@@ -7,22 +7,26 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base_names::environment;
-use base_process::{Child, ChildExit, Output, Signal, Signals, Spawn, SpawnError, kill_orphans};
+use base_process::{Child, ChildExit, Output, Relay, Signal, Signals, Spawn, SpawnError, kill_orphans};
 use base_telemetry::error_chain;
 use base_wait::Progress;
-use net_health::{State, StatusRegistry};
+use net_health::{LAST_CRASH_DETAIL, State, StatusRegistry};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::exit::{EXIT_CODE_CANNOT_EXECUTE, EXIT_CODE_NOT_FOUND};
+use crate::exit::{EXIT_CODE_CANNOT_EXECUTE, EXIT_CODE_NOT_FOUND, describe};
+use crate::last_error::LastError;
 use crate::machine::{Action, Machine, Observation, SpawnFailure};
 use crate::{ChildCommand, CleanExits, Health, PrepareError, Supervised, Timings};
 
 /// The kubelet reads at most this many bytes of a termination message.
 const MAX_TERMINATION_MESSAGE: usize = 4096;
+/// The longest wait for the last lines of a child that has exited. They normally arrive at once.
+const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The settings of [`run`].
 #[derive(Debug, Clone)]
@@ -111,6 +115,9 @@ struct Reporter<'a> {
 impl Reporter<'_> {
     fn enter(&self, state: State, reason: &str) {
         self.state.set(state);
+        if state == State::Running {
+            self.registry.detail(LAST_CRASH_DETAIL, "");
+        }
         self.registry.enter(state, reason);
     }
 }
@@ -136,6 +143,10 @@ struct Driver<'a, S> {
     preparing: OptionalFuture<'a, Result<ChildCommand, PrepareError>>,
     command: Option<ChildCommand>,
     child: Option<Child>,
+    /// The child's standard error, and the error found in it so far.
+    stderr: Option<(Relay, Arc<Mutex<LastError>>)>,
+    /// Whether the child was sent a signal.
+    signaled: bool,
     probing: OptionalFuture<'a, Option<Health>>,
     last_probe: Instant,
     delaying: OptionalFuture<'a, ()>,
@@ -158,6 +169,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
             preparing: OptionalFuture::default(),
             command: None,
             child: None,
+            stderr: None,
+            signaled: false,
             probing: OptionalFuture::default(),
             last_probe: Instant::now(),
             delaying: OptionalFuture::default(),
@@ -218,7 +231,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
                 self.probing.cancel();
                 self.delaying.cancel();
                 self.draining.cancel();
-                self.child_exited(exit, was_delayed)
+                self.child_exited(exit, was_delayed).await
             }
             () = sleep_until(wakes_at.unwrap_or(self.began)), if wakes_at.is_some() => Observation::TimePassed,
             prepared = self.preparing.result() => match prepared {
@@ -292,7 +305,6 @@ impl<'a, S: Supervised> Driver<'a, S> {
         let mut spawn = Spawn::new(command.program)
             .arguments(&command.arguments)
             .withhold_environment(environment::PREFIX)
-            .withhold_environment(environment::ETCD_PREFIX)
             .output(self.configuration.output.clone());
         for (name, value) in &command.environment {
             spawn = spawn.environment(name, value);
@@ -300,8 +312,16 @@ impl<'a, S: Supervised> Driver<'a, S> {
         if self.configuration.any_thread {
             spawn = spawn.allow_any_thread();
         }
-        match spawn.start() {
-            Ok(child) => {
+        let last_error = Arc::<Mutex<LastError>>::default();
+        let observer = Arc::clone(&last_error);
+        let observe = move |line: &[u8]| {
+            if let Ok(mut last_error) = observer.lock() {
+                last_error.observe(line);
+            }
+        };
+        match spawn.start_observed(observe) {
+            Ok((child, relay)) => {
+                (self.stderr, self.signaled) = (Some((relay, last_error)), false);
                 self.reporter.registry.child(Some(child.pid()));
                 if std::mem::replace(&mut self.spawned_before, true) {
                     self.reporter.registry.restarted();
@@ -315,7 +335,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
         }
     }
 
-    fn child_exited(&mut self, exit: ChildExit, was_delayed: bool) -> Observation {
+    async fn child_exited(&mut self, exit: ChildExit, was_delayed: bool) -> Observation {
         self.reporter.registry.child(None);
         self.last_exit = Some(exit);
         match kill_orphans() {
@@ -323,14 +343,30 @@ impl<'a, S: Supervised> Driver<'a, S> {
             Ok(orphans) => tracing::info!(orphans, "killed the child's orphaned processes"),
             Err(error) => tracing::warn!(%error, "cannot list the child's orphaned processes"),
         }
+        // A signal comes from outside, and after a clean stop the last error is unrelated.
+        let has_failed = matches!(exit, ChildExit::Exited(_))
+            && !(self.signaled && self.configuration.clean_exits.contain(exit));
+        let error = self.last_error().await.filter(|_| has_failed);
+        if !self.signaled {
+            self.reporter.registry.detail(LAST_CRASH_DETAIL, &describe(exit, error.as_deref()));
+        }
+        self.machine.explain_exit(error);
         if was_delayed && self.supervised.restart_after_crash(exit) {
             return Observation::CrashedDuringDelay(exit);
         }
         Observation::ChildExited(exit)
     }
 
-    fn send(&self, signal: Signal) {
+    /// Waits until the exited child's last lines are in the log, and returns its error.
+    async fn last_error(&mut self) -> Option<String> {
+        let (relay, last_error) = self.stderr.take()?;
+        let _log_is_stalled = timeout(LAST_LINES_TIMEOUT, relay.finished()).await;
+        last_error.lock().ok()?.message()
+    }
+
+    fn send(&mut self, signal: Signal) {
         let Some(child) = &self.child else { return };
+        self.signaled = true;
         // A child that has already exited is not an error. The next observation reports its exit.
         if let Err(error) = child.signal(signal) {
             tracing::error!(pid = child.pid(), %signal, %error, "cannot signal the child");

@@ -49,11 +49,15 @@ pub(crate) fn exit_code(exit: ChildExit) -> u8 {
     u8::try_from(code).unwrap_or(1).max(1)
 }
 
-/// Formats an exit status as "exit code 3" or "signal 9".
-pub(crate) fn describe(exit: ChildExit) -> String {
-    match exit {
+/// Formats an exit status as "exit code 3" or "signal 9", followed by the child's own `error`.
+pub(crate) fn describe(exit: ChildExit, error: Option<&str>) -> String {
+    let status = match exit {
         ChildExit::Exited(code) => format!("exit code {code}"),
         ChildExit::Signaled(signal) => format!("signal {signal}"),
+    };
+    match error {
+        Some(error) => format!("{status}: {error}"),
+        None => status,
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod driver;
 mod exit;
+mod last_error;
 mod machine;
 mod supervised;
 mod timings;

@@ -157,6 +157,8 @@ pub(crate) struct Machine {
     /// The deadline of the shutdown delay, kept while a child that crashed during it is restarted.
     delay_deadline: Option<Duration>,
     replacement: Option<Replacement>,
+    /// The error that the child logged before the exit that is observed next.
+    child_error: Option<String>,
     crashes: Crashes,
     actions: Vec<Action>,
 }
@@ -171,6 +173,7 @@ impl Machine {
             stop_requested: false,
             delay_deadline: None,
             replacement: None,
+            child_error: None,
             crashes: Crashes::new(jitter_seed),
             actions: Vec::new(),
         }
@@ -209,6 +212,11 @@ impl Machine {
             Observation::TimePassed => self.time_passed(now),
         }
         std::mem::take(&mut self.actions)
+    }
+
+    /// Adds the child's own error to the description of the exit that is observed next.
+    pub(crate) fn explain_exit(&mut self, error: Option<String>) {
+        self.child_error = error;
     }
 
     /// Returns when [`Observation::TimePassed`] is due.
@@ -450,10 +458,10 @@ impl Machine {
             }
             _ => return,
         };
-        let how = describe(exit);
+        let how = describe(exit, self.child_error.take().as_deref());
         let stopping = self.stop_requested && self.delay_deadline.is_none_or(|until| now >= until);
         let then = if stopping {
-            self.after_stop(exit)
+            self.after_stop(exit, &how)
         } else if self.stop_requested {
             self.enter(
                 State::Draining,
@@ -481,8 +489,7 @@ impl Machine {
         self.act(Action::CleanUp { exit, stopping });
     }
 
-    fn after_stop(&mut self, exit: ChildExit) -> Then {
-        let how = describe(exit);
+    fn after_stop(&mut self, exit: ChildExit, how: &str) -> Then {
         let (code, reason) = if self.clean_exits.contain(exit) {
             (0, format!("stopped as requested ({how})"))
         } else {

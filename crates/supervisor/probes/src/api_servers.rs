@@ -1,6 +1,7 @@
 //! Finds the individual API servers of a control plane and queries their versions. Each one is
 //! addressed directly, because API servers behind one Service can differ.
 
+mod supervisors;
 mod versions;
 
 use std::net::SocketAddr;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use net_tls::{TlsError, TlsFiles, http_client, http_client_for_address};
 use supervisor_runtime::{ReplicaService, ResolveError, RuntimeError};
 
+pub use supervisors::ApiServerSupervisors;
 pub use versions::{ServerVersions, VersionQueryError};
 
 /// The source of the API servers' addresses.
@@ -113,6 +115,12 @@ impl ApiServer {
             Self::At(_) => self.url(),
             Self::Replica { address, .. } => format!("https://{address}"),
         }
+    }
+
+    /// Returns the host of [`Self::dial_url`], without the brackets of an IPv6 address.
+    #[must_use]
+    pub fn dialed_host(&self) -> Option<String> {
+        Some(reqwest::Url::parse(&self.dial_url()).ok()?.host_str()?.trim_matches(['[', ']']).to_owned())
     }
 
     /// Returns the TLS server name if it differs from the dialed host.

@@ -6,31 +6,58 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use net_tls::{CachedClient, http_client};
+use net_tls::{CachedClient, TlsFiles, http_client};
+use reqwest::RequestBuilder;
 use tokio_util::task::AbortOnDropHandle;
 
 pub use response::HealthResponse;
 
-/// kube-apiserver runs two etcd checks in sequence, and each takes 2 s to fail.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::api_servers::ApiServer;
 
-/// One HTTPS health endpoint, polled without a client certificate. At most one request is in
-/// flight.
+/// The default liveness timeout. Any earlier response shows that the child is slow and not hung.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// One HTTPS health endpoint. At most one request is in flight.
 #[derive(Debug)]
 pub struct HealthProbe {
     url: String,
-    authority: PathBuf,
+    caller: Caller,
     /// Cached even while connections are refused, because a starting child is polled ten times a
     /// second.
     client: RefCell<Option<CachedClient<reqwest::Client>>>,
     in_progress: RefCell<Option<AbortOnDropHandle<HealthResponse>>>,
 }
 
+/// How a probe authenticates.
+#[derive(Debug)]
+enum Caller {
+    Anonymous { authority: PathBuf },
+    Privileged(TlsFiles),
+    Client { files: TlsFiles, server: ApiServer, timeout: Duration },
+}
+
 impl HealthProbe {
-    /// Returns a probe of `url` that verifies the server with the trust bundle `authority`.
+    /// Returns an anonymous probe of `url` that verifies the server with the trust bundle
+    /// `authority`.
     #[must_use]
     pub fn new(url: String, authority: PathBuf) -> Self {
-        Self { url, authority, client: RefCell::new(None), in_progress: RefCell::new(None) }
+        Self::of(url, Caller::Anonymous { authority })
+    }
+
+    /// Returns a probe of the local API server that sends [`privileged`] requests.
+    #[must_use]
+    pub fn privileged(url: String, front_proxy: TlsFiles) -> Self {
+        Self::of(url, Caller::Privileged(front_proxy))
+    }
+
+    /// Returns a probe of `server`'s /readyz with a client certificate and a request `timeout`.
+    #[must_use]
+    pub fn as_client(server: ApiServer, files: TlsFiles, timeout: Duration) -> Self {
+        Self::of(format!("{}/readyz", server.url()), Caller::Client { files, server, timeout })
+    }
+
+    fn of(url: String, caller: Caller) -> Self {
+        Self { url, caller, client: RefCell::new(None), in_progress: RefCell::new(None) }
     }
 
     /// Waits up to `wait` for a response. If none arrives, returns `None`, and the next call
@@ -41,8 +68,11 @@ impl HealthProbe {
             Some(in_progress) => in_progress,
             None => match self.client().await {
                 Ok(client) => {
-                    let url = self.url.clone();
-                    AbortOnDropHandle::new(tokio::spawn(async move { get_health(&client, &url).await }))
+                    let request = match self.caller {
+                        Caller::Privileged(_) => privileged(client.get(&self.url)),
+                        Caller::Anonymous { .. } | Caller::Client { .. } => client.get(&self.url),
+                    };
+                    AbortOnDropHandle::new(tokio::spawn(send(request)))
                 }
                 Err(response) => return Some(response),
             },
@@ -65,21 +95,45 @@ impl HealthProbe {
 
     async fn client(&self) -> Result<reqwest::Client, HealthResponse> {
         let cached = self.client.take();
-        let make = async || http_client(&self.authority, None, REQUEST_TIMEOUT);
-        let cached = CachedClient::or_new(cached, &[&self.authority], make).await;
+        let files = match &self.caller {
+            Caller::Anonymous { authority } => vec![authority.as_path()],
+            Caller::Privileged(files) | Caller::Client { files, .. } => files.paths().to_vec(),
+        };
+        let make = async || match &self.caller {
+            Caller::Anonymous { authority } => http_client(authority, None, REQUEST_TIMEOUT),
+            Caller::Privileged(files) => http_client(&files.authority, Some(files), REQUEST_TIMEOUT),
+            Caller::Client { files, server, timeout } => server.client(files, *timeout),
+        };
+        let cached = CachedClient::or_new(cached, &files, make).await;
         let cached =
             cached.map_err(|error| HealthResponse::Unreachable(base_telemetry::error_chain(&error)))?;
         Ok(self.client.borrow_mut().insert(cached).client.clone())
     }
 }
 
+/// Puts a request to an API server beyond the reach of RBAC, authorization webhooks and flow
+/// control. Only the group `system:masters` is exempt from all three, whatever objects exist.
+///
+/// The client must present the front-proxy certificate, which may name any user. Only API servers
+/// hold that certificate, so this grants them nothing new.
+pub fn privileged(request: RequestBuilder) -> RequestBuilder {
+    request
+        .header("X-Remote-User", "pilothouse:apiserver-supervisor")
+        .header("X-Remote-Group", "system:masters")
+}
+
 /// Requests a health endpoint once.
 pub async fn get_health(client: &reqwest::Client, url: &str) -> HealthResponse {
-    match client.get(url).send().await {
+    send(client.get(url)).await
+}
+
+async fn send(request: RequestBuilder) -> HealthResponse {
+    match request.send().await {
         Ok(response) => {
             let status = response.status().as_u16();
             HealthResponse::parse(status, &response.text().await.unwrap_or_default())
         }
+        Err(error) if error.is_timeout() => HealthResponse::TimedOut,
         Err(error) => HealthResponse::Unreachable(describe_request_error(&error)),
     }
 }

@@ -101,7 +101,7 @@ pub struct SupervisionArguments {
     #[arg(long, env = "PILOTHOUSE_CRASH_WINDOW", value_name = "DURATION", value_parser = parse_duration)]
     pub crash_window: Option<Duration>,
     /// Health URL of another replica (repeatable). A restart for new CAs or keys waits until
-    /// another replica is ready
+    /// another replica is ready. A slow API server is unready only while another one is responsive
     #[arg(long, env = "PILOTHOUSE_REPLICA_HEALTH", value_name = "URL", value_delimiter = ',')]
     pub replica_health: Vec<String>,
     /// Headless Service and health port of all replicas, ready or not. Alternative to

@@ -1,5 +1,5 @@
-//! Adds common behavior to a component's lifecycle hooks: GOMEMLIMIT, tracking of loaded keys and
-//! CAs, and a readiness check of the serving certificates.
+//! Adds common behavior to a component's lifecycle hooks: GOMEMLIMIT, `NO_PROXY`, tracking of loaded
+//! keys and CAs, and a readiness check of the serving certificates.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -14,6 +14,7 @@ use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Superv
 use crate::Credentials;
 use crate::loaded::Loaded;
 use crate::memory_limit::go_memory_limit;
+use crate::no_proxy::bypass_proxy;
 
 #[derive(Debug)]
 pub(crate) struct ManagedChild<S> {
@@ -28,6 +29,7 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
         let mut command = self.component.prepare(progress).await?;
         let inherited = std::env::var_os(GOMEMLIMIT).is_some();
         limit_memory(&mut command.environment, inherited, go_memory_limit());
+        bypass_proxy(&mut command.environment, |name| std::env::var(name).ok());
         // No child runs now, and the next one is spawned immediately.
         self.in_use.child_starts();
         Ok(command)

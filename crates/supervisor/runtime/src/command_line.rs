@@ -135,7 +135,13 @@ pub fn supervisor_main_with<A: SupervisedComponent, C: ExtraCommand>() -> ExitCo
 /// Runs a service. Call this from `main`.
 #[must_use]
 pub fn service_main<A: Service>() -> ExitCode {
-    process_main::<ServiceRun<A>, NoExtraCommand, _, _>(A::COMPONENT, A::ABOUT, async |run, signals| {
+    service_main_with::<A, NoExtraCommand>()
+}
+
+/// Runs a service that has extra subcommands. Call this from `main`.
+#[must_use]
+pub fn service_main_with<A: Service, C: ExtraCommand>() -> ExitCode {
+    process_main::<ServiceRun<A>, C, _, _>(A::COMPONENT, A::ABOUT, async |run, signals| {
         Box::pin(run_service(run.component, run.common, signals)).await
     })
 }

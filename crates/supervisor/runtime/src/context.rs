@@ -8,11 +8,11 @@ use base_names::files;
 use net_health::{ReloadBehavior, StatusRegistry};
 use net_management_api::{ManagementApi, ManagementArguments};
 use net_tls::TlsFiles;
-use pki_certificates::{Authority, Profile, RequiredKeys, RuntimeDirectory, SharedKeySet};
+use pki_certificates::{Authority, AuthorityClient, Profile, RequiredKeys, RuntimeDirectory, SharedKeySet};
 use supervisor_lifecycle::RestartReason;
 use tokio::sync::mpsc;
 
-use crate::{PodEvents, RuntimeError};
+use crate::{PodEvents, Replicas, RuntimeError};
 
 /// The certificates, shared keys and trust bundles that a component needs before it can start, and
 /// how it reloads each of them.
@@ -37,12 +37,16 @@ pub struct Context {
     pub paths: Paths,
     /// Access to the management cluster.
     pub management: Management,
+    /// The client of the certificate authority.
+    pub authority: Arc<AuthorityClient>,
     /// Reports rejected settings as Events.
     pub events: PodEvents,
     /// The directory in which the certificate authority publishes, or a mirror of its ConfigMap.
     pub published: PathBuf,
     /// The upstream binary and the operator's flags for it.
     pub child: ChildBinary,
+    /// The other replicas of the component. Empty for a service.
+    pub replicas: Replicas,
     /// Longest time to delay shutdown.
     pub max_shutdown_delay: Duration,
     /// Requests a restart of the child.

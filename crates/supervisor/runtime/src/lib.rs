@@ -11,6 +11,7 @@ mod context;
 mod error;
 mod loaded;
 mod memory_limit;
+mod no_proxy;
 mod pod_events;
 mod replica_service;
 mod restart;
@@ -20,9 +21,10 @@ mod trust_mirror;
 pub use arguments::{CommonArguments, SupervisionArguments};
 pub use command_line::{
     ExtraCommand, FatalError, NoExtraCommand, Service, SupervisedComponent, block_on, process_main,
-    service_main, supervisor_main, supervisor_main_with,
+    service_main, service_main_with, supervisor_main, supervisor_main_with,
 };
 pub use context::{ChildBinary, Context, Credentials, Management, Paths, RestartRequester};
 pub use error::RuntimeError;
 pub use pod_events::PodEvents;
 pub use replica_service::{InvalidReplicaService, ReplicaService, ResolveError};
+pub use restart::peers::Replicas;

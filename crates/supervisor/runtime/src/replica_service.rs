@@ -51,6 +51,12 @@ impl fmt::Display for ReplicaService {
 }
 
 impl ReplicaService {
+    /// Returns the port.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
     /// Returns the current addresses, sorted and deduplicated. There is at least one.
     pub async fn resolve(&self) -> Result<Vec<SocketAddr>, ResolveError> {
         let host = self.host.trim_start_matches('[').trim_end_matches(']');

@@ -104,6 +104,7 @@ impl Process {
         let (restart_requester, restart_requests) = mpsc::channel(4);
         let restart_requester = RestartRequester(restart_requester);
         let context = Context {
+            authority: renewer.client(),
             instance,
             registry,
             paths,
@@ -111,6 +112,7 @@ impl Process {
             events,
             published,
             child,
+            replicas: Replicas::Listed(Vec::new()),
             max_shutdown_delay,
             restart_requester,
         };
@@ -189,6 +191,10 @@ async fn supervise<A: SupervisedComponent>(
     configuration: Configuration,
     signals: &Signals,
 ) -> Result<u8, RuntimeError> {
+    process.context.replicas = match &supervision.replica_service {
+        Some(service) => Replicas::Service { service: service.clone(), own: common.pod_address.clone() },
+        None => Replicas::Listed(supervision.replica_health.clone()),
+    };
     let context = &process.context;
     let (credentials, registry) = (component.credentials(), context.registry.clone());
     let in_use = Rc::new(Loaded::for_child(&credentials, &context.paths, &registry));
@@ -204,10 +210,7 @@ async fn supervise<A: SupervisedComponent>(
     let restarter = Restarter {
         component: &supervised,
         lock: restart_lock(&common.authority, A::COMPONENT, process)?,
-        replicas: match &supervision.replica_service {
-            Some(service) => Replicas::Service { service: service.clone(), own: common.pod_address.clone() },
-            None => Replicas::Listed(supervision.replica_health.clone()),
-        },
+        replicas: process.context.replicas.clone(),
         paths: process.context.paths.clone(),
         registry: process.context.registry.clone(),
         health: HealthClient::new(Duration::from_secs(1))?,

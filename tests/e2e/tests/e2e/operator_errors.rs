@@ -26,7 +26,7 @@ async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
         fs::read_to_string(plane.state_directory().join("instances/kube-scheduler-0/caller-token")).unwrap();
     let ask = async |path: &str, token: &str| {
         net_tls::install_provider();
-        let trust = plane.state_directory().join("trust/cluster.crt");
+        let trust = plane.state_directory().join("trust/internal.crt");
         let client = net_tls::http_client(&trust, None, Duration::from_secs(10)).unwrap();
         let answer = client.get(format!("{authority}{path}")).bearer_auth(token.trim()).send().await.unwrap();
         (answer.status().as_u16(), answer.text().await.unwrap())
@@ -72,8 +72,23 @@ async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
     plane.assert_start_fails(&["etcd-server", "--lifetime"]).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_crashing_childs_own_error_is_shown() {
+    let missing = "--kube-apiserver-argument=--audit-policy-file=/no/such/policy.yaml";
+    let plane = ControlPlane::starting(&[&SMALLEST[..], &[missing]].concat());
+    let has_error = |text: String| {
+        let line =
+            text.lines().find(|line| line.contains("exit code 1: ") && line.contains("/no/such/policy.yaml"));
+        line.map(|line| println!("{line}")).ok_or(text.clone())
+    };
+    let timeout = Duration::from_secs(60);
+    eventually("`status` shows the error", timeout, async || has_error(plane.command(&["status"]).await.1))
+        .await;
+    eventually("`up` shows the error", timeout, async || has_error(plane.output())).await;
+}
+
 /// The value after a flag in the command line of a process.
-fn argument_of(pid: u32, flag: &str) -> String {
+pub(crate) fn argument_of(pid: u32, flag: &str) -> String {
     let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap();
     let mut words = line.split('\0').skip_while(|word| *word != flag);
     words.nth(1).unwrap_or_else(|| panic!("no {flag} in {line}")).to_owned()

@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
-use test_harness::{ControlPlane, Frozen, Instance, SMALLEST, eventually};
+use test_harness::{ControlPlane, Frozen, Instance, eventually};
 use tokio::time::Instant;
+
+use crate::false_alarms::{TWO_API_SERVERS, until_responsive};
 
 /// The documented 99th percentile latency of the health endpoints.
 const MAX_LATENCY: Duration = Duration::from_secs(1);
@@ -51,8 +53,10 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_child_never_delays_probes_and_is_eventually_restarted() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+    // A frozen API server is unready only while another one serves.
+    let plane = ControlPlane::ready(&TWO_API_SERVERS).await;
     for instance in plane.status().await.unwrap().iter().filter(|instance| instance.pid.is_some()) {
+        until_responsive(&plane).await;
         answers_while_frozen(instance).await;
         // A short freeze must not cause a restart.
         plane.until_ready_without_restarts(std::slice::from_ref(instance), Duration::from_secs(60)).await;

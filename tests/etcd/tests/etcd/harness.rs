@@ -24,6 +24,8 @@ pub(crate) struct Cluster {
     pki: Pki,
     health: HealthClient,
     extra: Vec<String>,
+    /// Extra arguments for etcd itself.
+    pub(crate) etcd_arguments: Vec<&'static str>,
     /// How many members a supervisor is configured with when it starts.
     desired: usize,
     /// The size of each volume, or `None` for plain directories.
@@ -71,6 +73,7 @@ impl Cluster {
             pki,
             health,
             extra: extra.iter().map(ToString::to_string).collect(),
+            etcd_arguments: Vec::new(),
             desired: size,
             volume_mib: None,
         }
@@ -138,7 +141,7 @@ impl Cluster {
                 command.args(["--replica-health", &other.health_url()]);
             }
         }
-        command.args(&self.extra).arg("--").arg(component("etcd"));
+        command.args(&self.extra).arg("--").arg(component("etcd")).args(&self.etcd_arguments);
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         self.members[member].process = Some(command.spawn().unwrap());
     }

@@ -278,7 +278,7 @@ const KILLED_AFTER: Duration = Duration::from_secs(12);
 
 /// Lets a process run for 5 ms in every 200 ms until `end` is set, simulating a machine that is 40
 /// times slower. It counts CPU time, because on a busy machine the process is scheduled late.
-fn throttle(pid: u32, end: watch::Receiver<bool>) -> JoinHandle<()> {
+pub(crate) fn throttle(pid: u32, end: watch::Receiver<bool>) -> JoinHandle<()> {
     let process = Pid::from_raw(pid.cast_signed());
     tokio::spawn(async move {
         while !*end.borrow() {

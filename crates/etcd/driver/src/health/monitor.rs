@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
+use super::database_load::DatabaseLoad;
 use super::defrag_progress::DefragProgress;
 use super::replicas::too_few_replicas;
 use crate::child::{Child, Diagnosis};
@@ -29,6 +30,7 @@ pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>) {
         volume_check: None,
         had_data: false,
         defrag: DefragProgress::default(),
+        load: DatabaseLoad::default(),
         last_diagnosis: None,
     };
     loop {
@@ -45,6 +47,7 @@ struct Monitor<'a> {
     volume_check: Option<VolumeCheck>,
     had_data: bool,
     defrag: DefragProgress,
+    load: DatabaseLoad,
     last_diagnosis: Option<Instant>,
 }
 
@@ -60,6 +63,7 @@ struct VolumeState {
     free_bytes: Option<u64>,
     received_bytes: u64,
     defrag_file_modified: Option<Duration>,
+    database_inode: Option<u64>,
 }
 
 impl VolumeState {
@@ -69,6 +73,7 @@ impl VolumeState {
             free_bytes: volume.free_bytes(),
             received_bytes: volume.received_bytes(),
             defrag_file_modified: volume.defrag_file_modified(),
+            database_inode: volume.database_inode(),
         })
     }
 }
@@ -88,10 +93,12 @@ impl Monitor<'_> {
         self.volume_check = None;
         let Ok(Ok(volume)) = result else { return };
         self.defrag.observe(volume.defrag_file_modified, now);
+        self.load.observe_file(volume.database_inode, served && child.serves(), now);
         // A member that served had data, even if it was deleted before any check could see it.
         self.had_data |= volume.has_data || served;
         member.peer_status.update(|status| {
             status.disk_free_bytes = volume.free_bytes;
+            status.has_led |= child.leads();
             status.received_bytes = (!child.has_served()).then_some(volume.received_bytes);
             if self.had_data {
                 status.has_data = Some(true);
@@ -138,8 +145,16 @@ impl Monitor<'_> {
             Box::pin(self.is_receiving_data()),
             self.peer_is_replaced_first()
         );
-        let diagnosis =
-            Diagnosis { peers_serving, voters, peer_is_replaced_first, defragmenting, receiving_data };
+        let cpu_time = member.status.document().pid.and_then(base_process::cpu_time);
+        let loading_database = self.load.is_active(cpu_time, now);
+        let diagnosis = Diagnosis {
+            peers_serving,
+            voters,
+            peer_is_replaced_first,
+            defragmenting,
+            receiving_data,
+            loading_database,
+        };
         child.health.borrow_mut().record_diagnosis(diagnosis);
         self.publish_defragmenting(defragmenting);
         if now >= CHECK_REPLICAS_AFTER && !child.health.borrow().may_be_voting() {

@@ -278,6 +278,11 @@ impl VolumeFiles {
         new.filter_map(|file| file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()).max()
     }
 
+    /// The inode of the database file. It changes when etcd replaces the file.
+    pub(crate) fn database_inode(&self) -> Option<u64> {
+        Some(std::os::unix::fs::MetadataExt::ino(&self.data().join(DATABASE).metadata().ok()?))
+    }
+
     pub(crate) fn free_bytes(&self) -> Option<u64> {
         let volume = nix::sys::statvfs::statvfs(&self.root).ok()?;
         Some(volume.blocks_available().saturating_mul(volume.fragment_size()))

@@ -26,9 +26,7 @@ fn defragmenter() -> Defragmenter {
 fn member_of(action: DefragmentationAction) -> Option<u64> {
     match action {
         DefragmentationAction::Defragment(id) => Some(id.0),
-        DefragmentationAction::Nothing | DefragmentationAction::Compact | DefragmentationAction::Disarm => {
-            None
-        }
+        _ => None,
     }
 }
 
@@ -41,6 +39,7 @@ fn member(id: u64, file_mib: u64, used_mib: u64) -> MemberSpace {
         votes: true,
         serves: true,
         defragmenting: false,
+        has_led: false,
         database: Some(database),
         disk_free_bytes: Some(10 * GIB),
     }
@@ -175,6 +174,106 @@ fn repeated_fragmentation_backs_off() {
     }
 }
 
+/// Runs the supervisors of large members for `minutes`. Member 0 leads, and the members with
+/// `clients` have led before. `successors` picks each next leader after a restart.
+fn large_cluster(
+    clients: &[bool],
+    successors: &[usize],
+    outcome: Outcome,
+    minutes: u64,
+) -> (Vec<MemberSpace>, Vec<(DefragmentationAction, bool)>) {
+    let fragmented = |(id, has_led): (u64, &bool)| MemberSpace { has_led: *has_led, ..member(id, 1500, 680) };
+    let mut members: Vec<MemberSpace> = (0..).zip(clients).map(fragmented).collect();
+    let mut supervisors: Vec<Defragmenter> = members.iter().map(|_| defragmenter()).collect();
+    let (mut leader, mut successors, mut actions) = (0, successors.iter().cycle(), Vec::new());
+    for now in (0..minutes * 60).map(seconds) {
+        members[leader].has_led = true;
+        for (ordinal, member) in members.iter_mut().enumerate() {
+            let database = member.database.as_mut().unwrap();
+            if ordinal != leader {
+                supervisors[ordinal].reset();
+                supervisors[ordinal].observe_follower(member.id, database.file_bytes, now);
+            }
+            if outcome == Outcome::Refills {
+                database.file_bytes = 1500 * MIB;
+            }
+        }
+        let action = supervisors[leader].plan(&view(members[leader].id.0, &members), now).action;
+        let (DefragmentationAction::Defragment(id) | DefragmentationAction::MoveClients(id)) = action else {
+            continue;
+        };
+        let target = usize::try_from(id.0).unwrap();
+        actions.push((action, members[target].has_led));
+        if outcome == Outcome::Fails {
+            supervisors[leader].failed(now);
+            continue;
+        }
+        supervisors[leader].finished(now);
+        if member_of(action).is_some() {
+            members[target].database.as_mut().unwrap().file_bytes = 680 * MIB;
+        } else if target == leader {
+            (supervisors[leader], members[leader].has_led) = (defragmenter(), false);
+            leader = (leader + 1 + successors.next().unwrap() % (members.len() - 1)) % members.len();
+        } else {
+            leader = target;
+        }
+    }
+    (members, actions)
+}
+
+/// What a defragmentation achieves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Shrinks,
+    Refills,
+    Fails,
+}
+
+#[test]
+fn a_large_leader_restarts_before_its_turn_unless_that_breaks_the_quorum() {
+    use DefragmentationAction::{Defragment, MoveClients};
+    let actions = |clients: &[bool]| -> Vec<_> {
+        large_cluster(clients, &[0], Outcome::Shrinks, 5).1.into_iter().map(|(action, _)| action).collect()
+    };
+    let [leader, first, second] = [0, 1, 2].map(MemberId);
+    assert_eq!(
+        actions(&[false; 3]),
+        [Defragment(first), Defragment(second), MoveClients(leader), Defragment(leader)]
+    );
+    assert_eq!(actions(&[false; 2]), [Defragment(first), Defragment(leader)]);
+    let small =
+        [0, 1, 2].map(|id| MemberSpace { has_led: true, ..member(id, if id == 0 { 900 } else { 99 }, 99) });
+    assert_eq!(
+        after_stable_period(&view(0, &small)).0,
+        Some(0),
+        "a small leader blocks clients only briefly"
+    );
+}
+
+proptest! {
+    #![proptest_config(config(64))]
+
+    #[test]
+    fn large_members_are_defragmented_without_clients(
+        clients in prop::collection::vec(any::<bool>(), 3..=5),
+        successors in prop::collection::vec(0..4_usize, 1..6),
+    ) {
+        let (members, actions) = large_cluster(&clients, &successors, Outcome::Shrinks, 5);
+        prop_assert!(members.iter().all(|it| it.database.unwrap().free_bytes() == 0), "{actions:?}");
+        prop_assert!(actions.iter().all(|(action, has_clients)| member_of(*action).is_none() || !has_clients));
+    }
+
+    #[test]
+    fn futile_defragmentations_do_not_keep_restarting_leaders(
+        clients in prop::collection::vec(any::<bool>(), 3..=5),
+        successors in prop::collection::vec(0..4_usize, 1..6),
+        outcome in prop::sample::select(vec![Outcome::Refills, Outcome::Fails]),
+    ) {
+        let actions = |minutes| large_cluster(&clients, &successors, outcome, minutes).1;
+        prop_assert_eq!(actions(10), actions(30));
+    }
+}
+
 /// A view with an active NOSPACE alarm.
 fn stopped(members: &[MemberSpace]) -> SpaceView {
     SpaceView { writes_stopped: true, ..view(0, members) }
@@ -200,7 +299,7 @@ fn nospace_defragments_only_full_members_and_then_disarms() {
                 return;
             }
             DefragmentationAction::Nothing => {}
-            DefragmentationAction::Compact => panic!("again at {at}"),
+            other => panic!("{other:?} at {at}"),
         }
     }
     panic!("never: {done:?}");
@@ -283,7 +382,7 @@ fn failed_defragmentation_blocks_no_other_member_and_is_retried_after_a_minute()
                 defragmenter.finished(seconds(at));
             }
             DefragmentationAction::Nothing => {}
-            DefragmentationAction::Disarm => panic!("all are full"),
+            other => panic!("{other:?}, although all are full"),
         }
     }
     // The third member is full of live data, so its retry comes after ten minutes.
@@ -331,6 +430,7 @@ fn deleting_objects_shortens_the_backoff() {
             }
             DefragmentationAction::Nothing => {}
             DefragmentationAction::Disarm => break,
+            DefragmentationAction::MoveClients(_) => panic!("writes are stopped anyway"),
         }
     }
     assert_eq!(compactions, [0, 34]);
@@ -359,7 +459,7 @@ fn continuous_deletions_do_not_block_defragmentation() {
                 defragmenter.finished(seconds(at));
             }
             DefragmentationAction::Nothing => {}
-            DefragmentationAction::Disarm => panic!("all are full"),
+            other => panic!("{other:?}, although all are full"),
         }
     }
     assert!(compactions.windows(2).all(|two| two[1] - two[0] >= 10), "{compactions:?}");
@@ -479,6 +579,7 @@ impl Model {
         let target = match defragmenter.plan(&view, seconds(self.now)).action {
             DefragmentationAction::Nothing => return,
             DefragmentationAction::Defragment(target) => target,
+            DefragmentationAction::MoveClients(_) => panic!("no member has clients"),
             DefragmentationAction::Compact => {
                 return defragmenter.compacted(Some(view.revision), seconds(self.now));
             }

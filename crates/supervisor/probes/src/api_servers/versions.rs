@@ -3,13 +3,16 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use net_health::VERSION_DETAIL;
 use net_tls::TlsFiles;
+use reqwest::RequestBuilder;
 use serde::Deserialize;
 use supervisor_flags::{Release, VersionError};
 use supervisor_runtime::ResolveError;
 use tokio::task::JoinSet;
 
-use crate::api_servers::{ApiServer, ServingApiServers};
+use crate::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
+use crate::health::privileged;
 
 /// The versions of the API servers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,49 +42,47 @@ struct VersionDocument {
 }
 
 impl ServingApiServers {
-    /// Queries all API servers concurrently, each with this `timeout`.
+    /// Queries all API servers concurrently with [`privileged`] requests, each with this `timeout`.
     pub async fn versions(
         &self,
-        files: &TlsFiles,
+        front_proxy: &TlsFiles,
         timeout: Duration,
     ) -> Result<ServerVersions, VersionQueryError> {
-        self.query_all(files, timeout, None).await
+        let query = async |server: ApiServer, files: TlsFiles, timeout| {
+            let client = server.client(&files, timeout).ok()?;
+            version(privileged(client.get(format!("{}/version", server.url()))), &server).await
+        };
+        self.query_all(&[], |server| query(server, front_proxy.clone(), timeout)).await
     }
 
     /// Queries only ready API servers. The others count as unresponsive, and so do the `lost`
     /// addresses, which are skipped: a starting API server can accept a connection two seconds
     /// before it responds.
+    ///
+    /// The `supervisors` are asked first, because the hosted cluster's RBAC may deny /version.
     pub async fn versions_of_ready(
         &self,
         lost: &[SocketAddr],
+        supervisors: &ApiServerSupervisors,
         files: &TlsFiles,
         timeout: Duration,
     ) -> Result<ServerVersions, VersionQueryError> {
-        self.query_all(files, timeout, Some(lost)).await
+        let query = |server| version_if_ready(server, supervisors.clone(), files.clone(), timeout);
+        self.query_all(lost, query).await
     }
 
-    async fn query_all(
+    async fn query_all<F: Future<Output = Option<Queried>> + Send + 'static>(
         &self,
-        files: &TlsFiles,
-        timeout: Duration,
-        ready_except: Option<&[SocketAddr]>,
+        lost: &[SocketAddr],
+        query: impl Fn(ApiServer) -> F,
     ) -> Result<ServerVersions, VersionQueryError> {
         let mut servers = self.list().await?;
         let total = servers.len();
-        let only_ready = ready_except.is_some();
-        let lost = ready_except.unwrap_or_default();
         servers.retain(|server| !server.known_address().is_some_and(|address| lost.contains(&address)));
         let mut queries = JoinSet::new();
         for server in servers {
-            let files = files.clone();
-            queries.spawn(async move {
-                let client = server.client(&files, timeout).ok()?;
-                if only_ready {
-                    get(&client, &server, "/readyz").await?;
-                }
-                let version_result = version(&client, &server).await?;
-                Some((server.describe(), version_result))
-            });
+            let (name, version) = (server.describe(), query(server));
+            queries.spawn(async move { Some((name, version.await?)) });
         }
         let mut versions = Vec::new();
         while let Some(finished) = queries.join_next().await {
@@ -94,15 +95,33 @@ impl ServingApiServers {
     }
 }
 
+/// The version that one API server reported.
+type Queried = Result<Release, VersionQueryError>;
+
+async fn version_if_ready(
+    server: ApiServer,
+    supervisors: ApiServerSupervisors,
+    files: TlsFiles,
+    timeout: Duration,
+) -> Option<Queried> {
+    let ready = supervisors.status(&server).await.filter(|document| document.ready);
+    if let Some(version) = ready.and_then(|it| Release::parse(it.details.get(VERSION_DETAIL)?).ok()) {
+        return Some(Ok(version));
+    }
+    let client = server.client(&files, timeout).ok()?;
+    let get = |path: &str| client.get(format!("{}{path}", server.url()));
+    succeed(get("/readyz")).await?;
+    version(get("/version"), &server).await
+}
+
 /// Returns the response if it is a success.
-async fn get(client: &reqwest::Client, server: &ApiServer, path: &str) -> Option<reqwest::Response> {
-    let response = client.get(format!("{}{path}", server.url())).send().await.ok()?;
-    response.status().is_success().then_some(response)
+async fn succeed(request: RequestBuilder) -> Option<reqwest::Response> {
+    request.send().await.ok().filter(|response| response.status().is_success())
 }
 
 /// Returns `None` if the API server does not respond.
-async fn version(client: &reqwest::Client, server: &ApiServer) -> Option<Result<Release, VersionQueryError>> {
-    let response = get(client, server, "/version").await?;
+async fn version(request: RequestBuilder, server: &ApiServer) -> Option<Queried> {
+    let response = succeed(request).await?;
     let document: VersionDocument = response.json().await.ok()?;
     let version = Release::parse(&document.git_version);
     Some(version.map_err(|source| VersionQueryError::Invalid(server.describe(), source)))
@@ -133,9 +152,11 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let starting = ServingApiServers::Listed(vec![format!("https://{address}")]);
         let timeout = Duration::from_secs(2);
+        net_tls::install_provider();
+        let supervisors = ApiServerSupervisors::new(starting.clone(), Vec::new()).unwrap();
         for (lost, is_waited_for) in [(&[][..], true), (&[address], false)] {
             let began = Instant::now();
-            let versions = starting.versions_of_ready(lost, &files, timeout).await.unwrap();
+            let versions = starting.versions_of_ready(lost, &supervisors, &files, timeout).await.unwrap();
             assert_eq!(versions, ServerVersions { versions: Vec::new(), unresponsive: 1 });
             // The connect timeout is a fraction of the request timeout and expires first.
             assert_eq!(began.elapsed() >= timeout / 4, is_waited_for, "{lost:?}: {:?}", began.elapsed());

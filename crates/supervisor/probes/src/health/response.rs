@@ -11,7 +11,9 @@ pub enum HealthResponse {
     Failing(Vec<String>),
     /// Another HTTP status, such as 403 before the RBAC roles exist or 429 during a drain.
     Other(u16),
-    /// No response, with the reason.
+    /// No response within the timeout. The server may only be slow.
+    TimedOut,
+    /// The request failed, for this reason.
     Unreachable(String),
 }
 
@@ -32,6 +34,13 @@ impl HealthResponse {
             .map(|line| line.split_once(" failed").map_or(line, |(name, _)| name).to_owned())
             .collect();
         if failed.is_empty() { Self::Other(status) } else { Self::Failing(failed) }
+    }
+
+    /// Returns whether RBAC or flow control rejected the request before any check ran. The hosted
+    /// cluster's administrators control both, so this says nothing about the server's health.
+    #[must_use]
+    pub fn is_denied(&self) -> bool {
+        matches!(self, Self::Other(403 | 429))
     }
 
     /// Returns `Ok` if all checks passed, or a status message.
@@ -57,6 +66,7 @@ impl fmt::Display for HealthResponse {
                 }
             }
             Self::Other(status) => write!(formatter, "HTTP {status}"),
+            Self::TimedOut => formatter.write_str("request timed out"),
             Self::Unreachable(why) => formatter.write_str(why),
         }
     }

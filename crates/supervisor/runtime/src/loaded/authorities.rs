@@ -49,7 +49,7 @@ impl LoadedAuthorities {
             .certificates
             .iter()
             .map(|(profile, _)| profile.authority())
-            .chain([Authority::Cluster]);
+            .chain([Authority::Internal]);
         for authority in own {
             if !bundles.iter().any(|(known, _)| *known == authority) {
                 bundles.push((authority, ReloadBehavior::OwnClient));

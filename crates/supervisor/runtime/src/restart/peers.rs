@@ -15,7 +15,7 @@ const ALONE_AFTER: Duration = Duration::from_secs(5 * 60);
 
 /// The source of the other replicas' addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Replicas {
+pub enum Replicas {
     /// A fixed list of health URLs.
     Listed(Vec<String>),
     /// The addresses of a name that lists all replicas, ready or not.
@@ -25,6 +25,16 @@ pub(crate) enum Replicas {
         /// This Pod's addresses, which are excluded.
         own: Vec<IpAddr>,
     },
+}
+
+impl Replicas {
+    /// Returns the health URLs of the other replicas, or `None` if the lookup failed.
+    pub async fn health_urls(&self) -> Option<Vec<String>> {
+        match self {
+            Self::Listed(endpoints) => Some(endpoints.clone()),
+            Self::Service { service, own } => resolve(service, own).await,
+        }
+    }
 }
 
 /// The state of the other replicas.

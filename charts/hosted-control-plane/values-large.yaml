@@ -1,0 +1,23 @@
+# Resources for a cluster with up to about 200,000 objects. Combine this file with values-ha.yaml.
+# The numbers are extrapolated from smaller clusters: see docs/how-to/size-the-control-plane.md.
+etcd:
+  # The largest size that etcd recommends.
+  quota: 8Gi
+  storage:
+    size: 32Gi
+  resources:
+    requests: {cpu: "1", memory: 4Gi}
+    limits: {memory: 16Gi}
+apiServer:
+  replicas: 3
+  resources:
+    requests: {cpu: "2", memory: 4Gi}
+    limits: {memory: 16Gi}
+controllerManager:
+  resources:
+    requests: {cpu: 500m, memory: 2Gi}
+    limits: {memory: 8Gi}
+scheduler:
+  resources:
+    requests: {cpu: 250m, memory: 512Mi}
+    limits: {memory: 4Gi}

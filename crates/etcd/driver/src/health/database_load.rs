@@ -1,0 +1,63 @@
+//! Detects that a running etcd is loading a new database. No I/O.
+//!
+//! A member that has fallen behind gets a snapshot from the leader, replaces its database file, and
+//! reads every key to rebuild its index (`applySnapshot`). It answers no probe meanwhile. Killing it
+//! would only make it start over.
+
+use std::time::Duration;
+
+use crate::configuration::STARTUP_TIMEOUT;
+
+/// An etcd that uses no CPU time for this long is frozen.
+const MAX_IDLE: Duration = Duration::from_secs(4);
+
+/// Observations of the database file and of etcd's CPU time. `now` is the time since etcd was
+/// started.
+#[derive(Debug, Default)]
+pub(super) struct DatabaseLoad {
+    /// The inode of the database when the member last served.
+    served: Option<u64>,
+    /// When another inode was first observed.
+    replaced_at: Option<Duration>,
+    /// etcd's CPU time, and when that value was first observed.
+    cpu_time: Option<(Duration, Duration)>,
+}
+
+impl DatabaseLoad {
+    pub(super) fn observe_file(&mut self, inode: Option<u64>, serves: bool, now: Duration) {
+        if serves {
+            *self = Self { served: inode, ..Self::default() };
+        } else if self.served.zip(inode).is_some_and(|(served, inode)| served != inode) {
+            self.replaced_at.get_or_insert(now);
+        }
+    }
+
+    /// The load takes as long as a start would, so it has the same timeout.
+    pub(super) fn is_active(&mut self, cpu_time: Option<Duration>, now: Duration) -> bool {
+        let (Some(replaced_at), Some(cpu_time)) = (self.replaced_at, cpu_time) else { return false };
+        let unchanged = self.cpu_time.filter(|(known, _)| *known == cpu_time);
+        let (_, since) = *self.cpu_time.insert(unchanged.unwrap_or((cpu_time, now)));
+        now.saturating_sub(since) < MAX_IDLE && now.saturating_sub(replaced_at) < STARTUP_TIMEOUT
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_load_needs_a_new_file_and_a_working_process() {
+        let mut load = DatabaseLoad::default();
+        let mut is_active = |inode, serves, cpu_time, now| {
+            load.observe_file(Some(inode), serves, Duration::from_secs(now));
+            load.is_active(Some(Duration::from_secs(cpu_time)), Duration::from_secs(now))
+        };
+        assert!(!is_active(1, true, 1, 0));
+        assert!(!is_active(1, false, 2, 1), "a busy loop is a hang");
+        assert!(is_active(2, false, 3, 2) && is_active(2, false, 4, 600));
+        assert!(!is_active(2, false, 4, 604), "etcd is frozen");
+        assert!(is_active(2, false, 5, 605));
+        assert!(!is_active(2, false, 6, 2 + STARTUP_TIMEOUT.as_secs()));
+        assert!(!is_active(3, true, 7, 2000) && !is_active(3, false, 8, 2001), "the member has served since");
+    }
+}

@@ -1,0 +1,159 @@
+//! Finds the reason for a child's exit in its standard error. No I/O.
+//!
+//! The formats are those of the Go runtime, cobra, klog (text and JSON) and etcd's zap logger.
+
+use serde_json::Value;
+
+/// An error that is not marked as fatal explains an exit only if it is among the last lines.
+const MAX_LINES_AFTER_ERROR: usize = 10;
+/// The longest message, in characters. It has to fit into a table row.
+const MAX_LENGTH: usize = 300;
+
+/// How certain it is that a line explains the exit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Severity {
+    /// Text in no known log format.
+    Unknown,
+    Error,
+    Fatal,
+}
+
+/// The line that best explains an exit, among the lines so far.
+#[derive(Debug, Default)]
+pub(crate) struct LastError {
+    best: Option<(Severity, String)>,
+    lines_since: usize,
+}
+
+impl LastError {
+    pub(crate) fn observe(&mut self, line: &[u8]) {
+        let line = String::from_utf8_lossy(line);
+        let line = line.trim_end();
+        self.lines_since = self.lines_since.saturating_add(1);
+        let best = self.best.as_ref().map(|(severity, _)| *severity);
+        // The first fatal line is the cause. Stack traces and further panics follow it.
+        if best == Some(Severity::Fatal) {
+            return;
+        }
+        if self.lines_since > MAX_LINES_AFTER_ERROR {
+            self.best = None;
+        }
+        if let Some(severity) = severity(line).filter(|it| self.best.is_none() || Some(*it) >= best) {
+            (self.best, self.lines_since) = (Some((severity, line.to_owned())), 0);
+        }
+    }
+
+    /// Returns the error without log prefixes, on one line.
+    pub(crate) fn message(&self) -> Option<String> {
+        let (_, line) = self.best.as_ref()?;
+        let text = from_json(line).unwrap_or_else(|| from_text(line));
+        Some(text.replace(char::is_control, " ").chars().take(MAX_LENGTH).collect())
+    }
+}
+
+/// Returns `None` for a line that is not an error.
+fn severity(line: &str) -> Option<Severity> {
+    const FATAL: [&str; 5] =
+        ["panic: ", "fatal error: ", "Error: ", r#"{"level":"fatal""#, r#"{"level":"panic""#];
+    if FATAL.iter().any(|prefix| line.starts_with(prefix)) {
+        return Some(Severity::Fatal);
+    }
+    let is_error = match klog_level(line) {
+        Some(b'F') => return Some(Severity::Fatal),
+        Some(level) => level == b'E',
+        None if line.starts_with(r#"{"level":"#) => line.starts_with(r#"{"level":"error""#),
+        // In Kubernetes' JSON format, only errors have no verbosity.
+        None if line.starts_with(r#"{"ts":"#) => !line.contains(r#","v":"#),
+        // An indented line continues the previous one.
+        None => return line.starts_with(|first: char| !first.is_whitespace()).then_some(Severity::Unknown),
+    };
+    is_error.then(|| if line.contains(r#""command failed""#) { Severity::Fatal } else { Severity::Error })
+}
+
+/// Returns the first letter of a line like `E1122 19:30:11.101268 19717 run.go:72] text`.
+fn klog_level(line: &str) -> Option<u8> {
+    let [level @ (b'I' | b'W' | b'E' | b'F'), date @ .., b' '] = line.as_bytes().get(..6)? else {
+        return None;
+    };
+    date.iter().all(u8::is_ascii_digit).then_some(*level)
+}
+
+fn from_json(line: &str) -> Option<String> {
+    let entry: Value = serde_json::from_str(line).ok()?;
+    let parts: Vec<&str> = ["msg", "error", "err"].iter().filter_map(|key| entry[*key].as_str()).collect();
+    (!parts.is_empty()).then(|| parts.join(": "))
+}
+
+fn from_text(line: &str) -> String {
+    let text = klog_level(line).and_then(|_| line.split_once("] ")).map_or(line, |(_, text)| text);
+    match text.strip_prefix(r#""command failed" err=""#) {
+        Some(quoted) => quoted.strip_suffix('"').unwrap_or(quoted).replace("\\\"", "\""),
+        None => text.trim_start_matches("Error: ").to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const INFO: &str = "I1122 19:30:11.101268   19717 server.go:1] \"Starting\"\n";
+
+    fn message(output: &str) -> Option<String> {
+        let mut last = LastError::default();
+        output.split_inclusive('\n').for_each(|line| last.observe(line.as_bytes()));
+        last.message()
+    }
+
+    #[test]
+    fn the_error_is_found_in_each_log_format() {
+        let stack = "main.main()\n\t/src/main.go:3\n".repeat(100);
+        for (output, expected) in [
+            (
+                format!(
+                    "{INFO}E1122 19:30:11.1   19 run.go:72] \"command failed\" err=\"no file \\\"a\\\"\"\n{stack}"
+                ),
+                "no file \"a\"",
+            ),
+            (
+                format!("E1122 19:30:11.1   19 server.go:3] \"leaderelection lost\"\n{INFO}"),
+                "\"leaderelection lost\"",
+            ),
+            (format!("F1122 19:30:11.1   19 hooks.go:2] hook failed\n{stack}"), "hook failed"),
+            (format!("{INFO}panic: nil map\n\n{stack}panic: again\n"), "panic: nil map"),
+            ("Error: invalid port\n".to_owned(), "invalid port"),
+            (format!("{INFO}cannot open a file\n"), "cannot open a file"),
+            (
+                r#"{"level":"fatal","msg":"discovery failed","error":"bad URL"}"#.to_owned(),
+                "discovery failed: bad URL",
+            ),
+            (
+                r#"{"ts":1.5,"msg":"command failed","err":"two\nlines"}"#.to_owned(),
+                "command failed: two lines",
+            ),
+        ] {
+            assert_eq!(message(&output).as_deref(), Some(expected), "{output}");
+        }
+    }
+
+    #[test]
+    fn an_old_error_and_other_levels_explain_nothing() {
+        let old = format!("E1122 19:30:11.1   19 watch.go:3] watch failed\n{}", INFO.repeat(11));
+        for output in [&old, "", r#"{"level":"warn","msg":"slow"}"#, r#"{"ts":1.5,"msg":"started","v":0}"#] {
+            assert_eq!(message(output), None, "{output}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_output_gives_at_most_one_short_line(lines in prop::collection::vec(any::<Vec<u8>>(), 0..20)) {
+            let mut last = LastError::default();
+            for line in &lines {
+                last.observe(&line.repeat(10));
+            }
+            let message = last.message().unwrap_or_default();
+            prop_assert!(message.chars().count() <= MAX_LENGTH && !message.contains(char::is_control));
+        }
+    }
+}
