@@ -47,10 +47,30 @@ pub(crate) fn release_build(workspace: &Workspace) -> Command {
 /// Packages in one cargo command share the features of their dependencies. Release images are
 /// therefore built without the CLI. The test profile includes the CLI to save a second build.
 pub(crate) fn image_build(workspace: &Workspace, profile: &str, architecture: Architecture) -> Command {
+    cross_build(workspace, profile, architecture, in_pods(workspace).map(|package| package.name.as_str()))
+}
+
+/// Builds the static CLI into the same directory as [`image_build`].
+pub(crate) fn cli_build(workspace: &Workspace, profile: &str, architecture: Architecture) -> Command {
+    cross_build(workspace, profile, architecture, [CLI].into_iter())
+}
+
+/// The packages that a release builds in one cargo command with `package`.
+pub(crate) fn built_with<'a>(workspace: &'a Workspace, package: &Package) -> impl Iterator<Item = &'a Package> {
+    let is_cli = package.name == CLI;
+    workspace.products().filter(move |other| (other.name == CLI) == is_cli)
+}
+
+fn cross_build<'a>(
+    workspace: &Workspace,
+    profile: &str,
+    architecture: Architecture,
+    packages: impl Iterator<Item = &'a str>,
+) -> Command {
     if profile == TEST_PROFILE && architecture.target() == host_target() {
         return static_build(workspace);
     }
-    let build = cargo_build(profile, in_pods(workspace).map(|package| package.name.as_str()));
+    let build = cargo_build(profile, packages);
     let mut build = link_statically(workspace, build, architecture.target());
     if architecture.target() != host_target() {
         let name = architecture.target().replace('-', "_").to_uppercase();

@@ -68,15 +68,30 @@ impl Builder {
     fn write(&self, reference: &str, archive: &Path) -> Result<Built> {
         // buildah would append to an existing archive.
         remove_file(archive)?;
-        let digest_file = self.storage.join("digest");
-        let mut push = self.buildah("push");
-        push.arg("--quiet").arg("--digestfile").arg(&digest_file).arg(reference);
-        push.arg(format!("oci-archive:{}:{reference}", archive.display()));
-        program::output(&mut push)?;
-        let digest = std::fs::read_to_string(&digest_file)
-            .with_context(|| format!("cannot read {}", digest_file.display()))?;
+        let destination = format!("oci-archive:{}:{reference}", archive.display());
+        let digest = self.push(&mut self.buildah("push"), reference, &destination)?;
         let size = archive.metadata().with_context(|| format!("cannot read {}", archive.display()))?.len();
-        Ok(Built { digest: digest.trim().to_owned(), archive_size: size })
+        Ok(Built { digest, archive_size: size })
+    }
+
+    /// Pushes an index of `archives` to the registry in `reference`. Returns the index's digest.
+    pub(super) fn push_index(&self, archives: &[PathBuf], reference: &str) -> Result<String> {
+        const INDEX: &str = "localhost/index";
+        program::output(self.buildah("manifest").args(["create", INDEX]))?;
+        for archive in archives {
+            let source = format!("oci-archive:{}", archive.display());
+            program::output(self.buildah("manifest").args(["add", INDEX, &source]))?;
+        }
+        self.push(self.buildah("manifest").args(["push", "--all"]), INDEX, &format!("docker://{reference}"))
+            .with_context(|| format!("cannot push {reference}: check the address, and that you are logged in"))
+    }
+
+    /// Completes and runs a push command. Returns the digest that it reports.
+    fn push(&self, command: &mut Command, source: &str, destination: &str) -> Result<String> {
+        let file = self.storage.join("digest");
+        program::output(command.args(["--quiet", "--digestfile"]).arg(&file).args([source, destination]))?;
+        let digest = std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
+        Ok(digest.trim().to_owned())
     }
 
     fn buildah(&self, subcommand: &str) -> Command {

@@ -9,15 +9,15 @@ use anyhow::{Context, Result};
 use crate::program;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct SourceCommit {
+pub(crate) struct SourceCommit {
     /// Seconds since 1970: `SOURCE_DATE_EPOCH`, or else the commit's time.
-    pub(super) epoch: u64,
+    pub(crate) epoch: u64,
     /// The commit hash, with "-modified" if the checkout has changes. Empty without git.
-    pub(super) revision: String,
+    pub(crate) revision: String,
 }
 
 impl SourceCommit {
-    pub(super) fn of_checkout() -> Result<Self> {
+    pub(crate) fn of_checkout() -> Result<Self> {
         let epoch = match env::var("SOURCE_DATE_EPOCH").ok().filter(|value| !value.is_empty()) {
             Some(value) => value
                 .trim()
@@ -31,7 +31,7 @@ impl SourceCommit {
     }
 
     /// The time in RFC 3339 format, for the image label.
-    pub(super) fn created(&self) -> String {
+    pub(crate) fn created(&self) -> String {
         humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(self.epoch)).to_string()
     }
 }

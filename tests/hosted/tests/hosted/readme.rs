@@ -1,29 +1,49 @@
-//! Runs the README's Helm commands unchanged. This is the `install` suite, which CI always runs.
+//! Releases to a real registry and installs from it with the README's commands. This is the
+//! `install` suite, which CI always runs.
+
+mod registry;
 
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base_process::{ChildExit, Spawn, capture};
 use hosted_tests::{Helm, HostedApi, Release, Status, Tenant, TestNodes, helm_binary};
-use test_harness::{eventually, readme_block};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+use test_harness::{eventually, readme_block, repository_root};
 use tokio::time::Instant;
 
+use self::registry::Registry;
 use crate::shell::Shell;
 
-/// The number of Pods with values-ha.yaml.
-const PODS: usize = 12;
+/// The number of Pods with the default values.
+const PODS: usize = 14;
 /// The time for the remaining replicas to become ready after `helm test`.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_helm_commands_install_a_working_control_plane() {
-    let commands = readme_block("helm");
-    let nodes = TestNodes::up("readme", None).await;
-    let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
-    let shell = Shell::new(&tenant);
+async fn a_release_installs_from_a_private_registry() {
+    let install = readme_block("install");
+    let (release, install) = install.trim().split_once('\n').expect("the README has two commands");
+    let mut registry = Registry::start().await;
+    let files = run_release(release, &registry).await;
+    check_files(&files).await;
 
+    let nodes = TestNodes::without_images("readme").await;
+    registry.serve_on_nodes(&nodes.cluster).await;
+    let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
+    let login = format!("--from-file=.dockerconfigjson={}", registry.login_file().display());
+    let secret = ["create", "secret", "generic", "registry", "--type=kubernetes.io/dockerconfigjson", &login];
+    tenant.kubectl(&secret).await.unwrap();
+    let shell = Shell::new(&tenant).with_environment(registry.environment());
+    // The README names this flag for a private registry.
+    let commands =
+        format!("{install} --set 'global.imagePullSecrets={{registry}}'\n{}", readme_block("connect"));
     let started = Instant::now();
     println!("{}", shell.run(&["bash", "-euo", "pipefail"], &commands).await);
     println!("the README's Helm commands took {:.1?}", started.elapsed());
+    check_images(&tenant, &files).await;
 
     let kubeconfig = shell.directory().join("demo.kubeconfig");
     let mode =
@@ -54,4 +74,56 @@ async fn the_helm_commands_install_a_working_control_plane() {
         assert_eq!(pod.restarts, 0, "a fresh install must not restart a container: {pod:?}");
     }
     nodes.cluster.down().await.unwrap();
+}
+
+/// Runs the release command in the checkout. Returns the directory with the release's files.
+async fn run_release(command: &str, registry: &Registry) -> PathBuf {
+    let mut environment = registry.environment();
+    // The suite has built this profile already. The `release` profile would take ten more minutes.
+    environment.push(("PILOTHOUSE_RELEASE_PROFILE", "ci".to_owned()));
+    let output = bash(command, &repository_root(), &environment).await;
+    let directory = output.split_once("checksums are in ").and_then(|(_, rest)| rest.split_once(".\n"));
+    PathBuf::from(directory.unwrap_or_else(|| panic!("no directory in: {output}")).0)
+}
+
+/// The checksums match, the archived CLI runs, and the SBOMs list what each binary links.
+async fn check_files(files: &Path) {
+    let unpacked = tempfile::tempdir().unwrap();
+    let commands = format!(
+        "sha256sum --check --strict SHA256SUMS
+         tar --extract --file pilothouse-*.tar.gz --directory {0} --strip-components 1
+         {0}/pilothouse --version
+         {0}/etcd-supervisor --version
+         grep --quiet pkg:cargo/etcd-client@ etcd-supervisor-*.cdx.json
+         test $(grep --count pkg:cargo/etcd-client@ certificate-authority-*.cdx.json) = 0",
+        unpacked.path().display()
+    );
+    println!("{}", bash(&commands, files, &[]).await);
+}
+
+/// Every Pod runs a released image, and names it by digest.
+async fn check_images(tenant: &Tenant, files: &Path) {
+    let released = std::fs::read_to_string(files.join("digests.txt")).unwrap();
+    let pods = tenant
+        .objects::<Pod>()
+        .list(&ListParams::default().labels("app.kubernetes.io/component!=test"))
+        .await;
+    let specifications: Vec<_> = pods.unwrap().into_iter().map(|pod| pod.spec.unwrap()).collect();
+    assert_eq!(specifications.len(), PODS);
+    for pod in specifications {
+        let containers = pod.init_containers.iter().flatten().chain(&pod.containers);
+        let images: Vec<_> = containers.filter_map(|container| container.image.as_deref()).collect();
+        assert!(released.lines().any(|image| images.contains(&image)), "{images:?} has none of:\n{released}");
+    }
+}
+
+async fn bash(commands: &str, directory: &Path, environment: &[(&str, String)]) -> String {
+    let spawn =
+        Spawn::new("/usr/bin/env").arguments(["bash", "-eu", "-c", commands]).working_directory(directory);
+    let spawn = environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
+    let captured =
+        capture(&spawn, Duration::from_secs(900)).await.expect("the commands exit before the timeout");
+    let output = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
+    assert_eq!(captured.exit, ChildExit::Exited(0), "{commands}\n{output}");
+    output
 }

@@ -1,0 +1,37 @@
+{{- if .Values.podMonitor.enabled }}
+{{- $monitor := .Values.podMonitor }}
+{{- $secret := include "pilothouse.name" (list $ "metrics-client") }}
+{{- /* Pod IPs change, but every serving certificate contains the name localhost. */}}
+{{- $tls := dict
+      "serverName" "localhost"
+      "ca" (dict "configMap" (dict "name" (include "pilothouse.name" (list $ "trust")) "key" "cluster.crt"))
+      "cert" (dict "secret" (dict "name" $secret "key" "tls.crt"))
+      "keySecret" (dict "name" $secret "key" "tls.key") }}
+{{- /* Other components have an https port too, but serve no metrics on it. */}}
+{{- $upstream := dict
+      "action" "keep"
+      "sourceLabels" (list "__meta_kubernetes_pod_label_app_kubernetes_io_component")
+      "regex" "kube-apiserver|kube-controller-manager|kube-scheduler|cloud-controller-manager" }}
+{{- $endpoints := list
+      (dict "port" "health")
+      (dict "port" "metrics")
+      (dict "port" "https" "scheme" "https" "tlsConfig" $tls "relabelings" (list $upstream)) }}
+{{- range $endpoint := $endpoints }}
+{{- $_ := merge $endpoint (dict "path" "/metrics" "interval" $monitor.interval) }}
+{{- with $monitor.metricRelabelings }}{{ $_ := set $endpoint "metricRelabelings" . }}{{ end }}
+{{- end }}
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ include "pilothouse.release" . | quote }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- merge (include "pilothouse.labels" (list $ "monitoring") | fromYaml) $monitor.labels | toYaml | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: hosted-control-plane
+      app.kubernetes.io/instance: {{ include "pilothouse.release" . | quote }}
+  podMetricsEndpoints:
+    {{- toYaml $endpoints | nindent 4 }}
+{{- end }}

@@ -1,0 +1,52 @@
+//! Writes the archive of the CLI with its supervisors, and the checksums of all release files.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use sha2::{Digest as _, Sha256};
+
+use crate::architecture::Architecture;
+use crate::cargo_metadata::Workspace;
+use crate::images::SourceCommit;
+use crate::{checkout, products, program};
+
+/// Writes `pilothouse-VERSION-linux-ARCHITECTURE.tar.gz`. It holds one folder with all binaries,
+/// because `pilothouse up` looks for the supervisors next to itself. The supervisors must be built.
+pub(super) fn write(
+    workspace: &Workspace,
+    version: &str,
+    profile: &str,
+    architecture: Architecture,
+    commit: &SourceCommit,
+    output: &Path,
+) -> Result<()> {
+    program::run(&mut products::cli_build(workspace, profile, architecture))?;
+    let name = format!("pilothouse-{version}-linux-{}", architecture.name());
+    let mut tar = program::program("tar");
+    tar.args(["--create", "--gzip", "--file"]).arg(output.join(format!("{name}.tar.gz")));
+    // Leave out everything that differs between two builds of one commit.
+    tar.args(["--owner=0", "--group=0", "--numeric-owner", "--mode=u=rwX,go=rX"]);
+    tar.arg(format!("--mtime=@{}", commit.epoch)).arg(format!("--transform=s,^,{name}/,"));
+    tar.arg("--directory").arg(checkout::root()).arg("LICENSE");
+    tar.arg("--directory").arg(workspace.target_directory.join(architecture.target()).join(profile));
+    program::run(tar.args(workspace.products().map(|package| &package.name)))
+}
+
+/// Lists every file in `directory` in the format of `sha256sum`.
+pub(super) fn checksums(directory: &Path) -> Result<String> {
+    let entries = fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))?;
+    let mut names = entries.map(|entry| Ok(entry?.file_name())).collect::<Result<Vec<_>>>()?;
+    names.sort();
+    let mut list = String::new();
+    for name in names {
+        let path = directory.join(&name);
+        let content = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        for byte in Sha256::digest(content) {
+            write!(list, "{byte:02x}")?;
+        }
+        writeln!(list, "  {}", name.display())?;
+    }
+    Ok(list)
+}
