@@ -27,6 +27,7 @@ mod status;
 mod tenant;
 mod test_nodes;
 mod upgrade;
+mod workers;
 
 pub use api::{HostedApi, Location};
 pub use control_plane::{COMPONENTS, HostedControlPlane, node_of};
@@ -45,3 +46,4 @@ pub use status::{Status, StatusRow};
 pub use tenant::Tenant;
 pub use test_nodes::{TestNodes, helm_3_binary, helm_binary, older_clusters};
 pub use upgrade::{Upgrade, etcd_version, kubernetes_version, series};
+pub use workers::{WORKER_TIMEOUT, Workers, samples, upstream_tests, with_workers, with_workers_of, worker_tools};

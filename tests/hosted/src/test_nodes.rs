@@ -24,6 +24,20 @@ impl TestNodes {
         Self::with(name, monitor, Vec::new()).await
     }
 
+    /// Starts nodes that have to pull the Pilothouse images from a registry.
+    pub async fn without_images(name: &str) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let options = Options { images: Vec::new(), ..options(&directory.path().join("state"), name) };
+        Self { cluster: created(options).await, _directory: Some(directory) }
+    }
+
+    /// Starts fewer nodes, which leaves CPU time for workers.
+    pub async fn with_nodes(name: &str, nodes: u8) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let options = Options { nodes, ..options(&directory.path().join("state"), name) };
+        Self { cluster: created(options).await, _directory: Some(directory) }
+    }
+
     /// Starts a cluster that records the requests that it denies to service accounts.
     pub async fn with_denial_audit(name: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
@@ -164,16 +178,12 @@ pub fn helm_3_binary() -> PathBuf {
 /// Returns the image archives that `cargo xtask images` wrote.
 fn archives() -> Vec<PathBuf> {
     let directory = variable("PILOTHOUSE_IMAGES");
-    let entries = std::fs::read_dir(&directory).expect("the image directory exists");
-    let archives: Vec<PathBuf> = entries
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "tar"))
-        .collect();
+    let archives = management_cluster::archives_in(&directory).unwrap();
     assert!(!archives.is_empty(), "{} holds no archives; run `cargo xtask images`", directory.display());
     archives
 }
 
-fn variable(name: &str) -> PathBuf {
+pub(crate) fn variable(name: &str) -> PathBuf {
     let value = std::env::var_os(name);
     PathBuf::from(value.unwrap_or_else(|| panic!("{name} is not set; run `cargo xtask test --suite hosted`")))
 }
