@@ -2,7 +2,6 @@
 //! `kubernetes-bootstrap`.
 
 mod args;
-mod node_args;
 
 use std::process::ExitCode;
 

@@ -213,7 +213,7 @@ struct Addresses {
     certificate_names: Vec<OrNone<String>>,
     /// YAML file with settings for nodes and add-ons, in the format of the chart's values `nodes` and
     /// `addons`. Also accepts inline YAML in braces. The content is saved; `none` clears it
-    #[arg(long, value_name = "FILE", value_parser = crate::join::node_settings)]
+    #[arg(long, value_name = "FILE", value_parser = node_settings)]
     node_settings: Option<OrNone<String>>,
 }
 
@@ -617,6 +617,21 @@ fn supervisor_argument(text: &str) -> Result<(Component, String)> {
     let component = Component::ALL.into_iter().find(|component| component.name() == name);
     let known = || format!("use one of these components: {}", Component::ALL.map(Component::name).join(", "));
     Ok((component.with_context(known)?, flag.to_owned()))
+}
+
+/// Reads `up --node-settings` and returns it as JSON. cluster-bootstrap would exit at every start
+/// with invalid settings, so they are validated here.
+fn node_settings(given: &str) -> Result<OrNone<String>> {
+    let text = match given {
+        "none" => return Ok(OrNone(None)),
+        inline if inline.starts_with('{') => inline.to_owned(),
+        path => {
+            std::fs::read_to_string(path).map_err(|error| anyhow::anyhow!("cannot read the file: {error}"))?
+        }
+    };
+    let json = serde_saphyr::from_str::<serde_json::Value>(&text)?.to_string();
+    json.parse::<kubernetes_bootstrap::NodeSettings>()?;
+    Ok(OrNone(Some(json)))
 }
 
 fn positive_duration(text: &str) -> Result<Duration> {

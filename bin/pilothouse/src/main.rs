@@ -1,7 +1,6 @@
 //! The `pilothouse` command. It parses the arguments, runs a subcommand and sets the exit code.
 
 mod args;
-mod join;
 
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -12,13 +11,15 @@ use base_process::{InstalledSignals, Signals};
 use clap::CommandFactory as _;
 use cli_access::{AdminKubeconfig, Administrator};
 use cli_download::DownloadError;
+use cli_join::JoinCommand;
 use cli_local::{Daemon, Display, PrepareError};
 use cli_status::{HostedControlPlane, InstanceStatus, table};
 use supervisor_runtime::block_on;
 use time::OffsetDateTime;
 
 use crate::args::{
-    Action, BackupCommand, BackupService, CommandLine, DiagnoseArguments, KubeconfigArguments, Output, Selection, StatusArguments, UpArguments,
+    Action, BackupCommand, BackupService, CommandLine, DiagnoseArguments, JoinArguments, KubeconfigArguments,
+    Output, Selection, StatusArguments, UpArguments,
 };
 
 const SUCCESS: u8 = 0;
@@ -73,7 +74,7 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             }
             Ok(SUCCESS)
         }
-        Action::JoinCommand(arguments) => interruptible(signals, join::run(&arguments), None).await,
+        Action::JoinCommand(arguments) => interruptible(signals, join_command(&arguments), None).await,
         Action::NodeCredentials(arguments) => {
             let (paths, request) = (arguments.selection.paths()?, arguments.request());
             let issue = async {
@@ -241,13 +242,19 @@ fn render_status(arguments: &StatusArguments, statuses: &[InstanceStatus]) -> Re
 async fn kubeconfig(arguments: &KubeconfigArguments) -> Result<u8> {
     let text = match (arguments.hosted.access(), arguments.ttl) {
         (Some(access), None) => AdminKubeconfig::of_release(&access).await?.text,
-        (Some(access), Some(ttl)) => issue_kubeconfig(&Administrator::of_release(&access).await?, ttl).await?,
+        (Some(access), Some(ttl)) => {
+            issue_kubeconfig(&Administrator::of_release(&access).await?, ttl).await?
+        }
         (None, None) => {
             let stored = local_kubeconfig(&arguments.selection)?;
             if arguments.path { stored.origin + "\n" } else { stored.text }
         }
         (None, Some(ttl)) => {
-            issue_kubeconfig(&Administrator::direct(&local_kubeconfig(&arguments.selection)?, LOCAL_TIMEOUT)?, ttl).await?
+            issue_kubeconfig(
+                &Administrator::direct(&local_kubeconfig(&arguments.selection)?, LOCAL_TIMEOUT)?,
+                ttl,
+            )
+            .await?
         }
     };
     print(text.as_bytes()).map(|_| SUCCESS)
@@ -262,7 +269,10 @@ async fn revoke_kubeconfigs(selection: &Selection) -> Result<u8> {
 
 async fn issue_kubeconfig(administrator: &Administrator, ttl: Duration) -> Result<String> {
     let (text, expires) = administrator.short_lived_kubeconfig(ttl).await?;
-    print_error(format_args!("the kubeconfig expires at {}", humantime::format_rfc3339_seconds(expires.into())));
+    print_error(format_args!(
+        "the kubeconfig expires at {}",
+        humantime::format_rfc3339_seconds(expires.into())
+    ));
     Ok(text)
 }
 
@@ -326,6 +336,31 @@ async fn ask_backup(service: &BackupService, request: cli_backup::Request) -> Re
         "this control plane has no backup; start it with --backup-to, or read a store with --from"
     );
     Ok(cli_backup::ask_local(&paths.runtime(&base_names::Component::EtcdBackup.instance(0)), request).await?)
+}
+
+/// Runs `pilothouse join-command`.
+async fn join_command(JoinArguments { ttl, selection, hosted }: &JoinArguments) -> Result<u8> {
+    let administrator = if let Some(access) = hosted.access() {
+        Administrator::of_release(&access).await?
+    } else {
+        let paths = selection.paths()?;
+        anyhow::ensure!(
+            cli_local::read_manifest(&paths, &selection.name)?.settings.advertise_address.is_some(),
+            "nodes cannot reach a control plane on 127.0.0.1; run `{}`, then `{} --advertise-address IP`",
+            paths.command("down"),
+            paths.command("up"),
+        );
+        Administrator::direct(&local_kubeconfig(selection)?, LOCAL_TIMEOUT)?
+    };
+    let command = JoinCommand::create(administrator.client(), *ttl).await?;
+    if command.is_internal() {
+        print_error(format_args!(
+            "{} is reachable only inside the management cluster; for other nodes, set \
+             apiServer.service.type and apiServer.externalAddresses",
+            command.address
+        ));
+    }
+    print_line(&command.to_string())
 }
 
 /// Writes to stdout. Returns false if the reader has closed the pipe, as `| head` does.

@@ -44,6 +44,7 @@ fn help_texts() {
         "kubeconfig",
         "diagnose",
         "logs",
+        "join-command",
         "node-credentials",
         "rotate",
         "down",
@@ -101,6 +102,14 @@ fn an_existing_control_plane_downloads_only_on_request() {
 }
 
 #[test]
+fn joining_needs_an_advertised_address() {
+    let home = TempDir::new().unwrap();
+    let state = home.path().join("state");
+    create_control_plane(&state, "local", Path::new("/stored"));
+    assert!(rejection(&["join-command", "--state-dir", text(&state)], 1).contains("--advertise-address IP"));
+}
+
+#[test]
 fn the_output_of_env_works_in_a_shell() {
     let home = TempDir::new().unwrap();
     let (state, components) = (home.path().join("it's a $state"), home.path().join("my `binaries`"));
@@ -129,12 +138,14 @@ fn invalid_usage_exits_with_2_before_any_download_or_file() {
     assert!(with(&["--etcd", "2"]).contains("use 1, 3 or 5"));
     assert!(with(&["--name", "Not_A_Name"]).contains("at most 40 lowercase letters"));
     assert!(with(&["--advertise-address", "127.0.0.1"]).contains("--advertise-address 127.0.0.1"));
-    assert!(with(&["--service-subnet", "10.0.0.0/16", "--pod-subnet", "10.0.0.0/8"]).contains("overlap"));
+    assert!(with(&["--service-subnet", "10.0.0.0/8", "--pod-subnet", "10.0.0.0/16"]).contains("no node"));
     assert!(with(&["--no-such-flag"]).contains("--no-such-flag"));
     assert!(with(&["--etcd", "2", "--detach"]).contains("use 1, 3 or 5"));
     assert!(with(&["--etcd", "2", "--components", "/nowhere"]).contains("use 1, 3 or 5"));
     assert!(with(&["--kubernetes", "1.30"]).contains("unsupported Kubernetes version"));
     assert!(with(&["--kubernetes", "1.37", "--components", "/nowhere"]).contains("--components"));
+    assert!(with(&["--node-settings", "{nodes: {maxPods: 1}}"]).contains("unknown field `maxPods`"));
+    assert!(with(&["--node-settings", "/nowhere"]).contains("cannot read the file"));
     assert!(with(&["--timeout", "600"]).contains("--timeout"));
     assert!(!state.exists());
 }
@@ -257,4 +268,20 @@ fn a_reserved_extra_argument_is_rejected_with_a_flag_that_up_has() {
             assert!(help.contains(&format!("  {named}")), "--{flag} names {named}, which `up` lacks");
         }
     }
+}
+
+#[test]
+fn kubeconfig_and_diagnose_reject_what_they_cannot_do() {
+    assert!(rejection(&["kubeconfig", "--ttl", "5m"], 2).contains("at least 10m"));
+    assert!(rejection(&["kubeconfig", "--ttl", "8h", "--path"], 2).contains("--path"));
+    for command in ["kubeconfig", "diagnose"] {
+        assert!(rejection(&[command, "--release", "demo", "--name", "a"], 2).contains("only one of them"));
+    }
+    let home = TempDir::new().unwrap();
+    let (state, archive) = (home.path().join("state"), home.path().join("archive.tar.gz"));
+    create_control_plane(&state, "local", Path::new("/stored"));
+    let diagnose = |output| ["diagnose", "--state-dir", text(&state), "--output", output];
+    assert!(rejection(&diagnose(text(home.path())), 1).contains("not a regular file"));
+    // A stopped control plane can be diagnosed.
+    pilothouse(&diagnose(text(&archive))).assert().code(0).stdout(format!("{}\n", text(&archive)));
 }

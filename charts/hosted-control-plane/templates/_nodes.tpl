@@ -46,7 +46,7 @@
           "allowedCIDRs" ($serving.allowedCIDRs | default list)
           "allowedDNSSuffixes" ($serving.allowedDNSSuffixes | default list)))
       "addons" (dict
-        "imagePullSecrets" ($addons.imagePullSecrets | default list)
+        "imagePullSecrets" ($addons.imagePullSecrets | default (include "pilothouse.secretNames" .Values.global.imagePullSecrets | fromYamlArray))
         "coreDNS" $dns
         "kubeProxy" $proxy
         "konnectivityAgent" (include "pilothouse.addon" (list . $addons.konnectivityAgent "kas-network-proxy/proxy-agent") | fromJson))

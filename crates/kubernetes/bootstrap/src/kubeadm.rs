@@ -6,7 +6,9 @@ use base64::engine::general_purpose::STANDARD;
 use pki_certificates::identities::{JOINING_NODES_GROUP, NODES_GROUP};
 use serde_json::{Value, json};
 
-use crate::node_objects::{KUBE_SYSTEM, NodeObjects, binding, comma_separated, grant, subject, yaml};
+use crate::node_objects::{
+    KUBE_SYSTEM, NodeObjects, binding, comma_separated, grant, read_config_map, subject, yaml,
+};
 use crate::node_settings::merge;
 use crate::roles::{object, rule};
 use crate::{Desired, HostPort, Resource};
@@ -58,9 +60,7 @@ pub(crate) fn desired(objects: &NodeObjects<'_>, address: &HostPort) -> Vec<Desi
             &anonymous,
         ),
     ] {
-        let mut read = rule("", &["configmaps"], &["get"]);
-        read["resourceNames"] = json!([name]);
-        list.extend(grant(namespace, role, &[read], readers));
+        list.extend(grant(namespace, role, &[read_config_map(name)], readers));
         list.push(object(Resource::ConfigMap, namespace, name, json!({ "data": { key: yaml(&document) } })));
     }
     list

@@ -84,6 +84,10 @@ pub(crate) fn subject(kind: &str, name: &str) -> Value {
     }
 }
 
+pub(crate) fn read_config_map(name: &str) -> Value {
+    json!({ "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [name], "verbs": ["get"] })
+}
+
 /// Binds a Role in `namespace`, or else a `ClusterRole`.
 pub(crate) fn binding(
     namespace: Option<&'static str>,

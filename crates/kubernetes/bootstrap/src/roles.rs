@@ -20,12 +20,6 @@ pub(crate) fn desired() -> Vec<Desired> {
             identities::KUBELET_CLIENTS_GROUP,
             "system:kubelet-api-admin",
         ),
-        // An API server's metrics are the only source for which encryption keys it has loaded.
-        binding_of_group(
-            "pilothouse:api-servers-metrics",
-            identities::KUBELET_CLIENTS_GROUP,
-            "system:monitoring",
-        ),
         cloud_controller_manager_role(),
         cloud_controller_manager_binding(),
         cloud_controller_manager_reads_authentication(),

@@ -87,7 +87,7 @@ async fn kubeadm_joins_a_node_that_gets_only_its_own_names() {
     .await;
     assert_eq!(limits().await.unwrap(), None);
     assert_eq!(maps.get("coredns").await.unwrap().data.unwrap()["Corefile"], "# edited");
-    first.kubeadm(&["upgrade", "node"]).await.unwrap();
+    first.kubeadm(&["upgrade", "node", "--ignore-preflight-errors=SystemVerification"]).await.unwrap();
     assert!(first.read("var/lib/kubelet/config.yaml").contains("maxPods: 43"));
 
     restart_with(&mut plane, "{addons: {kubeProxy: {enabled: false}, coreDNS: {corefile: given}}}").await;
@@ -235,7 +235,7 @@ async fn kubeadm_and_kube_proxy_follow_an_upgrade() {
         match Machine::new("first", "192.0.2.1").run_join(&join_command(&plane, "1h").await).await {
             Ok(_) => assert!(joins),
             Err(error) => {
-                assert!(!joins && error.contains("this version of kubeadm only supports"), "{error}")
+                assert!(!joins && error.contains("this version of kubeadm only supports"), "{error}");
             }
         }
         plane.stop().await;

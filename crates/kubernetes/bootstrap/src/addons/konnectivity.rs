@@ -100,6 +100,8 @@ fn daemon_set(objects: &NodeObjects<'_>, api_server: &HostPort, server: &HostPor
                 // connections that ping more often than this.
                 "--keepalive-time=30s",
                 "--sync-interval-cap=5s",
+                // The default of 4 logs every packet.
+                "--v=1",
             ],
             "env": [
                 from_field("HOST_IP", "status.hostIP"),

@@ -1,9 +1,12 @@
 //! kube-proxy, as kubeadm installs it.
 
+use pki_certificates::identities::JOINING_NODES_GROUP;
 use serde_json::json;
 
 use super::{SERVICE_ACCOUNT, Workload, from_field, service_account};
-use crate::node_objects::{KUBE_SYSTEM, NodeObjects, binding, comma_separated, subject, yaml};
+use crate::node_objects::{
+    KUBE_SYSTEM, NodeObjects, binding, comma_separated, grant, read_config_map, subject, yaml,
+};
 use crate::node_settings::merge;
 use crate::roles::object;
 use crate::{Desired, HostPort, Resource};
@@ -11,7 +14,7 @@ use crate::{Desired, HostPort, Resource};
 const NAME: &str = "kube-proxy";
 const DIRECTORY: &str = "/var/lib/kube-proxy";
 
-pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> [Desired; 4] {
+pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> [Desired; 6] {
     let settings = &objects.settings.addons.kube_proxy;
     // kube-proxy implements the `kubernetes` Service, so it needs the external address.
     let kubeconfig = yaml(&json!({
@@ -72,7 +75,12 @@ pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> [Desi
         }),
     };
     let daemon_set = daemon_set.desired(objects);
+    // `kubeadm join` prints a warning if it may not read the configuration.
+    let [role, readers] =
+        grant(KUBE_SYSTEM, NAME, &[read_config_map(NAME)], &[subject("Group", JOINING_NODES_GROUP)]);
     [
+        role,
+        readers,
         service_account(NAME),
         binding(None, "kubeadm:node-proxier", "system:node-proxier", &[subject("ServiceAccount", NAME)]),
         object(Resource::ConfigMap, KUBE_SYSTEM, NAME, json!({ "data": data })),

@@ -141,7 +141,8 @@ impl<P: RotationBackend> Rotations<P> {
                 self.report(target, number, waiting_for);
             }
             self.report_expiry(OffsetDateTime::now_utc());
-            self.registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, self.keys.admin_kubeconfig());
+            self.registry
+                .key_generation(PublishedGenerations::ADMIN_KUBECONFIG, self.keys.admin_kubeconfig());
             self.backend.publish(&self.keys, &self.published());
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
@@ -209,15 +210,8 @@ impl<P: RotationBackend> Rotations<P> {
         for id in KeySetId::of(target) {
             self.timers.borrow_mut().set_paused(*id, hidden, self.moment());
         }
-        let mut next = step(
-            target,
-            position,
-            desired,
-            &confirmations,
-            rewritten,
-            self.display_time(now),
-            wait_times,
-        );
+        let mut next =
+            step(target, position, desired, &confirmations, rewritten, self.display_time(now), wait_times);
         if target == RotationTarget::CertificateAuthorities {
             next = wait_for_nodes(next, position.stage, &nodes(&statuses, &self.keys));
         }

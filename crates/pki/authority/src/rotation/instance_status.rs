@@ -108,10 +108,15 @@ pub(crate) fn nodes(statuses: &[InstanceStatus], keys: &AuthorityKeys) -> Nodes 
     let Some([_, .., newest]) = cluster.as_ref().map(|it| it.trusted.as_slice()) else { return Nodes::Moved };
     for status in statuses.iter().filter(|status| status.component == Component::ClusterBootstrap) {
         let detail = status.answer.as_ref().ok().and_then(|it| it.details.get(NodesOnOldAuthority::DETAIL));
-        match detail.and_then(|text| NodesOnOldAuthority::parse(text)).filter(|it| it.new_authority == *newest) {
+        match detail
+            .and_then(|text| NodesOnOldAuthority::parse(text))
+            .filter(|it| it.new_authority == *newest)
+        {
             None => return Nodes::Unknown,
             Some(report) if report.nodes.is_empty() => {}
-            Some(report) => return Nodes::Remaining { names: report.nodes, new_authority: report.new_authority },
+            Some(report) => {
+                return Nodes::Remaining { names: report.nodes, new_authority: report.new_authority };
+            }
         }
     }
     Nodes::Moved
