@@ -13,6 +13,8 @@ controllerManager:
   replicas: 2
 scheduler:
   replicas: 2
+konnectivity:
+  replicas: 2
 certificateAuthority:
   replicas: 2
 clusterBootstrap:

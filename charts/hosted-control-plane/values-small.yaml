@@ -5,13 +5,13 @@
 keepStateOnUninstall: false
 etcd:
   replicas: 1
-  quota: 800Mi
+  quota: 256Mi
   storage:
     emptyDir: true
     size: 2Gi
   # etcd requests the most CPU, because all other components stall when etcd is starved.
   resources:
-    requests: {cpu: 100m, memory: 48Mi}
+    requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 512Mi}
 apiServer:
   replicas: 1
@@ -31,6 +31,8 @@ scheduler:
   resources:
     requests: {cpu: 10m, memory: 48Mi}
     limits: {memory: 256Mi}
+konnectivity:
+  replicas: 1
 certificateAuthority:
   replicas: 1
 clusterBootstrap:

@@ -3,33 +3,19 @@
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "pilothouse.metadata" (list $ "kube-apiserver") | nindent 2 }}
-  {{- with $service.annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "pilothouse.exposedMetadata" (list $ "kube-apiserver" $service) | nindent 2 }}
 spec:
-  type: {{ $service.type }}
-  {{- include "pilothouse.serviceFamily" . | nindent 2 }}
-  {{- with $service.loadBalancerClass }}
-  loadBalancerClass: {{ . | quote }}
-  {{- end }}
-  {{- with $service.loadBalancerSourceRanges }}
-  loadBalancerSourceRanges:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
-  {{- with $service.externalTrafficPolicy }}
-  externalTrafficPolicy: {{ . | quote }}
-  {{- end }}
-  selector:
-    {{- include "pilothouse.selector" (list $ "kube-apiserver") | nindent 4 }}
+  {{- include "pilothouse.exposedServiceSpec" (list $ "kube-apiserver" $service) | nindent 2 }}
   ports:
     - name: https
-      port: 6443
+      port: {{ $service.port }}
       targetPort: https
       {{- with $service.nodePort }}
       nodePort: {{ . }}
       {{- end }}
+    {{- with $service.additionalPorts }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 ---
 {{- /* Resolves to the ready replicas. Supervisors use it to check version skew. */}}
 apiVersion: v1

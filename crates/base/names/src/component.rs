@@ -22,8 +22,12 @@ pub enum Component {
     KubeScheduler,
     /// The cloud-controller-manager of any provider.
     CloudControllerManager,
+    /// The konnectivity server, through which API servers reach nodes and Pods.
+    Konnectivity,
     /// The Pilothouse service that reconciles required objects in the hosted cluster.
     ClusterBootstrap,
+    /// The Pilothouse service that backs up etcd to object storage.
+    EtcdBackup,
     /// The kubelet and kube-proxy of a worker node. A node requests certificates like a component,
     /// but it is not part of the control plane and not in [`Component::ALL`].
     Node,
@@ -32,7 +36,7 @@ pub enum Component {
 /// The static properties of a component. The chart tests check that the chart agrees with them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Descriptor {
-    /// The component's name, which is also the file name of its upstream binary.
+    /// The component's name, which is also the file name of its upstream binary on one machine.
     pub name: &'static str,
     /// The file name of the Pilothouse binary that runs the component.
     pub binary: &'static str,
@@ -57,6 +61,8 @@ pub enum ShutdownStage {
     Controllers,
     /// The API servers.
     ApiServers,
+    /// The backup, which stores the last writes of the API servers.
+    Backup,
     /// The etcd members.
     Etcd,
     /// The certificate authority.
@@ -65,18 +71,21 @@ pub enum ShutdownStage {
 
 impl Component {
     /// All components of a control plane, in startup order.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::CertificateAuthority,
         Self::Etcd,
         Self::KubeApiserver,
         Self::KubeControllerManager,
         Self::KubeScheduler,
         Self::CloudControllerManager,
+        Self::Konnectivity,
         Self::ClusterBootstrap,
+        Self::EtcdBackup,
     ];
 
     /// Returns the component's static properties.
     #[must_use]
+    #[expect(clippy::too_many_lines, reason = "a table")]
     pub const fn descriptor(self) -> Descriptor {
         match self {
             Self::CertificateAuthority => Descriptor {
@@ -143,6 +152,20 @@ impl Component {
                 has_service: false,
                 shutdown_stage: ShutdownStage::Controllers,
             },
+            Self::Konnectivity => Descriptor {
+                name: "konnectivity",
+                binary: "konnectivity-supervisor",
+                values_key: "konnectivity",
+                uid: 10008,
+                ports: &[
+                    ("agent", ports::KONNECTIVITY_AGENT),
+                    ("tunnel", ports::KONNECTIVITY_TUNNEL),
+                    ("metrics", ports::KONNECTIVITY_HTTP),
+                ],
+                has_child: true,
+                has_service: true,
+                shutdown_stage: ShutdownStage::Controllers,
+            },
             Self::ClusterBootstrap => Descriptor {
                 name: "cluster-bootstrap",
                 binary: "cluster-bootstrap",
@@ -152,6 +175,16 @@ impl Component {
                 has_child: false,
                 has_service: false,
                 shutdown_stage: ShutdownStage::Controllers,
+            },
+            Self::EtcdBackup => Descriptor {
+                name: "etcd-backup",
+                binary: "etcd-backup",
+                values_key: "backup",
+                uid: 10009,
+                ports: &[],
+                has_child: false,
+                has_service: false,
+                shutdown_stage: ShutdownStage::Backup,
             },
             // Pilothouse does not run nodes, so only the name is meaningful.
             Self::Node => Descriptor {

@@ -26,3 +26,5 @@ pub const ETCD_BUNDLE: &str = "etcd.crt";
 pub const ETCD_PEER_BUNDLE: &str = "etcd-peer.crt";
 /// The trust bundle of the front-proxy CA.
 pub const FRONT_PROXY_BUNDLE: &str = "front-proxy.crt";
+/// The trust bundle of the internal CA, which verifies the certificate authority itself.
+pub const INTERNAL_BUNDLE: &str = "internal.crt";

@@ -10,6 +10,8 @@ pub const NAME: &str = "app.kubernetes.io/name";
 pub const INSTANCE: &str = "app.kubernetes.io/instance";
 /// The label for the component that a Pod or workload runs.
 pub const COMPONENT: &str = "app.kubernetes.io/component";
+/// The annotation on a hosted cluster's Node with the fingerprint of the CA that it has moved to.
+pub const NODE_AUTHORITY: &str = "pilothouse.io/certificate-authority";
 /// The value of [`NAME`] on every object of the Pilothouse chart.
 pub const CHART: &str = "hosted-control-plane";
 

@@ -88,6 +88,12 @@ impl ReleaseObjects {
         self.named("kube-apiserver-addresses")
     }
 
+    /// The headless Service of all konnectivity servers, ready or not.
+    #[must_use]
+    pub fn konnectivity_addresses(&self) -> String {
+        self.named("konnectivity-addresses")
+    }
+
     /// The Secret with a CA's `tls.crt` and `tls.key`. `authority` is the stem of the trust
     /// bundle's file name, such as `cluster` or `etcd`.
     #[must_use]
@@ -119,10 +125,22 @@ impl ReleaseObjects {
         self.named("version-record")
     }
 
+    /// The ConfigMap through which a restore passes the encrypted keys to the certificate authority.
+    #[must_use]
+    pub fn restore(&self) -> String {
+        self.named("restore")
+    }
+
     /// The Secret with the administrator's kubeconfig.
     #[must_use]
     pub fn kubeconfig(&self) -> String {
         self.named("kubeconfig")
+    }
+
+    /// The Secret with the client certificate for Prometheus.
+    #[must_use]
+    pub fn metrics_client(&self) -> String {
+        self.named("metrics-client")
     }
 
     /// The Lease that a replica of `component` holds while it restarts its child.

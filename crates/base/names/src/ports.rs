@@ -14,6 +14,12 @@ pub const KUBE_CONTROLLER_MANAGER: u16 = 10257;
 pub const CLOUD_CONTROLLER_MANAGER: u16 = 10258;
 /// kube-scheduler's secure port.
 pub const KUBE_SCHEDULER: u16 = 10259;
+/// The konnectivity server's port for API servers. It requires a front-proxy client certificate.
+pub const KONNECTIVITY_TUNNEL: u16 = 8131;
+/// The konnectivity server's port for agents. It requires an agent's token.
+pub const KONNECTIVITY_AGENT: u16 = 8132;
+/// The konnectivity server's plain HTTP port for health and metrics.
+pub const KONNECTIVITY_HTTP: u16 = 8092;
 /// The health endpoints of every Pilothouse supervisor and service.
 pub const HEALTH: u16 = 8686;
 /// The certificate authority's HTTPS port.

@@ -20,7 +20,8 @@ pub(crate) fn summary(statuses: &[InstanceStatus]) -> String {
         Some((ready.parse::<u32>().ok()?, total.parse::<u32>().ok()?))
     });
     // Every agent connects to every server.
-    let agents = details(Component::Konnectivity, AGENTS_DETAIL).filter_map(|agents| agents.parse::<u32>().ok()).max();
+    let agents =
+        details(Component::Konnectivity, AGENTS_DETAIL).filter_map(|agents| agents.parse::<u32>().ok()).max();
     let counts = match (nodes, agents) {
         (None | Some((_, 0)), None) => return String::new(),
         (Some((ready, total)), None) => format!("Nodes: {ready} of {total} ready."),
@@ -30,7 +31,9 @@ pub(crate) fn summary(statuses: &[InstanceStatus]) -> String {
         }
     };
     match (nodes, agents) {
-        (Some((_, 0)), Some(0)) => format!("\n{counts}\n{NO_AGENT} Add a node with `pilothouse join-command`.\n"),
+        (Some((_, 0)), Some(0)) => {
+            format!("\n{counts}\n{NO_AGENT} Add a node with `pilothouse join-command`.\n")
+        }
         (_, Some(0)) => format!(
             "\n{counts}\n{NO_AGENT} Check the konnectivity-agent Pods in the hosted cluster's kube-system \
              namespace, and that the nodes can reach the address in their arguments.\n"
@@ -54,7 +57,10 @@ mod tests {
 
     #[test]
     fn nodes_and_agents_are_counted() {
-        assert_eq!(summary_of("2/3", &["0", "2"]), "\nNodes: 2 of 3 ready. Konnectivity agents: 2 connected.\n");
+        assert_eq!(
+            summary_of("2/3", &["0", "2"]),
+            "\nNodes: 2 of 3 ready. Konnectivity agents: 2 connected.\n"
+        );
         assert_eq!(summary_of("1/1", &[]), "\nNodes: 1 of 1 ready.\n");
         assert_eq!(summary_of("0/0", &[]), "");
     }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 /// The lifecycle allows 1.4 s per poll, and a poll makes up to two requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(650);
-/// A scrape costs the server far more than a probe, and the probe already shows the first agent.
+/// A scrape costs the server far more than a probe.
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(5);
 /// Every agent is registered for the strategy `default`. Other strategies count addresses.
 const METRIC: &str = "konnectivity_network_proxy_server_ready_backends{proxy_strategy=\"default\"} ";
@@ -20,8 +20,16 @@ const METRIC: &str = "konnectivity_network_proxy_server_ready_backends{proxy_str
 pub(crate) struct AgentCounter {
     client: reqwest::Client,
     address: SocketAddr,
-    /// The last count above zero, and when it was scraped.
-    scraped: Cell<Option<(u32, Instant)>>,
+    last: Cell<Option<Scrape>>,
+}
+
+/// The agent count in the server's metrics.
+#[derive(Debug, Clone, Copy)]
+struct Scrape {
+    agents: u32,
+    /// Whether /readyz succeeded at that time.
+    ready: bool,
+    at: Instant,
 }
 
 impl AgentCounter {
@@ -30,24 +38,23 @@ impl AgentCounter {
         Ok(Self {
             client: builder.build().map_err(HealthClientError::Client)?,
             address,
-            scraped: Cell::new(None),
+            last: Cell::new(None),
         })
     }
 
     /// Returns the number of connected agents, or why the server does not respond.
     pub(crate) async fn poll(&self) -> Result<u32, String> {
-        // The server's /readyz fails while it has no agent.
-        let readyz = self.get("readyz").await.map_err(|error| describe_request_error(&error))?;
-        if readyz.is_none() {
-            self.scraped.set(None);
-            return Ok(0);
-        }
-        if self.scraped.get().is_none_or(|(_, at)| at.elapsed() >= SCRAPE_INTERVAL)
+        // /readyz changes with the first and the last agent, but ignores agents without identifiers.
+        let ready = self.get("readyz").await.map_err(|error| describe_request_error(&error))?.is_some();
+        let last = self.last.get().filter(|last| last.ready == ready);
+        if last.is_none_or(|last| last.at.elapsed() >= SCRAPE_INTERVAL)
             && let Ok(Some(metrics)) = self.get("metrics").await
+            && let Some(agents) = agents_in(&metrics)
         {
-            self.scraped.set(Some((agents_in(&metrics).unwrap_or(1).max(1), Instant::now())));
+            self.last.set(Some(Scrape { agents, ready, at: Instant::now() }));
+            return Ok(agents);
         }
-        Ok(self.scraped.get().map_or(1, |(agents, _)| agents))
+        Ok(last.map_or(ready.into(), |last| last.agents))
     }
 
     /// Returns the body of a successful response.

@@ -96,6 +96,8 @@ pub fn konnectivity_server(flags: &KonnectivityFlags, user: &[String]) -> Result
         // By default, the agent of a dead node would be chosen for an hour.
         .set("keepalive-time", "10s")
         .set("keepalive-timeout", "5s")
-        .set("backend-dial-timeout", "10s");
+        .set("backend-dial-timeout", "10s")
+        // The default of 4 logs several lines for each connection.
+        .set("v", 1);
     arguments.join(user, &RULES)
 }

@@ -1,6 +1,7 @@
 //! Tests supervisors against a real management API without a kubelet: StatefulSet membership, the
 //! cluster record, trust bundles, restart leases, replica discovery and API outages.
 
+mod konnectivity;
 mod management;
 mod pod;
 
@@ -299,6 +300,11 @@ async fn endpoints_follow_a_service(management: &Management) {
     let status = json!({ "status": { "loadBalancer": { "ingress": [{ "ip": "192.0.2.7" }] } } });
     services.patch_status("demo-kube-apiserver", &parameters, &Patch::Merge(status)).await.unwrap();
     endpoints_are(management, "192.0.2.7").await;
+    // Some load balancers have only a host name, which resolves some time after it is assigned.
+    let status = json!({ "status": { "loadBalancer": { "ingress": [{ "hostname": "lb.example.test" }] } } });
+    services.patch_status("demo-kube-apiserver", &parameters, &Patch::Merge(status)).await.unwrap();
+    management.resolve("lb.example.test", "192.0.2.8");
+    endpoints_are(management, "192.0.2.8").await;
     bootstrap.signal(Signal::SIGTERM);
     assert_eq!(bootstrap.exited(TIMEOUT).await, ChildExit::Exited(0));
 }

@@ -103,8 +103,8 @@ impl UpstreamCalls {
         Self { client, _servers: servers, stop, calls }
     }
 
-    /// Stops the calls. Panics if a call failed for another reason than an etcd election, or if an
-    /// API server never presented a new certificate.
+    /// Stops the calls. Panics if an API server never presented a new certificate, or if a call failed
+    /// for another reason than an etcd election or the one closed connection per kubelet certificate.
     pub async fn stop_and_check(self, plane: &ControlPlane) {
         self.stop.store(true, Ordering::Relaxed);
         let calls = self.calls.await.expect("the calling task finishes");
@@ -113,10 +113,15 @@ impl UpstreamCalls {
         let _may_not_exist = services.delete(&format!("v1.{GROUP}"), &DeleteParams::default()).await;
         let elections = plane.elections();
         let mut failed: BTreeMap<String, u32> = BTreeMap::new();
+        let mut renewals: BTreeMap<&String, usize> =
+            calls.presented.iter().map(|(caller, seen)| (caller, seen.len().saturating_sub(1))).collect();
         for call in &calls.failed {
             let reported = format!("{}: {}", call.caller, call.message);
             if caused_by_election(call, &elections) {
                 println!("failed because etcd elected another leader at that moment: {reported}");
+            } else if let Some(left @ 1..) = renewals.get_mut(&call.caller).filter(|_| closed_by_reload(call)) {
+                *left -= 1;
+                println!("failed because client-go loaded a renewed certificate: {reported}");
             } else {
                 *failed.entry(reported).or_default() += 1;
             }
@@ -173,6 +178,12 @@ fn caused_by_election(call: &FailedCall, elections: &BTreeMap<u64, SystemTime>) 
     call.profile == Profile::ApiserverKubeletClient
         && !["certificate", "tls: ", "x509: "].iter().any(|word| call.message.contains(word))
         && elections.values().any(|at| call.in_flight.contains(at))
+}
+
+/// client-go closes all connections when it loads a new certificate, including the one whose handshake
+/// asked for it (`transport/cert_rotation.go`). This is why the certificate lasts a year by default.
+fn closed_by_reload(call: &FailedCall) -> bool {
+    call.profile == Profile::ApiserverKubeletClient && call.message.contains("use of closed network connection")
 }
 
 /// Requests `path` and returns the fingerprint of the certificate that the fake server saw.

@@ -124,7 +124,7 @@ impl Management {
     pub(crate) async fn publish_trust(&self, more: &str) {
         let trust = self.plane.state_directory().join("trust");
         let mut data = serde_json::Map::new();
-        for bundle in ["cluster.crt", "etcd.crt", "etcd-peer.crt", "front-proxy.crt"] {
+        for bundle in ["cluster.crt", "etcd.crt", "etcd-peer.crt", "front-proxy.crt", "internal.crt"] {
             let mut text = std::fs::read_to_string(trust.join(bundle)).unwrap();
             if bundle == "etcd.crt" {
                 text.push_str(more);
@@ -178,7 +178,7 @@ impl Management {
 }
 
 /// The value of a flag that all supervisors of `pilothouse up` share.
-fn common_flag(state_directory: &Path, flag: &str) -> String {
+pub(crate) fn common_flag(state_directory: &Path, flag: &str) -> String {
     let lines = processes_of(state_directory);
     let value = lines.iter().find_map(|(_, line)| line.split_once(flag)?.1.split_whitespace().next());
     value.unwrap_or_else(|| panic!("no process has {flag}: {lines:?}")).to_owned()

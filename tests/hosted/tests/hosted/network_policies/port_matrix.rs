@@ -113,6 +113,7 @@ fn listening(pod: &PodView) -> Vec<u16> {
         Component::KubeControllerManager => &[ports::KUBE_CONTROLLER_MANAGER],
         Component::KubeScheduler => &[ports::KUBE_SCHEDULER],
         Component::CertificateAuthority => &[ports::CERTIFICATE_AUTHORITY],
+        Component::Konnectivity => &[ports::KONNECTIVITY_AGENT, ports::KONNECTIVITY_TUNNEL, ports::KONNECTIVITY_HTTP],
         _ => &[],
     };
     [&[ports::HEALTH], own].concat()
@@ -122,6 +123,8 @@ fn listening(pod: &PodView) -> Vec<u16> {
 fn expected(access: Access, to: &PodView, port: u16) -> bool {
     match (component(to), port) {
         (Component::KubeApiserver, ports::KUBE_APISERVER) => access.api || access.metrics,
+        (Component::Konnectivity, ports::KONNECTIVITY_AGENT) => access.api,
+        (Component::Konnectivity, ports::KONNECTIVITY_HTTP) => access.metrics,
         (_, ports::HEALTH | ports::KUBE_CONTROLLER_MANAGER | ports::KUBE_SCHEDULER | ETCD_METRICS) => {
             access.metrics
         }
@@ -136,6 +139,18 @@ fn needed(from: &PodView, to: &PodView, port: u16) -> bool {
         // API servers and etcd members check their peers. The certificate authority polls every Pod
         // for the keys in use.
         (Component::KubeApiserver | Component::Etcd, ports::HEALTH) if from == component(to) => true,
+        // Controllers ask the API servers' supervisors if RBAC blocks their own probes.
+        (Component::KubeApiserver, ports::HEALTH) => matches!(
+            from,
+            Component::KubeControllerManager
+                | Component::KubeScheduler
+                | Component::CloudControllerManager
+                | Component::CertificateAuthority
+        ),
+        (Component::Konnectivity, ports::HEALTH) => {
+            matches!(from, Component::KubeApiserver | Component::Konnectivity | Component::CertificateAuthority)
+        }
+        (Component::Konnectivity, ports::KONNECTIVITY_TUNNEL) => from == Component::KubeApiserver,
         (_, ports::HEALTH) => from == Component::CertificateAuthority,
         (Component::KubeApiserver, _) => from != Component::Etcd,
         (Component::CertificateAuthority, _) => from != Component::CertificateAuthority,

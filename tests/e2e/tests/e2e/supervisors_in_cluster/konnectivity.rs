@@ -1,0 +1,272 @@
+//! Tests the tunnel with the real kube-apiserver, konnectivity server and agent.
+//!
+//! The agent runs in a second network namespace, the worker. Both namespaces have the address
+//! [`POD_IP`], as when both clusters use the default Pod subnet.
+
+mod page;
+
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use base_names::Component;
+use base_process::{Child, ChildExit, Output, Signal, Spawn};
+use base64::Engine as _;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::{Api, PostParams};
+use nix::sched::{CloneFlags, setns};
+use serde_json::{Value, json};
+use test_harness::{Writer, client, component, eventually, node_tool, reexec_in_namespaces, shell};
+
+use self::page::{Pages, balance};
+use super::management::{Management, NAMESPACE, common_flag};
+use super::pod::Pod;
+use super::{TEST_TIMEOUT, TIMEOUT, TRUST};
+
+const POD_IP: &str = "10.244.0.9";
+const SERVICE: &str = "192.0.2.1";
+const API_SERVER: &str = "192.0.2.2";
+const SERVERS: [&str; 3] = ["192.0.2.11", "192.0.2.12", "192.0.2.13"];
+const SUPERVISORS: &str = "demo-konnectivity-addresses.tenants.svc";
+const AUDIENCE: &str = "system:konnectivity-server";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn api_servers_reach_only_the_workers_network_and_survive_a_rollout() {
+    if !reexec_in_namespaces(&["--net", "--mount"], TEST_TIMEOUT).await {
+        return;
+    }
+    let management = Management::new(&[]).await;
+    let cluster = Cluster::new(&management).await;
+    let pages = Pages::new(POD_IP);
+    let in_management = pages.serve(TcpListener::bind((POD_IP, 443)).unwrap(), "management");
+    let operators_webhook = pages.serve(TcpListener::bind((POD_IP, 8443)).unwrap(), "operator");
+    let on_worker = pages.serve(listen_on_worker(443), "worker");
+
+    // Everything becomes ready without an agent, and nothing falls back to a direct connection.
+    let mut servers = [cluster.server(0).await, cluster.server(1).await];
+    let _api_server = cluster.api_server().await;
+    let why = cluster.page(443).await.unwrap_err();
+    assert!(why.contains("no konnectivity agent is connected"), "{why}");
+    let hosted = client(&cluster.kubeconfig).await;
+    let maps: Api<ConfigMap> = Api::namespaced(hosted.clone(), NAMESPACE);
+    let write = async || {
+        let map = serde_json::from_value(json!({ "metadata": { "generateName": "x-" } })).unwrap();
+        maps.create(&PostParams::default(), &map).await.map(drop).map_err(|error| error.to_string())
+    };
+    cluster.webhook(443, &pages).await;
+    eventually("a webhook with a URL needs an agent too", TIMEOUT, async || match write().await {
+        Err(why) if why.contains("no konnectivity agent is connected") => Ok(()),
+        other => Err(other),
+    })
+    .await;
+
+    cluster.only_valid_tokens_are_accepted(&servers).await;
+    let _agent = cluster.agent("agent", &cluster.token("konnectivity-agent", AUDIENCE).await);
+    for server in &servers {
+        until_agents(server, "1").await;
+    }
+    assert_eq!(eventually("a page", TIMEOUT, async || cluster.page(443).await).await, "worker");
+    write().await.unwrap();
+
+    // Both servers are replaced while a fail-closed webhook is called 20 times per second.
+    let writer = Writer::start(hosted, NAMESPACE, Duration::from_millis(50));
+    servers.iter().for_each(|server| server.signal(Signal::SIGTERM));
+    servers[0].until_status_contains(&["no other konnectivity server is running"], TIMEOUT).await;
+    let (successor, connections) = (cluster.server(2).await, on_worker.load(Ordering::Relaxed));
+    for server in &mut servers {
+        assert_eq!(server.exited(TIMEOUT).await, ChildExit::Exited(0), "{}", server.tail());
+    }
+    write().await.unwrap();
+    let report = writer.stop_and_check().await;
+    println!("rollout: {} writes, longest gap {:?}", report.acknowledged.len(), report.longest_gap);
+    assert!(report.failed.is_empty(), "{:?}", report.failed);
+    assert!(on_worker.load(Ordering::Relaxed) > connections, "the webhook's connection has moved");
+    until_agents(&successor, "1").await;
+
+    // --direct-egress applies to webhook URLs, and never to proxy subresources.
+    let why = cluster.page(8443).await.unwrap_err();
+    assert!(why.contains("a konnectivity agent cannot connect"), "{why}");
+    assert_eq!(operators_webhook.load(Ordering::Relaxed), 0);
+    cluster.webhook(8443, &pages).await;
+    eventually("the operator's webhook is called", TIMEOUT, async || {
+        write().await?;
+        if operators_webhook.load(Ordering::Relaxed) > 0 { Ok(()) } else { Err("not yet".to_owned()) }
+    })
+    .await;
+    assert_eq!(in_management.load(Ordering::Relaxed), 0);
+}
+
+/// The control plane of `pilothouse up`, which serves as both clusters, and its tunnel.
+struct Cluster<'a> {
+    management: &'a Management,
+    /// The admin kubeconfig for the API server that uses the tunnel.
+    kubeconfig: PathBuf,
+}
+
+impl<'a> Cluster<'a> {
+    async fn new(management: &'a Management) -> Self {
+        shell(&format!(
+            "mount -t tmpfs none /run; ip netns add worker
+             ip link add uplink type veth peer name eth0 netns worker; ip link set uplink up
+             for address in {SERVICE} {API_SERVER} {}; do ip address add $address/24 dev uplink; done
+             ip -n worker address add 192.0.2.100/24 dev eth0; ip -n worker link set eth0 up
+             ip -n worker link set lo up
+             ip address add {POD_IP}/32 dev lo; ip -n worker address add {POD_IP}/32 dev lo",
+            SERVERS.join(" ")
+        ))
+        .await;
+        let service = tokio::net::TcpListener::bind((SERVICE, 8132)).await.unwrap();
+        tokio::spawn(balance(
+            service,
+            SERVERS.map(|server| format!("{server}:8132").parse().unwrap()).into(),
+        ));
+        for server in SERVERS {
+            management.resolve(SUPERVISORS, server);
+        }
+        management.publish_trust("").await;
+        management.account("demo", &[TRUST]).await;
+        let kubeconfig = management.home("kubeconfig");
+        let direct = std::fs::read_to_string(management.plane.kubeconfig()).unwrap();
+        let tunneled = direct.replace(&management.server(), &format!("https://{API_SERVER}:6443"));
+        assert_ne!(tunneled, direct);
+        base_fs::write_private(&kubeconfig, tunneled.as_bytes()).unwrap();
+
+        let cluster = Self { management, kubeconfig };
+        // The hosted suite tests the narrow role that cluster-bootstrap creates.
+        cluster
+            .kubectl(&format!(
+                "create clusterrolebinding tunnel --clusterrole=cluster-admin --user={AUDIENCE}"
+            ))
+            .await;
+        for account in ["konnectivity-agent", "other"] {
+            cluster.kubectl(&format!("-n kube-system create serviceaccount {account}")).await;
+        }
+        let spec =
+            json!({ "serviceAccountName": "demo", "containers": [{ "name": "page", "image": "none" }] });
+        management
+            .create::<k8s_openapi::api::core::v1::Pod>(
+                json!({ "metadata": { "name": "page" }, "spec": spec }),
+            )
+            .await;
+        let status = json!({ "status": { "podIP": POD_IP, "podIPs": [{ "ip": POD_IP }] } });
+        cluster.kubectl(&format!("-n {NAMESPACE} patch pod page --subresource=status -p '{status}'")).await;
+        cluster
+    }
+
+    async fn kubectl(&self, line: &str) -> String {
+        let (kubectl, kubeconfig) = (component("kubectl"), self.management.plane.kubeconfig());
+        shell(&format!("{} --kubeconfig={} {line}", kubectl.display(), kubeconfig.display())).await
+    }
+
+    async fn start(&self, component: Component, name: &str, address: &str, flags: &str) -> Pod {
+        self.management.admit(name, "demo", component, &[SERVICE, address]).await;
+        let flags = format!("--bind-address={address} --konnectivity-supervisors={SUPERVISORS}:8686 {flags}");
+        let flags: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
+        let mut pod = Pod::new(self.management, component.supervisor(), name, address, &flags);
+        pod.start();
+        pod.ready(TIMEOUT).await;
+        pod
+    }
+
+    async fn server(&self, index: usize) -> Pod {
+        let (api_server, program) = (self.management.server(), node_tool("proxy-server"));
+        let flags = format!("--api-server={api_server} --replicas=2 -- {}", program.display());
+        self.start(Component::Konnectivity, &format!("konnectivity-{index}"), SERVERS[index], &flags).await
+    }
+
+    async fn api_server(&self) -> Pod {
+        let etcd = common_flag(&self.management.plane.state_directory(), "--etcd-endpoint");
+        let flags = format!(
+            "--etcd-endpoint={etcd} --advertise-address={API_SERVER} --service-subnet=10.96.0.0/16 \
+             --direct-egress={POD_IP}:8443 -- {}",
+            component("kube-apiserver").display()
+        );
+        self.start(Component::KubeApiserver, "api", API_SERVER, &flags).await
+    }
+
+    async fn token(&self, account: &str, audience: &str) -> String {
+        self.kubectl(&format!("-n kube-system create token {account} --audience={audience}")).await
+    }
+
+    /// Starts an agent without identifiers, which the server's own /readyz does not count.
+    fn agent(&self, name: &str, token: &str) -> Child {
+        let file = self.management.home(&format!("{name}.token"));
+        base_fs::write_private(&file, token.trim().as_bytes()).unwrap();
+        let bundle = self.management.plane.state_directory().join("trust/cluster.crt");
+        let line = format!(
+            "exec ip netns exec worker {} --proxy-server-host={SERVICE} --proxy-server-port=8132 --ca-cert={} \
+             --service-account-token-path={} --kubeconfig={} --count-server-leases --server-count-source=max",
+            node_tool("proxy-agent").display(),
+            bundle.display(),
+            file.display(),
+            self.kubeconfig.display()
+        );
+        let log = Output::Append(self.management.home(&format!("{name}.log")));
+        let spawn = Spawn::new("/bin/sh").arguments(["-c", &line]).output(log);
+        spawn.death_signal(Some(Signal::SIGKILL)).allow_any_thread().start().unwrap()
+    }
+
+    async fn only_valid_tokens_are_accepted(&self, servers: &[Pod]) {
+        for (name, token) in [
+            ("empty", String::new()),
+            ("account", self.token("other", AUDIENCE).await),
+            ("audience", self.token("konnectivity-agent", "https://kubernetes.default.svc").await),
+        ] {
+            let _agent = self.agent(name, &token);
+            eventually(&format!("the agent {name} is rejected"), TIMEOUT, async || {
+                let log =
+                    std::fs::read_to_string(self.management.home(&format!("{name}.log"))).unwrap_or_default();
+                if log.contains("expected one server ID") { Ok(()) } else { Err(log) }
+            })
+            .await;
+            for server in servers {
+                assert_eq!(server.status().await["details"]["agents"], "0");
+            }
+        }
+    }
+
+    /// Requests the Pod's page through the proxy subresource.
+    async fn page(&self, port: u16) -> Result<String, String> {
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/https:page:{port}/proxy/");
+        let request = kube::core::Request::new(path).list(&kube::api::ListParams::default()).unwrap();
+        client(&self.kubeconfig).await.request_text(request).await.map_err(|error| error.to_string())
+    }
+
+    /// Makes a fail-closed webhook at this port of [`POD_IP`] check all new ConfigMaps of the namespace.
+    async fn webhook(&self, port: u16, pages: &Pages) {
+        let bundle = base64::engine::general_purpose::STANDARD.encode(&pages.certificate);
+        let webhook: Value = json!({
+            "apiVersion": "admissionregistration.k8s.io/v1",
+            "kind": "ValidatingWebhookConfiguration",
+            "metadata": { "name": "page" },
+            "webhooks": [{
+                "name": "page.example.com",
+                "clientConfig": { "url": format!("https://{POD_IP}:{port}/"), "caBundle": bundle },
+                "rules": [{ "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["CREATE"] }],
+                "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": NAMESPACE } },
+                // The API server of `pilothouse up` has no tunnel, and controllers write through it.
+                "matchConditions": [{ "name": "test", "expression": "!request.userInfo.username.startsWith(\"system:\")" }],
+                "sideEffects": "None",
+                "admissionReviewVersions": ["v1"],
+            }],
+        });
+        self.kubectl(&format!("apply -f - <<'END'\n{webhook}\nEND")).await;
+    }
+}
+
+fn listen_on_worker(port: u16) -> TcpListener {
+    let listen = move || {
+        setns(std::fs::File::open("/run/netns/worker").unwrap(), CloneFlags::CLONE_NEWNET).unwrap();
+        TcpListener::bind((POD_IP, port)).unwrap()
+    };
+    std::thread::spawn(listen).join().unwrap()
+}
+
+async fn until_agents(server: &Pod, count: &str) {
+    eventually(&format!("{} has {count} agents", server.name), TIMEOUT, async || {
+        let status = server.status().await;
+        if status["details"]["agents"] == count { Ok(()) } else { Err(format!("{status} {}", server.tail())) }
+    })
+    .await;
+}

@@ -1,0 +1,154 @@
+//! Tests a TLSRoute and an Ingress with a real Traefik and a real worker. It needs root.
+//!
+//! Run it with `cargo xtask test --suite routes`, which installs Traefik from conda-forge.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    reason = "test code panics on failure, prints its progress and writes files that are not secret"
+)]
+
+use std::path::Path;
+
+use base_process::{Child, Signal, Spawn};
+use hosted_tests::{Helm, HostedApi, Release, Tenant, TestNodes, WORKER_TIMEOUT, helm_binary, worker_tools};
+use management_cluster::{HOSTED_API, HUB_ADDRESS, ManagementCluster, WorkerOptions, values_for_workers};
+use serde_json::json;
+use test_harness::{binary, eventually, free_port, with_slow_polling};
+
+const API: &str = "api.demo.test";
+const TUNNEL: &str = "tunnel.demo.test";
+/// Traefik's port on the first node.
+const PORT: u16 = 9443;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_joins_and_is_reached_through_a_router_that_selects_by_host_name() {
+    let nodes = TestNodes::up("routes", None).await;
+    with_slow_polling(Box::pin(run(&nodes.cluster))).await;
+    nodes.cluster.down().await.unwrap();
+}
+
+async fn run(cluster: &ManagementCluster) {
+    let tenant = Tenant::new(&cluster.kubeconfig(), "tenant").await;
+    let helm = Helm::new(helm_binary(), tenant.kubeconfig());
+    let own = [
+        format!("apiServer.externalAddresses={{{API}:{PORT}}}"),
+        format!("apiServer.endpointAddresses={{{}}}", HOSTED_API.ip()),
+        format!("konnectivity.externalAddress={TUNNEL}"),
+        "apiServer.certSANs={*.wild.demo.test}".to_owned(),
+        "apiServer.tlsRoute.enabled=true".to_owned(),
+        "apiServer.tlsRoute.parentRefs[0].name=shared,apiServer.tlsRoute.parentRefs[0].namespace=default"
+            .to_owned(),
+    ];
+    let values = values_for_workers().into_iter().chain(own).map(|value| format!("--set={value}"));
+    let values: Vec<String> =
+        std::iter::once(Release::values_file("values-small.yaml")).chain(values).collect();
+    let release =
+        Release::new(&tenant, &helm, "demo", &values.iter().map(String::as_str).collect::<Vec<_>>());
+    let why = release.install_rejected().await;
+    assert!(why.contains("Install the Gateway API CRDs"), "{why}");
+
+    let directory = tempfile::tempdir().unwrap();
+    let _traefik = start_traefik(cluster, directory.path()).await;
+    release.install().await;
+    let options = WorkerOptions {
+        tools: worker_tools(),
+        image_cache: variable("PILOTHOUSE_IMAGE_CACHE").into(),
+        api_port: free_port(),
+    };
+    let worker = cluster.start_workers(&[1], &options).await.unwrap().remove(0);
+    let router = cluster.node_states().remove(0).address;
+    worker.execute("sh", ["-c", &format!("echo '{router} {API} {TUNNEL}' >> /etc/hosts")]).await.unwrap();
+    let hosted = HostedApi::new(cluster, &tenant, &release, WORKER_TIMEOUT).await;
+    let until = async |line: &str| {
+        let arguments: Vec<&str> =
+            std::iter::once("--namespace=kube-system").chain(line.split(' ')).collect();
+        let output = eventually(line, WORKER_TIMEOUT, async || hosted.kubectl(1, &arguments).await).await;
+        println!("kubectl {line} succeeded");
+        output
+    };
+    until("get --raw=/readyz --tls-server-name=any.wild.demo.test").await;
+
+    let kubeconfig = tenant.kubeconfig().to_str().unwrap();
+    let line = ["join-command", "--release=demo", "--namespace=tenant", "--kubeconfig", kubeconfig];
+    let join = eventually("a join command", WORKER_TIMEOUT, async || {
+        cluster.outside_exec(binary("pilothouse"), line).await
+    });
+    let join = join.await.output;
+    assert!(join.contains(&format!("{API}:{PORT}")), "the worker must join through the router");
+    worker.join(&join).await.unwrap();
+    let endpoints = until(
+        "get endpointslice kubernetes -n default -o jsonpath={.endpoints[0].addresses[0]}:{.ports[0].port}",
+    );
+    assert_eq!(endpoints.await, HOSTED_API.to_string());
+    // CoreDNS becomes ready only after it has listed Services through the `kubernetes` Service.
+    until("wait deployment/coredns --for=jsonpath={.status.readyReplicas} --timeout=8s").await;
+    assert!(until("logs deployment/coredns").await.contains("CoreDNS"));
+
+    release.change(&["--set=apiServer.tlsRoute.enabled=false,apiServer.ingress.enabled=true,apiServer.ingress.className=nginx"]).await;
+    assert_eq!(tenant.kubectl(&["get", "tlsroutes", "--output=name"]).await.unwrap(), "");
+    // A new agent needs new connections to the API servers and to konnectivity.
+    let before = until("get pods --selector=k8s-app=konnectivity-agent --output=name").await;
+    until(&format!("delete {before} --wait=false")).await;
+    until(&format!("wait {before} --for=delete --timeout=8s")).await;
+    until("wait pods --selector=k8s-app=konnectivity-agent --for=condition=Ready --timeout=8s").await;
+    assert!(until("logs deployment/coredns").await.contains("CoreDNS"));
+}
+
+/// Installs the Gateway API and a Gateway, and runs Traefik in the first node's network.
+async fn start_traefik(cluster: &ManagementCluster, directory: &Path) -> Child {
+    let definitions = format!("--filename={}/config/crd/standard", variable("PILOTHOUSE_GATEWAY_API"));
+    cluster.kubectl(["apply", "--server-side", &definitions]).await.unwrap();
+    cluster.kubectl(["wait", "crds", "--all", "--for=condition=Established"]).await.unwrap();
+    let gateway = "gateway.networking.k8s.io";
+    let listener = json!({
+        "name": "tls", "port": PORT, "protocol": "TLS", "tls": { "mode": "Passthrough" },
+        "allowedRoutes": { "namespaces": { "from": "All" } },
+    });
+    let objects = json!({ "apiVersion": "v1", "kind": "List", "items": [
+        {
+            "apiVersion": format!("{gateway}/v1"), "kind": "GatewayClass", "metadata": { "name": "traefik" },
+            "spec": { "controllerName": "traefik.io/gateway-controller" },
+        },
+        {
+            "apiVersion": format!("{gateway}/v1"), "kind": "Gateway",
+            "metadata": { "name": "shared", "namespace": "default" },
+            "spec": { "gatewayClassName": "traefik", "listeners": [listener] },
+        },
+        {
+            "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": { "name": "nginx" },
+            "spec": { "controller": "k8s.io/ingress-nginx" },
+        },
+        {
+            "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
+            "metadata": { "name": "routes", "labels": { "rbac.authorization.k8s.io/aggregate-to-admin": "true" } },
+            "rules": [{ "apiGroups": [gateway], "resources": ["tlsroutes"], "verbs": ["*"] }],
+        },
+    ] });
+    let (file, kubeconfig) = (directory.join("objects.json"), directory.join("kubeconfig"));
+    std::fs::write(&file, objects.to_string()).unwrap();
+    cluster.kubectl(["apply", "--filename", file.to_str().unwrap()]).await.unwrap();
+    let from_nodes =
+        std::fs::read_to_string(cluster.kubeconfig()).unwrap().replace("127.0.0.1", &HUB_ADDRESS.to_string());
+    base_fs::write_private(&kubeconfig, from_nodes.as_bytes()).unwrap();
+    Spawn::new("/usr/bin/nsenter")
+        .arguments([
+            &format!("--net={}", cluster.node_network(1).unwrap().display()),
+            &variable("PILOTHOUSE_TRAEFIK"),
+            &format!("--entrypoints.tls.address=:{PORT}"),
+            "--providers.kubernetesgateway",
+            "--providers.kubernetesingressnginx",
+            "--global.checknewversion=false",
+        ])
+        .environment("KUBECONFIG", kubeconfig.to_str().unwrap())
+        .death_signal(Some(Signal::SIGKILL))
+        .allow_any_thread()
+        .start()
+        .unwrap()
+}
+
+fn variable(name: &str) -> String {
+    std::env::var(name).expect("run `cargo xtask test --suite routes`")
+}
