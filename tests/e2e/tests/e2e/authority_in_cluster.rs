@@ -6,6 +6,7 @@
 mod authority;
 mod callers;
 mod keys;
+mod security;
 mod tenancy;
 
 use std::time::Duration;

@@ -195,7 +195,7 @@ impl Authority {
         &self,
         change: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
     ) -> reqwest::Client {
-        let bundle = self.tenancy.bundle("cluster.crt").await;
+        let bundle = self.tenancy.bundle("internal.crt").await;
         let roots = reqwest::Certificate::from_pem_bundle(bundle.as_bytes()).unwrap();
         let builder = reqwest::Client::builder().tls_certs_only(roots).timeout(Duration::from_secs(10));
         change(builder.no_proxy()).build().unwrap()

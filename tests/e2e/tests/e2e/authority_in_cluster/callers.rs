@@ -130,7 +130,7 @@ pub(crate) async fn expired_tokens_are_rejected(tenancy: &Tenancy) {
     tenancy.delete(&pod).await;
 }
 
-fn forged(token: &str) -> String {
+pub(super) fn forged(token: &str) -> String {
     let (signed, signature) = token.rsplit_once('.').unwrap();
     let other = if signature.starts_with('A') { 'B' } else { 'A' };
     format!("{signed}.{other}{}", &signature[1..])

@@ -24,6 +24,7 @@ pub(crate) async fn two_replicas_create_one_key_set(tenancy: &Tenancy) -> [Autho
         "demo-ca-etcd",
         "demo-ca-etcd-peer",
         "demo-ca-front-proxy",
+        "demo-ca-internal",
         "demo-keys-encryption",
         "demo-keys-service-account",
         "demo-kubeconfig",
