@@ -45,8 +45,8 @@ pub(crate) struct Log {
     /// Every change before this moment has been received.
     complete_at: Moment,
     is_behind: bool,
-    /// A revision that etcd had at a moment, and that has not been received yet.
-    expected: Option<(i64, Moment)>,
+    /// Revisions that etcd had at a moment and that have not been received yet, oldest first.
+    expected: VecDeque<(i64, Moment)>,
 }
 
 impl Log {
@@ -62,7 +62,7 @@ impl Log {
             sealed: VecDeque::new(),
             complete_at,
             is_behind: true,
-            expected: None,
+            expected: VecDeque::new(),
         }
     }
 
@@ -107,19 +107,21 @@ impl Log {
 
     /// Records that a linearizable read, sent at `sent`, returned `revision`.
     pub(crate) fn etcd_has(&mut self, revision: i64, sent: Moment) {
-        // The previous read is still ahead of the watch.
-        self.is_behind |= self.expected.is_some();
-        self.expected.get_or_insert((revision, sent));
+        // An earlier read is still ahead of the watch.
+        self.is_behind |= !self.expected.is_empty();
+        self.expected.push_back((revision, sent));
         self.check_expected();
     }
 
     pub(crate) fn disconnected(&mut self) {
         self.is_behind = true;
+        self.expected.clear();
     }
 
     fn check_expected(&mut self) {
-        if let Some((_, sent)) = self.expected.take_if(|(revision, _)| Some(*revision) <= self.received) {
-            (self.complete_at, self.is_behind) = (sent, false);
+        while let Some((_, sent)) = self.expected.pop_front_if(|(it, _)| Some(*it) <= self.received) {
+            self.complete_at = sent;
+            self.is_behind &= !self.expected.is_empty();
         }
     }
 

@@ -38,6 +38,25 @@ impl StoreError {
         } else {
             "check that the store is available"
         };
-        Self::Request { action, object, remedy, reason }
+        let element = |name| Some(reason.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+        let short = element("Code").zip(element("Message")).map(|(code, text)| format!("{code}: {text}"));
+        Self::Request { action, object, remedy, reason: short.unwrap_or(reason) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_response_is_reduced_to_its_code_and_message() {
+        let response =
+            "403 Forbidden: <?xml?>\n<Error><Code>AccessDenied</Code><Message>No.</Message></Error>";
+        let error = object_store::Error::Generic { store: "S3", source: response.into() };
+        let text = StoreError::request("list", "s3://a/".to_owned(), &error).to_string();
+        assert!(
+            text.starts_with("cannot list s3://a/: access was denied")
+                && text.ends_with(": AccessDenied: No.")
+        );
     }
 }

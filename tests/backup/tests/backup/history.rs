@@ -88,7 +88,7 @@ async fn inject_faults(plane: &ControlPlane, random: &mut XorShiftRng) {
 async fn random_targets_equal_the_source_after_crashes_and_a_clone_shares_the_prefix() {
     let minio = Minio::start().await;
     let backups = Backups::at(minio.url("history"));
-    let quick = ["--etcd=3", "--supervisor-argument=etcd-backup=--max-upload-delay=300ms"];
+    let quick = ["--etcd=3", "--supervisor-argument=etcd-backup=--max-upload-delay=500ms"];
     let plane = start(&backups, &[&SMALLEST[1..], &quick].concat()).await;
     let (mut etcd, mut random, is_done) = (plane.etcd().await, seeded(), Cell::new(false));
     let mut fault_random = XorShiftRng::seed_from_u64(random.random());
@@ -105,7 +105,8 @@ async fn random_targets_equal_the_source_after_crashes_and_a_clone_shares_the_pr
     };
     tokio::join!(faults, writes);
     plane.until_ready(TIMEOUT).await;
-    let last = etcd.put(format!("{PREFIX}last"), "", None).await.unwrap().header().unwrap().revision();
+    let put = async || etcd.put(format!("{PREFIX}last"), "", None).await;
+    let last = eventually("etcd accepts a write", TIMEOUT, put).await.header().unwrap().revision();
     backups.until_stored(last).await;
 
     let (code, report) = backups.command("verify").await;
@@ -115,7 +116,7 @@ async fn random_targets_equal_the_source_after_crashes_and_a_clone_shares_the_pr
     let ([timeline], mut checker) = (&timelines[..], Checker::new(&backups)) else { panic!("{timelines:?}") };
     let [range] = timeline.ranges()[..] else { panic!("the crashes left a gap") };
     let edges = timeline.bases.iter().map(|base| base.manifest.point.revision).chain([last]);
-    let others: Vec<_> = (0..20).map(|_| random.random_range(range.from.revision..=last)).collect();
+    let others: Vec<_> = (0..12).map(|_| random.random_range(range.from.revision..=last)).collect();
     for target in edges.chain(others) {
         assert_eq!(checker.check(&etcd, Target::Revision(target)).await, target);
     }

@@ -129,11 +129,11 @@ async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
     minio.stop().await;
     assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
     eventually("the rotation waits only for the backup", TIMEOUT, async || {
-        let rotation = plane.rotations().await.remove("encryption").unwrap();
+        let rotation = plane.rotations().await.remove("encryption").ok_or(None)?;
         assert_eq!(rotation.key, 1, "a key is in use before it is backed up");
         let waits =
             rotation.waiting_for.as_ref().is_some_and(|it| it.contains(BACKUP) && !it.contains("apiserver"));
-        if waits { Ok(()) } else { Err(rotation) }
+        if waits { Ok(()) } else { Err(Some(rotation)) }
     })
     .await;
     minio.restart().await;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use backup_store::{Catalog, Store, StoreConfig, Target};
+use backup_store::{Catalog, Store, StoreConfig, Target, Timeline};
 use net_health::BackupStatus;
 use pki_age::{Identity, KeyBundle};
 use tempfile::TempDir;
@@ -127,9 +127,8 @@ impl Backups {
         self.store().catalog().await.expect("the store can be listed")
     }
 
-    /// The identity that decrypts bases and segments.
-    pub async fn data_identity(&self) -> Identity {
-        let timeline = self.catalog().await.timelines.remove(0);
+    /// The identity that decrypts the bases and segments of `timeline`.
+    pub async fn data_identity(&self, timeline: &Timeline) -> Identity {
         let bundle = self.store().read_bundle(&timeline.id, &timeline.bundles[0]).await.expect("a bundle");
         let bundle = KeyBundle::open(&bundle, &self.identity()).expect("the bundle opens");
         bundle.data_identity.parse().expect("an identity")
@@ -160,7 +159,7 @@ impl ControlPlane {
         let files = net_tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };
         let instances = self.status().await.expect("the status");
         let members = instances.iter().filter(|instance| instance.component == "etcd");
-        let url = |member: &crate::Instance| member.child_flag("--advertise-client-urls").expect("a URL");
+        let url = |member: &crate::Instance| member.child_flag("advertise-client-urls").expect("a URL");
         let endpoints: Vec<String> = members.map(url).collect();
         net_tls::etcd_client_without_timeout(&endpoints, &files).await.expect("an etcd client")
     }
