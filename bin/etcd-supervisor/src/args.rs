@@ -116,6 +116,13 @@ pub(crate) struct EtcdArguments {
         value_name = "DURATION"
     )]
     defragment_settle_time: humantime::Duration,
+    /// Never bootstrap an empty cluster. Wait for `etcd-backup restore` or `recover --snapshot`
+    /// instead. Has no effect once the cluster exists
+    #[arg(long, env = "PILOTHOUSE_AWAIT_RESTORE")]
+    await_restore: bool,
+    /// Reject a snapshot whose first Service subnet is not this one
+    #[arg(long, env = "PILOTHOUSE_RESTORE_SERVICE_SUBNET", value_name = "CIDR")]
+    restore_service_subnet: Option<ipnet::IpNet>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -145,6 +152,8 @@ impl SupervisedComponent for EtcdArguments {
             data_directory: self.data_directory,
             listen_address: self.listen_address,
             http_port: self.http_port,
+            await_restore: self.await_restore,
+            restore_service_subnet: self.restore_service_subnet.map(|subnet| subnet.trunc().to_string()),
             quota_backend_bytes: self.quota_backend_bytes,
             update_settle_time: self.update_settle_time.into(),
             defragmentation: (self.defragment == Defragment::Auto).then(|| DefragmentationPolicy {
@@ -225,8 +234,8 @@ pub(crate) struct Recover {
     /// Start an empty cluster. Use this when all volumes are lost and there is no snapshot
     #[arg(long, conflicts_with = "snapshot")]
     force_new_empty_cluster: bool,
-    /// Number of revisions to skip. It must cover all writes that are lost, or clients will see
-    /// revisions reused
+    /// Least number of revisions to skip. It must cover all writes that are lost. Unless it is 0,
+    /// the new revision is also at least the Unix time in microseconds
     #[arg(long, default_value_t = DEFAULT_BUMP_REVISION, value_name = "COUNT")]
     bump_revision: u64,
     /// Carry out the recovery instead of only printing the plan

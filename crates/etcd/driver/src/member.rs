@@ -37,6 +37,8 @@ pub(crate) struct Member {
     pub(crate) last_record: RefCell<Option<ClusterRecord>>,
     /// Acquired before a rejoining etcd starts, and released once that etcd is a voter.
     pub(crate) rejoin_lock: RefCell<Option<RejoinLock>>,
+    /// The version of the etcd binary, once it is known.
+    pub(crate) version: Cell<Option<supervisor_flags::Release>>,
     /// A copy of the file on the volume, which stays correct if the file cannot be written.
     crashes: Cell<CrashHistory>,
 }
@@ -59,6 +61,7 @@ impl Member {
             desired,
             last_record: RefCell::default(),
             rejoin_lock: RefCell::default(),
+            version: Cell::default(),
             crashes: Cell::default(),
             configuration,
         })

@@ -46,6 +46,9 @@ pub struct ClusterRecord {
     /// without knowing of one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<String>,
+    /// The highest revision at which a recovery started a cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_revision: Option<i64>,
 }
 
 /// A member that bootstraps the cluster.
@@ -124,6 +127,7 @@ impl ClusterRecord {
             cluster_id: None,
             abandoned: Vec::new(),
             recovery: None,
+            first_revision: None,
         }
     }
 
@@ -180,6 +184,7 @@ impl ClusterRecord {
             members,
             abandoned: last.map(|last| last.abandoned.clone()).unwrap_or_default(),
             recovery: last.and_then(|last| last.recovery.clone()),
+            first_revision: last.and_then(|last| last.first_revision),
             ..Self::for_bootstrap(initial_members)
         }
     }

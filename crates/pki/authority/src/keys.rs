@@ -13,6 +13,7 @@ use rcgen::{Issuer, KeyPair};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
+use crate::generate::EncryptionKey;
 use crate::key_set_id::KeySetId;
 use crate::rotation::StoredKeys;
 
@@ -34,6 +35,8 @@ pub struct AuthorityKeys {
     manifest_hash: String,
     /// When the keys become stale unless they are read again. `None` if there is no other writer.
     fresh_until: Cell<Option<Instant>>,
+    /// The highest admin kubeconfig number that was requested or published.
+    admin_kubeconfig: Cell<u64>,
 }
 
 /// A CA's signing key and trust bundle.
@@ -77,6 +80,7 @@ impl AuthorityKeys {
             authorities: RefCell::new(authorities),
             manifest_hash,
             fresh_until: Cell::new(None),
+            admin_kubeconfig: Cell::new(1),
         })
     }
 
@@ -89,9 +93,16 @@ impl AuthorityKeys {
         if set != SharedKeySet::ClusterSigning {
             return self.stored.borrow().get(&KeySetId::Shared(set)).map(|stored| stored.keys.clone());
         }
-        let mut keys = self.stored.borrow().get(&KeySetId::Authority(Authority::Cluster))?.keys.clone();
-        keys.files.retain(|name, _| set.files().contains(&name.as_str()));
-        Some(keys)
+        self.stored.borrow().get(&KeySetId::Authority(Authority::Cluster)).map(StoredKeys::cluster_signing)
+    }
+
+    /// The names of the keys with which API servers decrypt. They are not secret.
+    pub(crate) fn encryption_key_names(&self) -> Vec<String> {
+        let file = self
+            .shared(SharedKeySet::Encryption)
+            .and_then(|mut it| it.files.remove(SharedKeySet::ENCRYPTION));
+        let keys: Vec<EncryptionKey> = serde_json::from_str(&file.unwrap_or_default()).unwrap_or_default();
+        keys.into_iter().map(|key| key.name).collect()
     }
 
     /// The stored form of a key set, including its rotation state.
@@ -107,6 +118,16 @@ impl AuthorityKeys {
         }
         self.stored.borrow_mut().insert(id, stored);
         Ok(())
+    }
+
+    /// The sequence number with which admin kubeconfigs are issued.
+    pub(crate) fn admin_kubeconfig(&self) -> u64 {
+        self.admin_kubeconfig.get()
+    }
+
+    /// Raises the admin kubeconfig number. A lower number has no effect.
+    pub(crate) fn raise_admin_kubeconfig(&self, number: u64) {
+        self.admin_kubeconfig.set(number.max(self.admin_kubeconfig.get()));
     }
 
     pub(crate) fn manifest_hash(&self) -> &str {

@@ -14,6 +14,7 @@ use time::OffsetDateTime;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::backup::{Bundler, VersionRecord};
 use crate::directory_store::{PublishError, StateError, publish_bundles};
 use crate::in_cluster::{ReleaseSettings, serve_release};
 use crate::keys::{AuthorityKeys, Origin};
@@ -42,6 +43,8 @@ pub struct ServerSettings {
     pub lifetimes: Lifetimes,
     /// Rotation of shared keys and CAs.
     pub rotation: RotationSettings,
+    /// The keys to which key bundles are encrypted. Empty if backups are not configured.
+    pub backup_recipients: Vec<pki_age::Recipient>,
 }
 
 /// Determines where keys are stored, how callers authenticate and where bundles are published.
@@ -68,6 +71,8 @@ pub struct Directories {
     pub instances: Vec<PlannedInstance>,
     /// The admin kubeconfig, which must be updated in each stage of a CA rotation.
     pub kubeconfig: Option<PathBuf>,
+    /// The version record, which key bundles include.
+    pub version_record: Option<PathBuf>,
 }
 
 /// The certificate-authority cannot start.
@@ -138,14 +143,21 @@ async fn serve_directories(
     registry: StatusRegistry,
     stop: CancellationToken,
 ) -> Result<(), ServeError> {
-    let Directories { state, callers, publish, desired_keys, instances, kubeconfig } = &directories;
-    let (keys, origin) = AuthorityKeys::open_or_create(state, OffsetDateTime::now_utc())?;
+    let Directories { state, callers, publish, desired_keys, instances, kubeconfig, version_record } =
+        &directories;
+    let (keys, origin) =
+        AuthorityKeys::open_or_create(state, OffsetDateTime::now_utc(), settings.rotation.token_algorithm)?;
     keys.check_published(state, publish)?;
     if origin == Origin::Created {
         tracing::info!(directory = %state.display(), "created the CA keys and shared keys; back up this directory");
     }
     let keys = Rc::new(keys);
     publish_bundles(&keys, publish)?;
+    let bundler = Bundler {
+        recipients: settings.backup_recipients,
+        service_subnets: settings.naming.service_subnets.clone(),
+        version_record: version_record.clone().map_or(VersionRecord::Unknown, VersionRecord::File),
+    };
     let ca = Rc::new(Signer::new(Rc::clone(&keys), settings.naming, settings.lifetimes));
     let own_names = own_names(settings.listen_address);
     let (instance, now) = (&settings.instance, OffsetDateTime::now_utc());
@@ -161,7 +173,8 @@ async fn serve_directories(
     let idle_reason = serving_reason(settings.listen_address);
     let rotations =
         Rotations::new(Rc::clone(&keys), backend, settings.rotation, registry.clone(), idle_reason);
-    let serving = sign(listener, callers, ca, cert, settings.listen_address, registry.clone(), stop);
+    let service = SigningService::new(callers, ca, OffsetDateTime::now_utc).with_bundler(bundler);
+    let serving = sign(listener, service, cert, settings.listen_address, registry.clone(), stop);
     let publishing = async {
         loop {
             let published = publish_bundles(&keys, publish);
@@ -187,14 +200,12 @@ pub(crate) fn serving_reason(address: SocketAddr) -> String {
 /// Serves the API until `stop` is canceled, and renews the serving certificate.
 pub(crate) async fn sign<I: Authenticator + 'static>(
     listener: TcpListener,
-    callers: I,
-    ca: Rc<Signer>,
+    service: SigningService<I>,
     mut cert: ServingCertificate,
     address: SocketAddr,
     registry: StatusRegistry,
     stop: CancellationToken,
 ) {
-    let service = SigningService::new(callers, ca, OffsetDateTime::now_utc);
     let handler = move |request| service.clone().handle(request);
     let serving = net_http::serve(listener, Some(cert.source()), Limits::default(), handler, stop);
     registry.enter(State::Running, &serving_reason(address));

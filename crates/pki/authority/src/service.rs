@@ -6,16 +6,19 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use base_names::Component;
 use http::{HeaderValue, Method, StatusCode, header};
 use net_http::{Request, Response, respond};
 use pki_authn::{Authenticator, AuthnError, Caller, RateLimit};
 use pki_certificates::{
-    ErrorResponse, KNOWN_GENERATION, Profile, SharedKeySet, may_request_certificate, may_request_keys,
+    BACKUP_KEYS_PATH, ErrorResponse, KNOWN_GENERATION, Profile, SharedKeySet, may_request_certificate,
+    may_request_keys,
 };
 use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
+use crate::backup::Bundler;
 use crate::csr::{CsrError, public_key};
 use crate::signer::{IssueError, Signer};
 
@@ -23,6 +26,8 @@ use crate::signer::{IssueError, Signer};
 #[derive(Debug)]
 pub struct SigningService<I> {
     inner: Rc<Inner<I>>,
+    /// `None` if backups are not configured.
+    bundler: Option<Rc<Bundler>>,
 }
 
 #[derive(Debug)]
@@ -51,7 +56,7 @@ struct Rejection {
 
 impl<I> Clone for SigningService<I> {
     fn clone(&self) -> Self {
-        Self { inner: Rc::clone(&self.inner) }
+        Self { inner: Rc::clone(&self.inner), bundler: self.bundler.clone() }
     }
 }
 
@@ -68,7 +73,13 @@ impl<I: Authenticator> SigningService<I> {
                 suppressed_logs: Cell::new(0),
                 started: Instant::now(),
             }),
+            bundler: None,
         }
+    }
+
+    /// Serves key bundles, unless `bundler` has no recipients.
+    pub(crate) fn with_bundler(self, bundler: Bundler) -> Self {
+        Self { bundler: (!bundler.recipients.is_empty()).then(|| Rc::new(bundler)), ..self }
     }
 
     /// Handles one request.
@@ -80,7 +91,12 @@ impl<I: Authenticator> SigningService<I> {
                 return rejection.response();
             }
         };
-        self.serve(&request, &caller).unwrap_or_else(|rejection| {
+        let response = if request.path == BACKUP_KEYS_PATH && request.method == Method::GET {
+            self.backup_keys(&caller).await
+        } else {
+            self.serve(&request, &caller)
+        };
+        response.unwrap_or_else(|rejection| {
             rejection.log(&request, &caller.instance, 0);
             rejection.response()
         })
@@ -182,6 +198,21 @@ impl<I: Authenticator> SigningService<I> {
         Ok(json_response(&preview))
     }
 
+    async fn backup_keys(&self, caller: &Caller) -> Result<Response, Rejection> {
+        if caller.component != Component::EtcdBackup {
+            let error = format!("{} may not request the backup keys", caller.component);
+            return Err(reject(StatusCode::FORBIDDEN, error, FORBIDDEN_REMEDY));
+        }
+        let unavailable = |error: String, remedy| reject(StatusCode::SERVICE_UNAVAILABLE, error, remedy);
+        let Some(bundler) = &self.bundler else {
+            return Err(unavailable("no backup recipient is configured".to_owned(), RECIPIENT_REMEDY));
+        };
+        let version = bundler.kubernetes_version().await.map_err(|error| unavailable(error, RETRY_REMEDY))?;
+        self.ensure_fresh()?;
+        let keys = bundler.bundle(self.inner.ca.keys(), version);
+        Ok(json_response(&keys.map_err(|error| unavailable(error.to_string(), RECIPIENT_REMEDY))?))
+    }
+
     fn shared_keys(&self, name: &str, request: &Request, caller: &Caller) -> Result<Response, Rejection> {
         let set: SharedKeySet = name.parse().map_err(|error| reject_name(StatusCode::NOT_FOUND, &error))?;
         if !may_request_keys(caller.component, set) {
@@ -215,9 +246,11 @@ impl<I: Authenticator> SigningService<I> {
 const MAX_LOGGED_LENGTH: usize = 100;
 const UNKNOWN_REMEDY: &str = "check that --caller-token-file holds a token of this control plane";
 const POD_REMEDY: &str = "send the current token that kubelet mounts into a Pod of this release";
+const REVIEW_REMEDY: &str = "if kubelet mounted this token, the management cluster's published keys cannot verify its tokens: set certificateAuthority.tokenReview.enabled";
 const EXPIRED_REMEDY: &str =
     "check that `pilothouse up`, which renews tokens, is running and that the clock is correct";
 const FORBIDDEN_REMEDY: &str = "use the token of the component that needs it";
+const RECIPIENT_REMEDY: &str = "set --backup-recipient on the certificate-authority";
 const RETRY_REMEDY: &str = "retry later; see the certificate-authority's log and /statusz for the cause";
 
 fn authorized_profile(name: &str, caller: &Caller) -> Result<Profile, Rejection> {
@@ -249,6 +282,9 @@ fn authn_rejection(error: AuthnError) -> Rejection {
         },
         expired @ AuthnError::Expired { .. } => {
             reject(StatusCode::UNAUTHORIZED, expired.to_string(), EXPIRED_REMEDY)
+        }
+        AuthnError::Rejected(reason) if reason.is_unverifiable() => {
+            reject(StatusCode::UNAUTHORIZED, reason.to_string(), REVIEW_REMEDY)
         }
         AuthnError::Rejected(reason) => reject(StatusCode::UNAUTHORIZED, reason.to_string(), POD_REMEDY),
         error @ AuthnError::RateLimited { .. } => {

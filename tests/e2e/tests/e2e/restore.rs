@@ -7,9 +7,11 @@ use backup_store::{Target, rfc3339};
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Namespace, ObjectReference};
 use kube::Client;
 use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams, VersionMatch};
+use pki_age::{Identity, KeyBundle};
+use serde_json::Value;
 use test_harness::{
     Backups, ControlPlane, OldCredentials, SMALLEST, client, create_secret, create_token, eventually,
-    has_secret,
+    has_secret, older_components,
 };
 use time::OffsetDateTime;
 
@@ -61,7 +63,8 @@ async fn write_randomly(client: &Client) {
             let _may_be_absent = maps.delete(&name, &DeleteParams::default()).await;
         } else {
             let data = Some([("value".to_owned(), rand::random::<u64>().to_string())].into());
-            let change = Patch::Apply(ConfigMap { data, ..ConfigMap::default() });
+            let metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
+            let change = Patch::Apply(ConfigMap { metadata, data, ..ConfigMap::default() });
             maps.patch(&name, &PatchParams::apply("test"), &change).await.unwrap();
         }
     }
@@ -168,10 +171,24 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
     let (admin, old) = (client(&source.kubeconfig()).await, OldCredentials::read(&source.kubeconfig()).await);
     let token = create_token(&admin, "shop", "worker").await;
     let under_key_1 = create_secret(&admin, "shop", "first").await;
+    backups.until_stored(under_key_1).await;
+    // A file in its place makes the store unavailable.
+    let moved = format!("{}.moved", backups.url);
+    std::fs::rename(&backups.url, &moved).unwrap();
+    base_fs::write_private(Path::new(&backups.url), b"").unwrap();
     for key in ["encryption-key", "service-account-key", "certificate-authorities"] {
         let (code, output, error) = source.command(&["rotate", key]).await;
         assert_eq!(code, 0, "{output}{error}");
     }
+    eventually("only the backup holds the rotations up", TIMEOUT, async || {
+        let awaited: Vec<_> =
+            source.rotations().await.into_values().filter_map(|it| it.waiting_for).collect();
+        let only_backup = |text: &&String| text.starts_with("etcd-backup-0 (") && !text.contains("), ");
+        if awaited.iter().filter(only_backup).count() == 3 { Ok(()) } else { Err(awaited) }
+    })
+    .await;
+    std::fs::remove_file(&backups.url).unwrap();
+    std::fs::rename(&moved, &backups.url).unwrap();
     let stages = async |plane: &ControlPlane| {
         plane
             .rotations()
@@ -223,4 +240,48 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
             assert!(stored.values().all(|it| it.starts_with("k8s:enc:secretbox:v1:key2:")), "{stored:?}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_across_an_upgrade_needs_the_version_of_its_target() {
+    let (backups, older) = (Backups::in_directory(), older_components().pop().unwrap());
+    let mut source = backups.source(&SMALLEST);
+    let mut revisions = Vec::new();
+    for (components, name) in [(&older, "before"), (&test_harness::components(), "after")] {
+        source.set_components(components);
+        source.start();
+        source.until_ready(TIMEOUT).await;
+        let version = client(&source.kubeconfig()).await.apiserver_version().await.unwrap().git_version;
+        until_bundled(&backups, version.trim_start_matches('v')).await;
+        revisions.push(create_secret(&client(&source.kubeconfig()).await, "default", name).await);
+        backups.until_stored(revisions[revisions.len() - 1]).await;
+        source.stop().await;
+    }
+
+    let mut plane = ControlPlane::planned(&[]);
+    plane.set_components(&older);
+    set(&mut plane, &restoring(&backups, &backups, &["--etcd=1"]));
+    plane.assert_start_fails(&["the backup is from Kubernetes 1.37"]).await;
+    let earlier = format!("--restore-revision={}", revisions[0]);
+    for (mut plane, more) in
+        [(plane, &["--etcd=1", &earlier][..]), (ControlPlane::planned(&[]), &["--etcd=1"])]
+    {
+        start(&mut plane, &restoring(&backups, &backups, more)).await;
+        let admin = client(&plane.kubeconfig()).await;
+        assert!(has_secret(&admin, "default", "before").await);
+        assert_eq!(has_secret(&admin, "default", "after").await, more.len() == 1);
+    }
+}
+
+/// Waits until the newest key bundle has this version record.
+async fn until_bundled(backups: &Backups, version: &str) {
+    let identity: Identity = std::fs::read_to_string(backups.identity_file()).unwrap().parse().unwrap();
+    eventually("the version is in a key bundle", TIMEOUT, async || {
+        let timeline = backups.catalog().await.timelines.pop().ok_or(Value::Null)?;
+        let newest = backups.store().read_bundle(&timeline.id, timeline.newest_bundle().unwrap()).await;
+        let keys = identity.decrypt(&KeyBundle::open(&newest.unwrap(), &identity).unwrap().keys).unwrap();
+        let found = serde_json::from_slice::<Value>(&keys).unwrap()["kubernetesVersion"].take();
+        if found == version { Ok(()) } else { Err(found) }
+    })
+    .await;
 }

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use hosted_tests::samples::{NAMESPACE, Samples};
 use hosted_tests::{
-    Helm, HostedApi, Load, Release, Status, Tenant, TestNodes, WORKER_TIMEOUT, Workers, helm_binary,
-    with_workers_of,
+    Helm, HostedApi, Load, NetworkNamespace, Release, Status, Tenant, TestNodes, WORKER_TIMEOUT, Workers,
+    chart, helm_binary, with_workers_of,
 };
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ListParams};
 use management_cluster::{HUB_ADDRESS, ManagementCluster, values_for_workers};
 use pki_age::Identity;
 use test_harness::{
-    KubeadmControlPlane, Minio, client, create_secret, create_token, eventually, repository_root,
+    Backups, KubeadmControlPlane, Minio, client, create_secret, create_token, eventually, repository_root,
     with_slow_polling,
 };
 use tokio::time::{Instant, sleep};
@@ -65,6 +65,34 @@ async fn until_reported(release: &Release<'_>, tenant: &Tenant, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_backup_commands_reach_a_release_that_backs_up_to_a_volume() {
+    let nodes = TestNodes::with_nodes("backup", 1).await;
+    let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
+    let helm = Helm::new(helm_binary(), tenant.kubeconfig());
+    let identity: Identity = Identity::generate_text().parse().unwrap();
+    let backup = [
+        "etcd.replicas=1",
+        "backup.url=/backups",
+        &format!("backup.recipients={{{}}}", identity.recipient()),
+        "backup.pod.volumes[0].name=store,backup.pod.volumes[0].emptyDir.sizeLimit=64Mi",
+        "backup.pod.volumeMounts[0].name=store,backup.pod.volumeMounts[0].mountPath=/backups",
+    ];
+    let values = [set(SMALL), set(backup)].concat();
+    let release = Release::new(&tenant, &helm, "demo", &borrowed(&values));
+    release.install().await;
+    release.until_ready(OTHER_PODS + 2, WORKER_TIMEOUT).await;
+    until_reported(&release, &tenant, "restorable").await;
+    let (program, kubeconfig) = (test_harness::binary("pilothouse"), tenant.kubeconfig().display());
+    let flags = format!("--release=demo --namespace=tenant --kubeconfig={kubeconfig} --timeout=30s");
+    for (command, expected) in
+        [("create", "Stored and verified"), ("list", "bases: 2"), ("verify", "0 damaged")]
+    {
+        let output = test_harness::shell(&format!("{} backup {command} {flags}", program.display())).await;
+        assert!(output.contains(expected) && output.contains("tenant.demo_"), "{output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: needs MinIO"]
 async fn a_lost_management_cluster_costs_at_most_five_seconds() {
     let old = TestNodes::with_nodes("lost", 1).await;
@@ -88,6 +116,7 @@ async fn a_lost_management_cluster_costs_at_most_five_seconds() {
         workers.apply(&Samples::generate().workloads).await;
         workers.until(&["--namespace", NAMESPACE, "rollout", "status", "deployments", "--timeout=30s"]).await;
         let containers = workers.until(&["--namespace", NAMESPACE, "get", "pods", CONTAINERS]).await;
+        assert!(containers.matches("containerd://").count() >= 2, "{containers}");
         let (written, destroyed) = destroy_under_load(&old.cluster, workers).await;
         minio.stop().await;
 
@@ -101,6 +130,7 @@ async fn a_lost_management_cluster_costs_at_most_five_seconds() {
             &format!("restore.url={url}"),
             "restore.identitySecret=identity",
             "restore.credentialsSecret=store",
+            &format!("backup.url={}", minio.url("restored")),
         ];
         let values = [values.clone(), set(restore)].concat();
         let release = Release::new(&tenant, &helm, "restored", &borrowed(&values));
@@ -131,8 +161,44 @@ async fn a_lost_management_cluster_costs_at_most_five_seconds() {
         workers.until(&["--namespace=kube-system", "rollout", "restart", "deployment/coredns"]).await;
         workers.until_add_ons_ready().await;
         assert_eq!(workers.until(&["--namespace", NAMESPACE, "get", "pods", CONTAINERS]).await, containers);
+        Box::pin(go_back_in_time(&new.cluster, &release, &tenant, workers, minio.url("restored"))).await;
     };
     Box::pin(with_workers_of(&old.cluster, &tenant, &release, test)).await;
+}
+
+/// Follows the guide: removes the release with its state, and restores it from its own backup.
+async fn go_back_in_time(
+    cluster: &ManagementCluster,
+    release: &Release<'_>,
+    tenant: &Tenant,
+    workers: &Workers<'_>,
+    url: String,
+) {
+    let admin = client(&workers.kubeconfig()).await;
+    let target = create_secret(&admin, "default", "kept").await;
+    let mistake = create_secret(&admin, "default", "mistake").await;
+    let (backups, network) = (Backups::at(url.clone()), NetworkNamespace::outside(cluster));
+    eventually("the mistake is stored", WORKER_TIMEOUT, async || {
+        let store = backups.store();
+        let stored = network.run(async move { store.catalog().await }).await.unwrap().highest_revision();
+        if stored >= mistake { Ok(()) } else { Err(stored) }
+    })
+    .await;
+    release.uninstall().await;
+    let selector = format!("--selector=app.kubernetes.io/instance={}", release.name());
+    tenant.kubectl(&["delete", "pvc,secret,configmap", &selector]).await.unwrap();
+    let values = set([format!("restore.url={url}"), format!("restore.revision={target}")]);
+    release.upgrade(&chart(), &[&["--install"], &borrowed(&values)[..]].concat()).await;
+    release.until_ready(OTHER_PODS + 2, WORKER_TIMEOUT).await;
+    workers.until(&["get", "secret", "kept"]).await;
+    assert!(workers.kubectl(&["get", "secret", "mistake"]).await.unwrap_err().contains("NotFound"));
+
+    // The values stay, and the Pods start without the identity.
+    tenant.kubectl(&["delete", "secret", "identity"]).await.unwrap();
+    let restarted = "--selector=app.kubernetes.io/component in (etcd, certificate-authority)";
+    tenant.kubectl(&["delete", "pods", restarted]).await.unwrap();
+    release.until_ready(OTHER_PODS + 2, WORKER_TIMEOUT).await;
+    workers.until(&["get", "secret", "kept"]).await;
 }
 
 /// Kills all machines of `cluster` during writes. Returns the Secrets that were created, each with the

@@ -88,6 +88,12 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
         observation.live = Some(member.peers.live_view().await);
         step = next_step(&observation);
     }
+    if step == Step::CreateRecord && member.configuration.await_restore {
+        let wait = |detail| Outcome::Wait { waiting_for: "a restore".to_owned(), detail };
+        return Ok(Box::pin(recovery::restore_staged(member, recovery))
+            .await?
+            .map_or(Outcome::Progress, wait));
+    }
     if step == Step::TakeRejoinLock {
         // The copy that this member is about to receive must fit next to the quarantined data.
         let sizes = member.peers.etcd_statuses().await.into_iter().map(|status| status.database_bytes);

@@ -21,6 +21,7 @@ pub(crate) async fn wait_until_compatible(
     version: Release,
     progress: &dyn Progress,
 ) {
+    member.version.set(Some(version));
     member.status.detail("etcdVersion", &version.to_string());
     wait_for(&mut Compatible { member, events, version }, Pace::default(), progress).await;
 }

@@ -1,3 +1,5 @@
+//! Tests of key bundles, and of keys that are restored or imported.
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use pki_age::KeyBundle;

@@ -57,9 +57,12 @@ impl RotationBackend for ClusterBackend {
     async fn instances(&self, target: RotationTarget) -> Result<Vec<InstanceStatus>, String> {
         let concerned: &[Component] = match target {
             RotationTarget::CertificateAuthorities => &Component::ALL,
-            RotationTarget::ServiceAccount | RotationTarget::Encryption => {
-                &[Component::KubeApiserver, Component::KubeControllerManager, Component::ClusterBootstrap]
-            }
+            RotationTarget::ServiceAccount | RotationTarget::Encryption => &[
+                Component::KubeApiserver,
+                Component::KubeControllerManager,
+                Component::ClusterBootstrap,
+                Component::EtcdBackup,
+            ],
         };
         let labels = labels::selector(&self.release.objects, concerned);
         let now = OffsetDateTime::now_utc().unix_timestamp();

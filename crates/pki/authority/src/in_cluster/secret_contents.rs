@@ -50,6 +50,8 @@ impl Contents<'_> {
                 .iter()
                 .map(|(id, secret)| (id.name().to_owned(), fingerprint_of(data(secret))))
                 .collect(),
+            origin: None,
+            admin_kubeconfig: None,
         };
         let mut first = self.secrets.get(&ORDER[0]).cloned();
         if let Some(first) = &mut first {
@@ -82,8 +84,10 @@ impl Contents<'_> {
                 return Err(SecretStoreError::Swapped { secret: (self.named)(*id) });
             }
         }
-        AuthorityKeys::assemble(stored, manifest_hash)
-            .map_err(|(authority, error)| self.invalid_pair(KeySetId::Authority(authority), error))
+        let keys = AuthorityKeys::assemble(stored, manifest_hash)
+            .map_err(|(authority, error)| self.invalid_pair(KeySetId::Authority(authority), error))?;
+        keys.raise_admin_kubeconfig(manifest.and_then(|it| it.admin_kubeconfig).unwrap_or_default());
+        Ok(keys)
     }
 
     /// SHA-256 of the manifest, or an empty string if there is no manifest yet.
@@ -118,7 +122,7 @@ impl Contents<'_> {
         Ok(StoredKeys { keys, rotation, checksum })
     }
 
-    fn manifest(&self) -> Result<Option<Manifest>, SecretStoreError> {
+    pub(super) fn manifest(&self) -> Result<Option<Manifest>, SecretStoreError> {
         let Some(content) = self.secrets.get(&ORDER[0]).and_then(|first| data(first).get(MANIFEST)) else {
             return Ok(None);
         };
@@ -241,7 +245,7 @@ mod tests {
                         let (certificate, key) = generate_authority(authority, NOW).unwrap();
                         pair_data(certificate, key)
                     }
-                    KeySetId::Shared(set) => shared_data(generate_shared_keys(set).unwrap()),
+                    KeySetId::Shared(set) => shared_data(generate_shared_keys(set, None).unwrap()),
                 };
                 (id, Secret { data: Some(data), ..Secret::default() })
             })
@@ -327,7 +331,7 @@ mod tests {
         let mut secrets = initial();
         let keys = with(&secrets, |contents| contents.assemble().unwrap());
         let initial = keys.stored(id).unwrap();
-        let next = next_stage(id, &initial, Stage::Introduced, keys.manifest_hash(), NOW);
+        let next = next_stage(id, &initial, Stage::Introduced, keys.manifest_hash(), NOW, None);
         let next = next.unwrap();
         *values(&mut secrets, id) = stored_data(id, &next);
         let read = with(&secrets, |contents| contents.assemble().unwrap());
@@ -346,7 +350,7 @@ mod tests {
         let keys = with(&secrets, |contents| contents.assemble().unwrap());
         let before = keys.stored(id).unwrap();
         assert_eq!(Some(&stored_data(id, &before)), without_manifest(&secrets[&id]).as_ref());
-        let next = next_stage(id, &before, Stage::Introduced, keys.manifest_hash(), NOW).unwrap();
+        let next = next_stage(id, &before, Stage::Introduced, keys.manifest_hash(), NOW, None).unwrap();
         let manifest = data(&secrets[&id])[MANIFEST].clone();
         *values(&mut secrets, id) = stored_data(id, &next);
         values(&mut secrets, id).insert(MANIFEST.to_owned(), manifest);

@@ -33,6 +33,8 @@ pub(crate) struct SecretStore {
     pub(crate) objects: ReleaseObjects,
     /// The Pod's UID, which distinguishes this replica's writes from those of other replicas.
     pub(crate) creator: String,
+    /// The algorithm for a new service account key.
+    pub(crate) token_algorithm: Option<pki_certificates::TokenAlgorithm>,
 }
 
 /// The complete and verified keys.
@@ -153,7 +155,7 @@ impl SecretStore {
 
     /// Reads the Secrets in reverse creation order, so that a concurrent bootstrap never shows a
     /// gap.
-    async fn read(&self) -> Result<BTreeMap<KeySetId, Secret>, SecretStoreError> {
+    pub(super) async fn read(&self) -> Result<BTreeMap<KeySetId, Secret>, SecretStoreError> {
         let mut secrets = BTreeMap::new();
         for id in ORDER.into_iter().rev() {
             if let Some(secret) = find::<Secret>(&self.api, &id.secret(&self.objects)).await? {
@@ -169,7 +171,7 @@ impl SecretStore {
                 let (certificate, key) = generate_authority(authority, now)?;
                 pair_data(certificate, key)
             }
-            KeySetId::Shared(set) => shared_data(generate_shared_keys(set)?),
+            KeySetId::Shared(set) => shared_data(generate_shared_keys(set, self.token_algorithm)?),
         };
         let creation = self.write(id, data).await?;
         if creation == Creation::Created {
@@ -208,7 +210,7 @@ impl SecretStore {
         }
     }
 
-    fn contents<T>(
+    pub(super) fn contents<T>(
         &self,
         secrets: &BTreeMap<KeySetId, Secret>,
         inspect: impl FnOnce(Contents<'_>) -> T,
@@ -278,6 +280,16 @@ pub(crate) enum SecretStoreError {
         "the {keys} in Secret {secret} have generation {stored}, but generation {published} is published in ConfigMap {config_map}; restore the newer Secret (if the rollback is intended, stop all certificate-authority replicas, delete the ConfigMap and restart all components)"
     )]
     Rollback { keys: String, secret: String, stored: u64, published: u64, config_map: String },
+    #[error(
+        "this release already has keys that did not come from this {}; nothing was changed. Remove the restore or import value, or restore into a new release (to discard this control plane, uninstall it and delete its volumes, its records and the Secrets {})",
+        if wanted == crate::import::IMPORTED { wanted.clone() } else { format!("restore of {wanted}") }, secrets.join(", ")
+    )]
+    OtherOrigin { wanted: String, secrets: Vec<String> },
+    #[error(transparent)]
+    Import(#[from] crate::ImportError),
+    /// The source of the keys is not available yet.
+    #[error("{0}")]
+    Awaited(String),
     #[error("another replica is creating the keys")]
     Busy,
 }
@@ -285,7 +297,7 @@ pub(crate) enum SecretStoreError {
 impl SecretStoreError {
     /// Whether an operator must intervene.
     pub(super) fn needs_operator(&self) -> bool {
-        !matches!(self, Self::Api(_) | Self::Busy)
+        !matches!(self, Self::Api(_) | Self::Busy | Self::Awaited(_))
     }
 }
 
@@ -299,7 +311,7 @@ mod tests {
     #[test]
     fn a_rollback_is_reported_with_both_generations() {
         let id = KeySetId::Shared(SharedKeySet::Encryption);
-        let mut found = generate_shared_keys(SharedKeySet::Encryption).unwrap();
+        let mut found = generate_shared_keys(SharedKeySet::Encryption, None).unwrap();
         found.generation = 2;
         let stored = BTreeMap::from([(id, StoredKeys::initial(found))]);
         let keys = AuthorityKeys::assemble(stored, String::new()).unwrap();

@@ -9,7 +9,6 @@ use pki_authn::ServiceAccountCallers;
 use pki_certificates::SubjectAltName;
 use time::OffsetDateTime;
 
-use super::addresses::load_balancer_names;
 use super::secret_store::SecretStoreError;
 use super::secret_store::{OpenedSecrets, SecretStore};
 use crate::Origin;
@@ -17,6 +16,7 @@ use crate::Origin;
 /// The key Secrets exist and are valid.
 pub(super) struct KeysOpened {
     pub(super) store: SecretStore,
+    pub(super) source: Option<super::KeySource>,
     /// The last logged error that needs an operator.
     pub(super) last_error: Option<String>,
 }
@@ -33,7 +33,14 @@ impl Condition for KeysOpened {
     }
 
     async fn check(&mut self) -> CheckResult<OpenedSecrets> {
-        match self.store.open_or_create(OffsetDateTime::now_utc()).await {
+        let now = OffsetDateTime::now_utc();
+        let open = async {
+            if let Some(source) = &self.source {
+                Box::pin(self.store.import(source, now)).await?;
+            }
+            self.store.open_or_create(now).await
+        };
+        match open.await {
             Ok(opened) => {
                 if opened.origin == Origin::Created {
                     tracing::info!(
@@ -80,11 +87,13 @@ impl Condition for AuthenticationWorks<'_> {
     }
 }
 
-/// The API server Service has been read, or does not exist. Without its load balancer addresses, a
+/// A Service has been read, or does not exist. Without its load balancer addresses, a
 /// new replica would cause certificates that already have them to be reissued without them.
 pub(super) struct ServiceRead<'a> {
     pub(super) api: &'a ManagementApi,
     pub(super) service: String,
+    /// Selects the names.
+    pub(super) names: fn(&Service) -> Vec<SubjectAltName>,
 }
 
 impl Condition for ServiceRead<'_> {
@@ -96,7 +105,7 @@ impl Condition for ServiceRead<'_> {
 
     async fn check(&mut self) -> CheckResult<Vec<SubjectAltName>> {
         match find::<Service>(self.api, &self.service).await {
-            Ok(service) => CheckResult::Met(service.as_ref().map(load_balancer_names).unwrap_or_default()),
+            Ok(service) => CheckResult::Met(service.as_ref().map(self.names).unwrap_or_default()),
             Err(error) => CheckResult::NotYet(error.summary()),
         }
     }
