@@ -29,6 +29,10 @@ enum Benchmark {
     ///
     /// With --rate, --set or --without-baseline, the page goes to target/bench instead of docs.
     Disruption(Disruption),
+    /// Webhooks, logs and aggregated APIs during rollouts, compared with a sidecar. Needs root.
+    Tunnel(Tunnel),
+    /// RPO, write latency and restore time with MinIO. Needs micromamba and 10 GB of disk.
+    Backup(Backup),
 }
 
 #[derive(clap::Args)]
@@ -74,6 +78,47 @@ struct Disruption {
     nodes: OnNodes,
 }
 
+#[derive(clap::Args)]
+struct Tunnel {
+    /// Number of measurements of each change.
+    #[arg(long, default_value_t = 3, value_name = "COUNT")]
+    rounds: u32,
+    #[command(flatten)]
+    nodes: OnNodes,
+}
+
+#[derive(clap::Args)]
+struct Backup {
+    /// Number of measurements of each side.
+    #[arg(long, default_value_t = 5, value_name = "COUNT")]
+    rounds: u32,
+}
+
+/// The results are merged into docs/benchmarks/conformance.md.
+#[derive(clap::Args)]
+pub(crate) struct Conformance {
+    /// Run only the tests whose name contains this text.
+    #[arg(long, value_name = "TEXT")]
+    focus: Option<String>,
+    /// Run only one part of the tests, such as 2/6.
+    #[arg(long, value_name = "PART/PARTS")]
+    part: Option<String>,
+    /// Leave out the tests that passed in the published results.
+    #[arg(long)]
+    remaining: bool,
+    /// Number of tests at a time [default: 4].
+    #[arg(long, value_name = "COUNT")]
+    parallel: Option<u8>,
+}
+
+/// What a benchmark needs besides nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extra {
+    Nothing,
+    PreviousVersion,
+    Workers,
+}
+
 /// Options of the benchmarks that use nodes.
 #[derive(clap::Args)]
 struct OnNodes {
@@ -84,26 +129,32 @@ struct OnNodes {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     match &arguments.benchmark {
-        Benchmark::Start(start) => start.run(),
+        Benchmark::Start(Start { kubernetes, rounds }) => {
+            on_this_machine(kubernetes, &["start", "--rounds", &rounds.to_string()], |_| Ok(()))
+        }
+        Benchmark::Backup(Backup { rounds }) => on_this_machine(
+            DEFAULT_KUBERNETES,
+            &["backup", "--rounds", &rounds.to_string()],
+            crate::test::use_minio,
+        ),
         Benchmark::Hosted(hosted) => hosted.run(),
         Benchmark::Disruption(disruption) => disruption.run(),
+        Benchmark::Tunnel(Tunnel { rounds, nodes }) => {
+            nodes.run(&["tunnel", "--rounds", &rounds.to_string()], Extra::Workers, &published())
+        }
     }
 }
 
-impl Start {
-    fn run(&self) -> Result<()> {
-        let release = Release::pinned(&self.kubernetes)?;
-        requirements::ensure(&[Need::Protoc])?;
-        let workspace = Workspace::read()?;
-        program::run(&mut products::release_build(&workspace))?;
-        let mut bench = bench(&workspace.target_directory.join("release"), &release, &published())?;
-        let scratch = Scratch::claim()?;
-        program::run(bench.env(scratch::VARIABLE, scratch.path()).args([
-            "start",
-            "--rounds",
-            &self.rounds.to_string(),
-        ]))
-    }
+/// Runs a benchmark of local control planes. `prepare` adds the other programs that it needs.
+fn on_this_machine(kubernetes: &str, line: &[&str], prepare: fn(&mut Command) -> Result<()>) -> Result<()> {
+    let release = Release::pinned(kubernetes)?;
+    requirements::ensure(&[Need::Protoc])?;
+    let workspace = Workspace::read()?;
+    program::run(&mut products::release_build(&workspace))?;
+    let mut bench = bench(&workspace.target_directory.join("release"), &release, &published())?;
+    prepare(&mut bench)?;
+    let scratch = Scratch::claim()?;
+    program::run(bench.env(scratch::VARIABLE, scratch.path()).args(line))
 }
 
 impl Hosted {
@@ -111,7 +162,7 @@ impl Hosted {
         let (rounds, control_planes) = (self.rounds.to_string(), self.control_planes.to_string());
         self.nodes.run(
             &["hosted", "--rounds", &rounds, "--control-planes", &control_planes],
-            false,
+            Extra::Nothing,
             &published(),
         )
     }
@@ -129,12 +180,24 @@ impl Disruption {
         let is_standard = self.rate.is_none() && self.set.is_empty() && !self.without_baseline;
         let output =
             if is_standard { published() } else { Workspace::read()?.target_directory.join("bench") };
-        self.nodes.run(&line, true, &output)
+        self.nodes.run(&line, Extra::PreviousVersion, &output)
+    }
+}
+
+impl Conformance {
+    pub(crate) fn run(&self) -> Result<()> {
+        let parallel = self.parallel.map(|count| count.to_string());
+        let mut line = vec!["conformance"];
+        for (flag, value) in [("--focus", &self.focus), ("--part", &self.part), ("--parallel", &parallel)] {
+            line.extend(value.iter().flat_map(|value| [flag, value.as_str()]));
+        }
+        line.extend(self.remaining.then_some("--remaining"));
+        OnNodes { profile: products::TEST_PROFILE.to_owned() }.run(&line, Extra::Workers, &published())
     }
 }
 
 impl OnNodes {
-    fn run(&self, line: &[&str], upgrades: bool, output: &Path) -> Result<()> {
+    fn run(&self, line: &[&str], extra: Extra, output: &Path) -> Result<()> {
         requirements::ensure(&[Need::Root, Need::Protoc, Need::Images, Need::Nodes])?;
         let release = Release::pinned(DEFAULT_KUBERNETES)?;
         let workspace = Workspace::read()?;
@@ -143,7 +206,11 @@ impl OnNodes {
         images::with_profile(&self.profile)?;
         let mut bench = bench(&products::static_directory(&workspace), &release, output)?;
         management_cluster::use_nodes(&mut bench)?;
-        if upgrades {
+        if extra == Extra::Workers {
+            requirements::ensure(&[Need::Workers])?;
+            management_cluster::use_workers(&mut bench)?;
+        }
+        if extra == Extra::PreviousVersion {
             bench.env("PILOTHOUSE_UPGRADE_FROM", components::ensure_previous_servers()?);
         }
         let scratch = Scratch::claim()?;

@@ -7,11 +7,13 @@ mod cargo_metadata;
 mod chart;
 mod checkout;
 mod components;
+mod demo;
 mod docs;
 mod images;
 mod management_cluster;
 mod products;
 mod program;
+mod release;
 mod requirements;
 mod robustness;
 mod scratch;
@@ -44,12 +46,18 @@ enum Command {
     Components(components::Arguments),
     /// Build the container images as OCI archives.
     Images(images::Arguments),
+    /// Push the images and the chart to a registry, and write the CLI archives and SBOMs.
+    Release(release::Arguments),
     /// Generate the chart's schema and values reference, or check the charts.
     Chart(chart::Arguments),
     /// Generate the reference pages for flags, metrics, /statusz and exit codes.
     Docs,
     /// Run a three-node Kubernetes cluster on this machine to try the chart. Needs root.
     ManagementCluster(management_cluster::Arguments),
+    /// Run a hosted cluster with two workers on this machine, and print what to try. Needs root.
+    Demo,
+    /// Run upstream's conformance tests against a hosted cluster with two workers. Needs root.
+    Conformance(bench::Conformance),
     /// Benchmark Pilothouse against the same components without supervisors.
     Bench(bench::Arguments),
     /// Inject random faults into a control plane under load. Needs root.
@@ -65,9 +73,12 @@ fn main() -> ExitCode {
         Command::Test(arguments) => test::run(&arguments),
         Command::Components(arguments) => components::run(&arguments),
         Command::Images(arguments) => images::run(&arguments),
+        Command::Release(arguments) => release::run(&arguments),
         Command::Chart(arguments) => chart::run(&arguments),
         Command::Docs => docs::generate(),
         Command::ManagementCluster(arguments) => management_cluster::run(&arguments),
+        Command::Demo => demo::run(),
+        Command::Conformance(arguments) => arguments.run(),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Robustness(arguments) => robustness::run(&arguments),
         Command::Tidy => tidy::run(),

@@ -53,6 +53,12 @@ pub(crate) fn use_nodes(command: &mut Command) -> Result<()> {
     use_helm(command)
 }
 
+/// Builds kubeadm and upstream's tests, and tells `command` where they are.
+pub(crate) fn use_workers(command: &mut Command) -> Result<()> {
+    command.env("PILOTHOUSE_WORKER_TOOLS", components::ensure_tools(Tools::Workers)?);
+    Ok(())
+}
+
 /// Builds Helm 3 and 4, and tells `command` where they are.
 pub(crate) fn use_helm(command: &mut Command) -> Result<()> {
     let tools = components::ensure_tools(Tools::Chart)?;

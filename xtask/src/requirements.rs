@@ -20,8 +20,14 @@ pub(crate) enum Need {
     Images,
     /// Tools that run test nodes.
     Nodes,
+    /// Programs that are copied into the images of workers.
+    Workers,
     /// Tools that inject disk, network and clock faults.
     Faults,
+    /// Prometheus and promtool.
+    Prometheus,
+    /// An image registry.
+    Registry,
     /// Tools that Cilium uses to enforce network policies.
     Policies,
 }
@@ -34,7 +40,7 @@ struct Package {
     is_installed: fn() -> bool,
 }
 
-const PACKAGES: [Package; 11] = [
+const PACKAGES: &[Package] = &[
     Package {
         name: "protobuf-compiler",
         purpose: "protoc compiles etcd's gRPC API",
@@ -78,6 +84,36 @@ const PACKAGES: [Package; 11] = [
         is_installed: || find("ip").is_some(),
     },
     Package {
+        name: "busybox-static",
+        purpose: "the shell of the test images",
+        needs: &[Need::Workers],
+        is_installed: || find("busybox").is_some(),
+    },
+    Package {
+        name: "bind9-dnsutils",
+        purpose: "dig in the test images",
+        needs: &[Need::Workers],
+        is_installed: || find("dig").is_some(),
+    },
+    Package {
+        name: "curl",
+        purpose: "curl in the test images",
+        needs: &[Need::Workers],
+        is_installed: || find("curl").is_some(),
+    },
+    Package {
+        name: "netcat-openbsd",
+        purpose: "nc in the test images",
+        needs: &[Need::Workers],
+        is_installed: || find("nc").is_some(),
+    },
+    Package {
+        name: "socat",
+        purpose: "socat in the test images",
+        needs: &[Need::Workers],
+        is_installed: || find("socat").is_some(),
+    },
+    Package {
         name: "e2fsprogs",
         purpose: "mkfs.ext4 creates the small disks that tests fill",
         needs: &[Need::Faults],
@@ -88,6 +124,18 @@ const PACKAGES: [Package; 11] = [
         purpose: "runs binaries with a wrong clock",
         needs: &[Need::Faults],
         is_installed: || libfaketime().is_some(),
+    },
+    Package {
+        name: "prometheus",
+        purpose: "evaluates the alerts and the dashboard's queries",
+        needs: &[Need::Prometheus],
+        is_installed: || find("prometheus").is_some() && find("promtool").is_some(),
+    },
+    Package {
+        name: "docker-registry",
+        purpose: "the registry that a test release is pushed to",
+        needs: &[Need::Registry],
+        is_installed: || find("docker-registry").is_some(),
     },
     Package {
         name: "clang-19",

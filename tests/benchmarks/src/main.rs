@@ -2,8 +2,10 @@
 //! results as pages and plots.
 #![allow(clippy::print_stdout, reason = "this command prints its progress and results")]
 
+mod backup;
 mod baseline;
 mod cleanup;
+mod conformance;
 mod disruption;
 mod hosted;
 mod machine;
@@ -13,6 +15,7 @@ mod plot;
 mod sample;
 mod start;
 mod timeout;
+mod tunnel;
 
 use std::path::PathBuf;
 
@@ -37,7 +40,13 @@ enum Command {
     Hosted(hosted::Arguments),
     /// Measure the effect of changes and failures on clients
     Disruption(disruption::Arguments),
-    /// Render the disruption page from its saved results, without measuring
+    /// Measure the effect of rollouts on webhooks, logs and aggregated APIs
+    Tunnel(tunnel::Arguments),
+    /// Measure the RPO and the cost of backups, and the time of a restore
+    Backup(backup::Arguments),
+    /// Run upstream's conformance tests
+    Conformance(conformance::Arguments),
+    /// Render the disruption and conformance pages from their saved results, without measuring
     Render,
 }
 
@@ -49,7 +58,13 @@ async fn main() -> Result<()> {
         Command::Start(options) => start::run(options).await?,
         Command::Hosted(options) => hosted::run(options, &arguments.output).await?,
         Command::Disruption(options) => disruption::run(options, &arguments.output).await?,
-        Command::Render => disruption::render_saved(&arguments.output)?,
+        Command::Tunnel(options) => tunnel::run(options).await?,
+        Command::Backup(options) => backup::run(options).await?,
+        Command::Conformance(options) => conformance::run(options, &arguments.output).await?,
+        Command::Render => {
+            conformance::render_saved(&arguments.output)?.write(&arguments.output)?;
+            disruption::render_saved(&arguments.output)?
+        }
     };
     page.write(&arguments.output)?;
     println!("{}", page.markdown);

@@ -35,3 +35,15 @@ pub(crate) fn range(sample: &Sample, decimals: usize, unit: &str) -> String {
     let (median, min, max) = (sample.median(), sample.min(), sample.max());
     format!("{median:.decimals$} {unit} ({min:.decimals$} to {max:.decimals$})")
 }
+
+/// Asserts that the page in docs/benchmarks equals the one that `render` makes from saved results.
+#[cfg(test)]
+pub(crate) fn assert_up_to_date(render: fn(&Path) -> Result<Page>) {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/benchmarks");
+    let page = render(&directory).unwrap();
+    assert!(
+        std::fs::read_to_string(directory.join(page.name)).unwrap() == page.markdown,
+        "{} is out of date; run `cargo run -p benchmarks --features plots -- --output docs/benchmarks render`",
+        page.name
+    );
+}

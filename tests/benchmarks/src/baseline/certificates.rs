@@ -70,7 +70,8 @@ fn api_server_names(names: &Names<'_>) -> Vec<String> {
     let service = names.api_servers();
     let short = service.split('.').next().unwrap_or_default().to_owned();
     let own = ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "10.96.0.1"].map(str::to_owned);
-    [short, service].into_iter().chain(own).collect()
+    let for_workers = management_cluster::HOSTED_API.ip().to_string();
+    [short, service, for_workers].into_iter().chain(own).chain(local()).collect()
 }
 
 fn local() -> [String; 2] {

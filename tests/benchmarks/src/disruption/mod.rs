@@ -24,7 +24,8 @@ use change::Change;
 use installation::Installation;
 use measurement::Measurement;
 use results::{Results, Run};
-use side::{Kind, Side};
+pub(crate) use side::Kind;
+use side::Side;
 
 /// The load of all published results.
 const CLIENTS: usize = 20;
@@ -198,12 +199,6 @@ mod tests {
 
     #[test]
     fn the_committed_page_matches_the_saved_results() {
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/benchmarks");
-        let page = render_saved(&directory).unwrap();
-        assert!(
-            std::fs::read_to_string(directory.join(page.name)).unwrap() == page.markdown,
-            "disruption.md is out of date; run \
-             `cargo run -p benchmarks --features plots -- --output docs/benchmarks render`"
-        );
+        crate::page::assert_up_to_date(render_saved);
     }
 }

@@ -117,7 +117,7 @@ impl Page {
             }
             "webhook-service" => self.call_webhook(workers, json!({"service": service})).await,
             "webhook-url" => {
-                self.call_webhook(workers, json!({"url": format!("https://{ADDRESS}:{port}")})).await
+                self.call_webhook(workers, json!({"url": format!("https://{ADDRESS}:{port}")})).await;
             }
             _ => {
                 workers.apply(&[api_service("outward.pilothouse.test", &service)]).await;
