@@ -20,7 +20,7 @@ use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Superv
 use supervisor_probes::preflight::{
     BinaryError, UpstreamBinary, local_address, retry_while_disk_full, wait_for_port,
 };
-use supervisor_runtime::{Context, RuntimeError};
+use supervisor_runtime::{Context, ReplicaService, RuntimeError};
 
 use crate::KonnectivityConfiguration;
 use crate::agents::AgentCounter;
@@ -106,7 +106,7 @@ impl Konnectivity {
 
     /// Returns the agent count of each other server that is not stopping.
     async fn other_servers(&self) -> Vec<u32> {
-        let resolved = join_all(self.configuration.supervisors.iter().map(|name| name.resolve())).await;
+        let resolved = join_all(self.configuration.supervisors.iter().map(ReplicaService::resolve)).await;
         let status = async |address| self.supervisors.status(&format!("http://{address}")).await;
         let documents = join_all(resolved.into_iter().flatten().flatten().map(status)).await;
         let others = documents.into_iter().flatten().filter(|other| other.name != self.context.instance);

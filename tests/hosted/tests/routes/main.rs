@@ -1,4 +1,4 @@
-//! Tests a TLSRoute and an Ingress with a real Traefik and a real worker. It needs root.
+//! Tests a `TLSRoute` and an Ingress with a real Traefik and a real worker. It needs root.
 //!
 //! Run it with `cargo xtask test --suite routes`, which installs Traefik from conda-forge.
 #![allow(
@@ -95,6 +95,27 @@ async fn run(cluster: &ManagementCluster) {
     until(&format!("wait {before} --for=delete --timeout=8s")).await;
     until("wait pods --selector=k8s-app=konnectivity-agent --for=condition=Ready --timeout=8s").await;
     assert!(until("logs deployment/coredns").await.contains("CoreDNS"));
+    the_management_api_is_not_reached_by_its_name(&hosted).await;
+}
+
+/// kube-apiserver does not use the tunnel for this one name, so the chart makes it resolve to loopback.
+async fn the_management_api_is_not_reached_by_its_name(hosted: &HostedApi<'_>) {
+    let webhook = json!({
+        "name": "self.example.com",
+        "clientConfig": { "url": "https://kubernetes.default.svc/" },
+        "rules": [{ "apiGroups": [""], "apiVersions": ["v1"], "resources": ["namespaces"], "operations": ["CREATE"] }],
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    });
+    let (version, kind) = ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration");
+    let configuration =
+        json!({ "apiVersion": version, "kind": kind, "metadata": { "name": "self" }, "webhooks": [webhook] });
+    hosted.apply(1, &configuration).await;
+    let why = eventually("the webhook fails", WORKER_TIMEOUT, async || {
+        hosted.kubectl(1, &["create", "namespace", "probe", "--dry-run=server"]).await.err().ok_or("allowed")
+    })
+    .await;
+    assert!(why.contains("127.0.0.1:443"), "{why}");
 }
 
 /// Installs the Gateway API and a Gateway, and runs Traefik in the first node's network.

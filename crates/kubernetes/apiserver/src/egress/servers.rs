@@ -81,7 +81,7 @@ impl Servers {
                     return Err(format!("a konnectivity agent cannot connect to it ({status})"));
                 }
                 Err(error) => {
-                    tracing::warn!(%server, %error, "cannot open a tunnel through a konnectivity server")
+                    tracing::warn!(%server, %error, "cannot open a tunnel through a konnectivity server");
                 }
             }
         }

@@ -71,7 +71,9 @@ async fn api_servers_reach_only_the_workers_network_and_survive_a_rollout() {
 
     // Both servers are replaced while a fail-closed webhook is called 20 times per second.
     let writer = Writer::start(hosted, NAMESPACE, Duration::from_millis(50));
-    servers.iter().for_each(|server| server.signal(Signal::SIGTERM));
+    for server in &servers {
+        server.signal(Signal::SIGTERM);
+    }
     servers[0].until_status_contains(&["no other konnectivity server is running"], TIMEOUT).await;
     let (successor, connections) = (cluster.server(2).await, on_worker.load(Ordering::Relaxed));
     for server in &mut servers {
