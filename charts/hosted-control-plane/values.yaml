@@ -696,7 +696,8 @@ nodes:
 
 # Add-ons that run on the hosted cluster's nodes. Disabling an add-on deletes its objects.
 addons:
-  # -- Names of image pull Secrets in the hosted cluster's `kube-system` namespace.
+  # -- Names of image pull Secrets in the hosted cluster's `kube-system` namespace. Defaults to the
+  # names in `global.imagePullSecrets`. You must create the Secrets there yourself.
   # @schema {items: {type: string, minLength: 1}}
   imagePullSecrets: []
   coreDNS:

@@ -34,11 +34,11 @@
 {{ include "pilothouse.mirroredImage" (list $root (index . 1) (printf "%s/%s" $root.Values.images.kubernetes (index . 2)) (printf "v%s" $root.Values.kubernetesVersion)) }}
 {{- end }}
 
-{{/* Names of all image pull Secrets, as a YAML list. Charts disagree on whether the global list has
-     names or objects, so both are accepted. Argument: context. */}}
-{{- define "pilothouse.pullSecretNames" -}}
+{{/* The names in a list of pull Secrets, as a YAML list. Charts disagree on whether the global list
+     has names or objects, so both are accepted. Argument: list. */}}
+{{- define "pilothouse.secretNames" -}}
 {{- $names := list -}}
-{{- range concat (.Values.global.imagePullSecrets | default list) (.Values.images.pullSecrets | default list) -}}
+{{- range . -}}
 {{- if kindIs "map" . -}}
 {{- $names = append $names .name -}}
 {{- else -}}
@@ -50,7 +50,8 @@
 
 {{/* The `imagePullSecrets` field of a Pod spec, if needed. Argument: context. */}}
 {{- define "pilothouse.imagePullSecrets" -}}
-{{- with include "pilothouse.pullSecretNames" . | fromYamlArray -}}
+{{- $secrets := concat (.Values.global.imagePullSecrets | default list) (.Values.images.pullSecrets | default list) -}}
+{{- with include "pilothouse.secretNames" $secrets | fromYamlArray -}}
 imagePullSecrets:
   {{- range . }}
   - name: {{ . | quote }}

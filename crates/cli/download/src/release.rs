@@ -20,8 +20,8 @@ pub(crate) const ETCD_BINARIES: [&str; 3] = ["etcd", "etcdutl", "etcdctl"];
 /// A Kubernetes version and the etcd version that runs with it.
 ///
 /// Parses from `1.37`, which selects the pinned patch version, or from `1.37.2` or `v1.37.2`. The
-/// default is the newest pinned release. A newer minor version needs its patch version, and runs with
-/// the newest pinned etcd.
+/// default is the newest pinned release. A newer minor version needs its patch version, and runs
+/// with the newest pinned etcd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Release {
     minor: u32,

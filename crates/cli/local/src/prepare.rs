@@ -219,6 +219,10 @@ async fn checked_settings(
     recorded: Option<&Manifest>,
 ) -> Result<Settings, PrepareError> {
     let settings = resolve_settings(request, recorded).await?;
+    let mut extra = request.options.arguments.iter().chain(&request.options.supervisor_arguments);
+    if let Some((component, argument)) = extra.find(|(it, _)| crate::plan::count(&settings, *it) == 0) {
+        return Err(SettingsError::NotRunning(*component, argument.clone()).into());
+    }
     let version = check_components(&settings).await?;
     Box::pin(request.requested.backup.check(settings.backup.as_ref(), request.paths.root())).await?;
     if !version.is_tested() {
@@ -367,6 +371,14 @@ mod tests {
         assert!(error.contains("1.99.0") && error.ends_with("--allow-untested-kubernetes"), "{error}");
         request.options.allow_untested_kubernetes = true;
         checked_settings(&request, None).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn an_argument_for_an_absent_component_is_rejected() {
+        let mut request = request(Path::new("/nowhere"), 1);
+        request.options.arguments.push((base_names::Component::CloudControllerManager, "--v=2".to_owned()));
+        let error = checked_settings(&request, None).await.unwrap_err().to_string();
+        assert!(error.starts_with("cloud-controller-manager does not run"), "{error}");
     }
 
     #[tokio::test]

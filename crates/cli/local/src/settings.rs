@@ -165,6 +165,9 @@ pub enum SettingsError {
         /// The problem.
         error: Box<supervisor_flags::ArgumentError>,
     },
+    /// An extra argument is for a component that this control plane does not have.
+    #[error("{0} does not run in this control plane; remove the extra argument {1}")]
+    NotRunning(Component, String),
     /// The Kubernetes version is newer than the tested ones.
     #[error(
         "Pilothouse has not been tested with Kubernetes {0}; use an older version, or set --allow-untested-kubernetes"

@@ -1,6 +1,6 @@
-//! The `EncryptionConfiguration`, which encrypts Secrets and other resources with secretbox or a KMS
-//! plugin. The first key encrypts and all keys decrypt. Key material never appears in errors or in
-//! `Debug` output.
+//! The `EncryptionConfiguration`, which encrypts Secrets and other resources with secretbox or a
+//! KMS plugin. The first key encrypts and all keys decrypt. Key material never appears in errors or
+//! in `Debug` output.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -218,11 +218,13 @@ fn global_image_settings_and_platform_ids_reach_every_pod() -> Result<()> {
             images.push(path.with_context(|| format!("{name}: {}", container["image"]))?);
         }
     }
-    for expected in [&format!("team/pilothouse/cluster-bootstrap@{DIGEST}"), "library/scheduler:v", "etcd:"] {
+    for expected in [&format!("team/pilothouse/cluster-bootstrap@{DIGEST}"), "library/scheduler:v", "etcd@"] {
         assert!(images.iter().any(|image| image.starts_with(expected)), "no {expected} in {images:?}");
     }
     // The images of the add-ons appear in configuration, not in Pods.
     let upstream = rendered.objects().find(|object| object.to_string().contains("registry.k8s.io"));
     assert_eq!(upstream, None);
+    let secrets = r#"\"imagePullSecrets\":[\"one\",\"two\"]"#;
+    assert!(rendered.objects().any(|object| object.to_string().contains(secrets)));
     Ok(())
 }

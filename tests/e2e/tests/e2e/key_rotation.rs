@@ -38,12 +38,8 @@ async fn rotating_both_keys_is_invisible_to_clients() {
     let servers = Servers::of(&plane).await;
     let first_token = token(&client).await.unwrap();
     assert_eq!(servers.accept(&first_token).await, [Some(true); 2]);
-    assert!(
-        stored_objects(&plane, "secrets")
-            .await
-            .values()
-            .all(|value| value.starts_with("k8s:enc:secretbox:v1:key1:"))
-    );
+    let stored = stored_objects(&plane, "secrets").await;
+    assert!(stored.values().all(|value| value.starts_with("k8s:enc:secretbox:v1:key1:")));
 
     let writer = Writer::start(client.clone(), NAMESPACE, Duration::from_millis(50));
     let checker = Checker::start(client.clone(), servers.clone(), first_token.clone());

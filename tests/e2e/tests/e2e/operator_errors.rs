@@ -66,8 +66,8 @@ async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
     );
     plane.set_arguments(&with("--etcd-argument=--no-such-flag"));
     plane.assert_start_fails(&["etcd", "no-such-flag", "correct or remove"]).await;
-    plane.set_arguments(&with("--kube-apiserver-argument=--secure-port=1"));
-    plane.assert_start_fails(&["--secure-port", "remove it"]).await;
+    let (code, _, error) = plane.command(&["up", "--kube-apiserver-argument=--secure-port=1"]).await;
+    assert!(code == 2 && error.contains("--secure-port") && error.contains("set --port instead"), "{error}");
     plane.set_arguments(&with("--lifetime=etcd-server=1s"));
     plane.assert_start_fails(&["etcd-server", "--lifetime"]).await;
 }

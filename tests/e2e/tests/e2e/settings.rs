@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
-use base_process::{Signal, Spawn};
+use base_process::{Child, Signal, Spawn};
 use base64::Engine as _;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -151,6 +151,14 @@ fn kube_apiserver_also_rejects_the_ipv4_ranges_that_we_reject() {
     }
 }
 
+/// Starts the fake KMS plugin, and returns it with the argument of `pilothouse up` that uses it.
+fn kms_plugin(directory: &TempDir) -> (Child, String) {
+    let socket = format!("socket={}", directory.path().join("kms.sock").display());
+    let spawn = Spawn::new(component("kms-plugin-fake")).arguments([format!("--{socket}")]);
+    let plugin = spawn.death_signal(Some(Signal::SIGTERM)).allow_any_thread().start().unwrap();
+    (plugin, format!("--kms-{socket}"))
+}
+
 async fn assert_stored(plane: &ControlPlane, resource: &str, prefix: &str) {
     let stored = stored_objects(plane, resource).await;
     assert!(stored.values().all(|value| value.starts_with(prefix)), "{resource}: {stored:?}");
@@ -173,10 +181,8 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
 
     // ConfigMaps leave the list, and the other resources get the plugin.
     let directory = TempDir::new().unwrap();
-    let socket = format!("socket={}", directory.path().join("kms.sock").display());
-    let plugin = Spawn::new(component("kms-plugin-fake")).arguments([format!("--{socket}")]);
-    let _plugin = plugin.death_signal(Some(Signal::SIGTERM)).allow_any_thread().start().unwrap();
-    restart(&mut plane, &[classes, &format!("--kms-{socket}"), "--service-account-algorithm=RS256"]).await;
+    let (_plugin, socket) = kms_plugin(&directory);
+    restart(&mut plane, &[classes, &socket, "--service-account-algorithm=RS256"]).await;
     kubectl(&plane, "get secret/old configmap/old").await;
     let details = plane.instance("certificate-authority-0").await.details;
     assert!(details["serviceAccountAlgorithm"].contains("RS256 only after the next rotation"), "{details:?}");
@@ -205,4 +211,20 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     kubectl(&plane, "get secret/old configmap/old").await;
     kubectl(&plane, "create secret generic new --from-literal=key=value").await;
     assert!(stored_objects(&plane, "secrets").await["/registry/secrets/default/new"].starts_with(SECRETBOX));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_kms_plugin_is_named_and_restarts_nothing() {
+    let directory = TempDir::new().unwrap();
+    let (plugin, socket) = kms_plugin(&directory);
+    let plane = ControlPlane::ready(&[&SMALLEST[..], &[&socket]].concat()).await;
+    let before = plane.status().await.unwrap();
+    assert!(plugin.signal(Signal::SIGTERM).unwrap());
+    plane
+        .until("the status names the failed plugin", TIMEOUT, |instances| {
+            instances.iter().any(|it| it.reason.contains("kms-providers"))
+        })
+        .await;
+    let _replacement = kms_plugin(&directory);
+    plane.until_ready_without_restarts(&before, TIMEOUT).await;
 }
