@@ -75,7 +75,9 @@ async fn config_maps(client: &Client, parameters: &ListParams) -> Vec<ConfigMap>
     let mut maps =
         Api::<ConfigMap>::namespaced(client.clone(), "default").list(parameters).await.unwrap().items;
     maps.retain(|map| map.metadata.name.as_ref().is_some_and(|name| name.starts_with("random-")));
-    maps.iter_mut().for_each(|map| map.metadata.resource_version = None);
+    for map in &mut maps {
+        map.metadata.resource_version = None;
+    }
     maps
 }
 

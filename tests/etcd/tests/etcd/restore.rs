@@ -34,7 +34,9 @@ async fn restored(size: usize, snapshot: &[u8], changes: &[Change]) -> Cluster {
     assert!(!cluster.record().exists(), "no empty cluster was created");
     let staging = Staging::on_volume(&cluster.volume(0));
     let mut file = Vec::new();
-    changes.iter().for_each(|change| change.write_to(&mut file).unwrap());
+    for change in changes {
+        change.write_to(&mut file).unwrap();
+    }
     base_fs::create_private_directory(staging.directory()).unwrap();
     base_fs::write_private(&staging.changes(), &file).unwrap();
     base_fs::write_private(&staging.snapshot(), snapshot).unwrap();

@@ -142,8 +142,8 @@ async fn a_lost_management_cluster_costs_at_most_five_seconds() {
 
         // This is still the kubeconfig of the old release.
         let secrets = Api::<Secret>::default_namespaced(client(&workers.kubeconfig()).await);
-        let list = async || secrets.list(&ListParams::default()).await;
-        let found = eventually("the old kubeconfig works", WORKER_TIMEOUT, list).await;
+        let read = async || secrets.list(&ListParams::default()).await;
+        let found = eventually("the old kubeconfig works", WORKER_TIMEOUT, read).await;
         let found: BTreeSet<String> = found.into_iter().filter_map(|secret| secret.metadata.name).collect();
         let lost: Vec<_> = written.iter().filter(|(name, _)| !found.contains(name)).collect();
         let oldest = lost.iter().map(|(_, at)| destroyed.duration_since(*at)).max().unwrap_or_default();
@@ -180,8 +180,8 @@ async fn go_back_in_time(
     let (backups, network) = (Backups::at(url.clone()), NetworkNamespace::outside(cluster));
     eventually("the mistake is stored", WORKER_TIMEOUT, async || {
         let store = backups.store();
-        let stored = network.run(async move { store.catalog().await }).await.unwrap().highest_revision();
-        if stored >= mistake { Ok(()) } else { Err(stored) }
+        let highest = network.run(async move { store.catalog().await }).await.unwrap().highest_revision();
+        if highest >= mistake { Ok(()) } else { Err(highest) }
     })
     .await;
     release.uninstall().await;

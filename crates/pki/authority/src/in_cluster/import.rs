@@ -139,7 +139,12 @@ impl SecretStore {
         let (text, bundles) = (handover.data.unwrap_or_default(), handover.binary_data.unwrap_or_default());
         let pod = self.objects.etcd_member(0);
         match text.get(restore::REQUEST) {
-            None => return Err(awaited(format!("Pod {pod} has not started to read the backup"))),
+            None => {
+                return Err(awaited(format!(
+                    "Pod {pod} has not started to read the backup (it never does if its volume has data or ConfigMap {} exists)",
+                    self.objects.cluster_record()
+                )));
+            }
             Some(other) if other != request => {
                 return Err(awaited(format!("Pod {pod} still restores {other}; delete the Pod")));
             }
