@@ -91,6 +91,7 @@ async fn run(cluster: &ManagementCluster) {
     assert_eq!(tenant.kubectl(&["get", "tlsroutes", "--output=name"]).await.unwrap(), "");
     // A new agent needs new connections to the API servers and to konnectivity.
     let before = until("get pods --selector=k8s-app=konnectivity-agent --output=name").await;
+    let before = before.trim();
     until(&format!("delete {before} --wait=false")).await;
     until(&format!("wait {before} --for=delete --timeout=8s")).await;
     until("wait pods --selector=k8s-app=konnectivity-agent --for=condition=Ready --timeout=8s").await;
