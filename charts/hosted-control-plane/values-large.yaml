@@ -11,8 +11,8 @@ etcd:
 apiServer:
   replicas: 3
   resources:
-    requests: {cpu: "2", memory: 4Gi}
-    limits: {memory: 16Gi}
+    requests: {cpu: "2", memory: 3Gi}
+    limits: {memory: 8Gi}
 controllerManager:
   resources:
     requests: {cpu: 500m, memory: 2Gi}

@@ -405,7 +405,7 @@ apiServer:
   # the memory limit.
   # @schema {like: etcd.resources}
   resources:
-    requests: {cpu: 250m, memory: 384Mi}
+    requests: {cpu: 250m, memory: 768Mi}
     limits: {memory: 2Gi}
   # -- Additional arguments for kube-apiserver, each written as `--flag=value`.
   # @schema {like: etcd.extraArgs}
@@ -431,8 +431,8 @@ controllerManager:
   # to 90% of the memory limit.
   # @schema {like: etcd.resources}
   resources:
-    requests: {cpu: 100m, memory: 128Mi}
-    limits: {memory: 1Gi}
+    requests: {cpu: 100m, memory: 512Mi}
+    limits: {memory: 2Gi}
   # -- Additional arguments for kube-controller-manager, each written as `--flag=value`.
   # @schema {like: etcd.extraArgs}
   extraArgs: []

@@ -29,8 +29,9 @@
 {{/* Flags of the supervisors of leader-elected components. Argument: component. */}}
 {{- define "pilothouse.leaderElectedArguments" -}}
 {{ include "pilothouse.supervisorArguments" . }}
-- --api-server=https://{{ include "pilothouse.host" (list .root "kube-apiserver") }}:6443
+- --api-server={{ include "pilothouse.apiServerURL" .root }}
 - --api-server-replicas={{ include "pilothouse.host" (list .root "kube-apiserver-addresses") }}:6443
+- --api-server-health-port=8686
 - {{ printf "--bind-address=%s" .root.Values.listenAddress | quote }}
 - --shutdown-timeout={{ include "pilothouse.controllerShutdownTimeout" . }}s
 - --leader-shutdown-delay={{ include "pilothouse.controllerLeaderShutdownDelay" . }}s

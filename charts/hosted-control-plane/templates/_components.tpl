@@ -7,14 +7,18 @@ from this list.
 
   name             The component name, as in crates/base/names.
   apiServerClient  True if the component connects to the API servers.
+  leaderElected    True if its supervisor uses "pilothouse.leaderElectedArguments", and so also
+                   connects to the API servers' supervisors.
 */}}
 {{- define "pilothouse.components" -}}
 - {name: etcd}
 - {name: kube-apiserver}
-- {name: kube-controller-manager, apiServerClient: true}
-- {name: kube-scheduler, apiServerClient: true}
-- {name: cloud-controller-manager, apiServerClient: true}
+- {name: kube-controller-manager, apiServerClient: true, leaderElected: true}
+- {name: kube-scheduler, apiServerClient: true, leaderElected: true}
+- {name: cloud-controller-manager, apiServerClient: true, leaderElected: true}
+- {name: konnectivity, apiServerClient: true}
 - {name: cluster-bootstrap, apiServerClient: true}
+- {name: etcd-backup}
 - {name: certificate-authority, apiServerClient: true}
 {{- end }}
 

@@ -46,7 +46,7 @@ tests:
   - it: passes the quota and shutdown timing
     template: etcd/statefulset.yaml
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --quota-backend-bytes=4294967296}
+      - contains: {path: "spec.template.spec.containers[0].args", content: --quota-backend-bytes=2147483648}
       - contains: {path: "spec.template.spec.containers[0].args", content: --max-shutdown-delay=85s}
       - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-timeout=25s}
   - it: defragments automatically by default

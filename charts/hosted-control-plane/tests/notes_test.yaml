@@ -16,7 +16,7 @@ tests:
     asserts:
       - matchRegexRaw: {pattern: "etcd's volumes, the CA and key Secrets"}
       - matchRegexRaw: {pattern: "delete persistentvolumeclaims --selector app.kubernetes.io/instance=demo,app.kubernetes.io/component=etcd"}
-      - matchRegexRaw: {pattern: "delete secrets demo-ca-cluster demo-ca-etcd demo-ca-etcd-peer demo-ca-front-proxy demo-keys-service-account demo-keys-encryption\n"}
+      - matchRegexRaw: {pattern: "delete secrets demo-ca-cluster demo-ca-etcd demo-ca-etcd-peer demo-ca-front-proxy demo-ca-internal demo-keys-service-account demo-keys-encryption\n"}
       - matchRegexRaw: {pattern: "delete configmap demo-etcd-record demo-version-record\n"}
       - matchRegexRaw: {pattern: "Reinstall with etcd.replicas=3 or more"}
       - notMatchRegexRaw: {pattern: "WARNING"}
@@ -26,6 +26,16 @@ tests:
       - matchRegexRaw: {pattern: "deletes all data, CAs and keys"}
       - notMatchRegexRaw: {pattern: "delete persistentvolumeclaims"}
       - matchRegexRaw: {pattern: "WARNING: Deleting an etcd Pod deletes its data"}
+  - it: warns if etcd's memory cannot hold its quota
+    set: {etcd.quota: 4Gi}
+    asserts:
+      - matchRegexRaw: {pattern: "WARNING: etcd's memory limit \\(4Gi\\) cannot hold"}
+  - it: has a small preset whose memory holds its quota
+    values: [../values-small.yaml]
+    asserts: [{notMatchRegexRaw: {pattern: "cannot hold"}}]
+  - it: has a large preset whose memory holds its quota
+    values: [../values-large.yaml]
+    asserts: [{notMatchRegexRaw: {pattern: "WARNING"}}]
   - it: mentions leftover volumes if state is not kept
     set: {keepStateOnUninstall: false}
     asserts:

@@ -12,7 +12,7 @@ use anyhow::Result;
 use super::lint;
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, DEFAULT_KUBERNETES, Release, Tools};
-use crate::requirements::Need::{self, Faults, Images, Nodes, Policies, Protoc, Root};
+use crate::requirements::Need::{self, Faults, Images, Nodes, Policies, Prometheus, Protoc, Registry, Root, Workers};
 use crate::{chart, images, management_cluster, products, program, requirements, scratch};
 
 pub(super) struct Suite {
@@ -24,7 +24,7 @@ pub(super) struct Suite {
     pub(super) run: fn(&Context<'_>) -> Result<()>,
 }
 
-pub(super) static SUITES: [Suite; 10] = [
+pub(super) static SUITES: [Suite; 12] = [
     Suite {
         name: "unit",
         help: "Unit and property tests, the same as `cargo test`. 3 min",
@@ -49,14 +49,14 @@ pub(super) static SUITES: [Suite; 10] = [
     Suite {
         name: "chart",
         help: "Helm chart checks that need no nodes. 2 min, needs Go",
-        needs: &[Protoc],
+        needs: &[Protoc, Prometheus],
         needs_go: true,
         run: chart,
     },
     Suite {
         name: "install",
-        help: "The README's Helm commands on real nodes. 2 min, needs root and Go",
-        needs: &[Root, Protoc, Images, Nodes],
+        help: "Release to a registry and install on real nodes. 3 min, needs root and Go",
+        needs: &[Root, Protoc, Images, Nodes, Registry],
         needs_go: true,
         run: install,
     },
@@ -72,7 +72,12 @@ pub(super) static SUITES: [Suite; 10] = [
         help: "Failover, rotation and bad input on one machine. 25 min, needs root and Go",
         needs: &[Root, Protoc, Faults],
         needs_go: true,
-        run: |context| context.run(&mut context.local("e2e")?, &[]),
+        run: |context| {
+            let mut command = context.local("e2e")?;
+            command.env(NODE_TOOLS, components::ensure_tools(Tools::Node)?);
+            management_cluster::use_workers(&mut command)?;
+            context.run(&mut command, &[])
+        },
     },
     Suite {
         name: "robustness",
@@ -83,15 +88,29 @@ pub(super) static SUITES: [Suite; 10] = [
     },
     Suite {
         name: "hosted",
-        help: "Install, reconfigure and upgrade the chart on real nodes. 15 min, needs root and Go",
-        needs: &[Root, Protoc, Images, Nodes],
+        help: "Install, upgrade and join workers on real nodes. 25 min, needs root and Go",
+        needs: &[Root, Protoc, Images, Nodes, Prometheus, Workers],
         needs_go: true,
         run: hosted,
     },
     Suite {
+        name: "routes",
+        help: "A TLSRoute and an Ingress with a real Traefik. 5 min, needs root, Go and micromamba",
+        needs: &[Root, Protoc, Images, Nodes, Workers],
+        needs_go: true,
+        run: routes,
+    },
+    Suite {
+        name: "backup",
+        help: "Backups to a real MinIO, with crashes and outages. 5 min, needs Go and micromamba",
+        needs: &[Protoc],
+        needs_go: true,
+        run: |context| context.run(&mut context.with_minio("backup")?, &[]),
+    },
+    Suite {
         name: "nightly",
         help: "Long fault tests, older versions and all repetitions. 3 h, needs root and Go",
-        needs: &[Root, Protoc, Images, Nodes, Faults, Policies],
+        needs: &[Root, Protoc, Images, Nodes, Workers, Faults, Policies],
         needs_go: true,
         run: nightly,
     },
@@ -99,6 +118,7 @@ pub(super) static SUITES: [Suite; 10] = [
 
 /// The module of the `hosted` target that makes up the `install` suite.
 const README_TESTS: &str = "readme::";
+const NODE_TOOLS: &str = "PILOTHOUSE_NODE_TOOLS";
 /// The component directories of older versions, oldest first.
 const UPGRADE_FROM: &str = "PILOTHOUSE_UPGRADE_FROM";
 
@@ -135,21 +155,35 @@ fn install(context: &Context<'_>) -> Result<()> {
 fn hosted(context: &Context<'_>) -> Result<()> {
     let mut command = context.on_nodes("hosted")?;
     command.env(UPGRADE_FROM, components::ensure_previous_servers()?);
+    management_cluster::use_workers(&mut command)?;
     context.run(&mut command, &["--skip", README_TESTS])
+}
+
+fn routes(context: &Context<'_>) -> Result<()> {
+    let mut command = context.on_nodes("routes")?;
+    management_cluster::use_workers(&mut command)?;
+    super::routes::use_traefik(&mut command)?;
+    context.run(&mut command, &[])
 }
 
 fn nightly(context: &Context<'_>) -> Result<()> {
     let older = env::join_paths(components::ensure_older()?)?;
     let mut e2e = context.with_static_binaries("e2e", &Release::pinned(DEFAULT_KUBERNETES)?)?;
+    e2e.env(NODE_TOOLS, components::ensure_tools(Tools::Node)?);
     e2e.env(UPGRADE_FROM, &older).env("PILOTHOUSE_ROUNDS", "full");
+    management_cluster::use_workers(&mut e2e)?;
     let mut nodes = context.on_nodes("nodes")?;
     let mut hosted = context.on_nodes("hosted")?;
     hosted.env(UPGRADE_FROM, &older);
+    management_cluster::use_workers(&mut hosted)?;
     hosted.env("PILOTHOUSE_POLICY_TOOLS", components::ensure_tools(Tools::Policies)?);
     hosted.env("PILOTHOUSE_OLDER_NODE_TOOLS", env::join_paths(components::ensure_older_nodes()?)?);
-    // All three targets run even if one fails.
+    super::use_minio(&mut hosted)?;
+    // All targets run even if one fails.
     let results = [
         context.run(&mut e2e, &["--include-ignored"]),
+        context.run(&mut context.local("etcd")?, &["--ignored"]),
+        context.run(&mut context.with_minio("backup")?, &["--ignored"]),
         context.run(&mut nodes, &[]),
         context.run(&mut hosted, &["--ignored"]),
     ];
@@ -204,6 +238,13 @@ impl<'a> Context<'a> {
     /// A test target that runs control planes directly on this machine.
     fn local(&self, target: &str) -> Result<Command> {
         self.with_static_binaries(target, &self.release)
+    }
+
+    /// Like [`Self::local`], with an S3 server.
+    fn with_minio(&self, target: &str) -> Result<Command> {
+        let mut command = self.local(target)?;
+        super::use_minio(&mut command)?;
+        Ok(command)
     }
 
     /// A test target that runs the images on test nodes.

@@ -26,6 +26,8 @@ const ALARM_INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often sizes are checked while a member needs defragmenting.
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(2);
+/// An API server opens dozens of watch streams. A backup opens one, and can wait.
+const MIN_API_SERVER_STREAMS: u32 = 5;
 const CORRUPT_WITHOUT_MAJORITY: &str = "CORRUPT; the members' data differs and etcd found no majority. Wait until all \
     members serve, then compare them with `etcdctl endpoint hashkv --cluster`. If a majority agrees, delete the other \
     volumes. If not, keep only the correct volume and run `etcd-supervisor recover` on that member. Finally, run \
@@ -105,6 +107,7 @@ impl SpaceManager<'_> {
             self.planner.observe_follower(status.member, status.database_bytes, self.started.elapsed());
             self.reset();
             self.corrupt.clear();
+            self.report_clients(&status).await;
             return Ok(());
         }
         let alarms = etcd.alarms(REQUEST_TIMEOUT).await?;
@@ -159,6 +162,15 @@ impl SpaceManager<'_> {
         Ok(())
     }
 
+    /// Tells the leader if API servers use this follower, once it is about to be defragmented.
+    async fn report_clients(&self, status: &MemberStatus) {
+        if self.planner.clients_matter(space(status))
+            && self.member.etcd.watch_streams().await.is_some_and(|count| count >= MIN_API_SERVER_STREAMS)
+        {
+            self.member.peer_status.update(|status| status.has_clients = true);
+        }
+    }
+
     /// The database size of each listed member that responds. `observe_health` fills in the rest.
     async fn observe_sizes(
         &self,
@@ -166,11 +178,6 @@ impl SpaceManager<'_> {
         listed: &[ListedMember],
         writes_stopped: bool,
     ) -> SpaceView {
-        let space = |status: &MemberStatus| DatabaseSpace {
-            file_bytes: status.database_bytes,
-            used_bytes: status.used_bytes,
-            quota_bytes: status.quota_bytes,
-        };
         let statuses = self.member.peers.etcd_statuses().await;
         let databases: BTreeMap<MemberId, DatabaseSpace> =
             statuses.iter().chain([local]).map(|status| (status.member, space(status))).collect();
@@ -180,7 +187,7 @@ impl SpaceManager<'_> {
             votes: listed.started && !listed.learner,
             serves: false,
             defragmenting: false,
-            has_led: listed.id == local.member,
+            has_clients: listed.id == local.member,
             database: databases.get(&listed.id).copied(),
             disk_free_bytes: None,
         });
@@ -209,7 +216,7 @@ impl SpaceManager<'_> {
                 space.serves = serving.contains(&known.name);
                 space.disk_free_bytes = supervisor.disk_free_bytes;
                 space.defragmenting = supervisor.defragmenting;
-                space.has_led = supervisor.has_led;
+                space.has_clients = supervisor.has_clients;
             }
         }
         // No member can join while writes are rejected, so a stuck change must not block the fix.
@@ -297,6 +304,14 @@ impl SpaceManager<'_> {
             Err(_) => self.planner.failed(self.started.elapsed()),
         }
         self.last_error = result.err().map(|error| error.to_string());
+    }
+}
+
+fn space(status: &MemberStatus) -> DatabaseSpace {
+    DatabaseSpace {
+        file_bytes: status.database_bytes,
+        used_bytes: status.used_bytes,
+        quota_bytes: status.quota_bytes,
     }
 }
 

@@ -188,7 +188,7 @@ impl Supervised for EtcdSupervisor {
         }
         member.peer_status.update(|status| {
             status.defragmenting = false;
-            status.has_led = false;
+            status.has_clients = false;
             status.data_deleted = false;
             status.restarting_to_leave = self.restart_to_leave.get();
         });

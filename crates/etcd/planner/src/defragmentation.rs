@@ -102,9 +102,9 @@ pub struct MemberSpace {
     pub serves: bool,
     /// Whether the member's supervisor reports a running defragmentation, including a manual one.
     pub defragmenting: bool,
-    /// Whether the member's process has been the leader. API servers connect to the leader, and
-    /// keep those connections when it loses leadership.
-    pub has_led: bool,
+    /// Whether API servers may be connected to the member. They prefer the leader, but keep their
+    /// connections after a change of leader, and use a follower if the leader is too slow.
+    pub has_clients: bool,
     /// The database sizes, or `None` if the member did not respond.
     pub database: Option<DatabaseSpace>,
     /// Free disk space in bytes, as reported by the member's supervisor.
@@ -225,6 +225,13 @@ impl Defragmenter {
         }
     }
 
+    /// Whether a member with this database should find out if it has clients.
+    #[must_use]
+    pub fn clients_matter(&self, database: DatabaseSpace) -> bool {
+        database.used_bytes >= RESTART_FIRST_BYTES
+            && self.policy.is_some_and(|policy| policy_reason(policy, database).is_some())
+    }
+
     /// Whether any member is due. If not, the caller can skip collecting the rest of the view.
     #[must_use]
     pub fn is_needed(&self, view: &SpaceView, now: Duration) -> bool {
@@ -253,7 +260,7 @@ impl Defragmenter {
         let due: Vec<Candidate<'_>> = candidates.iter().copied().filter(|it| self.is_due(it, now)).collect();
         let may_restart = self.may_restart(view, &candidates);
         let moves_clients = |it: &Candidate<'_>| {
-            may_restart && it.member.has_led && it.database.used_bytes >= RESTART_FIRST_BYTES
+            may_restart && it.member.has_clients && it.database.used_bytes >= RESTART_FIRST_BYTES
         };
         // Followers go before the leader, and the largest gain goes first. Members whose clients
         // must move go last. Among those the leader goes first, because its restart may make another
@@ -380,7 +387,7 @@ impl Defragmenter {
 
     fn is_due(&self, Candidate { member, reason, .. }: &Candidate<'_>, now: Duration) -> bool {
         // Once its clients have moved, the member's defragmentation follows without a backoff.
-        let last = self.last.get(&member.id).filter(|last| !last.moved_clients || member.has_led);
+        let last = self.last.get(&member.id).filter(|last| !last.moved_clients || member.has_clients);
         last.is_none_or(|last| now.saturating_sub(last.ended) >= self.backoff(*reason, last))
     }
 

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use supervisor_probes::api_servers::url_host;
+
 /// The private IPv4 ranges, as first two bytes and prefix length. Pod networks lie within them.
 const PRIVATE: [([u8; 2], u32); 4] = [([10, 0], 8), ([100, 64], 10), ([172, 16], 12), ([192, 168], 16)];
 
@@ -10,9 +12,12 @@ const PRIVATE: [([u8; 2], u32); 4] = [([10, 0], 8), ([100, 64], 10), ([172, 16],
 /// API servers forward requests to each other's Pod IPs during an upgrade. Those IPs are not known
 /// in advance, so this lists the network around the API server's `own` address.
 pub(crate) fn direct_hosts(etcd_endpoints: &[String], own: IpAddr) -> String {
-    let host =
-        |url: &String| Some(reqwest::Url::parse(url).ok()?.host_str()?.trim_matches(['[', ']']).to_owned());
-    etcd_endpoints.iter().filter_map(host).chain([network_around(own)]).collect::<Vec<_>>().join(",")
+    etcd_endpoints
+        .iter()
+        .filter_map(|url| url_host(url))
+        .chain([network_around(own)])
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Go ignores the host bits of a CIDR.

@@ -13,7 +13,7 @@ use pki_certificates::Authority;
 use pki_certificates::kubeconfig::{CredentialPaths, Server, render_with_files};
 use supervisor_flags::{KubernetesVersion, Release};
 use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
-use supervisor_probes::api_servers::{ApiServer, ApiServerSupervisors};
+use supervisor_probes::api_servers::{ApiServer, ApiServerSupervisors, url_host};
 use supervisor_probes::health::{HealthProbe, HealthResponse};
 use supervisor_probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
@@ -223,7 +223,7 @@ impl Supervised for Controller {
         wait_for_port(self.configuration.listen_address(), progress).await?;
         let mut environment =
             supervisor_flags::client_go_environment(|name| std::env::var_os(name).is_some());
-        environment.extend(self.api_server.dialed_host().map(|host| (NO_PROXY.to_owned(), host)));
+        environment.extend(url_host(&self.api_server.dial_url()).map(|host| (NO_PROXY.to_owned(), host)));
         self.leadership.restore.take();
         Ok(ChildCommand { program: self.context.child.program.clone(), arguments, environment })
     }

@@ -117,12 +117,6 @@ impl ApiServer {
         }
     }
 
-    /// Returns the host of [`Self::dial_url`], without the brackets of an IPv6 address.
-    #[must_use]
-    pub fn dialed_host(&self) -> Option<String> {
-        Some(reqwest::Url::parse(&self.dial_url()).ok()?.host_str()?.trim_matches(['[', ']']).to_owned())
-    }
-
     /// Returns the TLS server name if it differs from the dialed host.
     #[must_use]
     pub fn server_name(&self) -> Option<&str> {
@@ -159,6 +153,12 @@ impl ApiServer {
             Self::Replica { address, .. } => address.to_string(),
         }
     }
+}
+
+/// Returns the host of a URL, without the brackets of an IPv6 address.
+#[must_use]
+pub fn url_host(url: &str) -> Option<String> {
+    Some(reqwest::Url::parse(url).ok()?.host_str()?.trim_matches(['[', ']']).to_owned())
 }
 
 #[cfg(test)]

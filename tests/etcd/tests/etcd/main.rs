@@ -14,6 +14,8 @@
 mod harness;
 mod membership;
 mod pki;
+mod real_size;
 mod recovery;
 mod restarts;
+mod restore;
 mod space;

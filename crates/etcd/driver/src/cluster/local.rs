@@ -15,6 +15,8 @@ use super::addresses::{Addresses, local_url};
 const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The gauge that is 1 during a defragmentation (`storage/backend/metrics.go`, since 3.4.18).
 const DEFRAG_METRIC: &str = "etcd_disk_defrag_inflight 1";
+/// A gauge in `storage/mvcc/metrics.go`.
+const WATCH_STREAMS_METRIC: &str = "etcd_debugging_mvcc_watch_stream_total ";
 /// The largest response is `/metrics`, at about 150 KB.
 const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 
@@ -83,6 +85,11 @@ impl LocalEtcd {
     /// Whether etcd's metrics report a defragmentation, which blocks all reads and `/livez`.
     pub(crate) async fn is_defragmenting(&self) -> bool {
         self.metrics().await.is_some_and(|text| text.lines().any(|line| line == DEFRAG_METRIC))
+    }
+
+    /// The number of open watch streams. An API server has one for each kind of object.
+    pub(crate) async fn watch_streams(&self) -> Option<u32> {
+        self.metrics().await?.lines().find_map(|line| line.strip_prefix(WATCH_STREAMS_METRIC)?.parse().ok())
     }
 
     async fn metrics(&self) -> Option<String> {

@@ -24,8 +24,8 @@ pub(crate) struct PeerStatus {
     pub(crate) received_bytes: Option<u64>,
     /// Whether etcd is defragmenting, no matter who requested it.
     pub(crate) defragmenting: bool,
-    /// Whether the running etcd has been the leader, so that API servers may be connected to it.
-    pub(crate) has_led: bool,
+    /// Whether the running etcd has been the leader, or was found to have API servers as clients.
+    pub(crate) has_clients: bool,
     /// Whether etcd keeps running although its data directory was deleted.
     pub(crate) data_deleted: bool,
     /// Whether etcd crashed while leaving the cluster and the supervisor starts it again.
@@ -112,7 +112,7 @@ mod tests {
             disk_free_bytes: Some(u64::MAX),
             received_bytes: Some(7),
             defragmenting: true,
-            has_led: true,
+            has_clients: true,
             data_deleted: false,
             restarting_to_leave: true,
         };
@@ -122,7 +122,7 @@ mod tests {
         let received: StatusDocument = serde_json::from_str(&sent).unwrap();
         let expected = json!({
             "version": 1, "hasData": true, "diskFreeBytes": u64::MAX, "receivedBytes": 7,
-            "defragmenting": true, "hasLed": true, "dataDeleted": false, "restartingToLeave": true,
+            "defragmenting": true, "hasClients": true, "dataDeleted": false, "restartingToLeave": true,
         });
         assert_eq!(received.peer, Some(expected));
         assert_eq!(PeerStatus::from_document(&received), status);

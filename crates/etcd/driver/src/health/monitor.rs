@@ -98,7 +98,7 @@ impl Monitor<'_> {
         self.had_data |= volume.has_data || served;
         member.peer_status.update(|status| {
             status.disk_free_bytes = volume.free_bytes;
-            status.has_led |= child.leads();
+            status.has_clients |= child.leads();
             status.received_bytes = (!child.has_served()).then_some(volume.received_bytes);
             if self.had_data {
                 status.has_data = Some(true);

@@ -39,7 +39,7 @@ fn member(id: u64, file_mib: u64, used_mib: u64) -> MemberSpace {
         votes: true,
         serves: true,
         defragmenting: false,
-        has_led: false,
+        has_clients: false,
         database: Some(database),
         disk_free_bytes: Some(10 * GIB),
     }
@@ -174,20 +174,21 @@ fn repeated_fragmentation_backs_off() {
     }
 }
 
-/// Runs the supervisors of large members for `minutes`. Member 0 leads, and the members with
-/// `clients` have led before. `successors` picks each next leader after a restart.
+/// Runs the supervisors of large members for `minutes`. Member 0 leads, and others may
+/// have `clients` too. `successors` picks each next leader after a restart.
 fn large_cluster(
     clients: &[bool],
     successors: &[usize],
     outcome: Outcome,
     minutes: u64,
 ) -> (Vec<MemberSpace>, Vec<(DefragmentationAction, bool)>) {
-    let fragmented = |(id, has_led): (u64, &bool)| MemberSpace { has_led: *has_led, ..member(id, 1500, 680) };
+    let fragmented =
+        |(id, has_clients): (u64, &bool)| MemberSpace { has_clients: *has_clients, ..member(id, 1500, 680) };
     let mut members: Vec<MemberSpace> = (0..).zip(clients).map(fragmented).collect();
     let mut supervisors: Vec<Defragmenter> = members.iter().map(|_| defragmenter()).collect();
     let (mut leader, mut successors, mut actions) = (0, successors.iter().cycle(), Vec::new());
     for now in (0..minutes * 60).map(seconds) {
-        members[leader].has_led = true;
+        members[leader].has_clients = true;
         for (ordinal, member) in members.iter_mut().enumerate() {
             let database = member.database.as_mut().unwrap();
             if ordinal != leader {
@@ -203,7 +204,7 @@ fn large_cluster(
             continue;
         };
         let target = usize::try_from(id.0).unwrap();
-        actions.push((action, members[target].has_led));
+        actions.push((action, members[target].has_clients));
         if outcome == Outcome::Fails {
             supervisors[leader].failed(now);
             continue;
@@ -212,7 +213,7 @@ fn large_cluster(
         if member_of(action).is_some() {
             members[target].database.as_mut().unwrap().file_bytes = 680 * MIB;
         } else if target == leader {
-            (supervisors[leader], members[leader].has_led) = (defragmenter(), false);
+            (supervisors[leader], members[leader].has_clients) = (defragmenter(), false);
             leader = (leader + 1 + successors.next().unwrap() % (members.len() - 1)) % members.len();
         } else {
             leader = target;
@@ -241,8 +242,8 @@ fn a_large_leader_restarts_before_its_turn_unless_that_breaks_the_quorum() {
         [Defragment(first), Defragment(second), MoveClients(leader), Defragment(leader)]
     );
     assert_eq!(actions(&[false; 2]), [Defragment(first), Defragment(leader)]);
-    let small =
-        [0, 1, 2].map(|id| MemberSpace { has_led: true, ..member(id, if id == 0 { 900 } else { 99 }, 99) });
+    let small = [0, 1, 2]
+        .map(|id| MemberSpace { has_clients: true, ..member(id, if id == 0 { 900 } else { 99 }, 99) });
     assert_eq!(
         after_stable_period(&view(0, &small)).0,
         Some(0),
