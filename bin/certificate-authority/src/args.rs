@@ -10,7 +10,7 @@ use base_telemetry::LogArguments;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use ipnet::IpNet;
 use net_management_api::ManagementArguments;
-use pki_authority::{ExternalAddress, PlannedInstance, whole_seconds};
+use pki_authority::{ExternalAddress, KeySource, PlannedInstance, whole_seconds};
 use pki_certificates::SubjectAltName;
 
 /// The first line of `--help`.
@@ -40,15 +40,27 @@ pub(crate) struct Run {
     /// (repeatable)
     #[arg(long, env = "PILOTHOUSE_SERVICE_SUBNET", value_delimiter = ',', value_name = "CIDR")]
     pub(crate) service_subnet: Vec<IpNet>,
-    /// Additional DNS name or IP address for API server certificates (repeatable)
-    #[arg(long, env = "PILOTHOUSE_CERTIFICATE_NAME", value_delimiter = ',', value_name = "NAME")]
+    /// Additional DNS name, wildcard name or IP address for API server certificates (repeatable)
+    #[arg(
+        long,
+        env = "PILOTHOUSE_CERTIFICATE_NAME",
+        value_delimiter = ',',
+        value_name = "NAME",
+        value_parser = SubjectAltName::parse_with_wildcard
+    )]
     pub(crate) certificate_name: Vec<SubjectAltName>,
+    /// DNS name or IP address at which agents reach the konnectivity servers (repeatable)
+    #[arg(long, env = "PILOTHOUSE_KONNECTIVITY_NAME", value_delimiter = ',', value_name = "NAME")]
+    pub(crate) konnectivity_name: Vec<SubjectAltName>,
     /// DNS domain inside the hosted cluster
     #[arg(long, env = "PILOTHOUSE_CLUSTER_DOMAIN", default_value = "cluster.local", value_name = "DOMAIN")]
     pub(crate) cluster_domain: SubjectAltName,
     /// Certificate lifetime for a profile, such as etcd-server=72h (repeatable)
     #[arg(long, env = "PILOTHOUSE_LIFETIME", value_delimiter = ',', value_name = "PROFILE=DURATION")]
     pub(crate) lifetime: Vec<String>,
+    /// age public key to which the key bundle of a backup is encrypted (repeatable)
+    #[arg(long, env = "PILOTHOUSE_BACKUP_RECIPIENT", value_delimiter = ',', value_name = "KEY")]
+    pub(crate) backup_recipient: Vec<pki_age::Recipient>,
     #[command(flatten)]
     pub(crate) rotation: Rotation,
     #[command(flatten)]
@@ -68,6 +80,10 @@ pub(crate) struct Rotation {
     /// Sequence number of the service account signing key. Increase it to start a rotation
     #[arg(long, env = "PILOTHOUSE_SERVICE_ACCOUNT_KEY", default_value_t = 1, value_name = "NUMBER")]
     pub(crate) service_account_key: u64,
+    /// Algorithm of new service account keys: ES256 or RS256. An existing key is replaced only by a
+    /// rotation [default: the algorithm of the current key, or ES256 for the first key]
+    #[arg(long, env = "PILOTHOUSE_SERVICE_ACCOUNT_ALGORITHM", value_name = "ALGORITHM")]
+    pub(crate) service_account_algorithm: Option<pki_certificates::TokenAlgorithm>,
     /// Sequence number of the encryption key for Secrets. Increase it to start a rotation
     #[arg(long, env = "PILOTHOUSE_ENCRYPTION_KEY", default_value_t = 1, value_name = "NUMBER")]
     pub(crate) encryption_key: u64,
@@ -107,6 +123,9 @@ pub(crate) struct Rotation {
         value_parser = whole_seconds
     )]
     pub(crate) certificate_authority_overlap: Duration,
+    /// Sequence number of the admin kubeconfig. Increase it to revoke all earlier admin kubeconfigs
+    #[arg(long, env = "PILOTHOUSE_ADMIN_KUBECONFIG", default_value_t = 1, value_name = "NUMBER")]
+    pub(crate) admin_kubeconfig: u64,
 }
 
 /// Flags for storing keys in files. Mutually exclusive with [`InCluster`].
@@ -169,6 +188,15 @@ pub(crate) struct Local {
         requires = "state_directory"
     )]
     pub(crate) kubeconfig: Option<PathBuf>,
+    /// File with the version record of the API servers. Backups include it
+    #[arg(
+        long,
+        env = "PILOTHOUSE_VERSION_RECORD",
+        value_name = "FILE",
+        conflicts_with = "release",
+        requires = "state_directory"
+    )]
+    pub(crate) version_record: Option<PathBuf>,
 }
 
 /// Flags for storing keys in Secrets. Mutually exclusive with [`Local`].
@@ -199,6 +227,13 @@ pub(crate) struct InCluster {
         action = clap::ArgAction::Set
     )]
     pub(crate) keep_state: bool,
+    /// Verify the tokens of Pods with a `TokenReview` instead of the management cluster's published
+    /// keys. Needs the cluster-wide permission to create tokenreviews
+    #[arg(long, env = "PILOTHOUSE_TOKEN_REVIEW", requires = "release")]
+    pub(crate) token_review: bool,
+    /// Keep a client certificate that may read `/metrics` in the Secret RELEASE-metrics-client
+    #[arg(long, env = "PILOTHOUSE_METRICS_CLIENT")]
+    pub(crate) metrics_client: bool,
     /// Address of the API servers for external clients (repeatable). The admin kubeconfig uses the
     /// first address. The port defaults to 6443 [default: the Service's load balancer, or else its
     /// DNS name]
@@ -210,6 +245,53 @@ pub(crate) struct InCluster {
         requires = "release"
     )]
     pub(crate) external_address: Vec<ExternalAddress>,
+    /// Take the keys of a new release from a backup. Must equal --request of `etcd-backup restore`,
+    /// which passes the encrypted keys through the ConfigMap RELEASE-restore
+    #[arg(
+        long,
+        env = "PILOTHOUSE_RESTORE_REQUEST",
+        value_name = "TEXT",
+        requires_all = ["release", "restore_identity_secret"]
+    )]
+    restore_request: Option<String>,
+    /// Secret with the age identity that decrypts the backup, under the key `identity`
+    #[arg(
+        long,
+        env = "PILOTHOUSE_RESTORE_IDENTITY_SECRET",
+        value_name = "NAME",
+        requires = "restore_request"
+    )]
+    restore_identity_secret: Option<String>,
+    /// Take the cluster CA of a new release from this Secret: tls.crt and tls.key, or kubeadm's
+    /// ca.crt and ca.key. front-proxy-ca.crt, front-proxy-ca.key and sa.key are optional
+    #[arg(
+        long,
+        env = "PILOTHOUSE_IMPORT_SECRET",
+        value_name = "NAME",
+        requires = "release",
+        conflicts_with = "restore_request"
+    )]
+    import_secret: Option<String>,
+    /// Port of the API servers' Service and of its load balancer
+    #[arg(long, env = "PILOTHOUSE_SERVICE_PORT", default_value_t = base_names::ports::KUBE_APISERVER, value_name = "PORT")]
+    pub(crate) service_port: u16,
+    /// Service whose load balancer address, or else cluster IP, is added to the certificates of the
+    /// konnectivity servers
+    #[arg(long, env = "PILOTHOUSE_KONNECTIVITY_SERVICE", value_name = "NAME", requires = "release")]
+    pub(crate) konnectivity_service: Option<String>,
+}
+
+impl InCluster {
+    pub(crate) fn key_source(&self, service_subnets: &[IpNet]) -> Option<KeySource> {
+        match self.restore_request.clone().zip(self.restore_identity_secret.clone()) {
+            Some((request, identity_secret)) => Some(KeySource::Backup {
+                request,
+                identity_secret,
+                service_subnets: service_subnets.to_vec(),
+            }),
+            None => self.import_secret.clone().map(|secret| KeySource::Provided { secret }),
+        }
+    }
 }
 
 #[derive(Debug, Args)]

@@ -12,7 +12,8 @@ use base_process::Signals;
 use net_health::{HealthServer, State, StatusRegistry};
 use net_management_api::ManagementArguments;
 use pki_authority::{
-    Directories, Environment, Lifetimes, ReleaseSettings, RotationSettings, ServerSettings, inspect, serve,
+    Directories, Environment, Lifetimes, ReleaseSettings, RotationSettings, ServerSettings,
+    TokenVerification, inspect, serve,
 };
 use pki_certificates::{DesiredKeys, NamingSettings};
 use supervisor_runtime::{ExtraCommand, FatalError, process_main};
@@ -58,13 +59,16 @@ async fn run(arguments: Run, signals: Signals) -> anyhow::Result<u8> {
 fn settings(arguments: Run, instance: &str) -> anyhow::Result<ServerSettings> {
     let lifetimes =
         Lifetimes::parse(arguments.lifetime.iter().map(String::as_str)).context("invalid --lifetime")?;
+    let key_source = arguments.release.key_source(&arguments.service_subnet);
     Ok(ServerSettings {
+        backup_recipients: arguments.backup_recipient,
         instance: instance.to_owned(),
         listen_address: arguments.listen_address,
         naming: NamingSettings {
             service_subnets: arguments.service_subnet,
             cluster_domain: arguments.cluster_domain.to_string(),
             extra_names: arguments.certificate_name,
+            konnectivity_names: arguments.konnectivity_name,
         },
         lifetimes,
         rotation: RotationSettings {
@@ -72,12 +76,14 @@ fn settings(arguments: Run, instance: &str) -> anyhow::Result<ServerSettings> {
                 service_account_key: arguments.rotation.service_account_key,
                 encryption_key: arguments.rotation.encryption_key,
                 certificate_authorities: arguments.rotation.certificate_authorities,
+                admin_kubeconfig: arguments.rotation.admin_kubeconfig,
             },
+            token_algorithm: arguments.rotation.service_account_algorithm,
             token_notice: arguments.rotation.service_account_key_notice,
             token_overlap: arguments.rotation.service_account_key_overlap,
             authority_overlap: arguments.rotation.certificate_authority_overlap,
         },
-        environment: environment(arguments.directories, arguments.release, arguments.management)?,
+        environment: environment(arguments.directories, arguments.release, arguments.management, key_source)?,
     })
 }
 
@@ -85,6 +91,7 @@ fn environment(
     directories: Local,
     release: InCluster,
     management: ManagementArguments,
+    key_source: Option<pki_authority::KeySource>,
 ) -> anyhow::Result<Environment> {
     if let (Some(name), Some(pod_uid)) = (release.release, release.pod_uid) {
         return Ok(Environment::Release(Box::new(ReleaseSettings {
@@ -92,7 +99,16 @@ fn environment(
             management,
             pod_uid,
             keep_state: release.keep_state,
+            key_source,
+            token_verification: if release.token_review {
+                TokenVerification::TokenReview
+            } else {
+                TokenVerification::PublishedKeys
+            },
+            metrics_client: release.metrics_client,
             external_addresses: release.external_address,
+            service_port: release.service_port,
+            konnectivity_service: release.konnectivity_service,
         })));
     }
     match (directories.state_directory, directories.callers_directory, directories.publish_directory) {
@@ -103,6 +119,7 @@ fn environment(
             desired_keys: directories.desired_keys_file,
             instances: directories.planned_instances,
             kubeconfig: directories.kubeconfig,
+            version_record: directories.version_record,
         })),
         // clap rejects all other combinations.
         _ => anyhow::bail!("set --release and --pod-uid, or the state, callers and publish directories"),

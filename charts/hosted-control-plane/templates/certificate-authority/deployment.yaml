@@ -30,12 +30,30 @@ spec:
             - --listen-address={{ include "pilothouse.listen" (list $ 8443) }}
             - --health-address={{ include "pilothouse.listen" (list $ 8686) }}
             - --keep-state={{ .Values.keepStateOnUninstall }}
+            {{- with include "pilothouse.keySourceArguments" . }}
+            {{- . | nindent 12 }}
+            {{- end }}
+            {{- if .Values.podMonitor.enabled }}
+            - --metrics-client
+            {{- end }}
             - --cluster-domain={{ .Values.network.dnsDomain }}
             {{- include "pilothouse.repeated" (list "--service-subnet" .Values.network.serviceSubnets) | nindent 12 }}
             {{- include "pilothouse.repeated" (list "--external-address" (include "pilothouse.externalAddresses" . | fromYamlArray)) | nindent 12 }}
             {{- include "pilothouse.repeated" (list "--certificate-name" .Values.apiServer.certSANs) | nindent 12 }}
+            - --service-port={{ .Values.apiServer.service.port }}
+            {{- include "pilothouse.repeated" (list "--backup-recipient" .Values.backup.recipients) | nindent 12 }}
+            {{- if .Values.konnectivity.enabled }}
+            {{- with include "pilothouse.konnectivityAddress" . }}
+            - {{ printf "--konnectivity-name=%s" (include "pilothouse.externalHost" .) | quote }}
+            {{- else }}
+            - --konnectivity-service={{ include "pilothouse.name" (list $ "konnectivity") }}
+            {{- end }}
+            {{- end }}
             {{- range $profile, $lifetime := $values.lifetimes }}
             - {{ printf "--lifetime=%s=%s" $profile $lifetime | quote }}
+            {{- end }}
+            {{- with $values.serviceAccountAlgorithm }}
+            - --service-account-algorithm={{ . }}
             {{- end }}
             - --service-account-key={{ $values.rotation.serviceAccountKey }}
             {{- /* External verifiers may cache the public keys for an hour (kube-apiserver,
@@ -47,6 +65,10 @@ spec:
             - --encryption-key={{ $values.rotation.encryptionKey }}
             - --certificate-authorities={{ $values.rotation.certificateAuthorities }}
             - --certificate-authority-overlap={{ $values.rotation.certificateAuthorityOverlap }}
+            - --admin-kubeconfig={{ $values.rotation.adminKubeconfig | int }}
+            {{- if $values.tokenReview.enabled }}
+            - --token-review
+            {{- end }}
             {{- include "pilothouse.logArguments" . | nindent 12 }}
           ports:
             - {name: https, containerPort: 8443}

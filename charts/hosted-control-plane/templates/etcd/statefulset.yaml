@@ -1,7 +1,9 @@
+{{- $metricsPort := include "pilothouse.etcdMetricsPort" . | int }}
 {{- $etcd := .Values.etcd }}
 {{- $tag := printf "%s-0" $etcd.version }}
 {{- $component := dict "root" $ "name" "etcd" "binary" "etcd-supervisor" "uid" 10002 "values" $etcd "stateful" true "volumeGroup" true
-      "image" (include "pilothouse.image" (list $etcd.image (printf "%s/etcd" .Values.images.kubernetes) $tag)) }}
+      "initContainers" (include "pilothouse.restoreContainers" . | fromYamlArray)
+      "image" (include "pilothouse.mirroredImage" (list $ $etcd.image (printf "%s/etcd" .Values.images.kubernetes) $tag)) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -42,6 +44,10 @@ spec:
             - --peer-domain={{ include "pilothouse.host" (list $ "etcd-peers") }}
             - {{ printf "--listen-address=%s" .Values.listenAddress | quote }}
             - --http-port=2381
+            {{- if or .Values.restore.url .Values.import.awaitSnapshot }}
+            - --await-restore
+            - {{ printf "--restore-service-subnet=%s" (first .Values.network.serviceSubnets) | quote }}
+            {{- end }}
             - --quota-backend-bytes={{ include "pilothouse.bytes" $etcd.quota }}
             - --defragment={{ $etcd.defragmentation.enabled | ternary "auto" "never" }}
             - --defragment-min-free-percent={{ $etcd.defragmentation.minFreePercent }}
@@ -50,8 +56,8 @@ spec:
             - --shutdown-timeout={{ include "pilothouse.etcdShutdownTimeout" . }}s
             - --max-shutdown-delay={{ include "pilothouse.etcdMaxShutdownDelay" . }}s
             {{- $own := list }}
-            {{- if $etcd.metricsPort }}
-            {{- $own = append $own (printf "--listen-metrics-urls=http://%s" (include "pilothouse.listen" (list $ (int $etcd.metricsPort)))) }}
+            {{- if $metricsPort }}
+            {{- $own = append $own (printf "--listen-metrics-urls=http://%s" (include "pilothouse.listen" (list $ $metricsPort))) }}
             {{- end }}
             {{- include "pilothouse.child" (list $component "/usr/local/bin/etcd" $own) | nindent 12 }}
           ports:
@@ -59,14 +65,17 @@ spec:
             - {name: peer, containerPort: 2380}
             - {name: http, containerPort: 2381}
             - {name: health, containerPort: 8686}
-            {{- if $etcd.metricsPort }}
-            - {name: metrics, containerPort: {{ $etcd.metricsPort }}}
+            {{- if $metricsPort }}
+            - {name: metrics, containerPort: {{ $metricsPort }}}
             {{- end }}
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
             - {name: data, mountPath: /var/lib/etcd}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
+        {{- if .Values.restore.url }}
+        {{- include "pilothouse.restoreVolumes" . | nindent 8 }}
+        {{- end }}
         {{- if $etcd.storage.emptyDir }}
         - name: data
           emptyDir: {sizeLimit: {{ $etcd.storage.size }}}

@@ -4,7 +4,9 @@
 //! proxies the API servers and stores the settings in a state directory.
 
 mod admin_kubeconfig;
+mod api_settings;
 mod background;
+mod backup_settings;
 mod caller_tokens;
 mod cluster_name;
 mod command_lines;
@@ -22,8 +24,11 @@ mod ports;
 mod prepare;
 mod probes;
 mod restart_policy;
+mod revoke;
 mod rotate;
 mod runner;
+mod seed;
+mod seed_flags;
 mod settings;
 mod shell;
 mod state_directory;
@@ -31,7 +36,9 @@ mod status;
 mod up;
 mod views;
 
+pub use api_settings::{ApiSettings, RequestedApi};
 pub use background::{Daemon, DaemonError, start_in_background};
+pub use backup_settings::{BackupSettings, RequestedBackup};
 pub use cluster_name::{ClusterName, DEFAULT_NAME, NameError};
 pub use components::ComponentError;
 pub use display::Display;
@@ -44,7 +51,10 @@ pub use plan::{Instance, Plan, RunOptions};
 pub use port_check::PortError;
 pub use ports::{PortBlock, PortUse};
 pub use prepare::{PrepareError, Prepared, UpRequest, prepare, validate_and_download};
+pub use revoke::{RevokeError, revoke_admin_kubeconfigs};
 pub use rotate::{RotateError, rotate};
+pub use seed::{Seed, SeedError};
+pub use seed_flags::RestoreArguments;
 pub use settings::{OrNone, Requested, Settings, SettingsError};
 pub use shell::{shell_exports, shell_quote};
 pub use state_directory::{FORMAT_VERSION, Manifest, StateDirectory, StateError, read_manifest};

@@ -18,6 +18,10 @@ use crate::state_directory::Manifest;
 pub struct RunOptions {
     /// Extra arguments for the upstream binaries.
     pub arguments: Vec<(Component, String)>,
+    /// Extra arguments for the Pilothouse binaries, each `--flag` or `--flag=value`.
+    pub supervisor_arguments: Vec<(Component, String)>,
+    /// Whether a Kubernetes version that is newer than the tested ones may run.
+    pub allow_untested_kubernetes: bool,
     /// Certificate lifetimes as `PROFILE=DURATION`, for the certificate authority.
     pub lifetimes: Vec<String>,
     /// How long an old service account key stays trusted. Empty selects the default.
@@ -73,9 +77,10 @@ pub struct Plan {
 }
 
 /// The shutdown stages in order. Each component stops before its dependencies.
-pub(crate) const SHUTDOWN_STAGES: [ShutdownStage; 4] = [
+pub(crate) const SHUTDOWN_STAGES: [ShutdownStage; 5] = [
     ShutdownStage::Controllers,
     ShutdownStage::ApiServers,
+    ShutdownStage::Backup,
     ShutdownStage::Etcd,
     ShutdownStage::CertificateAuthority,
 ];
@@ -98,6 +103,7 @@ pub(crate) fn stop_timeout(stage: ShutdownStage) -> Duration {
     let seconds = match stage {
         ShutdownStage::Controllers => CONTROLLER_SHUTDOWN_TIMEOUT,
         ShutdownStage::ApiServers => APISERVER_SHUTDOWN_TIMEOUT,
+        ShutdownStage::Backup => base_names::timings::BACKUP_FLUSH_TIMEOUT.as_secs(),
         ShutdownStage::Etcd => ETCD_MAX_SHUTDOWN_DELAY + ETCD_SHUTDOWN_TIMEOUT,
         ShutdownStage::CertificateAuthority => 0,
     };
@@ -182,7 +188,8 @@ pub(crate) fn count(settings: &Settings, component: Component) -> u32 {
         Component::KubeControllerManager => settings.controller_managers,
         Component::KubeScheduler => settings.schedulers,
         Component::CloudControllerManager => settings.cloud_controller_managers(),
-        Component::Node => 0,
+        Component::EtcdBackup => u32::from(settings.backup.is_some()),
+        Component::Node | Component::Konnectivity => 0,
     }
 }
 

@@ -29,7 +29,12 @@ impl AuthorityKeys {
     /// Reads the keys in `directory` (mode 0700), and creates them if it is missing or empty.
     ///
     /// If several processes start at once, exactly one creates the keys and all read the same keys.
-    pub fn open_or_create(directory: &Path, now: OffsetDateTime) -> Result<(Self, Origin), StateError> {
+    /// `tokens` selects the type of a new service account key.
+    pub fn open_or_create(
+        directory: &Path,
+        now: OffsetDateTime,
+        tokens: Option<pki_certificates::TokenAlgorithm>,
+    ) -> Result<(Self, Origin), StateError> {
         let is_absent_or_empty = match std::fs::read_dir(directory) {
             Ok(mut entries) => entries.next().is_none(),
             Err(error) => error.kind() == std::io::ErrorKind::NotFound,
@@ -39,7 +44,7 @@ impl AuthorityKeys {
             if let Some(parent) = directory.parent().filter(|parent| !parent.exists()) {
                 create_private_directory(parent)?;
             }
-            if create_directory_once(directory, &generate_files(now)?)? {
+            if create_directory_once(directory, &generate_files(now, tokens)?)? {
                 origin = Origin::Created;
             }
         }
@@ -59,8 +64,10 @@ impl AuthorityKeys {
             };
             stored.insert(id, keys);
         }
-        Self::assemble(stored, manifest_hash)
-            .map_err(|(authority, error)| invalid_pair(directory, authority, error))
+        let keys = Self::assemble(stored, manifest_hash)
+            .map_err(|(authority, error)| invalid_pair(directory, authority, error))?;
+        keys.raise_admin_kubeconfig(manifest.admin_kubeconfig.unwrap_or_default());
+        Ok(keys)
     }
 
     /// Detects mixed-up directories: fails if a published bundle has no certificate in common with

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use pki_certificates::{Authority, SharedKeySet, SharedKeys, sha256_hex};
+use pki_certificates::{Authority, SharedKeySet, SharedKeys, TokenAlgorithm, sha256_hex};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyPair, KeyUsagePurpose};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::macros::datetime;
 
-use crate::StateError;
 use crate::key_set_id::KeySetId;
 use crate::rotation::encryption_name;
+use crate::{StateError, token_key};
 
 /// Ten years of 365 days.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
@@ -72,6 +72,12 @@ pub(crate) struct Manifest {
     pub(crate) created: OffsetDateTime,
     /// SHA-256 of each file.
     pub(crate) sha256: BTreeMap<String, String>,
+    /// The restore or import that the keys came from. `None` if they were generated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<String>,
+    /// The admin kubeconfig number of a restored control plane.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) admin_kubeconfig: Option<u64>,
 }
 
 /// An entry in the `keys.json` of the encryption set.
@@ -99,7 +105,10 @@ pub(crate) fn stored_file(id: KeySetId) -> String {
 pub(crate) const STORED_SETS: [SharedKeySet; 2] = [SharedKeySet::ServiceAccount, SharedKeySet::Encryption];
 
 /// Generates all files of a new control plane, with the manifest last.
-pub(crate) fn generate_files(now: OffsetDateTime) -> Result<Vec<(String, Vec<u8>)>, StateError> {
+pub(crate) fn generate_files(
+    now: OffsetDateTime,
+    tokens: Option<TokenAlgorithm>,
+) -> Result<Vec<(String, Vec<u8>)>, StateError> {
     let mut files = Vec::new();
     for authority in Authority::ALL {
         let (certificate, key) = generate_authority(authority, now)?;
@@ -107,12 +116,14 @@ pub(crate) fn generate_files(now: OffsetDateTime) -> Result<Vec<(String, Vec<u8>
         files.push((key_file(authority), key.into_bytes()));
     }
     for set in STORED_SETS {
-        files.push((stored_file(KeySetId::Shared(set)), json(&generate_shared_keys(set)?)));
+        files.push((stored_file(KeySetId::Shared(set)), json(&generate_shared_keys(set, tokens)?)));
     }
     let manifest = Manifest {
         format_version: FORMAT_VERSION,
         created: now,
         sha256: files.iter().map(|(name, content)| (name.clone(), sha256_hex(content))).collect(),
+        origin: None,
+        admin_kubeconfig: None,
     };
     files.push((MANIFEST.to_owned(), json(&manifest)));
     Ok(files)
@@ -144,12 +155,15 @@ pub(crate) fn next_authority(
         .map_err(|source| GenerateError::Key { target: format!("the {authority} CA"), source })
 }
 
-/// Generates the first generation of a stored key set.
-pub(crate) fn generate_shared_keys(set: SharedKeySet) -> Result<SharedKeys, GenerateError> {
+/// Generates the first generation of a stored key set. Without `tokens`, the default algorithm
+/// signs tokens.
+pub(crate) fn generate_shared_keys(
+    set: SharedKeySet,
+    tokens: Option<TokenAlgorithm>,
+) -> Result<SharedKeys, GenerateError> {
     match set {
         SharedKeySet::Encryption => new_encryption_keys(),
-        _ => new_service_account_keys()
-            .map_err(|source| GenerateError::Key { target: format!("the {set} keys"), source }),
+        _ => Ok(token_key::key_set(&token_key::generate(tokens.unwrap_or_default())?)),
     }
 }
 
@@ -168,15 +182,6 @@ fn new_authority(
     (parameters.not_before, parameters.not_after) = (valid.start, valid.end);
     let certificate = parameters.self_signed(&key)?;
     Ok((certificate.pem(), key.serialize_pem()))
-}
-
-fn new_service_account_keys() -> Result<SharedKeys, rcgen::Error> {
-    let key = KeyPair::generate()?;
-    let files = BTreeMap::from([
-        (SharedKeySet::VERIFY.to_owned(), key.public_key_pem()),
-        (SharedKeySet::SIGNING.to_owned(), key.serialize_pem()),
-    ]);
-    Ok(SharedKeys { generation: 1, files })
 }
 
 /// Generates an encryption key in base64, as `keys.json` stores it.

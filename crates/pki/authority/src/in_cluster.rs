@@ -5,7 +5,9 @@
 //! is missing, the replica waits and reports the reason.
 
 mod addresses;
+mod import;
 mod kubeconfig_secret;
+mod metrics_secret;
 mod name_probe;
 mod ownership;
 mod readiness;
@@ -28,7 +30,7 @@ use base_wait::{Pace, wait_for};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service};
 use net_health::{HealthClient, StatusRegistry};
 use net_management_api::{Followed, ManagementApi, ManagementArguments, follow};
-use pki_authn::ServiceAccountCallers;
+use pki_authn::{ServiceAccountCallers, TokenVerification};
 use pki_certificates::{InvalidName, PublishedGenerations, SubjectAltName, pod_names};
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
@@ -36,27 +38,29 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 pub use self::addresses::{AddressError, ExternalAddress};
-use self::addresses::{Addresses, load_balancer_names};
+use self::addresses::{Addresses, load_balancer_names, reachable_names};
+pub use self::import::KeySource;
 use self::ownership::Owner;
 use self::readiness::Reports;
 use self::reconcile::{ReconcileError, reconcile_forever};
 use self::rotation_backend::{ClusterBackend, FRESH_FOR};
 use self::secret_store::{OpenedSecrets, SecretStore};
 use self::startup::{AuthenticationWorks, KeysOpened, ServiceRead, StatusProgress};
+use crate::backup::{Bundler, VersionRecord};
 use crate::rotation::Rotations;
 use crate::server::{CHECK_INTERVAL, ServeError, ServerSettings, serving_reason, sign};
 use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
-use crate::{AuthorityKeys, IssueError, Signer};
+use crate::{AuthorityKeys, IssueError, Signer, SigningService};
 
 /// Timeout for a Pod's `/statusz`, which is served from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the replica checks that authentication works.
 const SELF_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// The probe timeout allows for reading six Secrets, at up to 5 s each.
+/// The probe timeout allows for reading seven Secrets, at up to 5 s each.
 const PACE: Pace = Pace {
     first: Duration::from_millis(100),
     longest: Duration::from_secs(2),
-    probe_timeout: Duration::from_secs(30),
+    probe_timeout: Duration::from_secs(35),
     ..Pace::DEFAULT
 };
 
@@ -71,8 +75,19 @@ pub struct ReleaseSettings {
     pub pod_uid: String,
     /// Whether the keys are kept when the release is uninstalled.
     pub keep_state: bool,
+    /// Where the keys of a new release come from. `None` generates them.
+    pub key_source: Option<KeySource>,
+    /// How the tokens of Pods are verified.
+    pub token_verification: TokenVerification,
+    /// Whether to keep a client certificate for Prometheus in a Secret.
+    pub metrics_client: bool,
     /// Addresses of the API servers for external clients. The admin kubeconfig uses the first.
     pub external_addresses: Vec<ExternalAddress>,
+    /// The port of the API servers' Service and of its load balancer.
+    pub service_port: u16,
+    /// The Service through which agents reach the konnectivity servers, if its address is not known
+    /// in advance.
+    pub konnectivity_service: Option<String>,
 }
 
 /// State that the tasks of one replica share.
@@ -81,8 +96,12 @@ struct Release {
     api: ManagementApi,
     objects: ReleaseObjects,
     creator: String,
+    key_source: Option<KeySource>,
+    metrics_client: bool,
+    token_algorithm: Option<pki_certificates::TokenAlgorithm>,
     owner: Owner,
     addresses: Addresses,
+    konnectivity_service: Option<String>,
     reports: Reports,
     /// The generations that this replica publishes.
     published: RefCell<PublishedGenerations>,
@@ -101,13 +120,29 @@ pub(crate) async fn serve_release(
     stop: CancellationToken,
 ) -> Result<(), ServeError> {
     let api = release.management.connect()?;
-    let ServerSettings { instance, listen_address, mut naming, lifetimes, rotation, .. } = settings;
+    let ServerSettings {
+        instance, listen_address, mut naming, lifetimes, rotation, backup_recipients, ..
+    } = settings;
     naming.extra_names.extend(release.external_addresses.iter().map(|address| address.host.clone()));
-    let objects = release.objects;
+    let (objects, verification) = (release.objects, release.token_verification);
+    let bundler = Bundler {
+        recipients: backup_recipients,
+        service_subnets: naming.service_subnets.clone(),
+        version_record: VersionRecord::ConfigMap(api.clone(), objects.version_record()),
+    };
     let release = Rc::new(Release {
+        key_source: release.key_source,
         creator: release.pod_uid.clone(),
+        metrics_client: release.metrics_client,
+        token_algorithm: rotation.token_algorithm,
         owner: Owner::new(api.clone(), &objects, release.keep_state),
-        addresses: Addresses::new(release.external_addresses, &objects, api.namespace()),
+        addresses: Addresses::new(
+            release.external_addresses,
+            release.service_port,
+            &objects,
+            api.namespace(),
+        ),
+        konnectivity_service: release.konnectivity_service,
         reports: Reports::new(registry.clone()),
         published: RefCell::default(),
         rolled_back: Cell::default(),
@@ -115,9 +150,10 @@ pub(crate) async fn serve_release(
         api,
         objects,
     });
-    let callers = Rc::new(ServiceAccountCallers::new(release.api.clone(), release.objects.clone()));
+    let callers =
+        Rc::new(ServiceAccountCallers::new(release.api.clone(), release.objects.clone(), verification));
     let store = release.store();
-    let (opened, discovered) = tokio::select! {
+    let (opened, discovered, for_agents) = tokio::select! {
         found = release.wait(&store, &callers, &instance, &registry) => found,
         () = stop.cancelled() => return Ok(()),
     };
@@ -126,6 +162,7 @@ pub(crate) async fn serve_release(
     keys.mark_fresh(opened.read_from, FRESH_FOR);
     let ca = Rc::new(Signer::new(Rc::clone(&keys), naming, lifetimes));
     ca.set_discovered_names(discovered.clone());
+    ca.set_discovered_konnectivity_names(for_agents);
     release.addresses.set_load_balancer(discovered);
     let own_names = release
         .own_names(&instance)
@@ -146,7 +183,8 @@ pub(crate) async fn serve_release(
     release.published.replace(rotations.published());
     let reconciling = release.reconcile_all(&keys, &ca, &instance, &published, &registry);
     let reconciling_secrets = release.reconcile_secrets_forever(&store, &keys, &contents);
-    let serving = sign(listener, callers, Rc::clone(&ca), cert, listen_address, registry.clone(), stop);
+    let service = SigningService::new(callers, Rc::clone(&ca), OffsetDateTime::now_utc).with_bundler(bundler);
+    let serving = sign(listener, service, cert, listen_address, registry.clone(), stop);
     let readiness = async {
         loop {
             registry.readiness(release.reports.readiness());
@@ -176,7 +214,12 @@ async fn self_check<T>(release: &Release, callers: Rc<ServiceAccountCallers>, ow
 
 impl Release {
     fn store(&self) -> SecretStore {
-        SecretStore { api: self.api.clone(), objects: self.objects.clone(), creator: self.creator.clone() }
+        SecretStore {
+            api: self.api.clone(),
+            objects: self.objects.clone(),
+            creator: self.creator.clone(),
+            token_algorithm: self.token_algorithm,
+        }
     }
 
     /// Waits for everything that is needed to sign certificates with the complete list of names.
@@ -186,21 +229,43 @@ impl Release {
         callers: &ServiceAccountCallers,
         own_pod: &str,
         registry: &StatusRegistry,
-    ) -> (OpenedSecrets, Vec<SubjectAltName>) {
+    ) -> (OpenedSecrets, Vec<SubjectAltName>, Vec<SubjectAltName>) {
         let progress = StatusProgress { registry };
-        let opened =
-            wait_for(&mut KeysOpened { store: store.clone(), last_error: None }, PACE, &progress).await;
+        let opened = wait_for(
+            &mut KeysOpened { store: store.clone(), source: self.key_source.clone(), last_error: None },
+            PACE,
+            &progress,
+        )
+        .await;
         wait_for(&mut AuthenticationWorks { callers, own_pod }, PACE, &progress).await;
         let service = self.objects.component(Component::KubeApiserver);
-        let discovered = wait_for(&mut ServiceRead { api: &self.api, service }, PACE, &progress).await;
-        (opened, discovered)
+        let read = async |service, names| {
+            wait_for(&mut ServiceRead { api: &self.api, service, names }, PACE, &progress).await
+        };
+        let discovered = read(service, load_balancer_names).await;
+        let for_agents = match self.konnectivity_service.clone() {
+            Some(service) => read(service, reachable_names).await,
+            None => Vec::new(),
+        };
+        (opened, discovered, for_agents)
+    }
+
+    /// Watches the address of the konnectivity servers' Service.
+    async fn follow_konnectivity_service(&self, ca: &Signer) -> Infallible {
+        let Some(name) = &self.konnectivity_service else { return std::future::pending().await };
+        follow::<Service>(&self.api, name, |seen| match seen {
+            Followed::Present(service) => ca.set_discovered_konnectivity_names(reachable_names(&service)),
+            // New names restart the servers, which would not help agents without a Service.
+            Followed::Absent | Followed::Unavailable(_) => {}
+        })
+        .await
     }
 
     fn own_names(&self, instance: &str) -> Result<Vec<SubjectAltName>, InvalidName> {
         pod_names(Component::CertificateAuthority, instance, self.api.namespace(), &self.objects)
     }
 
-    /// Reconciles the trust bundles and the admin kubeconfig, and watches the API server Service.
+    /// Reconciles the trust bundles and the client Secrets, and watches the API server Service.
     async fn reconcile_all(
         &self,
         keys: &AuthorityKeys,
@@ -224,6 +289,12 @@ impl Release {
             |outcome| self.reports.optional("kubeconfig", outcome),
             async || self.write_kubeconfig(keys, ca, instance, registry).await,
         );
+        let metrics = async {
+            let (name, never_woken) = (self.objects.metrics_client(), Notify::new());
+            let report = |outcome| self.reports.optional("metrics client", outcome);
+            let write = async || self.write_metrics_secret(keys, ca, instance).await;
+            reconcile_forever::<Secret>(&self.api, &name, &never_woken, report, write).await
+        };
         let service = self.objects.component(Component::KubeApiserver);
         let service = follow::<Service>(&self.api, &service, |seen| {
             let discovered = match &seen {
@@ -243,7 +314,9 @@ impl Release {
         tokio::select! {
             never = trust => never,
             never = kubeconfig => never,
+            never = metrics, if self.metrics_client => never,
             never = service => never,
+            never = self.follow_konnectivity_service(ca) => never,
         }
     }
 }

@@ -165,11 +165,12 @@ mod tests {
     #[test]
     fn a_certificate_from_a_fast_clock_is_replaced_after_the_clock_is_corrected() {
         let (directory, now) = (tempfile::tempdir().unwrap(), OffsetDateTime::now_utc());
-        let (keys, _) = AuthorityKeys::open_or_create(&directory.path().join("keys"), now).unwrap();
+        let (keys, _) = AuthorityKeys::open_or_create(&directory.path().join("keys"), now, None).unwrap();
         let naming = NamingSettings {
             service_subnets: Vec::new(),
             cluster_domain: "a".into(),
             extra_names: Vec::new(),
+            konnectivity_names: Vec::new(),
         };
         let ca = Rc::new(Signer::new(Rc::new(keys), naming, Lifetimes::default()));
         let registry = StatusRegistry::new("certificate-authority-0", Component::CertificateAuthority, "0");

@@ -3,6 +3,8 @@
 #![allow(clippy::expect_used, clippy::panic, reason = "test code: a broken expectation is a failed test")]
 
 mod admission;
+mod alerts;
+mod cis;
 mod contract;
 mod documentation;
 mod objects;

@@ -57,6 +57,7 @@ fn a_control_plane_with_everything() {
         cloud_controller_manager: Some("/opt/ccm".parse().unwrap()),
         components: None,
         purge_command: String::new(),
+        ..Requested::default()
     };
     let options = RunOptions {
         arguments: vec![
@@ -66,6 +67,8 @@ fn a_control_plane_with_everything() {
             (Component::KubeScheduler, "--v=2".into()),
             (Component::CloudControllerManager, "--cloud-provider=fake".into()),
         ],
+        supervisor_arguments: vec![(Component::KubeApiserver, "--shutdown-delay=3s".into())],
+        allow_untested_kubernetes: false,
         lifetimes: vec!["etcd-server=20s".into()],
         service_account_key_overlap: "1h".into(),
         certificate_authority_overlap: "30d".into(),

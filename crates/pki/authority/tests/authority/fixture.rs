@@ -56,8 +56,10 @@ impl Fixture {
 
     pub(crate) fn settings(&self, lifetimes: &[&str], names: &[&str]) -> ServerSettings {
         ServerSettings {
+            backup_recipients: Vec::new(),
             instance: "certificate-authority-0".to_owned(),
             environment: pki_authority::Environment::Directories(pki_authority::Directories {
+                version_record: None,
                 state: self.authority(),
                 callers: self.path("callers"),
                 publish: self.trust(),
@@ -70,10 +72,12 @@ impl Fixture {
                 service_subnets: vec!["10.96.0.0/12".parse().unwrap()],
                 cluster_domain: "cluster.local".to_owned(),
                 extra_names: names.iter().map(|name| name.parse().unwrap()).collect(),
+                konnectivity_names: Vec::new(),
             },
             lifetimes: Lifetimes::parse(lifetimes.iter().copied()).unwrap(),
             rotation: RotationSettings {
                 desired: DesiredKeys::default(),
+                token_algorithm: None,
                 token_notice: Duration::ZERO,
                 token_overlap: DAY,
                 authority_overlap: DAY,
@@ -84,7 +88,7 @@ impl Fixture {
     /// Waits until the trust bundles are published, which means that the keys exist.
     pub(crate) async fn published(&self) {
         within(Duration::from_secs(10), async {
-            while !self.trust().join("front-proxy.crt").exists() {
+            while !self.trust().join("internal.crt").exists() {
                 tokio::task::yield_now().await;
             }
         })
@@ -92,7 +96,7 @@ impl Fixture {
     }
 
     pub(crate) fn http(&self) -> reqwest::Client {
-        net_tls::http_client(&self.trust().join("cluster.crt"), None, Duration::from_secs(5)).unwrap()
+        net_tls::http_client(&self.trust().join("internal.crt"), None, Duration::from_secs(5)).unwrap()
     }
 
     /// Starts the server on the current `LocalSet`. Clients can connect as soon as this returns.
@@ -127,7 +131,7 @@ impl Running {
     }
 
     pub(crate) fn client(&self, fixture: &Fixture, instance: &str) -> AuthorityClient {
-        AuthorityClient::new(&self.url, fixture.token_file(instance), fixture.trust().join("cluster.crt"))
+        AuthorityClient::new(&self.url, fixture.token_file(instance), fixture.trust().join("internal.crt"))
     }
 }
 

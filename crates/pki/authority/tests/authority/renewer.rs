@@ -347,7 +347,8 @@ async fn signs_by(fixture: &Fixture, clock: fn() -> OffsetDateTime) -> String {
 /// the next replica, and the last replica takes all further connections.
 async fn replicas_sign_by(fixture: &Fixture, clocks: &[fn() -> OffsetDateTime]) -> String {
     let settings = fixture.settings(&["apiserver-serving=10s"], &[]);
-    let (keys, _) = AuthorityKeys::open_or_create(&fixture.authority(), OffsetDateTime::now_utc()).unwrap();
+    let (keys, _) =
+        AuthorityKeys::open_or_create(&fixture.authority(), OffsetDateTime::now_utc(), None).unwrap();
     publish_bundles(&keys, &fixture.trust()).unwrap();
     let ca = Rc::new(Signer::new(Rc::new(keys), settings.naming, settings.lifetimes));
     let service = |clock: &fn() -> OffsetDateTime| {

@@ -16,7 +16,7 @@ use time::macros::datetime;
 const NOW: OffsetDateTime = datetime!(2026-11-22 12:00 UTC);
 
 fn open(directory: &Path) -> Result<AuthorityKeys, StateError> {
-    AuthorityKeys::open_or_create(directory, NOW).map(|(keys, _)| keys)
+    AuthorityKeys::open_or_create(directory, NOW, None).map(|(keys, _)| keys)
 }
 
 fn initial() -> (tempfile::TempDir, PathBuf) {
@@ -39,9 +39,9 @@ fn error_message(directory: &Path) -> String {
 fn keys_are_created_once_with_private_permissions() {
     let root = tempfile::tempdir().unwrap();
     let directory = root.path().join("not/there/yet");
-    let (first, origin) = AuthorityKeys::open_or_create(&directory, NOW).unwrap();
+    let (first, origin) = AuthorityKeys::open_or_create(&directory, NOW, None).unwrap();
     assert_eq!(origin, Origin::Created);
-    let (second, origin) = AuthorityKeys::open_or_create(&directory, NOW).unwrap();
+    let (second, origin) = AuthorityKeys::open_or_create(&directory, NOW, None).unwrap();
     assert_eq!(origin, Origin::Existing);
     for authority in Authority::ALL {
         assert_eq!(first.bundle(authority), second.bundle(authority));
@@ -64,7 +64,7 @@ fn concurrent_starts_agree_on_the_keys() {
         let starts: Vec<_> = (0..4)
             .map(|_| {
                 scope.spawn(|| {
-                    let (keys, origin) = AuthorityKeys::open_or_create(&directory, NOW).unwrap();
+                    let (keys, origin) = AuthorityKeys::open_or_create(&directory, NOW, None).unwrap();
                     (Authority::ALL.map(|authority| keys.bundle(authority)).concat(), origin)
                 })
             })
@@ -174,12 +174,12 @@ fn a_newer_format_version_is_rejected() {
 fn no_keys_are_created_with_an_implausible_clock() {
     let root = tempfile::tempdir().unwrap();
     let directory = root.path().join("authority");
-    let error = AuthorityKeys::open_or_create(&directory, OffsetDateTime::UNIX_EPOCH).unwrap_err();
+    let error = AuthorityKeys::open_or_create(&directory, OffsetDateTime::UNIX_EPOCH, None).unwrap_err();
     assert!(matches!(error, StateError::Make(GenerateError::Clock { .. })), "{error:?}");
     let message = error.to_string();
     assert!(message.contains("1970-01-01") && message.contains("correct the clock"), "{message}");
     assert!(!directory.exists());
-    let (_keys, origin) = AuthorityKeys::open_or_create(&directory, NOW).unwrap();
+    let (_keys, origin) = AuthorityKeys::open_or_create(&directory, NOW, None).unwrap();
     assert_eq!(origin, Origin::Created);
 }
 

@@ -66,8 +66,12 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
     let generations = KeySetId::ALL.iter().map(|id| (id.published_name(), 1)).collect();
     let release = Release {
         creator: "uid".to_owned(),
+        token_algorithm: None,
+        key_source: None,
         owner: Owner::new(api.clone(), &objects, true),
-        addresses: Addresses::new(Vec::new(), &objects, "tenants"),
+        addresses: Addresses::new(Vec::new(), 6443, &objects, "tenants"),
+        konnectivity_service: None,
+        metrics_client: false,
         reports: Reports::new(StatusRegistry::new("demo-0", Component::CertificateAuthority, "0")),
         published: RefCell::new(PublishedGenerations { key_sets: generations, ..Default::default() }),
         rolled_back: Cell::default(),
@@ -128,8 +132,8 @@ async fn rolled_back_keys_are_reported_and_neither_used_nor_rotated() {
         // Another replica stored the stage, and this replica has not read it yet.
         let mut later = keys.stored(KEY_SET).unwrap();
         for stage in [Stage::Introduced, Stage::Used] {
-            later =
-                next_stage(KEY_SET, &later, stage, keys.manifest_hash(), OffsetDateTime::now_utc()).unwrap();
+            later = next_stage(KEY_SET, &later, stage, keys.manifest_hash(), OffsetDateTime::now_utc(), None)
+                .unwrap();
         }
         let mut secret: Secret = serde_json::from_value(initial.clone()).unwrap();
         secret.data = Some(stored_data(KEY_SET, &later));
