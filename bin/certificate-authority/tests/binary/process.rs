@@ -193,7 +193,7 @@ fn concurrent_replicas_agree_and_log_no_secrets() {
     let fixture = Fixture::new();
     let token = fixture.enroll("kube-apiserver-0", Component::KubeApiserver);
     let both = [fixture.start(), fixture.start()].map(Running::until_serving);
-    let bundle = fixture.path("publish/cluster.crt");
+    let bundle = fixture.path("publish/internal.crt");
     let mut secrets = vec![text(&token)];
     for running in &both {
         let client = AuthorityClient::new(&running.url, &token, &bundle);
@@ -288,7 +288,7 @@ fn inspect_lists_every_certificate_and_its_consumer() {
     let bundle = fixture.path("publish/cluster.crt");
     on_one_thread(async {
         renewer.obtain(&base_wait::Silent).await.unwrap();
-        let admin = AuthorityClient::new(&running.url, admin_token, &bundle);
+        let admin = AuthorityClient::new(&running.url, admin_token, fixture.path("publish/internal.crt"));
         let cert = admin.issue(Profile::Administrator).await.unwrap();
         let kubeconfig = pki_certificates::kubeconfig::render_embedded(
             "one",
@@ -319,7 +319,7 @@ fn inspect_lists_every_certificate_and_its_consumer() {
     assert_eq!(server["usedBy"], "etcd --cert-file, at every handshake");
     let admin = found("kubeconfig", "administrator");
     assert_eq!(admin["subject"], "CN=pilothouse-administrator, O=pilothouse:cluster-admins");
-    for authority in ["cluster", "etcd", "etcd-peer", "front-proxy"] {
+    for authority in ["cluster", "etcd", "etcd-peer", "front-proxy", "internal"] {
         found(&format!("authority/{authority}.crt"), &format!("{authority} CA"));
     }
     found("instances/etcd-0/runtime/trust/etcd.crt", "etcd CA");

@@ -17,7 +17,7 @@
 {{- $evictions := dict "apiGroups" (list "") "resources" (list "pods/eviction") "resourceNames" $members "verbs" (list "create") }}
 {{- $_ := set $roles "etcd" (concat (get $roles "etcd") (list $record $set $reads $evictions)) }}
 {{- $names := list }}
-{{- range list "ca-cluster" "ca-etcd" "ca-etcd-peer" "ca-front-proxy" "keys-service-account" "keys-encryption" "kubeconfig" }}
+{{- range list "ca-cluster" "ca-etcd" "ca-etcd-peer" "ca-front-proxy" "ca-internal" "keys-service-account" "keys-encryption" "kubeconfig" }}
 {{- $names = append $names (printf "%s-%s" $release .) }}
 {{- end }}
 {{- $secrets := dict "apiGroups" (list "") "resources" (list "secrets") "resourceNames" $names "verbs" (list "get" "create" "patch" "update") }}

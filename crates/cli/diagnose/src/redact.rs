@@ -9,7 +9,7 @@ use serde_json::Value;
 const REDACTED: &str = "[REDACTED]";
 
 /// The endings of flag, variable and field names whose values are credentials.
-const SENSITIVE_NAME: &str = r"(?:password|passwd|secret|token|credentials?|signature|(?:secret|access|api|private|account)[_-]?key|key-data)";
+const SENSITIVE_NAME: &str = r"(?:password|passwd|secret|token|credentials?|signature|(?:secret|access|api|private|account|sas)[_-]?key|key-data)";
 
 /// Patterns whose match is replaced, except for the group `keep`. `NAME` is [`SENSITIVE_NAME`].
 const RULES: &[&str] = &[

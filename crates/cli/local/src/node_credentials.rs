@@ -136,7 +136,8 @@ pub async fn node_credentials(
     let now = OffsetDateTime::now_utc();
     pki_authn::enroll(&paths.callers(), &caller, &token_file, now, TOKEN_LIFETIME)?;
     let bundle = paths.trust().join(Authority::Cluster.bundle());
-    let client = AuthorityClient::new(&authority_url(&plan), &token_file, &bundle);
+    let internal = paths.trust().join(Authority::Internal.bundle());
+    let client = AuthorityClient::new(&authority_url(&plan), &token_file, internal);
     let issued = certificates(&client, &caller.instance).await;
     enrollment.revoke()?;
     let mut contents = issued?;

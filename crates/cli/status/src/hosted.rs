@@ -9,6 +9,6 @@ mod error;
 mod rows;
 mod statusz;
 
-pub use access::{Access, ObjectName, ObjectNameError};
+pub use access::{Access, Connection, ObjectName, ObjectNameError, describe as describe_kube_error};
 pub use control_plane::HostedControlPlane;
 pub use error::HostedError;

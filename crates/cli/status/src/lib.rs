@@ -4,9 +4,10 @@
 //! `cli-local` collects those of a local one.
 
 mod hosted;
+mod nodes;
 mod row;
 mod table;
 
-pub use hosted::{Access, HostedControlPlane, HostedError, ObjectName, ObjectNameError};
+pub use hosted::{Access, Connection, HostedControlPlane, HostedError, ObjectName, ObjectNameError, describe_kube_error};
 pub use row::InstanceStatus;
 pub use table::table;

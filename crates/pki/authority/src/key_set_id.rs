@@ -14,11 +14,12 @@ pub(crate) enum KeySetId {
 
 impl KeySetId {
     /// All stored key sets, in the order in which replicas create and rotate them.
-    pub(crate) const ALL: &'static [Self; 6] = &[
+    pub(crate) const ALL: &'static [Self; 7] = &[
         Self::Authority(Authority::Cluster),
         Self::Authority(Authority::Etcd),
         Self::Authority(Authority::EtcdPeer),
         Self::Authority(Authority::FrontProxy),
+        Self::Authority(Authority::Internal),
         Self::Shared(SharedKeySet::ServiceAccount),
         Self::Shared(SharedKeySet::Encryption),
     ];

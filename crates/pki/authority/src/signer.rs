@@ -23,6 +23,7 @@ pub struct Signer {
     naming: RefCell<NamingSettings>,
     /// The extra API server names from the command line.
     given_names: Vec<SubjectAltName>,
+    given_konnectivity_names: Vec<SubjectAltName>,
     lifetimes: Lifetimes,
 }
 
@@ -68,13 +69,20 @@ impl Signer {
     #[must_use]
     pub fn new(keys: Rc<AuthorityKeys>, naming: NamingSettings, lifetimes: Lifetimes) -> Self {
         let given_names = naming.extra_names.clone();
-        Self { keys, naming: RefCell::new(naming), given_names, lifetimes }
+        let given_konnectivity_names = naming.konnectivity_names.clone();
+        Self { keys, naming: RefCell::new(naming), given_names, given_konnectivity_names, lifetimes }
     }
 
     /// Replaces the API server names that were discovered at run time. Supervisors pick them up
     /// with their next poll.
     pub fn set_discovered_names(&self, discovered: Vec<SubjectAltName>) {
         self.naming.borrow_mut().extra_names = self.given_names.iter().cloned().chain(discovered).collect();
+    }
+
+    /// The same for the names of the konnectivity servers.
+    pub(crate) fn set_discovered_konnectivity_names(&self, discovered: Vec<SubjectAltName>) {
+        let given = self.given_konnectivity_names.iter().cloned();
+        self.naming.borrow_mut().konnectivity_names = given.chain(discovered).collect();
     }
 
     pub(crate) fn keys(&self) -> &AuthorityKeys {
@@ -87,7 +95,8 @@ impl Signer {
         profile: Profile,
         requester: Requester<'_>,
     ) -> Result<CertificatePreview, IssueError> {
-        let contents = certificate_contents(profile, requester, &self.naming.borrow())?;
+        let mut contents = certificate_contents(profile, requester, &self.naming.borrow())?;
+        contents.organization = profile.organization(self.keys.admin_kubeconfig());
         Ok(CertificatePreview { contents, lifetime_seconds: self.lifetimes.of(profile).as_secs() })
     }
 
@@ -176,6 +185,7 @@ mod tests {
             service_subnets: Vec::new(),
             cluster_domain: "a".into(),
             extra_names: Vec::new(),
+            konnectivity_names: Vec::new(),
         };
         let ca = Signer::new(Rc::new(keys), naming, Lifetimes::default());
         let requester = Requester { instance: "etcd-0", names: &[] };

@@ -22,7 +22,9 @@ pub const fn may_request_certificate(component: Component, profile: Profile) -> 
         Profile::CloudControllerManagerClient | Profile::CloudControllerManagerServing => {
             matches!(component, Component::CloudControllerManager)
         }
-        Profile::KonnectivityClient | Profile::KonnectivityAgentServing | Profile::KonnectivityTunnelServing => {
+        Profile::KonnectivityClient
+        | Profile::KonnectivityAgentServing
+        | Profile::KonnectivityTunnelServing => {
             matches!(component, Component::Konnectivity)
         }
         Profile::ClusterBootstrapClient => matches!(component, Component::ClusterBootstrap),

@@ -15,8 +15,8 @@ use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
 
 use crate::api::{
-    BACKUP_KEYS_PATH, BackupKeys, CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION, SharedKeys, certificate_path,
-    shared_keys_path,
+    BACKUP_KEYS_PATH, BackupKeys, CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION,
+    SharedKeys, certificate_path, shared_keys_path,
 };
 use crate::store::MAX_FILE_SIZE;
 use crate::{Profile, SharedKeySet};

@@ -25,8 +25,8 @@ mod token_algorithm;
 mod x509;
 
 pub use api::{
-    BACKUP_KEYS_PATH, BackupKeys, CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION, SharedKeys, certificate_path,
-    shared_keys_path,
+    BACKUP_KEYS_PATH, BackupKeys, CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION,
+    SharedKeys, certificate_path, shared_keys_path,
 };
 pub use authority::Authority;
 pub use authorization::{may_request_certificate, may_request_keys};

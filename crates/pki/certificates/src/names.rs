@@ -143,7 +143,9 @@ impl SubjectAltName {
     pub fn parse_with_wildcard(name: &str) -> Result<Self, InvalidName> {
         let Some(domain) = name.strip_prefix("*.") else { return name.parse() };
         match domain.parse() {
-            Ok(Self::Dns(domain)) if domain.contains('.') && name.len() <= 253 => Ok(Self::Dns(format!("*.{domain}"))),
+            Ok(Self::Dns(domain)) if domain.contains('.') && name.len() <= 253 => {
+                Ok(Self::Dns(format!("*.{domain}")))
+            }
             _ => Err(InvalidName { name: name.to_owned() }),
         }
     }

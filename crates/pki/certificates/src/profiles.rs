@@ -172,7 +172,10 @@ impl Profile {
     pub const fn is_apiserver_client(self) -> bool {
         matches!(
             self,
-            Self::ControllerManagerClient | Self::SchedulerClient | Self::CloudControllerManagerClient | Self::KonnectivityClient
+            Self::ControllerManagerClient
+                | Self::SchedulerClient
+                | Self::CloudControllerManagerClient
+                | Self::KonnectivityClient
         )
     }
 
@@ -244,7 +247,8 @@ mod tests {
 
     #[test]
     fn certificates_whose_renewal_ends_log_streams_last_a_year() {
-        let restarts = Profile::ALL.into_iter().filter(|profile| profile.row().reload == ReloadBehavior::NeedsRestart);
+        let restarts =
+            Profile::ALL.into_iter().filter(|profile| profile.row().reload == ReloadBehavior::NeedsRestart);
         for profile in restarts.chain([Profile::ApiserverKubeletClient]) {
             assert!(profile.row().default_lifetime >= Duration::from_secs(365 * 24 * 3600), "{profile}");
         }

@@ -289,7 +289,7 @@ async fn assert_only_the_new_ca_is_used(plane: &ControlPlane) {
         assert_eq!(bundle_certificates(pem).unwrap().len(), 1);
         CertificateInfo::parse(pem, None, None).unwrap().contents.common_name
     };
-    for authority in ["cluster", "etcd", "etcd-peer", "front-proxy"] {
+    for authority in ["cluster", "etcd", "etcd-peer", "front-proxy", "internal"] {
         let bundle = std::fs::read(plane.state_directory().join(format!("trust/{authority}.crt"))).unwrap();
         assert_eq!(name_of(&bundle), format!("pilothouse {authority} CA 2"));
     }

@@ -26,7 +26,7 @@ impl Pki {
             let certificate = parameters.self_signed(&key).unwrap().pem();
             (authority, certificate, Issuer::new(parameters, key))
         };
-        Self { authorities: [Authority::Cluster, Authority::Etcd, Authority::EtcdPeer].map(make).into() }
+        Self { authorities: [Authority::Internal, Authority::Etcd, Authority::EtcdPeer].map(make).into() }
     }
 
     /// Writes the trust bundles, as the certificate authority does.

@@ -109,7 +109,7 @@ async fn request_from_authority(
     let mut line = vec!["--header", header.as_str()];
     line.extend(extra);
     let service = of.objects.component(Component::CertificateAuthority);
-    of.curl(&service, 8443, path, "cluster.crt", &line).await.expect("the authority answers")
+    of.curl(&service, 8443, path, "internal.crt", &line).await.expect("the authority answers")
 }
 
 /// The TLS handshake must fail every time. Retries if the connection closes before the alert

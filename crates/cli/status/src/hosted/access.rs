@@ -41,10 +41,12 @@ pub struct ObjectNameError {
 }
 
 /// A client and the kubeconfig values that it was built from.
-pub(crate) struct Connection {
-    pub(crate) client: Client,
+pub struct Connection {
+    /// The client of the management cluster.
+    pub client: Client,
     pub(crate) server: String,
-    pub(crate) namespace: String,
+    /// The namespace of the release.
+    pub namespace: String,
     pub(crate) context: Option<String>,
 }
 
@@ -76,7 +78,7 @@ impl fmt::Display for ObjectName {
 
 impl Access {
     /// Reads the kubeconfig and runs its credential plugin, if any. Sends no request.
-    pub(crate) async fn connect(&self) -> Result<Connection, HostedError> {
+    pub async fn connect(&self) -> Result<Connection, HostedError> {
         let unusable =
             |message: String| HostedError::Kubeconfig { origin: self.origin(), source: KubeMessage(message) };
         let read = match &self.kubeconfig {
@@ -143,7 +145,8 @@ fn read_listed(list: &OsStr) -> Result<Kubeconfig, KubeconfigError> {
 }
 
 /// Formats a kube error without the causes that it would repeat.
-pub(crate) fn describe(error: &kube::Error) -> String {
+#[must_use]
+pub fn describe(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => format!("{} {}", status.code, status.message),
         kube::Error::Service(cause) => base_telemetry::error_chain(cause.as_ref()),

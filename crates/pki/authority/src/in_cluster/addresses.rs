@@ -48,11 +48,16 @@ pub(super) enum Server {
 }
 
 impl Addresses {
-    pub(super) fn new(external: Vec<ExternalAddress>, objects: &ReleaseObjects, namespace: &str) -> Self {
+    pub(super) fn new(
+        external: Vec<ExternalAddress>,
+        port: u16,
+        objects: &ReleaseObjects,
+        namespace: &str,
+    ) -> Self {
         let name = format!("{}.{namespace}.svc", objects.component(Component::KubeApiserver));
         Self {
             external: external.into_iter().next().map(|address| (address, Instant::now())),
-            service: ExternalAddress { host: SubjectAltName::Dns(name), port: ports::KUBE_APISERVER },
+            service: ExternalAddress { host: SubjectAltName::Dns(name), port },
             balancer_names: RefCell::default(),
             load_balancer: RefCell::default(),
         }
@@ -64,7 +69,7 @@ impl Addresses {
             return false;
         }
         let first = names.first().cloned();
-        let address = first.map(|host| ExternalAddress { host, port: ports::KUBE_APISERVER });
+        let address = first.map(|host| ExternalAddress { host, port: self.service.port });
         self.load_balancer.replace(address.map(|address| (address, Instant::now())));
         self.balancer_names.replace(names);
         true
@@ -91,6 +96,13 @@ pub(super) fn load_balancer_names(service: &Service) -> Vec<SubjectAltName> {
     let addresses = ingress.iter().filter_map(|ingress| ingress.ip.as_deref());
     let names = ingress.iter().filter_map(|ingress| ingress.hostname.as_deref());
     addresses.chain(names).filter_map(|name| name.parse().ok()).collect()
+}
+
+/// The load balancer's names, and the cluster IPs for clients that can route to them.
+pub(super) fn reachable_names(service: &Service) -> Vec<SubjectAltName> {
+    let cluster_ips = service.spec.iter().flat_map(|spec| spec.cluster_ips.iter().flatten());
+    let cluster_ips = cluster_ips.filter_map(|ip| ip.parse().ok().map(SubjectAltName::Ip));
+    load_balancer_names(service).into_iter().chain(cluster_ips).collect()
 }
 
 impl FromStr for ExternalAddress {
@@ -153,16 +165,16 @@ mod tests {
     #[test]
     fn the_configured_address_is_preferred_and_the_service_name_is_the_fallback() {
         let objects = ReleaseObjects::of("demo");
-        let addresses = Addresses::new(Vec::new(), &objects, "tenants");
+        let addresses = Addresses::new(Vec::new(), 8443, &objects, "tenants");
         let formatted = |addresses: &Addresses| match addresses.server() {
             Server::Known(address) | Server::Discovered(address, _) => address.to_string(),
         };
-        assert_eq!(formatted(&addresses), "demo-kube-apiserver.tenants.svc:6443");
+        assert_eq!(formatted(&addresses), "demo-kube-apiserver.tenants.svc:8443");
         addresses.set_load_balancer(vec!["203.0.113.9".parse().unwrap()]);
-        assert_eq!(formatted(&addresses), "203.0.113.9:6443");
+        assert_eq!(formatted(&addresses), "203.0.113.9:8443");
         addresses.set_load_balancer(Vec::new());
         assert!(matches!(addresses.server(), Server::Known(_)));
-        let given = Addresses::new(vec!["api.example.com:443".parse().unwrap()], &objects, "tenants");
+        let given = Addresses::new(vec!["api.example.com:443".parse().unwrap()], 8443, &objects, "tenants");
         given.set_load_balancer(vec!["203.0.113.9".parse().unwrap()]);
         assert_eq!(formatted(&given), "api.example.com:443");
         // Running API servers may have certificates from before the address was configured.

@@ -2,8 +2,8 @@
 //! `value`.
 //!
 //! The kubeconfig is valid for a year. It is rewritten at half of its lifetime, after an edit, and
-//! when the address or the CA changes. A new address is used once the API server certificates
-//! include it.
+//! when the address, the CA or its sequence number changes. A new address is used once the API
+//! server certificates include it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::ObjectMeta;
 use net_health::{AuthorityInUse, StatusRegistry};
 use net_management_api::{create_only, find, pods, replace};
-use pki_certificates::identities::{ADMINISTRATOR_USER, ADMINISTRATORS_GROUP};
+use pki_certificates::identities::ADMINISTRATOR_USER;
 use pki_certificates::{
     Authority, CertificateInfo, Expected, Observed, Profile, RenewalDecision, Requester, evaluate,
 };
@@ -28,7 +28,7 @@ use time::OffsetDateTime;
 use super::Release;
 use super::addresses::Server;
 use super::name_probe::{NameCheck, check_name, serving};
-use super::reconcile::{ReconcileError, Reconciled};
+use super::reconcile::{ReconcileError, Reconciled, written};
 use crate::{AuthorityKeys, Signer};
 
 /// The Secret type that Cluster API uses (`ClusterSecretType`).
@@ -77,7 +77,15 @@ impl Release {
             )));
         }
         let incomplete = self.complete(&mut secret.metadata, anchor.as_ref());
-        let reason = rewrite_reason(&secret, self.objects.release(), &server, bundle, signer, now);
+        let reason = rewrite_reason(
+            &secret,
+            self.objects.release(),
+            &server,
+            bundle,
+            signer,
+            keys.admin_kubeconfig(),
+            now,
+        );
         if let Some(reason) = &reason {
             if !self.is_in_sync().await? {
                 return Ok(Reconciled::Requeue);
@@ -174,6 +182,7 @@ fn rewrite_reason(
     server: &str,
     bundle: &str,
     signer: &str,
+    number: u64,
     now: OffsetDateTime,
 ) -> Option<String> {
     let text = text(secret);
@@ -194,7 +203,7 @@ fn rewrite_reason(
     };
     let expected = Expected {
         common_name: ADMINISTRATOR_USER.to_owned(),
-        organization: Some(ADMINISTRATORS_GROUP.to_owned()),
+        organization: Profile::Administrator.organization(number),
         usages: Profile::Administrator.row().usages.to_vec(),
         names: None,
         signer: Some(signer.to_owned()),
@@ -212,12 +221,4 @@ fn text(secret: &Secret) -> String {
 
 fn without_key(text: &str) -> Vec<&str> {
     text.lines().filter(|line| !line.trim().starts_with(KEY_LINE)).collect()
-}
-
-/// Treats a conflict as a write by another replica, which the next pass verifies.
-fn written(outcome: Result<(), net_management_api::ManagementError>) -> Result<Reconciled, ReconcileError> {
-    match outcome {
-        Err(error) if !error.is_conflict() => Err(error.into()),
-        _ => Ok(Reconciled::Written),
-    }
 }

@@ -98,6 +98,14 @@ pub(super) async fn reconcile_forever<K: Object>(
     }
 }
 
+/// Treats a conflict as a write by another replica, which the next pass verifies.
+pub(super) fn written(outcome: Result<(), ManagementError>) -> Result<Reconciled, ReconcileError> {
+    match outcome {
+        Err(error) if !error.is_conflict() => Err(error.into()),
+        _ => Ok(Reconciled::Written),
+    }
+}
+
 impl ReconcileError {
     pub(super) fn summary(&self) -> String {
         match self {

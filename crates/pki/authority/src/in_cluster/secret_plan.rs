@@ -8,7 +8,7 @@ use crate::key_set_id::KeySetId;
 
 /// The order in which all replicas create the Secrets. During bootstrap, only a suffix of this list
 /// can be missing.
-pub(super) const ORDER: [KeySetId; 6] = *KeySetId::ALL;
+pub(super) const ORDER: [KeySetId; KeySetId::ALL.len()] = *KeySetId::ALL;
 
 /// The next step for the key Secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]

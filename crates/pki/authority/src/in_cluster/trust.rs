@@ -47,6 +47,17 @@ impl Release {
             return Ok(Reconciled::Written);
         };
         let behind = present.data.as_ref().and_then(|data| data.get(files::GENERATIONS));
+        // Adopt a revocation by another replica or from before a `helm rollback`.
+        if let Some(number) =
+            behind.and_then(|it| PublishedGenerations::parse(it.as_bytes()).admin_kubeconfig)
+        {
+            keys.raise_admin_kubeconfig(number);
+            let raised = Some(keys.admin_kubeconfig());
+            if std::mem::replace(&mut self.published.borrow_mut().admin_kubeconfig, raised) != raised {
+                self.kubeconfig_due.notify_one();
+            }
+            bundles.insert(files::GENERATIONS.to_owned(), self.published.borrow().to_json());
+        }
         // Either another replica stored a stage that this replica has not read yet, or the Secrets
         // were rolled back.
         if let Some(generations) =

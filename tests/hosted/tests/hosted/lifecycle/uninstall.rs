@@ -30,6 +30,7 @@ pub(crate) async fn check_kept_objects(
             "ca-etcd",
             "ca-etcd-peer",
             "ca-front-proxy",
+            "ca-internal",
             "keys-encryption",
             "keys-service-account",
         ]
