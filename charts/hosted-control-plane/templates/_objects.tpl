@@ -1,13 +1,14 @@
 {{/* Objects that every component has. */}}
 
-{{/* ServiceAccount, Role and RoleBinding. Argument: list context component-name rules. */}}
+{{/* ServiceAccount, Role and RoleBinding.
+     Argument: list context component-name rules [service-account-annotations]. */}}
 {{- define "pilothouse.identity" -}}
 {{- $named := list (index . 0) (index . 1) -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   {{- include "pilothouse.metadata" $named | nindent 2 }}
-  {{- with (index . 0).Values.serviceAccountAnnotations }}
+  {{- with merge (deepCopy (slice . 3 | first | default dict)) (index . 0).Values.serviceAccountAnnotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -73,7 +74,7 @@ spec:
 {{- end }}
 
 {{/* NetworkPolicy, if enabled. Kubelet probes need no rule, because they come from the node.
-     Argument: list context component-name ingress-rules metrics-ports. */}}
+     Argument: list context component-name ingress-rules metrics-ports [egress-rules]. */}}
 {{- define "pilothouse.networkPolicy" -}}
 {{- $root := index . 0 -}}
 {{- $named := list $root (index . 1) -}}
@@ -115,7 +116,7 @@ spec:
         - {protocol: UDP, port: {{ int . }}}
         - {protocol: TCP, port: {{ int . }}}
         {{- end }}
-    {{- with $policies.egress.to }}
+    {{- with concat $policies.egress.to (slice . 4 | first | default list) }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
   {{- end }}

@@ -1,11 +1,15 @@
 //! `cargo xtask test`: runs test suites by name and reports the result and time of each (ADR 31).
 
+mod conda;
 mod lint;
+mod minio;
+mod routes;
 mod suites;
 
 use anyhow::{Result, ensure};
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
+pub(crate) use minio::use_minio;
 pub(crate) use suites::use_static_binaries;
 
 use crate::components::{DEFAULT_KUBERNETES, Release};

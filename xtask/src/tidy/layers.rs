@@ -7,8 +7,8 @@ use super::tree::Tree;
 use crate::cargo_metadata::{Package, Workspace};
 
 /// The folders under crates/, lowest first. Folders on the same level do not depend on each other.
-const LAYERS: [&[&str]; 6] =
-    [&["base"], &["net"], &["pki"], &["supervisor"], &["etcd", "cli"], &["kubernetes"]];
+const LAYERS: [&[&str]; 7] =
+    [&["base"], &["net"], &["pki"], &["supervisor"], &["backup"], &["etcd", "cli"], &["kubernetes"]];
 
 pub(crate) fn check(workspace: &Workspace, tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();

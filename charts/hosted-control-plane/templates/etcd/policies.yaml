@@ -7,8 +7,8 @@
 {{ include "pilothouse.disruptionBudget" (list $ "etcd" "IfHealthyBudget") }}
 ---
 {{- end }}
-{{ $clients := include "pilothouse.ingressFrom" (list $ (list "kube-apiserver") (list 2379)) | fromYamlArray }}
+{{ $clients := include "pilothouse.ingressFrom" (list $ (list "kube-apiserver" "etcd-backup") (list 2379)) | fromYamlArray }}
 {{- $members := include "pilothouse.ingressFrom" (list $ (list "etcd") (list 2379 2380 8686)) | fromYamlArray }}
 {{- $metrics := list 8686 }}
-{{- with .Values.etcd.metricsPort }}{{ $metrics = append $metrics . }}{{ end }}
+{{- with include "pilothouse.etcdMetricsPort" . | int }}{{ $metrics = append $metrics . }}{{ end }}
 {{- include "pilothouse.networkPolicy" (list $ "etcd" (concat $clients $members) $metrics) }}

@@ -97,13 +97,40 @@ certificateAuthority:
     encryptionKey: 2
     certificateAuthorities: 2
     certificateAuthorityOverlap: 1d
+    adminKubeconfig: 2
+  tokenReview: {enabled: true, createClusterRole: false}
   resources: *resources
   extraEnv: *environment
   pod: *pod
 clusterBootstrap: {replicas: 2, image: *image, resources: *resources, extraEnv: *environment, pod: *pod}
+nodes:
+  joinAddress: api.example.org:443
+  kubeletConfiguration: {maxPods: 200}
+  servingCertificates: {approve: false, allowedCIDRs: [192.0.2.0/24], allowedDNSSuffixes: [example.org]}
+  delayCARotation: false
+addons:
+  imagePullSecrets: [registry]
+  coreDNS: {enabled: false, image: *image, resources: *resources, replicas: 3, corefile: ". { whoami }"}
+  kubeProxy: {enabled: false, image: *image, resources: *resources, configuration: {mode: nftables}}
+  konnectivityAgent: {enabled: false, image: *image, resources: *resources}
+backup:
+  url: gs://backups/harbor
+  recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]
+  credentialsSecret: backup-credentials
+  serviceAccountAnnotations: {iam.gke.io/gcp-service-account: backup@example.iam.gserviceaccount.com}
+  caBundle: "-----BEGIN CERTIFICATE-----"
+  retention: 30d
+  baseInterval: 12h
+  maxUploadDelay: 10s
+  egress: [{ports: [{port: 443}]}]
+  image: *image
+  resources: *resources
+  extraEnv: *environment
+  pod: *pod
 podDisruptionBudgets: false
 networkPolicies:
   apiServerFrom: [{ipBlock: {cidr: 192.0.2.0/24}}]
   metricsFrom: [{namespaceSelector: {}}]
   egress: {enabled: true, dnsPorts: [5353], to: [{to: [{ipBlock: {cidr: 198.51.100.0/24}}]}]}
 test: {image: *image, timeout: 10m, stepTimeout: 30s, resources: *resources}
+grafanaDashboard: {enabled: true, labels: {grafana_dashboard: "2"}}

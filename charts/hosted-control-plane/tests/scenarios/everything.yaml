@@ -41,7 +41,8 @@ apiServer:
     loadBalancerSourceRanges: [192.0.2.0/24]
     externalTrafficPolicy: Local
   externalAddresses: [api.example.com, "192.0.2.7:443"]
-  certSANs: [api.example.org]
+  certSANs: [api.example.org, "*.api.example.org"]
+  directEgress: ["audit.example.com:443"]
   serviceAccountIssuers: [https://issuer.example.com, https://kubernetes.default.svc]
   jwtAuthenticators:
     - issuer: {url: https://login.example.com, audiences: [harbor]}
@@ -52,6 +53,9 @@ apiServer:
   pod:
     initContainers:
       - {name: sidecar, image: example.com/sidecar, restartPolicy: Always}
+konnectivity:
+  service:
+    annotations: {example.com/load-balancer: internal}
 cloudControllerManager:
   enabled: true
   image: {repository: example.com/cloud-controller-manager, tag: v1.36.0}
@@ -62,8 +66,13 @@ cloudControllerManager:
     volumeMounts: [{name: cloud, mountPath: /etc/cloud, readOnly: true}]
 certificateAuthority:
   lifetimes: {etcd-server: 24h}
+backup:
+  url: s3://backups/harbor?region=eu-west-1
+  recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]
 networkPolicies:
   apiServerFrom: [{ipBlock: {cidr: 192.0.2.0/24}}]
   metricsFrom: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
   egress: {enabled: true, dnsPorts: [53, 5353], to: [{to: [{ipBlock: {cidr: 198.51.100.0/24}}]}]}
-podMonitor: {enabled: true, labels: {release: prometheus}, clientCertificateSecret: prometheus-client}
+podMonitor: {enabled: true, labels: {release: prometheus}}
+prometheusRule: {enabled: true, alertLabels: {team: platform}}
+grafanaDashboard: {enabled: true}

@@ -63,7 +63,7 @@ pub(super) async fn measure(arguments: &Arguments, minio: &Minio) -> Result<Resu
     }
     let mut etcd = source.etcd().await;
     let keys = count(&mut etcd).await?;
-    save_final_state(&mut etcd, &snapshot).await?;
+    save_snapshot(&mut etcd, &snapshot).await?;
     let base = backups.catalog().await.plan(None, backup_store::Target::Latest)?;
     let logged = base.segments.last().map_or(0, |it| it.name.last - base.base.name.start);
     ensure!(
@@ -73,6 +73,7 @@ pub(super) async fn measure(arguments: &Arguments, minio: &Minio) -> Result<Resu
     results.base_size =
         [base.base.manifest.size, base.base.manifest.stored_size].map(|it| it as f64 / 1_048_576.0);
     drop(source);
+    shrink(&snapshot).await?;
 
     for round in 1..=arguments.rounds {
         let began = Instant::now();
@@ -126,11 +127,18 @@ async fn count(etcd: &mut Client) -> Result<i64> {
     Ok(etcd.get(PREFIX, Some(GetOptions::new().with_prefix().with_count_only())).await?.count())
 }
 
-/// Saves a snapshot without old revisions and free pages, which is the best case for the baseline.
-async fn save_final_state(etcd: &mut Client, path: &Path) -> Result<()> {
+/// Removes old revisions and free pages from a snapshot, which is the best case for the baseline.
+/// A supervisor could take such a long defragmentation for a hang.
+async fn shrink(snapshot: &Path) -> Result<()> {
+    let mut plain = PlainEtcd::restore(snapshot).await;
+    let etcd = &mut plain.client;
     let revision = etcd.get(PREFIX, None).await?.header().context("no header")?.revision();
     etcd.compact(revision, Some(CompactionOptions::new().with_physical())).await?;
     etcd.defragment().await?;
+    save_snapshot(etcd, snapshot).await
+}
+
+async fn save_snapshot(etcd: &mut Client, path: &Path) -> Result<()> {
     let (mut chunks, mut file) = (etcd.snapshot().await?, std::fs::File::create(path)?);
     while let Some(chunk) = chunks.message().await? {
         file.write_all(chunk.blob())?;

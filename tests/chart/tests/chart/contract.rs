@@ -37,6 +37,19 @@ fn binaries_accept_all_their_arguments() -> Result<()> {
 }
 
 #[test]
+fn binaries_accept_the_arguments_of_a_restore() -> Result<()> {
+    let rendered = Rendered::of(CHART, &["tests/scenarios/restore.yaml"], &[])?;
+    for component in [Component::Etcd, Component::CertificateAuthority] {
+        let pod = rendered.pod(&demo().component(component))?;
+        check_arguments(component.supervisor(), &strings(&container(pod, component.name())?["args"]))?;
+    }
+    let arguments = strings(&rendered.pod(&demo().component(Component::Etcd))?["initContainers"][1]["args"]);
+    assert_eq!(Flags::of("etcd-backup", "restore")?.unknown(&arguments), [""; 0]);
+    assert_eq!(arguments.first(), Some(&"restore"));
+    Ok(())
+}
+
+#[test]
 fn each_component_runs_its_own_binary_as_its_own_user() -> Result<()> {
     let rendered = everything()?;
     let mut users = BTreeSet::new();
@@ -84,6 +97,8 @@ fn ports_match_the_binaries() -> Result<()> {
         (demo().component(Component::KubeApiserver), vec![ports::KUBE_APISERVER]),
         (demo().apiserver_replicas(), vec![ports::KUBE_APISERVER, ports::HEALTH]),
         (demo().apiserver_addresses(), vec![ports::KUBE_APISERVER]),
+        (demo().component(Component::Konnectivity), vec![ports::KONNECTIVITY_AGENT]),
+        (demo().konnectivity_addresses(), vec![ports::KONNECTIVITY_TUNNEL]),
         (demo().component(Component::CertificateAuthority), vec![ports::CERTIFICATE_AUTHORITY]),
     ];
     for (name, expected) in &services {
@@ -163,6 +178,11 @@ fn arguments_refer_to_the_right_services_and_objects() -> Result<()> {
                 has(format!("--stateful-set={}", demo.component(component)));
                 has(format!("--peer-domain={}", host(demo.etcd_peers())));
             }
+            Component::EtcdBackup => {
+                let etcd = host(demo.component(Component::Etcd));
+                has(format!("--etcd-endpoint=https://{etcd}:{}", ports::ETCD_CLIENT));
+                has(format!("--cluster-record-config-map={}", demo.cluster_record()));
+            }
             Component::KubeApiserver => {
                 has(format!(
                     "--etcd-endpoint=https://{}:{}",
@@ -175,6 +195,8 @@ fn arguments_refer_to_the_right_services_and_objects() -> Result<()> {
                 has(format!("--api-server-replicas={replicas}:{}", ports::KUBE_APISERVER));
                 let all = host(demo.apiserver_addresses());
                 has(format!("--api-server-supervisors={all}:{}", ports::HEALTH));
+                let konnectivity = host(demo.konnectivity_addresses());
+                has(format!("--konnectivity-supervisors={konnectivity}:{}", ports::HEALTH));
             }
             _ => {
                 has(format!(
@@ -182,7 +204,7 @@ fn arguments_refer_to_the_right_services_and_objects() -> Result<()> {
                     host(demo.component(Component::KubeApiserver)),
                     ports::KUBE_APISERVER
                 ));
-                if component != Component::ClusterBootstrap {
+                if ![Component::ClusterBootstrap, Component::Konnectivity].contains(&component) {
                     let replicas = host(demo.apiserver_addresses());
                     has(format!("--api-server-replicas={replicas}:{}", ports::KUBE_APISERVER));
                 }

@@ -10,6 +10,7 @@
     reason = "tests fail by panicking and print their progress"
 )]
 
+mod backup;
 mod lifecycle;
 mod quick_start;
 mod start;

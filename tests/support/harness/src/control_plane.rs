@@ -63,6 +63,9 @@ pub struct Instance {
     /// Key and CA rotations. Only the certificate-authority reports them.
     #[serde(default)]
     pub rotations: Vec<Rotation>,
+    /// The state of the backup. Only etcd-backup reports it.
+    #[serde(default)]
+    pub backup: Option<net_health::BackupStatus>,
 }
 
 /// The progress of a key or CA rotation, as the certificate-authority reports it.

@@ -22,6 +22,18 @@ pub fn component(name: &str) -> PathBuf {
     components().join(name)
 }
 
+/// A binary of the test nodes, such as konnectivity's `proxy-server`.
+#[must_use]
+pub fn node_tool(name: &str) -> PathBuf {
+    directory("PILOTHOUSE_NODE_TOOLS").join(name)
+}
+
+/// A program for worker nodes, such as kubeadm.
+#[must_use]
+pub fn worker_tool(name: &str) -> PathBuf {
+    directory("PILOTHOUSE_WORKER_TOOLS").join(name)
+}
+
 /// A Pilothouse binary.
 #[must_use]
 pub fn binary(name: &str) -> PathBuf {
@@ -42,7 +54,7 @@ pub fn fake_clock() -> PathBuf {
     path("PILOTHOUSE_FAKE_CLOCK")
 }
 
-fn path(variable: &str) -> PathBuf {
+pub(crate) fn path(variable: &str) -> PathBuf {
     let value = std::env::var_os(variable).unwrap_or_else(|| {
         panic!("{variable} is not set; run this suite with `cargo xtask test --suite NAME`")
     });

@@ -52,6 +52,9 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
     let mut permissions = match component {
         Component::CertificateAuthority => authority_permissions(objects),
         Component::ClusterBootstrap => vec![trust(objects), api_service(objects)],
+        Component::EtcdBackup => {
+            vec![trust(objects), Permission::config_maps(vec![objects.cluster_record()], &["get"])]
+        }
         _ => vec![
             trust(objects),
             Permission::new("coordination.k8s.io", "leases", vec![objects.restart_lease(component)], MANAGE),
@@ -76,7 +79,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
 
 fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {
     let authorities =
-        ["cluster", "etcd", "etcd-peer", "front-proxy"].map(|name| objects.authority_secret(name));
+        ["cluster", "etcd", "etcd-peer", "front-proxy", "internal"].map(|name| objects.authority_secret(name));
     let keys = ["service-account", "encryption"].map(|name| objects.shared_key_secret(name));
     // A watch on the cluster CA's Secret covers changes to all key Secrets.
     let watched = vec![objects.authority_secret("cluster"), objects.kubeconfig()];
@@ -101,5 +104,6 @@ fn trust(objects: &ReleaseObjects) -> Permission {
 }
 
 fn api_service(objects: &ReleaseObjects) -> Permission {
-    Permission::new("", "services", vec![objects.component(Component::KubeApiserver)], &["get", "watch"])
+    let names = [Component::KubeApiserver, Component::Konnectivity].map(|exposed| objects.component(exposed));
+    Permission::new("", "services", names.into(), &["get", "watch"])
 }

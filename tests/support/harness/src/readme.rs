@@ -59,7 +59,7 @@ mod tests {
         markers.sort_unstable();
         assert_eq!(
             markers,
-            [Some("helm"), Some("quick-start"), Some("test")],
+            [Some("connect"), Some("install"), Some("quick-start"), Some("test")],
             "each sh block in README.md needs its own <!-- test: MARKER --> line and a test that runs it"
         );
     }

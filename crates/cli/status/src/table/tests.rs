@@ -20,6 +20,7 @@ fn leading_etcd() -> StatusDocument {
         not_ready_reason: String::new(),
         pid: Some(4711),
         supervisor_pid: 4710,
+        backup: None,
         peer: None,
         restarts: 0,
         certificates: vec![CertificateStatus {

@@ -168,6 +168,7 @@ pub(super) fn document(name: &str, component: Component) -> StatusDocument {
         not_ready_reason: String::new(),
         pid: Some(12),
         supervisor_pid: 1,
+        backup: None,
         peer: None,
         restarts: 0,
         certificates: Vec::new(),
