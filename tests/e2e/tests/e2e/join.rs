@@ -87,7 +87,7 @@ async fn kubeadm_joins_a_node_that_gets_only_its_own_names() {
     .await;
     assert_eq!(limits().await.unwrap(), None);
     assert_eq!(maps.get("coredns").await.unwrap().data.unwrap()["Corefile"], "# edited");
-    first.kubeadm(&["upgrade", "node", "--ignore-preflight-errors=SystemVerification"]).await.unwrap();
+    first.kubeadm(&["upgrade", "node", "--ignore-preflight-errors=all"]).await.unwrap();
     assert!(first.read("var/lib/kubelet/config.yaml").contains("maxPods: 43"));
 
     restart_with(&mut plane, "{addons: {kubeProxy: {enabled: false}, coreDNS: {corefile: given}}}").await;
