@@ -584,9 +584,10 @@ certificateAuthority:
   #     etcd-server, etcd-peer, etcd-member-client,
   #     apiserver-serving, apiserver-etcd-client, apiserver-kubelet-client, apiserver-front-proxy-client,
   #     controller-manager-client, controller-manager-serving, scheduler-client, scheduler-serving,
-  #     cloud-controller-manager-client, cloud-controller-manager-serving, cluster-bootstrap-client,
-  #     konnectivity-client, konnectivity-agent-serving, konnectivity-tunnel-serving, administrator,
-  #     etcd-backup-client, certificate-authority-serving, metrics-client, node-client, node-serving, kube-proxy-client]},
+  #     cloud-controller-manager-client, cloud-controller-manager-serving,
+  #     konnectivity-client, konnectivity-agent-serving, konnectivity-tunnel-serving,
+  #     cluster-bootstrap-client, etcd-backup-client, administrator, certificate-authority-serving,
+  #     metrics-client, node-client, node-serving, kube-proxy-client]},
   #   open: string,
   #   additionalProperties: {type: string, pattern: '^([0-9]{1,6}[smhd]){1,4}$'}}
   lifetimes: {}

@@ -88,7 +88,7 @@ selector:
 {{- $port = include "pilothouse.externalAddresses" . | fromYamlArray | first | default "443" | regexFind "[0-9]+$" -}}
 {{- else if eq $service.type "NodePort" -}}
 {{- $port = $service.nodePort -}}
-{{- $address = $address | default (concat $api.endpointAddresses $api.externalAddresses (list "") | first | trim) -}}
+{{- $address = $address | default ($api.endpointAddresses | default $api.externalAddresses | default (list "") | first) -}}
 {{- if not .Values.konnectivity.externalAddress -}}
 {{- $address = regexReplaceAll ":[0-9]+$" $address "" -}}
 {{- end -}}
@@ -111,7 +111,7 @@ selector:
 
 {{/* The destinations that API servers dial without the tunnel, as a YAML list of HOST:PORT. */}}
 {{- define "pilothouse.directEgress" -}}
-{{ toYaml .Values.apiServer.directEgress }}
+{{ .Values.apiServer.directEgress | default list | toYaml }}
 {{- end }}
 
 {{/* Validation errors, as a YAML list. */}}
@@ -146,7 +146,7 @@ selector:
 {{- $errors = append $errors (printf "The API already uses the name https and the port %d. Set another name and port in apiServer.service.additionalPorts." (int $api.service.port)) -}}
 {{- end -}}
 {{- end -}}
-{{- if and (eq (len $api.service.ipFamilies) 2) (eq .Values.ipFamilyPolicy "SingleStack") -}}
+{{- if and (eq (len ($api.service.ipFamilies | default list)) 2) (eq .Values.ipFamilyPolicy "SingleStack") -}}
 {{- $errors = append $errors "A SingleStack Service has one IP family. Set one entry in apiServer.service.ipFamilies, or remove ipFamilyPolicy." -}}
 {{- end -}}
 

@@ -1,3 +1,4 @@
 # Disables all optional objects.
 podDisruptionBudgets: false
 networkPolicies: {enabled: false}
+konnectivity: {enabled: false}

@@ -52,7 +52,14 @@ apiServer:
     loadBalancerSourceRanges: [192.0.2.0/24]
     nodePort: 30443
     externalTrafficPolicy: Local
-  externalAddresses: [192.0.2.7]
+    port: 443
+    labels: {team: harbor}
+    ipFamilies: [IPv4]
+    additionalPorts: [{name: login, port: 8000}]
+  externalAddresses: [192.0.2.7, api.example.com]
+  endpointAddresses: [192.0.2.8]
+  ingress: {enabled: true, className: any, labels: {team: harbor}}
+  directEgress: ["audit.example.com:443"]
   certSANs: [api.example.org]
   serviceAccountIssuers: [https://issuer.example.com, https://kubernetes.default.svc]
   jwtAuthenticators:
@@ -84,6 +91,24 @@ cloudControllerManager:
   supervisorImage: *image
   resources: *resources
   extraArgs: [--cloud-provider=example]
+  extraEnv: *environment
+  pod: *pod
+konnectivity:
+  replicas: 3
+  version: 0.37.3
+  image: *image
+  supervisorImage: *image
+  externalAddress: tunnel.example.com
+  service:
+    type: LoadBalancer
+    port: 443
+    nodePort: 30444
+    labels: {team: harbor}
+    annotations: {example.com/any: thing}
+    loadBalancerClass: example.com/other
+    loadBalancerSourceRanges: [198.51.100.0/24]
+  resources: *resources
+  extraArgs: [--v=2]
   extraEnv: *environment
   pod: *pod
 certificateAuthority:

@@ -91,7 +91,7 @@ async fn namespace_admin_can_install_upgrade_and_uninstall() {
     }
     // The other configurations are admitted too.
     management.helm(HELM, "install small", Some(&chart()), &[chart().join("values-small.yaml")]);
-    management.pods("small", 6).await;
+    management.pods("small", 7).await;
     management.helm(HELM, "install bare", Some(&chart()), &[chart().join("tests/scenarios/bare.yaml")]);
     management.pods("bare", 3 + 2 + 2 + 2 + 2 + 1).await;
     management.helm(HELM, "install custom", Some(&example()), &[]);
@@ -101,7 +101,7 @@ async fn namespace_admin_can_install_upgrade_and_uninstall() {
 async fn install_upgrade_uninstall(management: &Management, helm: &str, release: &str) {
     let high_availability = [chart().join("values-ha.yaml")];
     management.helm(helm, &format!("install {release}"), Some(&chart()), &high_availability);
-    management.pods(release, 3 + 2 + 2 + 2 + 2 + 1).await;
+    management.pods(release, 3 + 2 + 2 + 2 + 2 + 2 + 1).await;
 
     let copies = ChartCopies::new().expect("a directory");
     let next = copies.with_version("charts/hosted-control-plane", "9.9.9").expect("a copy");

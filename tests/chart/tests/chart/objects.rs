@@ -225,7 +225,7 @@ fn high_availability_keeps_replicas_on_different_nodes() -> Result<()> {
     let workloads = rendered.kind("Deployment").chain(rendered.kind("StatefulSet"));
     let several: Vec<_> =
         workloads.filter(|workload| workload["spec"]["replicas"].as_u64() > Some(1)).collect();
-    assert_eq!(several.len(), 6);
+    assert_eq!(several.len(), 7);
     for workload in several {
         let name = &workload["metadata"]["name"];
         let spread = &workload["spec"]["template"]["spec"]["topologySpreadConstraints"];

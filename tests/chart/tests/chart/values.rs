@@ -14,19 +14,41 @@ use crate::CHART;
 const EVERY_MUTABLE_VALUE: &str = "tests/scenarios/every-mutable-value.yaml";
 
 /// Values that the scenario does not change, with the reason. `admission.rs` applies the scenario.
-const UNCHANGED: [(&str, &str); 12] = [
+const UNCHANGED: &[(&str, &str)] = &[
     ("global", "the chart ignores it"),
     ("nameOverride", "another name is another control plane"),
     ("network.serviceSubnets", "cannot be changed"),
     ("etcd.storage.size", "claims cannot be changed"),
     ("etcd.storage.className", "claims cannot be changed"),
     ("etcd.storage.emptyDir", "claims cannot be changed"),
+    ("restore.url", "applies only to a new release"),
+    ("restore.identitySecret", "applies only to a new release"),
+    ("restore.time", "applies only to a new release"),
+    ("restore.revision", "applies only to a new release"),
+    ("restore.cluster", "applies only to a new release"),
+    ("restore.credentialsSecret", "applies only to a new release"),
+    ("restore.serviceAccountAnnotations", "applies only to a new release"),
+    ("restore.caBundle", "applies only to a new release"),
+    ("restore.extraEnv", "applies only to a new release"),
+    ("import.secretName", "applies only to a new release"),
+    ("import.awaitSnapshot", "applies only to a new release"),
     ("pods.runtimeClassName", "the test cluster has no runtime class"),
     ("networkPolicies.enabled", "would disable the other policy values; see scenarios/bare.yaml"),
+    ("konnectivity.enabled", "would disable the other konnectivity values; see scenarios/bare.yaml"),
+    ("apiServer.ingress.annotations.nginx.ingress.kubernetes.io/ssl-passthrough", "must stay true"),
+    ("apiServer.tlsRoute.enabled", "the test cluster has no Gateway API"),
+    ("apiServer.tlsRoute.parentRefs", "the test cluster has no Gateway API"),
+    ("apiServer.tlsRoute.labels", "the test cluster has no Gateway API"),
+    ("apiServer.tlsRoute.annotations", "the test cluster has no Gateway API"),
     ("podMonitor.enabled", "the test cluster has no PodMonitors"),
     ("podMonitor.labels", "the test cluster has no PodMonitors"),
     ("podMonitor.interval", "the test cluster has no PodMonitors"),
-    ("podMonitor.clientCertificateSecret", "the test cluster has no PodMonitors"),
+    ("podMonitor.metricRelabelings", "the test cluster has no PodMonitors"),
+    ("prometheusRule.enabled", "the test cluster has no PrometheusRules"),
+    ("prometheusRule.labels", "the test cluster has no PrometheusRules"),
+    ("prometheusRule.alertLabels", "the test cluster has no PrometheusRules"),
+    ("prometheusRule.disabledAlerts", "the test cluster has no PrometheusRules"),
+    ("prometheusRule.runbookUrl", "the test cluster has no PrometheusRules"),
 ];
 
 /// Collects the paths and defaults of all values. An empty map counts as one value.
@@ -56,7 +78,7 @@ fn upgrade_scenario_changes_every_mutable_value() -> Result<()> {
         .filter(|(path, default)| !is_changed(path, default))
         .map(|(path, _)| path.as_str())
         .collect();
-    assert_eq!(unchanged, UNCHANGED.map(|(path, _reason)| path).into());
+    assert_eq!(unchanged, UNCHANGED.iter().map(|(path, _reason)| *path).collect());
     Ok(())
 }
 
