@@ -43,7 +43,8 @@ fn binaries_accept_the_arguments_of_a_restore() -> Result<()> {
         let pod = rendered.pod(&demo().component(component))?;
         check_arguments(component.supervisor(), &strings(&container(pod, component.name())?["args"]))?;
     }
-    let arguments = strings(&rendered.pod(&demo().component(Component::Etcd))?["initContainers"][1]["args"]);
+    let etcd = rendered.pod(&demo().component(Component::Etcd))?;
+    let arguments = strings(&container(etcd, "restore")?["args"]);
     assert_eq!(Flags::of("etcd-backup", "restore")?.unknown(&arguments), [""; 0]);
     assert_eq!(arguments.first(), Some(&"restore"));
     Ok(())
