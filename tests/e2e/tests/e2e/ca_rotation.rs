@@ -34,7 +34,7 @@ async fn rotating_all_cas_locks_out_no_client() {
     let saved = OldCertificates::of(&plane).await;
     assert_eq!(
         issuers(&plane).await,
-        ["etcd CA", "etcd-peer CA", "cluster CA", "front-proxy CA"].map(named).into()
+        ["etcd CA", "etcd-peer CA", "cluster CA", "front-proxy CA", "internal CA"].map(named).into()
     );
     let before = plane.status().await.unwrap();
     let elections_before = spontaneous_elections(&plane);
@@ -108,7 +108,9 @@ async fn rotating_all_cas_locks_out_no_client() {
 
     assert_eq!(
         issuers(&plane).await,
-        ["etcd CA 2", "etcd-peer CA 2", "cluster CA 2", "front-proxy CA 2"].map(named).into()
+        ["etcd CA 2", "etcd-peer CA 2", "cluster CA 2", "front-proxy CA 2", "internal CA 2"]
+            .map(named)
+            .into()
     );
     // A newly started API server denies all requests until it has loaded the RBAC rules.
     plane.until_ready(Duration::from_secs(60)).await;
