@@ -8,6 +8,7 @@ logging: {level: debug, format: text}
 pods:
   labels: {team: harbor}
   annotations: {example.com/contact: harbor}
+  excludeFromServiceMesh: true
   nodeSelector: {kubernetes.io/os: linux}
   affinity:
     nodeAffinity:
