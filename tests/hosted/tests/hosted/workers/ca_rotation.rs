@@ -19,8 +19,9 @@ const ROTATION_TIMEOUT: Duration = Duration::from_secs(600);
 #[ignore = "nightly: about 12 minutes"]
 async fn nodes_survive_a_ca_rotation() {
     let nodes = TestNodes::with_nodes("rejoin", 1).await;
-    let values =
-        [QUICK_SHUTDOWN.as_slice(), &["certificateAuthority.rotation.certificateAuthorityOverlap=30s"]];
+    // A single etcd member waits 5 minutes before each restart.
+    let values = ["etcd.replicas=3", "certificateAuthority.rotation.certificateAuthorityOverlap=30s"];
+    let values = [QUICK_SHUTDOWN, values];
     with_workers(&nodes, &values.concat(), async |workers| {
         workers.join_all().await;
         workloads::start(workers, &Samples::generate()).await;

@@ -30,8 +30,12 @@ const GROUPS: &str = "root:x:0:\nnobody:x:65534:\nuser-defined-in-image:x:1000:\
 pub(crate) async fn of_add_ons(binaries: &Binaries, versions: &ComponentVersions) -> Result<Vec<StandIn>> {
     let [pause, dns] = of_nodes(binaries);
     let reference = format!("registry.k8s.io/kube-proxy:v{}", versions.kubernetes);
+    // Without this file, nft lists protocols by number. A restarted kube-proxy then takes the
+    // entries of all Services for stale, and deletes them.
+    let protocols = Entry::Text("tcp 6 TCP\nudp 17 UDP\nsctp 132 SCTP\n".to_owned());
+    let files = Files::default().with("/etc/protocols", protocols).with("/tmp", Entry::Scratch);
     let kube_proxy = StandIn {
-        files: Files::default().with("/tmp", Entry::Scratch).with_programs(&["nft"]).await?,
+        files: files.with_programs(&["nft"]).await?,
         ..StandIn::new(&reference, binaries.node_tools.join("kube-proxy"), "/usr/local/bin/kube-proxy")
     };
     Ok(vec![
