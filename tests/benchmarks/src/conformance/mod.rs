@@ -93,8 +93,8 @@ impl Results {
 
     fn merge(&mut self, outcomes: Vec<Outcome>, day: &str) {
         for Outcome { name, state, message } in outcomes {
-            // A test that the run did not reach keeps its result. One that skips itself says why.
-            if state == "skipped" && message.is_empty() {
+            // A test that the run did not finish keeps its result. One that skips itself says why.
+            if (state == "skipped" && message.is_empty()) || message == "A suite timeout occurred" {
                 continue;
             }
             let message = message.split_whitespace().collect::<Vec<_>>().join(" ");

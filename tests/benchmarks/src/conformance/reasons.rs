@@ -1,7 +1,12 @@
 //! Why a conformance test cannot pass on the test workers. No I/O.
 
 /// A part of a test's name, and the cause that was found in its output.
-const KNOWN: [(&str, &str); 0] = [];
+const KNOWN: [(&str, &str); 2] = [
+    ("ConfigMap should be consumable as environment variable names with various prefixes", OLD_SHELL),
+    ("Secrets should be consumable via the environment", OLD_SHELL),
+];
+
+const OLD_SHELL: &str = "Test image: the shell of Debian's busybox drops variables with names like `data-1`.";
 
 /// Returns the known cause of a test's failure.
 pub(super) fn of(name: &str) -> Option<&'static str> {
