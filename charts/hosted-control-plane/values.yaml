@@ -279,10 +279,10 @@ apiServer:
     # @schema {enum: ["", Cluster, Local]}
     externalTrafficPolicy: ""
   # -- Host names or IPs that external clients use to reach the API servers, each with an optional
-  # `:port`. Required for type NodePort and for routes. Defaults to the load balancer's address, or to
+  # `:port`. Required for type NodePort, a TLSRoute and an Ingress. Defaults to the load balancer's address, or to
   # the Service's DNS name if there is no load balancer. All entries are added to the serving
-  # certificates. The kubeconfig uses the first entry. The port defaults to 443 with a route, and
-  # otherwise to the Service's node port or port.
+  # certificates. The kubeconfig uses the first entry. The port defaults to 443 with a
+  # TLSRoute or Ingress, and otherwise to the Service's node port or port.
   # @schema {items: {
   #   type: string,
   #   pattern: '^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?$',
@@ -290,9 +290,9 @@ apiServer:
   externalAddresses: []
   # -- IPs or host names that become the endpoints of the hosted cluster's `kubernetes` Service, each
   # with an optional `:port` that defaults to the Service's node port or port. They must lead to the
-  # API servers without routing by host name. Defaults to the IPs in `externalAddresses` that have the
-  # first IP's port, or else to the host names there, or else to the Service's address. With a route,
-  # this value is required unless the Service has type LoadBalancer.
+  # API servers without routing by host name. Defaults to the IPs in `externalAddresses`, then to its
+  # host names, then to the Service's address. IPs with another port than the first IP are skipped.
+  # With a TLSRoute or Ingress, this value is required unless the Service has type LoadBalancer.
   # @schema {like: apiServer.externalAddresses}
   endpointAddresses: []
   # Expose the host names in `externalAddresses` through a Gateway. See docs/how-to/expose-the-api.md.
@@ -514,7 +514,7 @@ konnectivity:
   # -- Number of konnectivity servers. Each agent connects to all of them.
   # @schema {minimum: 1, maximum: 8}
   replicas: 2
-  # -- Version of the konnectivity server. Older versions than 0.37.2 lack flags that Pilothouse sets.
+  # -- Version of the konnectivity server. Must be 0.37.2 or newer.
   # @schema {pattern: '^[0-9]+\.[0-9]+\.[0-9]+$'}
   version: 0.37.2
   # -- Override the konnectivity server image.
@@ -523,15 +523,15 @@ konnectivity:
   # -- Override the image of the konnectivity supervisor.
   # @schema {like: etcd.image}
   supervisorImage: {repository: "", tag: "", digest: ""}
-  # -- Host name or IP at which agents reach the servers, with an optional `:port`. With a route, this
-  # must be a host name of its own. For type NodePort, it defaults to the API's first endpoint address
+  # -- Host name or IP at which agents reach the servers, with an optional `:port`. With a TLSRoute or
+  # Ingress, this must be a host name of its own. For type NodePort, it defaults to the API's first endpoint address
   # or external address. Otherwise it defaults to the Service's load balancer or cluster IP.
   # @schema {maxLength: 259,
   #   pattern: '^((\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?)?$'}
   externalAddress: ""
   service:
-    # -- Type of the Service for agents. Defaults to ClusterIP with a route, and otherwise to
-    # `apiServer.service.type`.
+    # -- Type of the Service for agents. Defaults to ClusterIP with a TLSRoute or Ingress, and
+    # otherwise to `apiServer.service.type`.
     # @schema {enum: ["", ClusterIP, NodePort, LoadBalancer]}
     type: ""
     # -- Port of the Service and of its load balancer.
@@ -753,7 +753,7 @@ backup:
   url: ""
   # -- age public keys, from `age-keygen`. Each of their identities can restore the cluster. Keep the
   # identities outside the management cluster.
-  # @schema {items: {type: string, pattern: '^age1[a-z0-9]{58,}$'}}
+  # @schema {items: {type: string}}
   recipients: []
   # -- Secret whose keys are named like the provider's environment variables, such as
   # `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Leave it empty for workload identity.
@@ -766,10 +766,10 @@ backup:
   # -- Period for which every state stays restorable. The newest base is always kept.
   # @schema {pattern: '^([1-9][0-9]{0,5}[smhd]){1,4}$'}
   retention: 7d
-  # -- Longest time between two snapshots.
+  # -- Longest time between two bases (full snapshots).
   # @schema {like: backup.retention}
   baseInterval: 24h
-  # -- Longest time that a change waits for others before it is uploaded. A longer delay saves
+  # -- Longest time to collect changes before uploading them. A longer delay saves
   # requests and raises the RPO.
   # @schema {like: backup.retention}
   maxUploadDelay: 2s

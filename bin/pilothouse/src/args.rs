@@ -228,7 +228,7 @@ struct Backups {
     #[arg(id = "backup-recipient", long, value_name = "KEY")]
     recipients: Vec<pki_age::Recipient>,
     /// Directory with one file per credential of the store, named like the provider's environment
-    /// variable [default: those variables]
+    /// variable [default: read the environment variables]
     #[arg(id = "backup-credentials", long, value_name = "DIR", value_parser = absolute_or_none)]
     credentials: Option<OrNone<PathBuf>>,
     /// PEM file with CA certificates of the store, in addition to the public CAs
@@ -256,7 +256,7 @@ struct ApiArguments {
     /// Resource to encrypt in addition to Secrets, such as configmaps (repeatable)
     #[arg(long = "encrypted-resource", value_name = "RESOURCE", value_delimiter = ',')]
     encrypted_resources: Vec<OrNone<ResourceName>>,
-    /// Unix socket of a KMS v2 plugin that encrypts these resources
+    /// Unix socket of a KMS v2 plugin that encrypts Secrets and each --encrypted-resource
     #[arg(long, value_name = "FILE")]
     kms_socket: Option<OrNone<PathBuf>>,
     /// Name of the KMS provider. It is stored with each object [default: kms]
@@ -549,7 +549,7 @@ pub(crate) enum BackupCommand {
         #[command(flatten)]
         service: BackupService,
     },
-    /// Take a snapshot now, and wait until it is stored and verified
+    /// Take a base (full snapshot) now, and wait until it is stored and verified
     Create(BackupService),
 }
 
@@ -560,7 +560,7 @@ pub(crate) struct DirectStore {
     #[arg(long, value_name = "URL", conflicts_with = "release")]
     from: Option<StoreUrl>,
     /// Directory with one file per credential, named like the provider's environment variable
-    /// [default: those variables]
+    /// [default: read the environment variables]
     #[arg(long, value_name = "DIR", requires = "from")]
     credentials: Option<PathBuf>,
     /// PEM file with CA certificates of the store, in addition to the public CAs

@@ -1,6 +1,6 @@
 # Registry and tag of the Pilothouse images.
 pilothouse:
-  registry: docker.io/pilothouse
+  registry: localhost/pilothouse
   tag: 0.1.0
 # Unmodified upstream images.
 images:

@@ -6,7 +6,7 @@
 {{- define "pilothouse.mirroredImage" -}}
 {{- $values := index . 1 -}}
 {{- $repository := $values.repository | default (index . 2) -}}
-{{- with (first .).Values.global.imageRegistry -}}
+{{- with ((first .).Values.global).imageRegistry -}}
 {{- $path := regexReplaceAll "^(localhost|[^/]*[.:][^/]*)/" $repository "" -}}
 {{- $repository = printf "%s/%s" (trimSuffix "/" .) $path -}}
 {{- end -}}
@@ -21,7 +21,7 @@
      unless the values name another image. Argument: list context values name. */}}
 {{- define "pilothouse.pilothouseImage" -}}
 {{- $root := index . 0 -}}
-{{- $values := index . 1 -}}
+{{- $values := index . 1 | default dict -}}
 {{- if not (or $values.repository $values.tag $values.digest) -}}
 {{- $values = dict "digest" (get ($root.Files.Get "digests.json" | default "{}" | fromJson) (index . 2)) -}}
 {{- end -}}
@@ -50,7 +50,7 @@
 
 {{/* The `imagePullSecrets` field of a Pod spec, if needed. Argument: context. */}}
 {{- define "pilothouse.imagePullSecrets" -}}
-{{- $secrets := concat (.Values.global.imagePullSecrets | default list) (.Values.images.pullSecrets | default list) -}}
+{{- $secrets := concat ((.Values.global).imagePullSecrets | default list) (.Values.images.pullSecrets | default list) -}}
 {{- with include "pilothouse.secretNames" $secrets | fromYamlArray -}}
 imagePullSecrets:
   {{- range . }}

@@ -46,7 +46,7 @@
           "allowedCIDRs" ($serving.allowedCIDRs | default list)
           "allowedDNSSuffixes" ($serving.allowedDNSSuffixes | default list)))
       "addons" (dict
-        "imagePullSecrets" ($addons.imagePullSecrets | default (include "pilothouse.secretNames" .Values.global.imagePullSecrets | fromYamlArray))
+        "imagePullSecrets" ($addons.imagePullSecrets | default (include "pilothouse.secretNames" (.Values.global).imagePullSecrets | fromYamlArray))
         "coreDNS" $dns
         "kubeProxy" $proxy
         "konnectivityAgent" (include "pilothouse.addon" (list . $addons.konnectivityAgent "kas-network-proxy/proxy-agent") | fromJson))
@@ -58,7 +58,8 @@
      Argument: list context values image-name. */}}
 {{- define "pilothouse.addon" -}}
 {{- $values := index . 1 -}}
-{{- $tagged := include "pilothouse.kubernetesImage" (list (first .) (dict "repository" $values.image.repository "tag" "-") (last .)) -}}
-{{- $image := set (deepCopy $values.image) "repository" (trimSuffix ":-" $tagged) -}}
+{{- $given := mergeOverwrite (dict "repository" "" "tag" "" "digest" "") ($values.image | default dict) -}}
+{{- $tagged := include "pilothouse.kubernetesImage" (list (first .) (dict "repository" $given.repository "tag" "-") (last .)) -}}
+{{- $image := set $given "repository" (trimSuffix ":-" $tagged) -}}
 {{- dict "enabled" $values.enabled "image" $image "resources" ($values.resources | default dict) | toJson -}}
 {{- end }}

@@ -177,6 +177,10 @@
 {{- $errors = append $errors (printf "Port %d is already used in etcd's Pod (2379 client, 2380 peer, 2381 HTTP, 8686 health). Set etcd.metricsPort to another port, such as 2382." (int .Values.etcd.metricsPort)) }}
 {{- end }}
 
+{{- if and .Values.konnectivity.enabled (semverCompare "<0.37.2" .Values.konnectivity.version) }}
+{{- $errors = append $errors "Older konnectivity servers lack flags that Pilothouse needs. Set konnectivity.version to 0.37.2 or newer." }}
+{{- end }}
+
 {{- /* Backup. */}}
 {{- $backup := .Values.backup }}
 {{- if and $backup.url (not $backup.recipients) }}
@@ -184,6 +188,15 @@
 {{- end }}
 {{- if and (not $backup.url) (or $backup.recipients $backup.credentialsSecret) }}
 {{- $errors = append $errors "A backup needs a location. Set backup.url, or remove backup.recipients and backup.credentialsSecret." }}
+{{- end }}
+{{- /* The schema would print the value, which may be a private key. */}}
+{{- range $index, $recipient := $backup.recipients }}
+{{- if not (regexMatch "^age1[a-z0-9]{58,}$" $recipient) }}
+{{- $errors = append $errors (printf "backup.recipients[%d] is not an age public key. Use the output of `age-keygen -y FILE`, which starts with age1." $index) }}
+{{- end }}
+{{- end }}
+{{- if and (regexMatch "^(file:|/)" $backup.url) (not (or ($backup.pod).volumeMounts .Values.pods.volumeMounts)) }}
+{{- $errors = append $errors "backup.url is a directory, but no volume is mounted. Add one to backup.pod.volumes and backup.pod.volumeMounts." }}
 {{- end }}
 {{- $postQuantum := list }}
 {{- range $backup.recipients }}{{ $postQuantum = append $postQuantum (gt (len .) 62) }}{{ end }}
@@ -199,11 +212,17 @@
 {{- if and (not $restore.url) (or $restore.time $restore.revision $restore.cluster $restore.identitySecret) }}
 {{- $errors = append $errors "A restore needs the location of the backups. Set restore.url, or remove the other restore values." }}
 {{- end }}
+{{- if and (regexMatch "^(file:|/)" $restore.url) (not (or (.Values.etcd.pod).volumeMounts .Values.pods.volumeMounts)) }}
+{{- $errors = append $errors "restore.url is a directory, but no volume is mounted. Add one to etcd.pod.volumes and etcd.pod.volumeMounts." }}
+{{- end }}
+{{- if and .Values.import.awaitSnapshot (not .Values.import.secretName) }}
+{{- $errors = append $errors "An imported snapshot needs the keys of its cluster. Set import.secretName, or import.awaitSnapshot=false." }}
+{{- end }}
 {{- if and $restore.time $restore.revision }}
 {{- $errors = append $errors "A restore has one target. Set either restore.time or restore.revision." }}
 {{- end }}
 {{- if and .Values.import.secretName (not $restore.url) (gt (int .Values.certificateAuthority.rotation.certificateAuthorities) 1) }}
-{{- $errors = append $errors "A CA rotation replaces the imported CA with a generated, self-signed CA. Remove import.secretName to accept that, or set certificateAuthority.rotation.certificateAuthorities to 1." }}
+{{- $errors = append $errors "A CA rotation replaces the imported CA with a generated, self-signed CA. Remove the import values to accept that, or set certificateAuthority.rotation.certificateAuthorities to 1." }}
 {{- end }}
 
 {{- /* The cloud controller manager. */}}

@@ -71,7 +71,7 @@ tests:
           path: spec.template.spec.volumes
           content:
             name: supervisor
-            image: {reference: "docker.io/pilothouse/apiserver-supervisor:0.1.0", pullPolicy: Always}
+            image: {reference: "localhost/pilothouse/apiserver-supervisor:0.1.0", pullPolicy: Always}
       - contains:
           path: "spec.template.spec.containers[0].volumeMounts"
           content: {name: supervisor, mountPath: /pilothouse, readOnly: true}

@@ -33,7 +33,7 @@ tests:
           content: --store-ca-file=/etc/pilothouse/backup/ca.crt
   - it: releases a volume before the next Pod starts
     template: backup/deployment.yaml
-    set: {backup.url: /backups}
+    set: {backup: {url: /backups, pod: {volumeMounts: [{name: backups, mountPath: /backups}]}}}
     asserts:
       - equal: {path: spec.strategy.rollingUpdate.maxSurge, value: 0}
       - equal: {path: spec.template.spec.securityContext.fsGroup, value: 10009}

@@ -1,6 +1,6 @@
 suite: optional features
 templates:
-  - podmonitor.yaml
+  - monitoring/podmonitor.yaml
   - tests/test-control-plane.yaml
   - certificate-authority/deployment.yaml
   - cluster-bootstrap/deployment.yaml
@@ -12,7 +12,7 @@ templates:
 release: {name: demo}
 tests:
   - it: disables the PodMonitor and the cloud controller manager by default
-    templates: [podmonitor.yaml, cloud-controller-manager/deployment.yaml, cloud-controller-manager/rbac.yaml, cloud-controller-manager/policies.yaml]
+    templates: [monitoring/podmonitor.yaml, cloud-controller-manager/deployment.yaml, cloud-controller-manager/rbac.yaml, cloud-controller-manager/policies.yaml]
     asserts: [{hasDocuments: {count: 0}}]
   - it: allows ingress only from the certificate-authority by default
     template: scheduler/policies.yaml
@@ -111,8 +111,8 @@ tests:
     asserts:
       - equal: {path: "spec.initContainers[0].resources.limits", value: {cpu: 100m, memory: 128Mi}}
       - equal: {path: "spec.containers[0].resources.limits", value: {cpu: 100m, memory: 128Mi}}
-  - it: scrapes only Pilothouse metrics by default
-    template: podmonitor.yaml
+  - it: scrapes all components with the issued client certificate
+    template: monitoring/podmonitor.yaml
     set: {podMonitor: {enabled: true, interval: 15s, labels: {release: prometheus, app.kubernetes.io/name: other}}}
     asserts:
       - equal: {path: metadata.labels.release, value: prometheus}
@@ -120,32 +120,15 @@ tests:
       - equal:
           path: spec.selector.matchLabels
           value: {app.kubernetes.io/name: hosted-control-plane, app.kubernetes.io/instance: demo}
-      - equal: {path: spec.podMetricsEndpoints, value: [{port: health, path: /metrics, interval: 15s}]}
-  - it: scrapes etcd's metrics port
-    template: podmonitor.yaml
-    set: {podMonitor.enabled: true, etcd.metricsPort: 2382}
-    asserts:
-      - lengthEqual: {path: spec.podMetricsEndpoints, count: 2}
-      - equal: {path: "spec.podMetricsEndpoints[1]", value: {port: metrics, path: /metrics, interval: 30s}}
-  - it: scrapes API servers and controllers with a client certificate
-    template: podmonitor.yaml
-    set: {podMonitor: {enabled: true, clientCertificateSecret: prometheus-client}}
-    asserts:
-      - lengthEqual: {path: spec.podMetricsEndpoints, count: 2}
+      - equal: {path: "spec.podMetricsEndpoints[0]", value: {port: health, path: /metrics, interval: 15s}}
+      - equal: {path: "spec.podMetricsEndpoints[1]", value: {port: metrics, path: /metrics, interval: 15s}}
       - equal:
-          path: "spec.podMetricsEndpoints[1]"
+          path: "spec.podMetricsEndpoints[2].tlsConfig"
           value:
-            port: https
-            path: /metrics
-            scheme: https
-            interval: 30s
-            relabelings:
-              - {sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component], regex: certificate-authority, action: drop}
-            tlsConfig:
-              serverName: localhost
-              ca: {configMap: {name: demo-trust, key: cluster.crt}}
-              cert: {secret: {name: prometheus-client, key: tls.crt}}
-              keySecret: {name: prometheus-client, key: tls.key}
+            serverName: localhost
+            ca: {configMap: {name: demo-trust, key: cluster.crt}}
+            cert: {secret: {name: demo-metrics-client, key: tls.crt}}
+            keySecret: {name: demo-metrics-client, key: tls.key}
   - it: makes the test wait for the API server until its timeout
     template: tests/test-control-plane.yaml
     documentIndex: 1

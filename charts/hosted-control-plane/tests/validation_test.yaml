@@ -321,4 +321,19 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "Set either restore.time or restore.revision"}}]
   - it: rejects a rotation that would replace an imported CA
     set: {import.secretName: ca, certificateAuthority.rotation.certificateAuthorities: 2}
-    asserts: [{failedTemplate: {errorPattern: "Remove import.secretName"}}]
+    asserts: [{failedTemplate: {errorPattern: "Remove the import values"}}]
+  - it: rejects a private key as a recipient without printing it
+    set: {backup: {url: "s3://bucket/demo", recipients: [AGE-SECRET-KEY-EXAMPLE]}}
+    asserts: [{failedTemplate: {errorPattern: 'backup.recipients\[0\] is not an age public key'}}]
+  - it: rejects a backup directory without a volume
+    set: {backup.url: /backups}
+    asserts: [{failedTemplate: {errorPattern: "backup.url is a directory, but no volume is mounted"}}]
+  - it: rejects a restore directory without a volume
+    set: {restore: {url: /backups, identitySecret: identity}}
+    asserts: [{failedTemplate: {errorPattern: "restore.url is a directory, but no volume is mounted"}}]
+  - it: rejects an imported snapshot without keys
+    set: {import.awaitSnapshot: true}
+    asserts: [{failedTemplate: {errorPattern: "An imported snapshot needs the keys of its cluster"}}]
+  - it: rejects an old konnectivity server
+    set: {konnectivity.version: 0.30.0}
+    asserts: [{failedTemplate: {errorPattern: "Set konnectivity.version to 0.37.2 or newer"}}]

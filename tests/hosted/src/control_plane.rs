@@ -17,7 +17,7 @@ use crate::network::NetworkNamespace;
 use crate::pods::PodView;
 use crate::release::Release;
 
-/// The components of a release without a cloud controller manager.
+/// The components that serve the API and its controllers. Konnectivity is tested with workers.
 pub const COMPONENTS: [Component; 6] = [
     Component::Etcd,
     Component::KubeApiserver,

@@ -50,7 +50,7 @@ pub struct Outcome {
     pub report: Report,
     /// The time from the last event until everything was ready.
     pub recovery_time: Duration,
-    /// The number of completed rotations. All four CAs count as one.
+    /// The number of completed rotations. All CAs count as one.
     pub replaced: u64,
     /// The number of objects that were compared between the API and each etcd member.
     pub objects: usize,

@@ -38,8 +38,11 @@ pub(crate) fn check() -> Result<()> {
         for minor in MANAGEMENT_CLUSTERS {
             let location = schemas.join(minor).join("{{.ResourceKind}}{{.KindSuffix}}.json");
             let mut kubeconform = program::program(&tools.kubeconform);
-            // The Kubernetes OpenAPI document has no schema for PodMonitor.
-            kubeconform.args(["-strict", "-skip", "PodMonitor", "-schema-location"]).arg(location).arg(&file);
+            // The Kubernetes OpenAPI document has no schema for custom resources.
+            kubeconform
+                .args(["-strict", "-skip", "PodMonitor,PrometheusRule", "-schema-location"])
+                .arg(location)
+                .arg(&file);
             program::run(&mut kubeconform)
                 .with_context(|| format!("{} on Kubernetes {minor}", scenario.name))?;
         }

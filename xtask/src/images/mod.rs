@@ -20,7 +20,7 @@ pub(crate) use source_commit::SourceCommit;
 /// The documented maximum size of an uncompressed image, in bytes.
 const MAX_IMAGE_BYTES: u64 = 15_000_000;
 /// etcd-backup also links the clients of three object stores, age and zstd. It is optional.
-const MAX_BACKUP_IMAGE_BYTES: u64 = 22_000_000;
+const MAX_BACKUP_IMAGE_BYTES: u64 = 18_000_000;
 /// The default of the chart's `images.pilothouse`. Nobody else can publish images under this name.
 pub(crate) const DEFAULT_REPOSITORY: &str = "localhost/pilothouse";
 

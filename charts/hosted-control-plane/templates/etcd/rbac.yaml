@@ -1,7 +1,10 @@
 {{- $record := include "pilothouse.rule" (list $ "" "configmaps" (list "etcd-record") (list "get" "create" "patch" "update")) }}
+{{- if .Values.restore.url }}
+{{- $record = list $record (include "pilothouse.rule" (list $ "" "configmaps" (list "restore") (list "get" "update"))) | join "\n" }}
+{{- end }}
 {{- $set := include "pilothouse.rule" (list $ "apps" "statefulsets" (list "etcd") (list "get")) }}
 {{- /* Lists the Pods of the largest cluster, so that scaling does not change the Role. */}}
 {{- $names := list "etcd-0" "etcd-1" "etcd-2" "etcd-3" "etcd-4" }}
 {{- $pods := include "pilothouse.rule" (list $ "" "pods" $names (list "get")) }}
 {{- $evictions := include "pilothouse.rule" (list $ "" "pods/eviction" $names (list "create")) }}
-{{- include "pilothouse.identity" (list $ "etcd" (list (include "pilothouse.supervisorRules" (list $ "etcd")) $record $set $pods $evictions | join "\n")) }}
+{{- include "pilothouse.identity" (list $ "etcd" (list (include "pilothouse.supervisorRules" (list $ "etcd")) $record $set $pods $evictions | join "\n") .Values.restore.serviceAccountAnnotations) }}

@@ -1,5 +1,7 @@
 # Changes every value that an upgrade may change. The chart suite lists the exceptions in values.rs.
+global: {imageRegistry: mirror.example.com, imagePullSecrets: [mirror]}
 kubernetesVersion: 1.36.3
+allowUntestedKubernetes: true
 keepStateOnUninstall: false
 images: {pilothouse: example.com/pilothouse, kubernetes: example.com/kubernetes, pullPolicy: Always, pullSecrets: [registry], supervisorDelivery: ImageVolume}
 network: {podSubnets: [10.244.0.0/15], dnsDomain: example.internal}
@@ -43,6 +45,8 @@ etcd:
   extraEnv: &environment [{name: GOMEMLIMIT, value: 512MiB}]
   pod: &pod {labels: {tier: own}, spreadOverZones: ScheduleAnyway}
 apiServer:
+  anonymousIssuerDiscovery: true
+  encryption: {resources: [configmaps], kms: {mode: DecryptOnly, name: vault, socket: /run/kms/vault.sock, timeout: 5s}}
   replicas: 3
   image: *image
   supervisorImage: *image
@@ -113,6 +117,7 @@ konnectivity:
   extraEnv: *environment
   pod: *pod
 certificateAuthority:
+  serviceAccountAlgorithm: RS256
   replicas: 1
   image: *image
   lifetimes: {etcd-server: 24h}

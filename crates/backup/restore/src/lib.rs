@@ -54,7 +54,7 @@ pub enum RestoreError {
         source: AgeError,
     },
     /// The timeline lacks its keys.
-    #[error("timeline {0} has no key bundle, so it cannot be restored; select another one")]
+    #[error("timeline {0} lacks an intact key bundle for this restore; select another one")]
     NoBundle(String),
     /// The identity is wrong, or the bundle is damaged.
     #[error("cannot open the key bundle {object}")]
@@ -103,6 +103,7 @@ impl Restore {
         };
         let (data_identity, newest_keys) = open(timeline.newest_bundle()).await?;
         let point = store.resolve(&plan, &data_identity).await?;
+        plan.check_resolved(point)?;
         let (_, target_keys) = open(timeline.bundle_at(point.revision)).await?;
         let highest_revision = catalog.highest_revision();
         Ok(Self { store, plan, point, highest_revision, data_identity, identity, newest_keys, target_keys })

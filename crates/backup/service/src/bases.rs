@@ -27,7 +27,7 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
         let due = || {
             let (timeline, log) = (session.timeline.borrow(), session.log.borrow());
             // A base is useless without its keys, and without the log that follows it.
-            let can_start = !timeline.bundles.is_empty() && log.received().is_some();
+            let can_start = timeline.newest_bundle().is_some() && log.received().is_some();
             base_is_due(&timeline, log.restarted_at(), signed(interval), OffsetDateTime::now_utc())
                 .filter(|_| can_start)
         };

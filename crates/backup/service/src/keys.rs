@@ -30,14 +30,14 @@ pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infal
         let next_poll = Instant::now() + POLL_INTERVAL;
         while Instant::now() < next_poll
             && published() == seen
-            && !session.timeline.borrow().bundles.is_empty()
+            && session.timeline.borrow().newest_bundle().is_some()
         {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 }
 
-/// Stores the current bundle unless it is the newest in the timeline. Returns `published`.
+/// Stores the current bundle unless the timeline ends with it. Returns `published`.
 async fn store_bundle(
     service: &Service,
     session: &Session,
@@ -52,19 +52,18 @@ async fn store_bundle(
     if keys.identity.parse::<pki_age::Identity>()?.recipient() != service.identity.recipient() {
         return Err(Error::InvalidKeys("another data identity; delete this Pod to begin a new timeline"));
     }
-    let newest = session.timeline.borrow().newest_bundle().cloned();
-    if newest.as_ref().is_none_or(|newest| newest.id != keys.bundle_id) {
+    if session.timeline.borrow().newest_bundle().is_none_or(|newest| newest.id != keys.bundle_id) {
         let bundle = base64::engine::general_purpose::STANDARD.decode(&keys.bundle).ok();
         let bundle = bundle.filter(|_| keys.bundle_id.bytes().all(|byte| byte.is_ascii_hexdigit()));
         let bundle = bytes::Bytes::from(bundle.ok_or(Error::InvalidKeys("a malformed key bundle"))?);
         let revision = session.connect(service).await?.revision;
-        // The order of the names must hold even if the clock goes back.
         let now = whole_milliseconds(OffsetDateTime::now_utc());
-        let time = newest.map_or(now, |newest| now.max(newest.time + time::Duration::MILLISECOND));
-        let (name, store) = (BundleName { revision, time, id: keys.bundle_id }, service.store()?);
-        store.write_bundle(&session.id, &name, bundle).await?;
+        let name =
+            BundleName { revision, time: now, id: keys.bundle_id, sha256: BundleName::checksum(&bundle) };
+        let name = session.timeline.borrow().place_bundle(name);
+        service.store()?.write_bundle(&session.id, &name, bundle).await?;
         service.uploaded();
-        tracing::info!(revision, id = name.id, "key bundle stored");
+        tracing::info!(revision = name.revision, id = name.id, "key bundle stored");
         session.change_timeline(|timeline| timeline.add_bundle(name));
     }
     for (set, generation) in &keys.generations {

@@ -99,10 +99,14 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Reads the newest base and the log after it, unless this process has read them before.
-    /// Returns the intact segments that it has read.
+    /// Reads the key bundles. Also reads the newest base and the log after it, unless this process
+    /// has read them before. Returns the intact segments that it has read.
     async fn verify(&mut self) -> Result<Vec<Segment>, Error> {
         let timeline = self.timeline();
+        for name in &timeline.bundles {
+            let read = self.store.read_bundle(&self.session.id, name).await;
+            self.is_intact(&name.path(), read.map(drop)).await?;
+        }
         let Some(base) = timeline.bases.last() else { return Ok(Vec::new()) };
         if self.session.verified.borrow().base != Some(base.name) && self.base_is_intact(base).await? {
             self.session.verified.borrow_mut().base = Some(base.name);

@@ -10,9 +10,11 @@ const SMALL_LOG: u64 = 64 << 20;
 ///
 /// `restarted_at` is the revision at which the log began after an interruption.
 pub(crate) fn base_is_missing(timeline: &Timeline, restarted_at: Option<i64>) -> Option<&'static str> {
-    let Some(start) = timeline.bases.last().map(|base| base.name.start) else {
-        return Some("the timeline has no base");
-    };
+    let Some(base) = timeline.bases.last() else { return Some("the timeline has no base") };
+    if timeline.first_without_keys(base.manifest.point.revision).is_some() {
+        return Some("a key bundle is missing or damaged");
+    }
+    let start = base.name.start;
     let end = timeline.chain(start).last().map_or(start, |segment| segment.name.last);
     (Some(start) < restarted_at || end < timeline.last_logged()).then_some("the log has a gap")
 }
@@ -37,7 +39,7 @@ pub(crate) fn base_is_due(
 
 #[cfg(test)]
 mod tests {
-    use backup_store::{Base, BaseManifest, BaseName, Point, Segment, SegmentName, TimelineInfo};
+    use backup_store::{Base, BaseManifest, BaseName, BundleName, Point, Segment, SegmentName, TimelineInfo};
 
     use super::*;
 
@@ -61,6 +63,8 @@ mod tests {
         let (point, (etcd_version, sha256)) = (Point { revision: 12, time }, Default::default());
         let manifest = BaseManifest { format: 1, point, etcd_version, size: 9, stored_size: 9, sha256 };
         timeline.add_base(Base { name: BaseName { start: 10, began: time }, manifest });
+        assert_eq!(due(&timeline, None, 0), Some("a key bundle is missing or damaged"));
+        timeline.add_bundle(BundleName { revision: 10, time, id: String::new(), sha256: String::new() });
         assert_eq!([due(&timeline, Some(10), 23), with(&timeline, 11, SMALL_LOG)], [None; 2]);
         assert_eq!([due(&timeline, Some(11), 0), with(&timeline, 12, 1)], [Some("the log has a gap"); 2]);
         assert_eq!(due(&timeline, None, 24), Some("the base interval has passed"));

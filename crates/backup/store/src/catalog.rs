@@ -179,16 +179,46 @@ impl Timeline {
         self.damaged.retain(|(path, _)| !paths.contains(path));
     }
 
-    /// The bundle with the CAs and signing keys that the cluster used last.
+    /// The bundle with the CAs and signing keys that the cluster used last, unless it is damaged.
     #[must_use]
     pub fn newest_bundle(&self) -> Option<&BundleName> {
-        self.bundles.last()
+        self.bundle_at(i64::MAX)
     }
 
     /// The bundle whose encryption keys and version record fit the data at `revision`.
+    ///
+    /// `None` if that bundle is damaged, because an earlier one may lack the keys.
     #[must_use]
     pub fn bundle_at(&self, revision: i64) -> Option<&BundleName> {
-        self.bundles.iter().rfind(|bundle| bundle.revision <= revision)
+        let found = self.bundles.iter().rfind(|bundle| bundle.revision <= revision)?;
+        self.damaged_bundles().all(|it| it < *found || it.revision > revision).then_some(found)
+    }
+
+    /// Adjusts the name of a new bundle so that it sorts last even if the clock went back. A copy of
+    /// the last bundle gets that bundle's revision, so that it replaces a damaged one.
+    #[must_use]
+    pub fn place_bundle(&self, mut name: BundleName) -> BundleName {
+        if let Some(last) = self.damaged_bundles().chain(self.bundles.last().cloned()).max() {
+            name.time = name.time.max(last.time + time::Duration::MILLISECOND);
+            if name.id == last.id {
+                name.revision = last.revision;
+            }
+        }
+        name
+    }
+
+    fn damaged_bundles(&self) -> impl Iterator<Item = BundleName> {
+        self.damaged.iter().filter_map(|(path, _)| match ObjectName::parse(path)? {
+            ObjectName::Bundle(name) => Some(name),
+            _ => None,
+        })
+    }
+
+    /// The first revision from `revision` on that has no usable key bundle.
+    #[must_use]
+    pub fn first_without_keys(&self, revision: i64) -> Option<i64> {
+        let later = self.damaged_bundles().map(|it| it.revision).filter(|it| *it > revision);
+        later.chain([revision]).filter(|it| self.bundle_at(*it).is_none()).min()
     }
 
     /// The last revision of the log, even if it cannot be restored, or 0.
@@ -225,11 +255,16 @@ impl Timeline {
         }
     }
 
-    /// The period that can be restored from `base`. `None` until the log reaches the base's point.
+    /// The period that can be restored from `base`. `None` until the log reaches the base's point,
+    /// and if the base has no key bundle.
     #[must_use]
     pub fn reach(&self, base: &Base) -> Option<Range> {
         let from = base.manifest.point;
-        let last = self.chain(base.name.start).pop().map(|segment| segment.name);
+        let end = self.first_without_keys(from.revision).unwrap_or(i64::MAX);
+        if end == from.revision {
+            return None;
+        }
+        let last = self.chain(base.name.start).iter().map(|segment| segment.name).rfind(|it| it.last < end);
         let to = match last {
             Some(last) if last.last > from.revision => {
                 Point { revision: last.last, time: last.until.max(from.time) }

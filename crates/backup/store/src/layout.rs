@@ -4,8 +4,9 @@
 //! written with two different contents, so nothing depends on conditional writes. No name is the
 //! folder of another, which some S3 servers cannot store.
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 
+use sha2::{Digest as _, Sha256};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -127,13 +128,26 @@ pub struct BundleName {
     pub time: OffsetDateTime,
     /// The hexadecimal hash that the certificate authority gave the bundle.
     pub id: String,
+    /// The result of [`Self::checksum`]. etcd-backup cannot decrypt a bundle to verify it.
+    pub sha256: String,
 }
 
 impl BundleName {
+    /// The SHA-256 of an encrypted bundle, in hexadecimal.
+    #[must_use]
+    pub fn checksum(bundle: &[u8]) -> String {
+        Sha256::digest(bundle).iter().fold(String::new(), |mut hex, byte| {
+            // Writing to a String cannot fail.
+            let _ = write!(hex, "{byte:02x}");
+            hex
+        })
+    }
+
     /// The path in its timeline.
     #[must_use]
     pub fn path(&self) -> String {
-        format!("keys/{:019}-{:013}-{}{BUNDLE}", self.revision, milliseconds(self.time), self.id)
+        let Self { revision, time, id, sha256 } = self;
+        format!("keys/{revision:019}-{:013}-{id}-{sha256}{BUNDLE}", milliseconds(*time))
     }
 }
 
@@ -168,8 +182,9 @@ impl ObjectName {
                 Self::Segment((first <= last).then_some(name)?)
             }
             ("keys", file) => {
-                let [at, stored, id] = fields(file.strip_suffix(BUNDLE)?, '-')?;
-                Self::Bundle(BundleName { revision: revision(at)?, time: time(stored)?, id: id.to_owned() })
+                let [at, stored, id, sha256] = fields(file.strip_suffix(BUNDLE)?, '-')?;
+                let (id, sha256) = (id.to_owned(), sha256.to_owned());
+                Self::Bundle(BundleName { revision: revision(at)?, time: time(stored)?, id, sha256 })
             }
             _ => return None,
         };

@@ -2,10 +2,14 @@
 
 use std::fmt;
 
-use time::OffsetDateTime;
+use time::{Duration, OffsetDateTime};
 
 use crate::catalog::{Base, Catalog, Gap, Point, Segment, Timeline};
 use crate::layout::rfc3339;
+
+/// A running API server renews its Leases every 10 s. A longer pause in the log means that
+/// etcd-backup or the control plane was not running.
+const LONGEST_PAUSE: Duration = Duration::seconds(30);
 
 /// The state to restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +66,19 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Rejects a time that resolved to a much earlier `point`.
+    ///
+    /// Changes that etcd-backup reads after an outage get the time at which it reads them. A time
+    /// inside the outage would therefore restore the state from before it.
+    pub fn check_resolved(&self, point: Point) -> Result<(), PlanError> {
+        match self.target {
+            Target::Time(time) if time - point.time > LONGEST_PAUSE => {
+                Err(PlanError::InPause { target: self.target, before: point })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Whether the state at the target contains the revision at `point`.
     pub(crate) fn includes(&self, point: Point) -> bool {
         point.revision <= self.base.manifest.point.revision || !self.target.is_before(point)
@@ -81,8 +98,20 @@ pub enum PlanError {
     /// Several clusters write to the prefix, and none was selected.
     #[error("the store holds backups of several clusters; select one of: {known}")]
     Ambiguous { known: String },
+    /// The timelines of one name are not a single history.
+    #[error("several histories of this cluster could be meant; give one timeline as the cluster: {known}")]
+    AmbiguousTimeline { known: String },
+    /// The target is a time at which etcd-backup received no changes.
+    #[error(
+        "the backup received no changes between {before} and {target}, so the state at that time is \
+         unknown; to restore the earlier state, give revision {} instead of the time",
+        before.revision
+    )]
+    InPause { target: Target, before: Point },
     /// The timeline has no base that can be restored.
-    #[error("timeline {timeline} has no usable base; select another one from `pilothouse backup list`")]
+    #[error(
+        "timeline {timeline} has no usable base with a key bundle; select another one from `pilothouse backup list`"
+    )]
     NoBase { timeline: String },
     /// The target is before the first base.
     #[error("{target} is before the first base; the earliest restorable state is {earliest}")]
@@ -128,12 +157,17 @@ impl Catalog {
     /// Plans the restore of `target` from the newest selected timeline that holds it.
     ///
     /// [`Target::Latest`] considers only the newest timeline, so that it never returns to an
-    /// abandoned history unnoticed.
+    /// abandoned history unnoticed. The plan is rejected if an older timeline could be meant.
     pub fn plan(&self, source: Option<&str>, target: Target) -> Result<Plan, PlanError> {
         let mut error = PlanError::Empty;
         let mut is_final = false;
-        for timeline in self.select(source)?.into_iter().rev() {
+        let mut older = self.select(source)?;
+        while let Some(timeline) = older.pop() {
             match timeline.plan(target) {
+                Ok(_) if older.iter().any(|it| it.competes_with(timeline, target)) => {
+                    let known: Vec<_> = self.select(source)?.into_iter().map(Timeline::describe).collect();
+                    return Err(PlanError::AmbiguousTimeline { known: known.join("; ") });
+                }
                 Err(found) if target != Target::Latest => {
                     // Report the error of the timeline that was running at the target.
                     if !is_final {
@@ -149,6 +183,24 @@ impl Catalog {
 }
 
 impl Timeline {
+    /// Whether `target` could mean this timeline although a `newer` one holds it.
+    ///
+    /// A restore begins after its source has ended, and at a higher revision. A drill under the same
+    /// name begins earlier, and an empty reinstallation begins at revision 1.
+    fn competes_with(&self, newer: &Self, target: Target) -> bool {
+        if matches!(target, Target::Revision(_)) {
+            return self.plan(target).is_ok();
+        }
+        let bases = self.bases.iter().map(|base| base.manifest.point.time);
+        bases.chain(self.segments.iter().map(|it| it.name.until)).any(|time| time > newer.info.created)
+            || self.highest_revision() > newer.highest_revision()
+    }
+
+    fn describe(&self) -> String {
+        let end = self.ranges().pop().map_or("not restorable".to_owned(), |it| format!("ends {}", it.to));
+        format!("{}, created {}, {end}", self.id.escape_debug(), rfc3339(self.info.created))
+    }
+
     /// Plans the restore of `target` from this timeline.
     pub fn plan(&self, target: Target) -> Result<Plan, PlanError> {
         let no_base = || PlanError::NoBase { timeline: self.id.clone() };
@@ -166,9 +218,10 @@ impl Timeline {
         {
             return Err(PlanError::InGap { target, gap });
         }
-        // A base or a bundle may be ahead of the log, which is uploaded in batches. A damaged base
-        // with nothing restorable after it means a loss.
-        let known = self.damaged.iter().map(|(_, revision)| *revision).fold(self.last_logged(), i64::max);
+        // The log is uploaded in batches, so a bundle or an unfinished base may be ahead of it. A
+        // complete or damaged object that begins after the last restorable state means a loss.
+        let bases = self.bases.iter().map(|base| base.name.start);
+        let known = bases.chain(self.damaged.iter().map(|it| it.1)).fold(self.last_logged(), i64::max);
         if target == Target::Latest && known > latest.revision {
             return Err(PlanError::Incomplete { latest, known });
         }

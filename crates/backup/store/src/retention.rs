@@ -1,7 +1,7 @@
 //! Decides which objects of a timeline are no longer needed. No I/O.
 //!
 //! Each decision names the objects that replace the deleted ones. The caller reads those back
-//! first, so that damage never removes the last usable copy. Key bundles are never deleted.
+//! first, so that damage never removes the last usable copy. Intact key bundles are never deleted.
 
 use time::{Duration, OffsetDateTime};
 
@@ -37,6 +37,10 @@ pub fn expired(timeline: &Timeline, cutoff: OffsetDateTime) -> Option<Expired> {
                 paths.extend([name.manifest_path(), name.data_path()]);
             }
             Some(ObjectName::Segment(_)) => paths.push(path.clone()),
+            // Until a later bundle covers the base, the marker keeps restores from using older keys.
+            Some(ObjectName::Bundle(_)) if timeline.bundle_at(base.name.start).is_some() => {
+                paths.push(path.clone());
+            }
             _ => continue,
         }
         paths.push(format!("{path}{DAMAGED}"));

@@ -31,7 +31,7 @@ impl fmt::Debug for Store {
     }
 }
 
-/// The result of reading all bases and segments of a timeline.
+/// The result of reading all objects of a timeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verification {
     /// The timeline, with the unreadable objects in [`Timeline::damaged`].
@@ -148,19 +148,30 @@ impl Store {
         Ok(timeline)
     }
 
-    /// Returns a key bundle as the certificate authority encrypted it.
+    /// Returns a key bundle as the certificate authority encrypted it. Checks its SHA-256.
     pub async fn read_bundle(&self, timeline: &str, name: &BundleName) -> Result<Vec<u8>, StoreError> {
-        self.read(timeline, &name.path()).await
+        let bundle = self.read(timeline, &name.path()).await?;
+        if BundleName::checksum(&bundle) != name.sha256 {
+            let reason = "its SHA-256 differs from the one in its name".to_owned();
+            return Err(StoreError::Damaged { object: self.object(timeline, &name.path()), reason });
+        }
+        Ok(bundle)
     }
 
-    /// Stores a key bundle.
+    /// Stores a key bundle, and reads it back.
     pub async fn write_bundle(
         &self,
         timeline: &str,
         name: &BundleName,
         bundle: Bytes,
     ) -> Result<(), StoreError> {
-        self.put(timeline, &name.path(), bundle).await
+        self.put(timeline, &name.path(), bundle).await?;
+        let read = self.read_bundle(timeline, name).await;
+        if matches!(read, Err(StoreError::Damaged { .. })) {
+            // If the bucket forbids deletes, the next verification marks the object.
+            drop(self.delete(timeline, &[name.path()]).await);
+        }
+        read.map(drop)
     }
 
     /// Returns the revisions of a segment, oldest first.
@@ -206,7 +217,7 @@ impl Store {
         Ok(())
     }
 
-    /// Reads every base and segment of `timeline`. Fails only if the store does not respond.
+    /// Reads every object of `timeline`. Fails only if the store does not respond.
     pub async fn verify(&self, timeline: &Timeline, identity: &Identity) -> Result<Verification, StoreError> {
         let id = timeline.id.as_str();
         let bases = stream::iter(&timeline.bases)
@@ -214,7 +225,9 @@ impl Store {
         let segments = stream::iter(&timeline.segments).map(|segment| async move {
             (segment.name.path(), self.read_segment(id, segment.name, identity).await.map(drop))
         });
-        let mut results = std::pin::pin!(bases.chain(segments.buffered(4)));
+        let bundles = stream::iter(&timeline.bundles)
+            .then(|name| async move { (name.path(), self.read_bundle(id, name).await.map(drop)) });
+        let mut results = std::pin::pin!(bundles.chain(bases).chain(segments.buffered(4)));
         let mut verification = Verification { timeline: timeline.clone(), intact: 0, failures: Vec::new() };
         while let Some((path, result)) = results.next().await {
             match result {

@@ -27,9 +27,15 @@ fn info(cluster: &str, created: i64) -> TimelineInfo {
     TimelineInfo { cluster: cluster.into(), created: at(created), etcd_cluster_id: 7, owner: u64::MAX }
 }
 
+/// A key bundle whose content is `id`.
+fn bundle(revision: i64, id: &str) -> BundleName {
+    BundleName { revision, time: at(revision), id: id.into(), sha256: BundleName::checksum(id.as_bytes()) }
+}
+
 /// A timeline with bases as (start, revision of the manifest) and segments as (first, last).
 fn timeline(bases: &[(i64, i64)], segments: &[(i64, i64)]) -> Timeline {
     let mut timeline = Timeline::new(info("demo", 0));
+    timeline.add_bundle(bundle(0, "0a"));
     for &(start, revision) in bases {
         let (etcd_version, sha256) = Default::default();
         let manifest =
@@ -125,7 +131,8 @@ proptest! {
                 prop_assert!(alone.segments.iter().all(|segment| segment.name.first <= revision));
             }
         }
-        let is_complete = expected.last().is_some_and(|last| *last >= timeline.last_logged());
+        let known = timeline.bases.iter().map(|it| it.name.start).fold(timeline.last_logged(), i64::max);
+        let is_complete = expected.last().is_some_and(|last| *last >= known);
         prop_assert_eq!(timeline.plan(Target::Latest).is_ok(), is_complete);
     }
 
@@ -155,7 +162,7 @@ proptest! {
             ObjectName::BaseData(base),
             ObjectName::BaseManifest(base),
             ObjectName::Segment(SegmentName { first, last: first + more, from: time, until: time }),
-            ObjectName::Bundle(BundleName { revision: first, time, id: "0a".into() }),
+            ObjectName::Bundle(BundleName { revision: first, ..bundle(second, "0a") }),
         ] {
             prop_assert_eq!(ObjectName::parse(&format!("{}.damaged", name.path())), None);
             prop_assert_eq!(ObjectName::parse(&name.path()), Some(name));
@@ -215,12 +222,64 @@ fn targets_outside_the_ranges_are_rejected_with_the_nearest_states() {
 }
 
 #[test]
+fn a_base_beyond_the_end_of_the_log_is_reported_as_a_loss() {
+    let planned = timeline(&[(10, 10), (30, 32)], &[(11, 20)]).plan(Target::Latest);
+    assert_eq!(planned, Err(PlanError::Incomplete { latest: point(20), known: 30 }));
+}
+
+#[test]
+fn a_time_long_after_the_last_received_change_is_rejected() {
+    let timeline = timeline(&[(10, 10)], &[(11, 400)]);
+    let check = |target| timeline.plan(target).unwrap().check_resolved(point(20));
+    assert_eq!([check(Target::Time(at(50))), check(Target::Latest)], [Ok(()), Ok(())]);
+    let error = check(Target::Time(at(51))).unwrap_err().to_string();
+    assert!(error.contains("08:00:20Z") && error.contains("give revision 20 instead"), "{error}");
+}
+
+#[test]
+fn states_without_their_key_bundle_are_not_restorable_until_it_is_stored_again() {
+    let mut timeline = timeline(&[(10, 10), (30, 30)], &[(11, 19), (20, 40)]);
+    assert_eq!(Timeline { bundles: Vec::new(), ..timeline.clone() }.ranges(), []);
+    let damaged = bundle(20, "0b").path();
+    timeline.add_damaged(&damaged);
+    assert_eq!(timeline.ranges(), [Range { from: point(10), to: point(19) }]);
+    assert_eq!([timeline.bundle_at(20), timeline.newest_bundle()], [None; 2]);
+    assert_eq!(timeline.plan(Target::Latest), Err(PlanError::Incomplete { latest: point(19), known: 40 }));
+    assert_eq!(timeline.place_bundle(bundle(40, "0c")), bundle(40, "0c"));
+    timeline.add_bundle(timeline.place_bundle(BundleName { time: at(0), ..bundle(40, "0b") }));
+    assert_eq!(timeline.ranges(), [Range { from: point(10), to: point(40) }]);
+    assert!(retention::expired(&timeline, at(30)).unwrap().paths.contains(&damaged));
+}
+
+/// A timeline with ten restorable revisions from `base` on.
+fn named(cluster: &str, created: i64, base: i64) -> Timeline {
+    let info = info(cluster, created);
+    Timeline { id: info.to_string(), info, ..timeline(&[(base, base)], &[(base + 1, base + 9)]) }
+}
+
+#[test]
+fn a_drill_or_a_reinstallation_under_the_same_name_is_not_restored_unasked() {
+    let production = named("demo", 1, 10);
+    let (drill, reinstallation) = (named("demo", 15, 40), named("demo", 30, 2));
+    for (newer, targets) in [
+        (drill, [Target::Latest, Target::Time(at(45))]),
+        (reinstallation, [Target::Latest, Target::Revision(11)]),
+    ] {
+        let catalog = Catalog { timelines: vec![production.clone(), newer.clone()] };
+        for target in targets {
+            let error = catalog.plan(Some("demo"), target).unwrap_err().to_string();
+            assert!(error.contains(&production.id) && error.contains(&newer.id), "{error}");
+            assert_eq!(catalog.plan(Some(&newer.id), target).unwrap().timeline, newer);
+        }
+        for target in [Target::Time(at(18)), Target::Revision(18)] {
+            assert_eq!(catalog.plan(None, target).unwrap().timeline, production);
+        }
+    }
+}
+
+#[test]
 fn a_target_selects_among_the_timelines_of_one_cluster() {
-    let named = |cluster, created, base| {
-        let info = info(cluster, created);
-        Timeline { id: info.to_string(), info, ..timeline(&[(base, base)], &[(base + 1, base + 9)]) }
-    };
-    let mut catalog = Catalog { timelines: vec![named("demo", 1, 10), named("demo", 2, 40)] };
+    let mut catalog = Catalog { timelines: vec![named("demo", 1, 10), named("demo", 30, 40)] };
     let start = |catalog: &Catalog, source, target| catalog.plan(source, target).map(|it| it.base.name.start);
     assert_eq!(start(&catalog, None, Target::Latest), Ok(40));
     assert_eq!(start(&catalog, None, Target::Time(at(15))), Ok(10));
@@ -259,6 +318,10 @@ async fn damaged_objects_are_found_and_named() {
     for name in &names {
         write_segment(&store, *name, &history).await;
     }
+    let (id, keys) = (info("demo", 0).to_string(), bundle(1, "0a"));
+    let truncated = store.write_bundle(&id, &bundle(2, "0b"), "0".into()).await;
+    assert!(matches!(truncated, Err(StoreError::Damaged { .. })));
+    store.write_bundle(&id, &keys, "0a".into()).await.unwrap();
     let intact = store.catalog().await.unwrap().timelines.remove(0);
     assert_eq!(intact.ranges(), [Range { from: point(2), to: point(6) }]);
     let (mut reader, mut read) = (store.read_base(&intact.id, &base, &IDENTITY), Vec::new());
@@ -268,10 +331,10 @@ async fn damaged_objects_are_found_and_named() {
     assert!(read == snapshot);
 
     let other = store.read(&intact.id, &names[1].path()).await.unwrap();
-    for path in [base.name.data_path(), names[0].path()] {
+    for path in [base.name.data_path(), names[0].path(), keys.path()] {
         let original = store.read(&intact.id, &path).await.unwrap();
         let mut altered = original.clone();
-        altered[original.len() - 20] ^= 1;
+        altered[original.len().saturating_sub(20)] ^= 1;
         let truncated = original[..original.len() - 1].to_vec();
         for content in [Some(altered), Some(truncated), Some(Vec::new()), Some(other.clone()), None] {
             match content {

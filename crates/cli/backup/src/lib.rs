@@ -84,15 +84,22 @@ async fn open_bundles(
         // Writing to a String cannot fail.
         let _ = writeln!(response.text, "{}: {problem}", timeline.id);
     };
-    let earliest = timeline.ranges().first().map_or(i64::MAX, |range| range.from.revision);
+    let earliest = timeline.bases.first().map_or(i64::MAX, |base| base.manifest.point.revision);
     let oldest = timeline.bundle_at(earliest);
     if oldest.is_none() {
         fail(format_args!("the key bundle for the earliest state is missing"));
     }
     let mut data_identity = None;
     for name in timeline.bundles.iter().filter(|name| Some(*name) >= oldest) {
+        let encrypted = match store.read_bundle(&timeline.id, name).await {
+            Err(error @ StoreError::Damaged { .. }) => {
+                fail(format_args!("{error}"));
+                continue;
+            }
+            read => read?,
+        };
         // The outer file authenticates the CA keys inside it, so they stay encrypted.
-        let bundle = KeyBundle::open(&store.read_bundle(&timeline.id, name).await?, identity);
+        let bundle = KeyBundle::open(&encrypted, identity);
         match bundle.and_then(|bundle| bundle.data_identity.parse()) {
             Ok(opened) => data_identity = Some(opened),
             Err(error) => fail(format_args!("cannot open {}: {error}", name.path())),

@@ -34,7 +34,7 @@ pub struct RestoreArguments {
     #[arg(long, value_name = "NAME", requires = "restore_from")]
     restore_cluster: Option<String>,
     /// Directory with one file per credential of the store, named like the provider's environment
-    /// variable [default: those variables]
+    /// variable [default: read the environment variables]
     #[arg(long, value_name = "DIR", requires = "restore_from")]
     restore_credentials: Option<PathBuf>,
     /// PEM file with CA certificates of the store, in addition to the public CAs
@@ -56,6 +56,7 @@ impl RestoreArguments {
         if self.import_snapshot.is_some() && requested.api.service_account_issuers.is_empty() {
             requested.api.service_account_issuers =
                 IMPORT_ISSUERS.map(|it| OrNone(Some(it.to_owned()))).into();
+            base_telemetry::print_stderr(&issuer_notice());
         }
         let Some((url, identity_file)) = self.restore_from.zip(self.restore_identity) else {
             return self.import_pki.map(|pki| Seed::Import { pki, snapshot: self.import_snapshot });
@@ -66,5 +67,25 @@ impl RestoreArguments {
             cluster: self.restore_cluster,
             target: target(self.restore_time, self.restore_revision),
         })))
+    }
+}
+
+/// Backups do not hold flags, and the operator never typed this one.
+fn issuer_notice() -> String {
+    format!(
+        "Note: if you restore a backup of this control plane later, pass --service-account-issuer={}. Otherwise \
+         existing tokens get 401.",
+        IMPORT_ISSUERS.join(",")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_notice_names_the_issuers_in_order() {
+        let flag = "=https://kubernetes.default.svc.cluster.local,https://kubernetes.default.svc.";
+        assert!(issuer_notice().contains(flag));
     }
 }

@@ -17,7 +17,7 @@ mod view;
 
 pub use command::{RecoverCommand, Snapshot};
 pub(crate) use monitor::monitor;
-pub(crate) use staged::restore_staged;
+pub(crate) use staged::{restore_staged, unfinished_restore};
 pub(crate) use state::Recovery;
 pub(crate) use steps::{Advance, advance};
 

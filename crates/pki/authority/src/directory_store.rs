@@ -64,9 +64,9 @@ impl AuthorityKeys {
             };
             stored.insert(id, keys);
         }
-        let keys = Self::assemble(stored, manifest_hash)
+        let mut keys = Self::assemble(stored, manifest_hash)
             .map_err(|(authority, error)| invalid_pair(directory, authority, error))?;
-        keys.raise_admin_kubeconfig(manifest.admin_kubeconfig.unwrap_or_default());
+        keys.apply_manifest(&manifest);
         Ok(keys)
     }
 

@@ -162,7 +162,7 @@ pub(crate) fn generate_shared_keys(
     tokens: Option<TokenAlgorithm>,
 ) -> Result<SharedKeys, GenerateError> {
     match set {
-        SharedKeySet::Encryption => new_encryption_keys(),
+        SharedKeySet::Encryption => new_encryption_keys(encryption_name(1)),
         _ => Ok(token_key::key_set(&token_key::generate(tokens.unwrap_or_default())?)),
     }
 }
@@ -191,8 +191,9 @@ pub(crate) fn new_encryption_secret() -> Result<String, GenerateError> {
     Ok(STANDARD.encode(secret))
 }
 
-fn new_encryption_keys() -> Result<SharedKeys, GenerateError> {
-    let keys = [EncryptionKey { name: encryption_name(1), secret: new_encryption_secret()? }];
+/// Generates the first generation of the encryption set, with one key.
+pub(crate) fn new_encryption_keys(name: String) -> Result<SharedKeys, GenerateError> {
+    let keys = [EncryptionKey { name, secret: new_encryption_secret()? }];
     let content = String::from_utf8_lossy(&json(&keys)).into_owned();
     Ok(SharedKeys { generation: 1, files: BTreeMap::from([(SharedKeySet::ENCRYPTION.to_owned(), content)]) })
 }

@@ -177,6 +177,7 @@ pub(crate) async fn serve_release(
         contents: Rc::clone(&contents),
         health: HealthClient::new(STATUS_TIMEOUT)?,
         published: Rc::clone(&published),
+        backed_up: !bundler.recipients.is_empty(),
     };
     let rotations =
         Rotations::new(Rc::clone(&keys), backend, rotation, registry.clone(), serving_reason(listen_address));

@@ -13,7 +13,8 @@ use rcgen::{Issuer, KeyPair};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use crate::generate::EncryptionKey;
+use crate::generate::{EncryptionKey, Manifest};
+use crate::import::IMPORTED;
 use crate::key_set_id::KeySetId;
 use crate::rotation::StoredKeys;
 
@@ -37,6 +38,8 @@ pub struct AuthorityKeys {
     fresh_until: Cell<Option<Instant>>,
     /// The highest admin kubeconfig number that was requested or published.
     admin_kubeconfig: Cell<u64>,
+    /// Whether the keys came from a backup.
+    restored: bool,
 }
 
 /// A CA's signing key and trust bundle.
@@ -81,7 +84,18 @@ impl AuthorityKeys {
             manifest_hash,
             fresh_until: Cell::new(None),
             admin_kubeconfig: Cell::new(1),
+            restored: false,
         })
+    }
+
+    /// Applies what the manifest records about a restore.
+    pub(crate) fn apply_manifest(&mut self, manifest: &Manifest) {
+        self.raise_admin_kubeconfig(manifest.admin_kubeconfig.unwrap_or_default());
+        self.restored = manifest.origin.as_deref().is_some_and(|origin| origin != IMPORTED);
+    }
+
+    pub(crate) fn are_restored(&self) -> bool {
+        self.restored
     }
 
     pub(crate) fn authority(&self, authority: Authority) -> Option<Rc<SigningAuthority>> {

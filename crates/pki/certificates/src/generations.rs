@@ -30,6 +30,9 @@ pub struct PublishedGenerations {
     /// `helm rollback` does not undo a revocation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub admin_kubeconfig: Option<u64>,
+    /// Whether the keys came from a backup. Nodes already trust them, so etcd must not start empty.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub restored: bool,
 }
 
 impl PublishedGenerations {
@@ -58,7 +61,7 @@ impl PublishedGenerations {
     }
 
     /// Whether this document should replace `published`: it has a higher generation, or the same
-    /// generations and a different re-encryption request.
+    /// generations and a different origin or re-encryption request.
     ///
     /// A published request for the current generation is never withdrawn. The replica that made it
     /// has waited longer, and the generation rises once re-encryption is complete.
@@ -67,7 +70,8 @@ impl PublishedGenerations {
         let published = Self::parse(published);
         let known = |set: &String| published.key_sets.get(set).copied().unwrap_or_default();
         let ahead = self.key_sets.iter().any(|(set, number)| *number > known(set))
-            || self.admin_kubeconfig > published.admin_kubeconfig;
+            || self.admin_kubeconfig > published.admin_kubeconfig
+            || self.restored != published.restored;
         let behind = self.key_sets.iter().any(|(set, number)| *number < known(set))
             || self.admin_kubeconfig < published.admin_kubeconfig;
         let is_requested = published.rewrite_stored.is_some()
@@ -134,6 +138,14 @@ mod tests {
         let behind = |content: &str| published.is_behind(content.as_bytes());
         assert!(behind("{\"keySets\":{\"service-account\":4}}"));
         assert!(!behind("{\"keySets\":{\"service-account\":3,\"unknown\":9}}") && !behind("{}"));
+    }
+
+    #[test]
+    fn the_origin_of_earlier_keys_is_replaced() {
+        let with = |restored| PublishedGenerations { restored, ..PublishedGenerations::default() };
+        for (own, published) in [(false, false), (false, true), (true, false), (true, true)] {
+            assert_eq!(with(own).is_ahead_of(with(published).to_json().as_bytes()), own != published);
+        }
     }
 
     #[test]

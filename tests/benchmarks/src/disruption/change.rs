@@ -49,7 +49,7 @@ pub(crate) enum Change {
     ServiceAccountKeyReplaced,
     /// A rotation of the encryption key, which re-encrypts every Secret.
     EncryptionKeyReplaced,
-    /// A rotation of all four CAs. Clients receive the new kubeconfig.
+    /// A rotation of all CAs. Clients receive the new kubeconfig.
     CertificateAuthoritiesReplaced,
     /// Automatic renewal of every certificate. Plain Pods are restarted, as kubeadm requires.
     CertificatesRenewed,

@@ -12,8 +12,9 @@ use super::{API_SERVERS, HEALTHY_TIMEOUT};
 use crate::baseline::{self, Baseline};
 use crate::cleanup::remove;
 
-/// 3 etcd members, 2 API servers, 4 controllers, 2 certificate authorities and cluster-bootstrap.
-const PODS: usize = 12;
+/// 3 etcd members, 2 API servers, 4 controllers, 2 konnectivity servers, 2 certificate authorities
+/// and cluster-bootstrap.
+const PODS: usize = 14;
 
 /// The settings of an install, for the baseline or Pilothouse.
 pub(crate) struct Installation<'a> {

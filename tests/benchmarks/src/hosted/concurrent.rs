@@ -12,8 +12,8 @@ use super::rounds::Kind;
 use crate::cleanup::remove;
 use crate::sample::Sample;
 
-/// etcd, the API server, both controllers, certificate-authority and cluster-bootstrap.
-const PODS: usize = 6;
+/// etcd, the API server, both controllers, konnectivity, certificate-authority and cluster-bootstrap.
+const PODS: usize = 7;
 
 /// The results of one batch of concurrent installs.
 pub(crate) struct ConcurrentInstalls {

@@ -77,7 +77,8 @@ fn processes(cluster: &ManagementCluster, pods: &[PodView]) -> Result<Vec<Proces
                 format!("cannot find the executable of {} in {}", process.command, pod.name)
             })?;
             let name = program.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            let is_upstream = Component::ALL.iter().any(|known| known.has_child() && known.name() == name);
+            let is_upstream = name == "proxy-server"
+                || Component::ALL.iter().any(|known| known.has_child() && known.name() == name);
             processes.push(Process { pid: process.pid, is_pilothouse: !is_upstream });
         }
     }

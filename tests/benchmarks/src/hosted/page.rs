@@ -219,7 +219,7 @@ Each install creates three etcd members on volumes, two API servers, two control
 schedulers. The three nodes run kubelet, containerd, kube-proxy and CNI, and already have the
 images. The nodes, the management cluster and the benchmark share one machine.
 
-- *Pilothouse* uses `values-ha.yaml`, which has three more Pods than the baseline. It creates its
+- *Pilothouse* uses `values-ha.yaml`, which has more Pods than the baseline. It creates its
   CAs, keys and certificates within the measured time.
 - *With image volumes* also sets `images.supervisorDelivery: ImageVolume`.
 - The *baseline* runs the same images as plain Pods, without supervisors. It uses a StatefulSet and

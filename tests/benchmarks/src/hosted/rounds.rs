@@ -12,8 +12,9 @@ use crate::cleanup::remove;
 use crate::machine;
 use crate::sample::Sample;
 
-/// 3 etcd members, 2 API servers, 4 controllers, 2 certificate authorities and cluster-bootstrap.
-const PODS: usize = 12;
+/// 3 etcd members, 2 API servers, 4 controllers, 2 konnectivity servers, 2 certificate authorities
+/// and cluster-bootstrap.
+const PODS: usize = 14;
 /// The time over which CPU use is sampled before an install.
 const CPU_SAMPLE_TIME: Duration = Duration::from_secs(2);
 

@@ -7,7 +7,7 @@ use base_names::objects::{CLUSTER_RECORD_KEY, KUBECONFIG_KEY, MAX_RELEASE_NAME_L
 use base_names::{Component, ReleaseObjects, labels, ports};
 use chart_tests::{Flags, Rendered, check_arguments, container, strings};
 use serde_json::Value;
-use test_harness::{Permission, permissions_of};
+use test_harness::{Permission, metrics_client_permission, permissions_of};
 
 use crate::{CHART, EVERYTHING, EXAMPLE, NAMED};
 
@@ -239,7 +239,12 @@ fn permissions(rendered: &Rendered, component: Component) -> Result<Vec<Permissi
 fn roles_grant_exactly_the_permissions_that_the_binaries_use() -> Result<()> {
     let rendered = everything()?;
     for component in Component::ALL {
-        assert_eq!(permissions(&rendered, component)?, permissions_of(component, &demo()), "{component}");
+        let mut expected = permissions_of(component, &demo());
+        if component == Component::CertificateAuthority {
+            expected.push(metrics_client_permission(&demo()));
+            expected.sort_unstable();
+        }
+        assert_eq!(permissions(&rendered, component)?, expected, "{component}");
     }
     assert_eq!(rendered.kind("Role").count(), Component::ALL.len());
     assert_eq!(rendered.kind("ClusterRole").count() + rendered.kind("ClusterRoleBinding").count(), 0);

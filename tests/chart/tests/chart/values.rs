@@ -15,7 +15,7 @@ const EVERY_MUTABLE_VALUE: &str = "tests/scenarios/every-mutable-value.yaml";
 
 /// Values that the scenario does not change, with the reason. `admission.rs` applies the scenario.
 const UNCHANGED: &[(&str, &str)] = &[
-    ("global", "the chart ignores it"),
+    ("platformAssignedIDs", "another user ID cannot read etcd's volumes"),
     ("nameOverride", "another name is another control plane"),
     ("network.serviceSubnets", "cannot be changed"),
     ("etcd.storage.size", "claims cannot be changed"),

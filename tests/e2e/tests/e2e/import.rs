@@ -63,7 +63,7 @@ async fn a_kubeadm_cluster_keeps_its_credentials_and_its_secrets_get_encrypted()
     eventually("all Secrets are encrypted", TIMEOUT, async || {
         let (stored, rotations) = (stored_objects(&plane, "secrets").await, plane.rotations().await);
         let encrypted =
-            stored.values().filter(|value| value.starts_with("k8s:enc:secretbox:v1:key1:")).count();
+            stored.values().filter(|value| value.starts_with("k8s:enc:secretbox:v1:imported:")).count();
         if encrypted == 2 && !rotations["encryption"].in_progress { Ok(()) } else { Err((stored, rotations)) }
     })
     .await;

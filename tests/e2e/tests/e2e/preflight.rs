@@ -57,6 +57,7 @@ fn apiserver_flags() -> ApiserverFlags {
         kubelet_authority: file("ca.crt"),
         authentication_configuration: file("authentication.json"),
         encryption_configuration: file("encryption.json"),
+        egress_configuration: None,
         shutdown_delay: Duration::from_millis(1500),
         watch_grace_period: Duration::from_secs(25),
         send_retry_after: true,

@@ -12,7 +12,7 @@ use pki_certificates::{Authority, CertificateInfo, bundle_certificates};
 use test_harness::eventually;
 use tokio::time::Instant;
 
-const PODS: usize = 11;
+const PODS: usize = 13;
 const READY_TIMEOUT: Duration = Duration::from_secs(240);
 /// Covers two rounds of etcd and API server restarts, a minute to reload certificates, and two
 /// overlaps.

@@ -20,8 +20,8 @@ use tokio::time::Instant;
 
 use pod_tracker::PodTracker;
 
-/// The other Pods: two each of four components, and one cluster-bootstrap.
-const OTHER_PODS: usize = 9;
+/// The other Pods: two each of five components, and one cluster-bootstrap.
+const OTHER_PODS: usize = 11;
 /// The initial number of etcd members.
 const MEMBERS: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(240);

@@ -9,8 +9,8 @@ use hosted_tests::{HostedControlPlane, Load, PacketLoss, PodView, with_release};
 use test_harness::eventually;
 
 /// 3 etcd, 2 API servers, 2 controller-managers, 1 scheduler, 2 certificate-authorities, 1
-/// cluster-bootstrap.
-const PODS: usize = 11;
+/// cluster-bootstrap, 2 konnectivity servers.
+const PODS: usize = 13;
 const TIMEOUT: Duration = Duration::from_secs(240);
 /// Longer than the lease duration and the connection timeouts.
 const FAULT_DURATION: Duration = Duration::from_secs(25);

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep};
 use changes::Operator;
 use inject::inject;
 
-const HA_PODS: usize = 12;
+const HA_PODS: usize = 14;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: about 25 minutes"]

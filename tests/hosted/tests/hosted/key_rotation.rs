@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::Secret;
 use test_harness::eventually;
 use tokio::time::Instant;
 
-const PODS: usize = 9;
+const PODS: usize = 11;
 const READY_TIMEOUT: Duration = Duration::from_secs(240);
 /// Two API servers restart three times in turn, and each drains for at least 8 s.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(400);

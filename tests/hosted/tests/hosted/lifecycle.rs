@@ -6,8 +6,6 @@ mod custom_chart;
 mod gitops;
 mod identity_provider;
 mod missing_dependencies;
-mod monitoring;
-mod pod_monitor;
 mod reinstall;
 mod status;
 mod tokens;
@@ -21,8 +19,9 @@ use serde_json::json;
 use test_harness::eventually;
 use tokio::time::Instant;
 
-/// 3 etcd, 2 API servers, 2 and 2 controllers, 2 certificate-authorities, 1 cluster-bootstrap.
-const HA_PODS: usize = 12;
+/// 3 etcd, 2 API servers, 2 and 2 controllers, 2 certificate-authorities, 1 cluster-bootstrap,
+/// 2 konnectivity servers.
+const HA_PODS: usize = 14;
 const READY_TIMEOUT: Duration = Duration::from_secs(240);
 /// The time for `helm uninstall --wait` to return and for the last Pod to be gone.
 const UNINSTALL_TIMEOUT: Duration = Duration::from_secs(60);

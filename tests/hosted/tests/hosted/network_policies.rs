@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use port_matrix::{Access, ETCD_METRICS, PortMatrix};
 use probe_pod::{PROBE_PORT, ProbePod};
 
-const HA_PODS: usize = 12;
+const HA_PODS: usize = 14;
 const TIMEOUT: Duration = Duration::from_secs(240);
 /// The `role` label of Pods that may read metrics.
 const SCRAPER: &str = "scraper";
@@ -28,7 +28,7 @@ const SCRAPER: &str = "scraper";
 const OTHER_NAMESPACE: &str = "elsewhere";
 
 /// One Pod per component, without a cloud controller manager.
-const SMALL_PODS: usize = 6;
+const SMALL_PODS: usize = 7;
 const API_ACCESS: Access = Access { api: true, metrics: false };
 const NO_ACCESS: Access = Access { api: false, metrics: false };
 

@@ -13,7 +13,7 @@ use management_cluster::ComponentVersions;
 use test_harness::eventually;
 use tokio::time::Instant;
 
-const HA_PODS: usize = 12;
+const HA_PODS: usize = 14;
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -119,7 +119,7 @@ async fn check_images(tenant: &Tenant, files: &Path) {
 
 async fn bash(commands: &str, directory: &Path, environment: &[(&str, String)]) -> String {
     let spawn =
-        Spawn::new("/usr/bin/env").arguments(["bash", "-eu", "-c", commands]).working_directory(directory);
+        Spawn::new("/usr/bin/env").arguments(["bash", "-eu", "-c", commands]).working_directory(directory).allow_any_thread();
     let spawn = environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
     let captured =
         capture(&spawn, Duration::from_secs(900)).await.expect("the commands exit before the timeout");

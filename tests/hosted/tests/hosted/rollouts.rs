@@ -14,7 +14,7 @@ use hosted_tests::{assert_controllers_resumed, assert_scaled_to_one_member};
 use test_load::Report;
 use tokio::time::Instant;
 
-const HA_PODS: usize = 12;
+const HA_PODS: usize = 14;
 const READY_TIMEOUT: Duration = Duration::from_secs(240);
 /// The longest lease pause after a whole container is killed, as by the OOM killer. The lease is
 /// released only after the kubelet restarts the container, which took 1.8 to 2.4 s. An expired

@@ -17,7 +17,7 @@ use test_harness::eventually;
 use test_load::Report;
 use tokio::time::Instant;
 
-const HA_PODS: usize = 12;
+const HA_PODS: usize = 14;
 const READY_TIMEOUT: Duration = Duration::from_secs(240);
 /// How long the management API server is down before the test also kills containers.
 const MANAGEMENT_OUTAGE: Duration = Duration::from_secs(120);

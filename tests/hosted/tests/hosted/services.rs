@@ -18,7 +18,7 @@ use test_harness::eventually;
 use tokio::time::Instant;
 
 /// One Pod per component, and two cloud controller managers.
-const PODS: usize = 6 + 2;
+const PODS: usize = 7 + 2;
 const TIMEOUT: Duration = Duration::from_secs(240);
 /// Supervisors check their certificate names every minute. The rest covers Pod restarts on two
 /// CPUs.

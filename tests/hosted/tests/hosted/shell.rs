@@ -15,6 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(480);
 /// PATH.
 pub(crate) struct Shell {
     kubeconfig: PathBuf,
+    environment: Vec<(&'static str, String)>,
     directory: tempfile::TempDir,
 }
 
@@ -28,7 +29,11 @@ impl Shell {
         ] {
             symlink(std::path::absolute(target).unwrap(), directory.path().join(name)).unwrap();
         }
-        Self { kubeconfig: tenant.kubeconfig().to_owned(), directory }
+        Self { kubeconfig: tenant.kubeconfig().to_owned(), environment: Vec::new(), directory }
+    }
+
+    pub(crate) fn with_environment(self, environment: Vec<(&'static str, String)>) -> Self {
+        Self { environment, ..self }
     }
 
     pub(crate) fn directory(&self) -> &Path {
@@ -46,6 +51,7 @@ impl Shell {
             .environment("HOME", self.directory())
             .environment("KUBECONFIG", self.kubeconfig.as_path())
             .allow_any_thread();
+        let spawn = self.environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
         let captured = capture(&spawn, TIMEOUT).await.expect("the commands exit before the timeout");
         let output = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
         assert_eq!(captured.exit, ChildExit::Exited(0), "{commands}\n{output}");

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::isolation;
 
 /// One Pod per component.
-const SMALL_PODS: usize = 6;
+const SMALL_PODS: usize = 7;
 /// Four control planes start at once, possibly on two CPUs.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
 

@@ -10,7 +10,7 @@ use hosted_tests::{
 use management_cluster::ComponentVersions;
 use tokio::time::Instant;
 
-const HA_PODS: usize = 12;
+const HA_PODS: usize = 14;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: about 8 minutes"]

@@ -51,7 +51,10 @@ impl Permission {
 pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Permission> {
     let mut permissions = match component {
         Component::CertificateAuthority => authority_permissions(objects),
-        Component::ClusterBootstrap => vec![trust(objects), api_service(objects)],
+        Component::ClusterBootstrap => vec![
+            Permission::config_maps(vec![objects.trust(), objects.version_record()], &["get", "watch"]),
+            api_service(objects),
+        ],
         Component::EtcdBackup => {
             vec![trust(objects), Permission::config_maps(vec![objects.cluster_record()], &["get"])]
         }
@@ -75,6 +78,12 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
     }
     permissions.sort_unstable();
     permissions
+}
+
+/// The permission that the certificate-authority also needs with `--metrics-client`.
+#[must_use]
+pub fn metrics_client_permission(objects: &ReleaseObjects) -> Permission {
+    Permission::new("", "secrets", vec![objects.metrics_client()], &[MANAGE, &["watch"]].concat())
 }
 
 fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {

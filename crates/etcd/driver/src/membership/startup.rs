@@ -94,6 +94,11 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
             .await?
             .map_or(Outcome::Progress, wait));
     }
+    if step == Step::CreateRecord
+        && let Some(detail) = recovery::unfinished_restore(recovery)
+    {
+        return Ok(Outcome::Wait { waiting_for: "a restore".to_owned(), detail });
+    }
     if step == Step::TakeRejoinLock {
         // The copy that this member is about to receive must fit next to the quarantined data.
         let sizes = member.peers.etcd_statuses().await.into_iter().map(|status| status.database_bytes);

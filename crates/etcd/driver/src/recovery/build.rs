@@ -8,16 +8,15 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use backup_staging::Change;
-use base_names::files;
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::recovery::{
     Position, RecoverySource, UnreadableSecrets, first_revision, service_subnet_rejection,
 };
-use pki_certificates::PublishedGenerations;
 
 use super::etcdutl::{EtcdutlError, NewCluster};
 use super::files::Checkpoint;
 use super::private_etcd::{MAX_OPERATIONS, PrivateEtcd, PrivateEtcdError};
+use super::staged::published_generations;
 use super::state::Recovery;
 use super::view::read_record;
 use crate::cluster::REQUEST_TIMEOUT;
@@ -26,7 +25,6 @@ use crate::volume::{VolumeError, VolumeFiles, io_error};
 
 /// A transaction ends with the change that exceeds this size. It equals etcd's batch for a peer.
 const TRANSACTION_BYTES: usize = 1024 * 1024;
-const MAX_GENERATIONS_BYTES: u64 = 64 * 1024;
 const SECRETS: (&str, &str) = ("/registry/secrets/", "/registry/secrets0");
 const SERVICE_CIDR: (&str, &str) =
     ("/registry/servicecidrs/kubernetes", "/registry/servicecidrs/kubernetes\0");
@@ -146,9 +144,7 @@ async fn check_content(
     recovery: &Recovery,
     client: &MemberClient,
 ) -> Result<(), BuildError> {
-    let published = recovery.context.published.join(files::GENERATIONS);
-    let published = base_fs::read_limited(&published, MAX_GENERATIONS_BYTES).unwrap_or_default();
-    let names = PublishedGenerations::parse(&published).encryption_keys;
+    let names = published_generations(&recovery.context.published).encryption_keys;
     let mut rejection = None;
     if names.is_empty() {
         tracing::warn!("the names of the encryption keys are not published, so they are not checked");

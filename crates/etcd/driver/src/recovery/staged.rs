@@ -3,10 +3,13 @@
 //! The startup planner decides to bootstrap only if there is no cluster record and no member has
 //! data. A restore therefore never overwrites a cluster.
 
+use std::path::Path;
 use std::time::Duration;
 
 use backup_staging::{Staging, Summary};
+use base_names::files;
 use etcd_planner::recovery::{RecoveryRequest, RecoverySource};
+use pki_certificates::PublishedGenerations;
 use tokio::time::Instant;
 
 use super::DEFAULT_BUMP_REVISION;
@@ -20,6 +23,7 @@ use crate::volume::{VolumeError, VolumeFiles, io_error, remove_directory};
 /// The time until a failed restore is tried again. An attempt may read the whole database.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_SUMMARY_BYTES: u64 = 16 * 1024;
+const MAX_GENERATIONS_BYTES: u64 = 64 * 1024;
 
 /// Requests a recovery from the staged snapshot. Returns why the member must wait instead.
 pub(crate) async fn restore_staged(
@@ -66,6 +70,22 @@ pub(crate) async fn restore_staged(
     };
     volume.blocking(submit).await?;
     Ok(None)
+}
+
+/// Returns why the member must not bootstrap, although no restore is configured. Kubelets trust
+/// restored keys, and would stop all their Pods if they reached an empty cluster.
+pub(crate) fn unfinished_restore(recovery: &Recovery) -> Option<String> {
+    published_generations(&recovery.context.published).restored.then(|| {
+        "the keys of this control plane came from a backup, so it does not start empty. Set the restore values \
+         again, run `etcd-supervisor recover --snapshot FILE`, or uninstall the release and delete its state"
+            .to_owned()
+    })
+}
+
+/// Reads the generations that are published with the trust bundles. A missing file counts as empty.
+pub(super) fn published_generations(published: &Path) -> PublishedGenerations {
+    let content = base_fs::read_limited(&published.join(files::GENERATIONS), MAX_GENERATIONS_BYTES);
+    PublishedGenerations::parse(&content.unwrap_or_default())
 }
 
 /// The reasons at the end of a report, as one line.

@@ -40,7 +40,8 @@ impl<'a> UnreadableSecrets<'a> {
         let ((provider, key), count) = self.counts.first_key_value()?;
         let remedy = if provider == "secretbox" {
             format!(
-                "this control plane has {}; restore the keys from the time of the snapshot first",
+                "this control plane has {}; restore the keys from the time of the snapshot first, or \
+                 decrypt the Secrets in the source cluster and take a new snapshot",
                 self.known.join(" and ")
             )
         } else {

@@ -11,7 +11,7 @@ use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::ImportError;
-use crate::generate::{generate_authority, generate_shared_keys};
+use crate::generate::{generate_authority, generate_shared_keys, new_encryption_keys};
 use crate::key_set_id::KeySetId;
 use crate::keys::SigningAuthority;
 use crate::rotation::{Checkpoint, Rotation, Stage, StoredKeys};
@@ -25,6 +25,8 @@ const CLUSTER: Pair = ("ca.crt", "ca.key");
 const TLS_SECRET: Pair = (LEAF_CERTIFICATE, LEAF_KEY);
 const FRONT_PROXY: Pair = ("front-proxy-ca.crt", "front-proxy-ca.key");
 const SERVICE_ACCOUNT: &str = "sa.key";
+/// Snapshots are checked by key name, and many clusters have their own secretbox key named `key1`.
+const ENCRYPTION_KEY_NAME: &str = "imported";
 
 /// The files that an import reads: those of kubeadm's PKI directory, or of a TLS Secret.
 pub const PROVIDED_FILES: [&str; 7] =
@@ -51,8 +53,8 @@ pub(super) fn key_sets(
                 let (certificate, key) = generate_authority(authority, now)?;
                 StoredKeys::initial_authority(certificate, key)
             }
-            KeySetId::Shared(set @ SharedKeySet::Encryption) => {
-                encrypt_existing_data(generate_shared_keys(set, None)?, now)
+            KeySetId::Shared(SharedKeySet::Encryption) => {
+                encrypt_existing_data(new_encryption_keys(ENCRYPTION_KEY_NAME.to_owned())?, now)
             }
             KeySetId::Shared(set) => StoredKeys::initial(match files.get(SERVICE_ACCOUNT) {
                 Some(pem) => service_account(pem)?,

@@ -98,6 +98,7 @@ proptest! {
         prop_assert_eq!(imported.kubernetes_version.as_deref(), Some("1.36.1"));
         let restored = read_back(&imported);
         prop_assert_eq!(restored.admin_kubeconfig(), 3);
+        prop_assert!(restored.are_restored() && !keys.are_restored());
         for id in *KeySetId::ALL {
             let expected = if id == ENCRYPTION { encryption.clone() } else { keys.stored(id).unwrap() };
             let found = restored.stored(id).unwrap();
@@ -173,7 +174,10 @@ fn only_the_intermediate_of_a_tls_secret_is_trusted() {
     assert_eq!(keys.stored(ENCRYPTION).unwrap().position().stage, Stage::Retiring);
     advance(&keys, ENCRYPTION);
     assert!(keys.stored(ENCRYPTION).unwrap().position().is_idle(1));
-    assert_eq!(keys.encryption_key_names(), ["key1"]);
+    assert_eq!(keys.encryption_key_names(), ["imported"]);
+    advance(&keys, ENCRYPTION);
+    assert_eq!(keys.encryption_key_names(), ["imported", "key2"]);
+    assert!(!keys.are_restored(), "a control plane with its own CA starts empty");
 }
 
 #[test]

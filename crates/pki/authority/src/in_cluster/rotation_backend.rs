@@ -42,6 +42,8 @@ pub(super) struct ClusterBackend {
     pub(super) health: HealthClient,
     /// Wakes the reconciler of the trust ConfigMap.
     pub(super) published: Rc<Notify>,
+    /// Whether backups are configured.
+    pub(super) backed_up: bool,
 }
 
 impl RotationBackend for ClusterBackend {
@@ -81,6 +83,9 @@ impl RotationBackend for ClusterBackend {
             if !is_gone(&pod, &seen, now) {
                 statuses.push(seen);
             }
+        }
+        if self.backed_up {
+            require_backup(&mut statuses);
         }
         Ok(statuses)
     }
@@ -208,6 +213,15 @@ fn to_refresh(keys: &AuthorityKeys) -> Vec<KeySetId> {
     STORED_SETS.map(KeySetId::Shared).into_iter().chain(authorities.iter().copied()).collect()
 }
 
+/// Adds an unresponsive etcd-backup if none runs. Otherwise a rotation would use keys that no backup
+/// holds.
+fn require_backup(statuses: &mut Vec<InstanceStatus>) {
+    let component = Component::EtcdBackup;
+    if !statuses.iter().any(|status| status.component == component) {
+        statuses.push(InstanceStatus::new(component.name().to_owned(), component, None));
+    }
+}
+
 fn component_of(pod: &Pod) -> Option<Component> {
     let name = pod.metadata.labels.as_ref()?.get(labels::COMPONENT)?;
     Component::from_name(name)
@@ -276,6 +290,15 @@ mod tests {
         assert!(keys.are_stale());
         mark_fresh_after(&keys, std::future::ready(Err(()))).await.unwrap_err();
         assert!(keys.are_stale());
+    }
+
+    #[test]
+    fn a_missing_backup_pod_counts_as_unresponsive() {
+        let mut statuses = vec![InstanceStatus::new("a".to_owned(), Component::KubeApiserver, None)];
+        require_backup(&mut statuses);
+        require_backup(&mut statuses);
+        let [_, backup] = statuses.as_slice() else { panic!("{statuses:?}") };
+        assert_eq!((backup.component, backup.responds()), (Component::EtcdBackup, false));
     }
 
     #[test]

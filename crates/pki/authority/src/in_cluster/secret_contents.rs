@@ -84,9 +84,11 @@ impl Contents<'_> {
                 return Err(SecretStoreError::Swapped { secret: (self.named)(*id) });
             }
         }
-        let keys = AuthorityKeys::assemble(stored, manifest_hash)
+        let mut keys = AuthorityKeys::assemble(stored, manifest_hash)
             .map_err(|(authority, error)| self.invalid_pair(KeySetId::Authority(authority), error))?;
-        keys.raise_admin_kubeconfig(manifest.and_then(|it| it.admin_kubeconfig).unwrap_or_default());
+        if let Some(manifest) = &manifest {
+            keys.apply_manifest(manifest);
+        }
         Ok(keys)
     }
 

@@ -281,7 +281,7 @@ pub(crate) enum SecretStoreError {
     )]
     Rollback { keys: String, secret: String, stored: u64, published: u64, config_map: String },
     #[error(
-        "this release already has keys that did not come from this {}; nothing was changed. Remove the restore or import value, or restore into a new release (to discard this control plane, uninstall it and delete its volumes, its records and the Secrets {})",
+        "this release already has keys that did not come from this {}; nothing was changed. If etcd has data that you want to keep, remove the restore or import value. Otherwise set the earlier value again, or restore into a new release (to discard this control plane, uninstall it and delete its volumes, its records and the Secrets {})",
         if wanted == crate::import::IMPORTED { wanted.clone() } else { format!("restore of {wanted}") }, secrets.join(", ")
     )]
     OtherOrigin { wanted: String, secrets: Vec<String> },

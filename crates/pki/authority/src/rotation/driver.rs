@@ -326,6 +326,7 @@ impl<P: RotationBackend> Rotations<P> {
                 .and_then(|position| position.rewrite_generation(wait_times)),
             encryption_keys: self.keys.encryption_key_names(),
             admin_kubeconfig: Some(self.keys.admin_kubeconfig()),
+            restored: self.keys.are_restored(),
         }
     }
 

@@ -11,7 +11,7 @@ use super::READY_TIMEOUT;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// One Pod per component.
-const SMALL_PODS: usize = 6;
+const SMALL_PODS: usize = 7;
 /// An unused port in the NodePort range.
 const NODE_PORT: u16 = 30443;
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::gitops::Platform;
 use super::identity_provider::IdentityProvider;
 use super::{HA_PODS, KEPT, READY_TIMEOUT};
-use super::{assert_no_denials, audit, custom_chart, gitops, missing_dependencies, monitoring, tokens};
+use super::{assert_no_denials, audit, custom_chart, gitops, missing_dependencies, tokens};
 use crate::isolation;
 
 /// The first issuer signs new tokens. The second is the default, which signed the earlier token.
@@ -28,7 +28,6 @@ pub(crate) async fn with_all_options(
 ) {
     let started = Instant::now();
     let provider = IdentityProvider::start(cluster, 1).await;
-    monitoring::operator_is_installed(cluster, tenant).await;
     let values = json!({
         "keepStateOnUninstall": false,
         // Mount the supervisor images as volumes.
@@ -39,13 +38,10 @@ pub(crate) async fn with_all_options(
             "audit": audit::values(),
         },
     });
-    let files = [values, monitoring::values()].map(|values| {
-        let file = tempfile::NamedTempFile::with_suffix(".json").unwrap();
-        std::fs::write(file.path(), values.to_string()).unwrap();
-        file
-    });
+    let file = tempfile::NamedTempFile::with_suffix(".json").unwrap();
+    std::fs::write(file.path(), values.to_string()).unwrap();
     let mut settings: Vec<String> = settings.iter().map(|setting| (*setting).to_owned()).collect();
-    settings.extend(files.iter().map(|file| format!("--values={}", file.path().display())));
+    settings.push(format!("--values={}", file.path().display()));
     let borrowed: Vec<&str> = settings.iter().map(String::as_str).collect();
     let helm_3 = Helm::new(helm_3_binary(), tenant.kubeconfig());
     let release = Release::new(tenant, &helm_3, "demo", &borrowed);
@@ -72,7 +68,6 @@ pub(crate) async fn with_all_options(
         gitops::may_take_over(tenant, helm, "demo", &settings).await;
         audit::records_namespace_creation(tenant, &release, &hosted).await;
         tokens::check_issuers(&hosted, KEPT, ISSUERS, token).await;
-        monitoring::scrapes_everything(cluster, tenant, &release, &hosted).await;
         platform.works(cluster).await;
         example.until_ready(custom_chart::PODS, READY_TIMEOUT).await;
         // Check this before the isolation test causes denials with these Pods' tokens.

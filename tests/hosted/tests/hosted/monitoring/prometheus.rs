@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use base_process::{Child, Output, Spawn};
+use base_process::{Child, Spawn};
 use hosted_tests::NetworkNamespace;
 use management_cluster::ManagementCluster;
 use serde_json::{Value, json};
@@ -43,7 +43,7 @@ impl Prometheus {
             .arguments(["prometheus", "--config.file=prometheus.json", "--storage.tsdb.path=data"])
             .arguments(["--log.level=warn", &format!("--web.listen-address={ADDRESS}")])
             .working_directory(directory)
-            .output(Output::Inherit)
+            .allow_any_thread()
             .start()
             .unwrap();
         Self { network: NetworkNamespace::outside(cluster), _process: process }

@@ -14,6 +14,7 @@ use test_harness::{eventually, free_port};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+const TIMEOUT: Duration = Duration::from_secs(30);
 const CREDENTIALS: &str = "tester:test-password";
 /// The bcrypt hash of that password.
 const HTPASSWD: &str = "tester:$2b$04$eREQfCAg5rUmDzte.y93Vu.fmpd43ufvlIEqPQhNa/CUxswWhIYBC\n";
@@ -52,11 +53,11 @@ impl Registry {
             .arguments(["serve", "registry.json"])
             .working_directory(directory.path())
             .output(Output::Append(directory.path().join("log")))
+            .allow_any_thread()
             .start()
             .unwrap();
-        let certificate = reqwest::Certificate::from_der(tls.cert.der()).unwrap();
-        let client = reqwest::Client::builder().tls_certs_only([certificate]).no_proxy().build().unwrap();
-        let anonymous = eventually("the registry responds", Duration::from_secs(30), async || {
+        let client = net_tls::http_client(&directory.path().join("tls.crt"), None, TIMEOUT).unwrap();
+        let anonymous = eventually("the registry responds", TIMEOUT, async || {
             client.get(format!("https://{address}/v2/")).send().await
         })
         .await;

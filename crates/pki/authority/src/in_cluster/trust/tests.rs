@@ -102,6 +102,7 @@ async fn rolled_back_keys_are_reported_and_neither_used_nor_rotated() {
             contents: Rc::default(),
             health: HealthClient::new(Duration::from_secs(1)).unwrap(),
             published: Rc::default(),
+            backed_up: false,
         };
         assert_eq!(release.publish(&keys).await.unwrap(), Reconciled::Written);
         assert_eq!(release.publish(&keys).await.unwrap(), Reconciled::UpToDate);
