@@ -75,7 +75,11 @@ pub(crate) async fn restore_staged(
 /// Returns why the member must not bootstrap, although no restore is configured. Kubelets trust
 /// restored keys, and would stop all their Pods if they reached an empty cluster.
 pub(crate) fn unfinished_restore(recovery: &Recovery) -> Option<String> {
-    published_generations(&recovery.context.published).restored.then(|| {
+    bootstrap_objection(&recovery.context.published)
+}
+
+fn bootstrap_objection(published: &Path) -> Option<String> {
+    published_generations(published).restored.then(|| {
         "the keys of this control plane came from a backup, so it does not start empty. Set the restore values \
          again, run `etcd-supervisor recover --snapshot FILE`, or uninstall the release and delete its state"
             .to_owned()
@@ -111,5 +115,21 @@ impl VolumeFiles {
 
     pub(super) fn remove_staging(&self) -> Result<(), VolumeError> {
         remove_directory(self.staging().directory())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_restored_keys_prevent_a_bootstrap() {
+        let published = tempfile::tempdir().unwrap();
+        assert_eq!(bootstrap_objection(published.path()), None);
+        for restored in [false, true] {
+            let content = PublishedGenerations { restored, ..PublishedGenerations::default() }.to_json();
+            base_fs::write_public(&published.path().join(files::GENERATIONS), content.as_bytes()).unwrap();
+            assert_eq!(bootstrap_objection(published.path()).is_some(), restored);
+        }
     }
 }
