@@ -110,7 +110,8 @@ pub enum PlanError {
     InPause { target: Target, before: Point },
     /// The timeline has no base that can be restored.
     #[error(
-        "timeline {timeline} has no usable base with a key bundle; select another one from `pilothouse backup list`"
+        "timeline {timeline} has no usable base with a key bundle; select another one from \
+         `pilothouse backup list`"
     )]
     NoBase { timeline: String },
     /// The target is before the first base.
