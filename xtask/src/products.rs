@@ -56,7 +56,10 @@ pub(crate) fn cli_build(workspace: &Workspace, profile: &str, architecture: Arch
 }
 
 /// The packages that a release builds in one cargo command with `package`.
-pub(crate) fn built_with<'a>(workspace: &'a Workspace, package: &Package) -> impl Iterator<Item = &'a Package> {
+pub(crate) fn built_with<'a>(
+    workspace: &'a Workspace,
+    package: &Package,
+) -> impl Iterator<Item = &'a Package> {
     let is_cli = package.name == CLI;
     workspace.products().filter(move |other| (other.name == CLI) == is_cli)
 }

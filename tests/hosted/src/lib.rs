@@ -46,4 +46,6 @@ pub use status::{Status, StatusRow};
 pub use tenant::Tenant;
 pub use test_nodes::{TestNodes, helm_3_binary, helm_binary, older_clusters};
 pub use upgrade::{Upgrade, etcd_version, kubernetes_version, series};
-pub use workers::{WORKER_TIMEOUT, Workers, samples, upstream_tests, with_workers, with_workers_of, worker_tools};
+pub use workers::{
+    WORKER_TIMEOUT, Workers, samples, upstream_tests, with_workers, with_workers_of, worker_tools,
+};

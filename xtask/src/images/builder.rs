@@ -83,14 +83,17 @@ impl Builder {
             program::output(self.buildah("manifest").args(["add", INDEX, &source]))?;
         }
         self.push(self.buildah("manifest").args(["push", "--all"]), INDEX, &format!("docker://{reference}"))
-            .with_context(|| format!("cannot push {reference}: check the address, and that you are logged in"))
+            .with_context(|| {
+                format!("cannot push {reference}: check the address, and that you are logged in")
+            })
     }
 
     /// Completes and runs a push command. Returns the digest that it reports.
     fn push(&self, command: &mut Command, source: &str, destination: &str) -> Result<String> {
         let file = self.storage.join("digest");
         program::output(command.args(["--quiet", "--digestfile"]).arg(&file).args([source, destination]))?;
-        let digest = std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
+        let digest =
+            std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
         Ok(digest.trim().to_owned())
     }
 

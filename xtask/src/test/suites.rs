@@ -12,7 +12,9 @@ use anyhow::Result;
 use super::lint;
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, DEFAULT_KUBERNETES, Release, Tools};
-use crate::requirements::Need::{self, Faults, Images, Nodes, Policies, Prometheus, Protoc, Registry, Root, Workers};
+use crate::requirements::Need::{
+    self, Faults, Images, Nodes, Policies, Prometheus, Protoc, Registry, Root, Workers,
+};
 use crate::{chart, images, management_cluster, products, program, requirements, scratch};
 
 pub(super) struct Suite {

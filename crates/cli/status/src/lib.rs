@@ -8,6 +8,8 @@ mod nodes;
 mod row;
 mod table;
 
-pub use hosted::{Access, Connection, HostedControlPlane, HostedError, ObjectName, ObjectNameError, describe_kube_error};
+pub use hosted::{
+    Access, Connection, HostedControlPlane, HostedError, ObjectName, ObjectNameError, describe_kube_error,
+};
 pub use row::InstanceStatus;
 pub use table::table;

@@ -179,7 +179,11 @@ fn upgrade_changes_no_immutable_field() -> Result<()> {
         &["tests/scenarios/every-mutable-value.yaml"],
         &[],
     )?;
-    assert_eq!(immutable(&before), immutable(&after));
+    // The scenario also enables optional objects, which have no earlier version.
+    let upgraded = immutable(&after);
+    for object in immutable(&before) {
+        assert!(upgraded.contains(&object), "changed or removed: {object:?}");
+    }
     let pod = |rendered: &Rendered| Ok::<_, anyhow::Error>(rendered.pod("demo-kube-scheduler")?.to_string());
     assert_ne!(pod(&before)?, pod(&after)?, "the versions differ");
     Ok(())

@@ -94,8 +94,8 @@ async fn check_files(files: &Path) {
          tar --extract --file pilothouse-*.tar.gz --directory {0} --strip-components 1
          {0}/pilothouse --version
          {0}/etcd-supervisor --version
-         grep --quiet pkg:cargo/etcd-client@ etcd-supervisor-*.cdx.json
-         test $(grep --count pkg:cargo/etcd-client@ certificate-authority-*.cdx.json) = 0",
+         grep --quiet pkg:cargo/object_store@ etcd-backup-*.cdx.json
+         test $(grep --count pkg:cargo/object_store@ etcd-supervisor-*.cdx.json) = 0",
         unpacked.path().display()
     );
     println!("{}", bash(&commands, files, &[]).await);
@@ -118,8 +118,10 @@ async fn check_images(tenant: &Tenant, files: &Path) {
 }
 
 async fn bash(commands: &str, directory: &Path, environment: &[(&str, String)]) -> String {
-    let spawn =
-        Spawn::new("/usr/bin/env").arguments(["bash", "-eu", "-c", commands]).working_directory(directory).allow_any_thread();
+    let spawn = Spawn::new("/usr/bin/env")
+        .arguments(["bash", "-eu", "-c", commands])
+        .working_directory(directory)
+        .allow_any_thread();
     let spawn = environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
     let captured =
         capture(&spawn, Duration::from_secs(900)).await.expect("the commands exit before the timeout");

@@ -51,7 +51,8 @@ impl Shell {
             .environment("HOME", self.directory())
             .environment("KUBECONFIG", self.kubeconfig.as_path())
             .allow_any_thread();
-        let spawn = self.environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
+        let spawn =
+            self.environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
         let captured = capture(&spawn, TIMEOUT).await.expect("the commands exit before the timeout");
         let output = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
         assert_eq!(captured.exit, ChildExit::Exited(0), "{commands}\n{output}");

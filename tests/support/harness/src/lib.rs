@@ -45,8 +45,9 @@ pub use backups::Backups;
 pub use child::{ChildPort, open_process};
 pub use control_plane::{ControlPlane, Instance, Rotation, SMALLEST, pilothouse};
 pub use disk::{Disk, FullDisk, SlowDisk};
-pub use environment::{worker_tool, 
+pub use environment::{
     binary, binary_for, component, components, fake_clock, node_tool, older_components, supervisor_of,
+    worker_tool,
 };
 pub use evidence::{OldCredentials, create_secret, create_token, has_secret};
 pub use frozen::Frozen;

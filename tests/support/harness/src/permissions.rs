@@ -87,8 +87,8 @@ pub fn metrics_client_permission(objects: &ReleaseObjects) -> Permission {
 }
 
 fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {
-    let authorities =
-        ["cluster", "etcd", "etcd-peer", "front-proxy", "internal"].map(|name| objects.authority_secret(name));
+    let authorities = ["cluster", "etcd", "etcd-peer", "front-proxy", "internal"]
+        .map(|name| objects.authority_secret(name));
     let keys = ["service-account", "encryption"].map(|name| objects.shared_key_secret(name));
     // A watch on the cluster CA's Secret covers changes to all key Secrets.
     let watched = vec![objects.authority_secret("cluster"), objects.kubeconfig()];

@@ -119,7 +119,8 @@ impl UpstreamCalls {
             let reported = format!("{}: {}", call.caller, call.message);
             if caused_by_election(call, &elections) {
                 println!("failed because etcd elected another leader at that moment: {reported}");
-            } else if let Some(left @ 1..) = renewals.get_mut(&call.caller).filter(|_| closed_by_reload(call)) {
+            } else if let Some(left @ 1..) = renewals.get_mut(&call.caller).filter(|_| closed_by_reload(call))
+            {
                 *left -= 1;
                 println!("failed because client-go loaded a renewed certificate: {reported}");
             } else {
@@ -183,7 +184,8 @@ fn caused_by_election(call: &FailedCall, elections: &BTreeMap<u64, SystemTime>) 
 /// client-go closes all connections when it loads a new certificate, including the one whose handshake
 /// asked for it (`transport/cert_rotation.go`). This is why the certificate lasts a year by default.
 fn closed_by_reload(call: &FailedCall) -> bool {
-    call.profile == Profile::ApiserverKubeletClient && call.message.contains("use of closed network connection")
+    call.profile == Profile::ApiserverKubeletClient
+        && call.message.contains("use of closed network connection")
 }
 
 /// Requests `path` and returns the fingerprint of the certificate that the fake server saw.

@@ -113,7 +113,9 @@ fn listening(pod: &PodView) -> Vec<u16> {
         Component::KubeControllerManager => &[ports::KUBE_CONTROLLER_MANAGER],
         Component::KubeScheduler => &[ports::KUBE_SCHEDULER],
         Component::CertificateAuthority => &[ports::CERTIFICATE_AUTHORITY],
-        Component::Konnectivity => &[ports::KONNECTIVITY_AGENT, ports::KONNECTIVITY_TUNNEL, ports::KONNECTIVITY_HTTP],
+        Component::Konnectivity => {
+            &[ports::KONNECTIVITY_AGENT, ports::KONNECTIVITY_TUNNEL, ports::KONNECTIVITY_HTTP]
+        }
         _ => &[],
     };
     [&[ports::HEALTH], own].concat()
@@ -148,7 +150,10 @@ fn needed(from: &PodView, to: &PodView, port: u16) -> bool {
                 | Component::CertificateAuthority
         ),
         (Component::Konnectivity, ports::HEALTH) => {
-            matches!(from, Component::KubeApiserver | Component::Konnectivity | Component::CertificateAuthority)
+            matches!(
+                from,
+                Component::KubeApiserver | Component::Konnectivity | Component::CertificateAuthority
+            )
         }
         (Component::Konnectivity, ports::KONNECTIVITY_TUNNEL) => from == Component::KubeApiserver,
         (_, ports::HEALTH) => from == Component::CertificateAuthority,

@@ -41,6 +41,8 @@ impl<'a> Operator<'a> {
         let block = section.split("```").nth(2 * number + 1).expect("the block exists");
         let block = block.strip_prefix("sh\n").expect("the block holds shell commands");
         let (namespace, chart) = (self.release.namespace(), chart().display().to_string());
-        block.replace("-n tenant ", &format!("-n {namespace} ")).replace(" CHART ", &format!(" {chart} {} ", self.install_arguments))
+        block
+            .replace("-n tenant ", &format!("-n {namespace} "))
+            .replace(" CHART ", &format!(" {chart} {} ", self.install_arguments))
     }
 }
