@@ -5,6 +5,10 @@
 {{- $api := .Values.apiServer -}}
 {{- $external := include "pilothouse.externalAddresses" . | fromYamlArray -}}
 {{- $reserved := $api.certSANs | default list -}}
+{{- range list "kube-apiserver" "konnectivity" -}}
+{{- $service := include "pilothouse.name" (list $ .) -}}
+{{- $reserved = concat $reserved (list $service (printf "%s.%s" $service $.Release.Namespace)) -}}
+{{- end -}}
 {{- range $external -}}
 {{- $reserved = append $reserved (include "pilothouse.externalHost" .) -}}
 {{- end -}}

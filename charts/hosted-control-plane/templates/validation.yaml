@@ -218,6 +218,9 @@
 {{- if and .Values.import.awaitSnapshot (not .Values.import.secretName) }}
 {{- $errors = append $errors "An imported snapshot needs the keys of its cluster. Set import.secretName, or import.awaitSnapshot=false." }}
 {{- end }}
+{{- if and .Values.import.awaitSnapshot (or .Values.addons.coreDNS.enabled .Values.addons.kubeProxy.enabled) }}
+{{- $errors = append $errors "The add-ons would overwrite those of the imported cluster. Set addons.coreDNS.enabled=false and addons.kubeProxy.enabled=false." }}
+{{- end }}
 {{- if and $restore.time $restore.revision }}
 {{- $errors = append $errors "A restore has one target. Set either restore.time or restore.revision." }}
 {{- end }}

@@ -9,6 +9,7 @@ tests:
       - contains: {path: &args "spec.template.spec.containers[0].args", content: "--join-address=api.example.com:443"}
       - contains: {path: *args, content: "--reserved-name=2001:db8::9"}
       - contains: {path: *args, content: --reserved-name=other.example.com}
+      - contains: {path: *args, content: --reserved-name=demo-kube-apiserver}
   - it: waits for a load balancer instead of publishing the in-cluster address
     set: {apiServer.service.type: LoadBalancer}
     asserts:

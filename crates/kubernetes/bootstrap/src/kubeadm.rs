@@ -13,6 +13,8 @@ use crate::node_settings::merge;
 use crate::roles::{object, rule};
 use crate::{Desired, HostPort, Resource};
 
+/// The ConfigMap from which a joining node gets the address and the CA bundle.
+pub(crate) const CLUSTER_INFO: &str = "cluster-info";
 const KUBE_PUBLIC: Option<&str> = Some("kube-public");
 /// The prefix of the built-in roles for which kube-controller-manager approves client certificates.
 const APPROVED: &str = "system:certificates.k8s.io:certificatesigningrequests";
@@ -53,7 +55,7 @@ pub(crate) fn desired(objects: &NodeObjects<'_>, address: &HostPort) -> Vec<Desi
         // kube-controller-manager adds a key with a signature for each token.
         (
             KUBE_PUBLIC,
-            "cluster-info",
+            CLUSTER_INFO,
             "kubeconfig",
             cluster_info(objects, address),
             "kubeadm:bootstrap-signer-clusterinfo",

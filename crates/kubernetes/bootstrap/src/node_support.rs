@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::addons::short_hash;
+use crate::kubeadm::CLUSTER_INFO;
 use crate::node_monitor::NodeMonitor;
 use crate::node_objects::NodeObjects;
 use crate::reconcile::cause;
@@ -191,11 +192,15 @@ impl NodeSupport {
             .is_none_or(|(applied, at)| *applied != list || at.elapsed() >= RESYNC_INTERVAL)
         {
             known.applied = None;
-            reconciler.round(&list).await.map_err(|error| error_chain(&error))?;
-            known.applied = Some((list, Instant::now()));
-            if matches!(join_address, Ok(Some(_))) {
+            // cluster-info has its own round, so that a rejected add-on cannot stall a CA rotation.
+            let (public, others): (Vec<_>, Vec<_>) =
+                list.iter().cloned().partition(|object| object.name == CLUSTER_INFO);
+            let published = reconciler.round(&public).await;
+            if published.is_ok() && matches!(join_address, Ok(Some(_))) {
                 shared.published_bundle.replace(known.bundle.clone());
             }
+            published.and(reconciler.round(&others).await).map_err(|error| error_chain(&error))?;
+            known.applied = Some((list, Instant::now()));
         }
         if self.network.dns_address().is_none() {
             return Err("the Service subnet has no tenth address for DNS, which kubeadm needs".to_owned());
