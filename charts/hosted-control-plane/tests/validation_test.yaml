@@ -324,7 +324,7 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "Remove the import values"}}]
   - it: rejects a private key as a recipient without printing it
     set: {backup: {url: "s3://bucket/demo", recipients: [AGE-SECRET-KEY-EXAMPLE]}}
-    asserts: [{failedTemplate: {errorPattern: 'backup.recipients\[0\] is not an age public key'}}]
+    asserts: [{failedTemplate: {errorPattern: 'backup.recipients.0. is not an age public key'}}]
   - it: rejects a backup directory without a volume
     set: {backup.url: /backups}
     asserts: [{failedTemplate: {errorPattern: "backup.url is a directory, but no volume is mounted"}}]

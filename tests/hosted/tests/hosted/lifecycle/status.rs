@@ -57,7 +57,9 @@ async fn check_table(tenant: &Tenant, release: &Release<'_>) {
     // On a busy machine, a Pod occasionally responds too late.
     let status = eventually("the table has a line for each, all ready", TIMEOUT, async || {
         let status = Status::run(release.name(), release.namespace(), tenant.kubeconfig(), &[]).await;
-        let healthy = (status.code, status.output.lines().count()) == (READY, HA_PODS + 1);
+        let (table, nodes) = status.output.split_once("\n\n").unwrap_or_default();
+        let healthy = (status.code, table.lines().count()) == (READY, HA_PODS + 1)
+            && nodes.contains("No agent is connected");
         if healthy { Ok(status) } else { Err((status.code, status.output)) }
     })
     .await;
