@@ -8,7 +8,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   {{- include "pilothouse.metadata" $named | nindent 2 }}
-  {{- with merge (deepCopy (slice . 3 | first | default dict)) (index . 0).Values.serviceAccountAnnotations }}
+  {{- with merge (deepCopy (slice . 3 | first | default dict)) ((index . 0).Values.serviceAccountAnnotations | default dict) }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
