@@ -36,7 +36,7 @@ pub(super) static SUITES: [Suite; 12] = [
     },
     Suite {
         name: "smoke",
-        help: "Start, failover and restart of a real control plane. 1 min, needs Go",
+        help: "Start, failover and restart of a real control plane. 2 min, needs Go",
         needs: &[Protoc],
         needs_go: true,
         run: smoke,
@@ -50,7 +50,7 @@ pub(super) static SUITES: [Suite; 12] = [
     },
     Suite {
         name: "chart",
-        help: "Helm chart checks that need no nodes. 2 min, needs Go",
+        help: "Helm chart checks that need no nodes. 4 min, needs Go",
         needs: &[Protoc, Prometheus],
         needs_go: true,
         run: chart,

@@ -79,7 +79,7 @@ async fn a_release_installs_from_a_private_registry() {
 /// Runs the release command in the checkout. Returns the directory with the release's files.
 async fn run_release(command: &str, registry: &Registry) -> PathBuf {
     let mut environment = registry.environment();
-    // The suite has built this profile already. The `release` profile would take ten more minutes.
+    // The suite has built this profile already. The `release` profile would be another full build.
     environment.push(("PILOTHOUSE_RELEASE_PROFILE", "ci".to_owned()));
     let output = bash(command, &repository_root(), &environment).await;
     let directory = output.split_once("checksums are in ").and_then(|(_, rest)| rest.split_once(".\n"));
