@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use base_names::Component;
 use hosted_tests::{
-    COMPONENTS, HostedControlPlane, Load, Release, TestNodes, assert_leader_transfers, node_of,
-    older_clusters, with_release_on,
+    HostedControlPlane, Load, Release, TestNodes, assert_leader_transfers, node_of, older_clusters,
+    with_release_on,
 };
 use management_cluster::ComponentVersions;
 use test_harness::eventually;
@@ -44,7 +44,7 @@ async fn works(plane: &HostedControlPlane<'_>) {
     let load = Load::start(plane.cluster, 1, plane.hosted).await;
     let started = Instant::now();
     let mut before = plane.release.pods().await;
-    before.retain(|pod| COMPONENTS.iter().any(|one| one.has_child() && pod.component == one.name()));
+    before.retain(|pod| Component::ALL.iter().any(|one| one.has_child() && pod.component == one.name()));
     plane.release.change(&["--set=images.supervisorDelivery=ImageVolume"]).await;
     eventually("every supervised Pod is replaced", TIMEOUT, async || {
         let mut left = plane.release.pods().await;
