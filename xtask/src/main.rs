@@ -9,6 +9,7 @@ mod checkout;
 mod components;
 mod demo;
 mod docs;
+mod hex;
 mod images;
 mod management_cluster;
 mod products;

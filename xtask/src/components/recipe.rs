@@ -253,12 +253,7 @@ fn fingerprint(files: &[&PathBuf], flags: &str) -> Result<String> {
         hash.update(content);
     }
     hash.update(flags);
-    let mut digits = String::new();
-    for byte in &hash.finalize()[..6] {
-        // Writing to a String cannot fail.
-        let _ = write!(digits, "{byte:02x}");
-    }
-    Ok(digits)
+    Ok(crate::hex::encode(&hash.finalize()[..6]))
 }
 
 fn read(file: &Path) -> Result<Vec<u8>> {

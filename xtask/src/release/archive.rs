@@ -43,10 +43,7 @@ pub(super) fn checksums(directory: &Path) -> Result<String> {
     for name in names {
         let path = directory.join(&name);
         let content = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        for byte in Sha256::digest(content) {
-            write!(list, "{byte:02x}")?;
-        }
-        writeln!(list, "  {}", name.display())?;
+        writeln!(list, "{}  {}", crate::hex::encode(&Sha256::digest(content)), name.display())?;
     }
     Ok(list)
 }
