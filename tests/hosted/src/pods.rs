@@ -32,35 +32,48 @@ pub struct PodView {
 pub async fn pod_views(pods: &Api<Pod>, release: &str) -> Vec<PodView> {
     let labeled = ListParams::default().labels(&format!("app.kubernetes.io/instance={release}"));
     let listed = pods.list(&labeled).await.expect("the Pods are listed");
-    let mut views: Vec<PodView> = listed.items.into_iter().map(view).collect();
+    let mut views: Vec<PodView> = listed.items.into_iter().map(PodView::from).collect();
     views.sort_by(|one, other| one.name.cmp(&other.name));
     views
 }
 
 /// Gets one Pod by name.
 pub async fn pod_view(pods: &Api<Pod>, name: &str) -> PodView {
-    view(pods.get(name).await.expect("the Pod exists"))
+    pods.get(name).await.expect("the Pod exists").into()
 }
 
-fn view(pod: Pod) -> PodView {
-    let status = pod.status.unwrap_or_default();
-    let all: Vec<_> =
-        [status.init_container_statuses, status.container_statuses].into_iter().flatten().flatten().collect();
-    let ready = |kind: &str, status: &str| (kind, status) == ("Ready", "True");
-    PodView {
-        name: pod.metadata.name.unwrap_or_default(),
-        uid: pod.metadata.uid.unwrap_or_default(),
-        component: pod
-            .metadata
-            .labels
-            .and_then(|mut labels| labels.remove("app.kubernetes.io/component"))
-            .unwrap_or_default(),
-        image: pod.spec.as_ref().and_then(|spec| spec.containers.first()?.image.clone()).unwrap_or_default(),
-        node: pod.spec.and_then(|spec| spec.node_name),
-        address: status.pod_ip,
-        ready: status.conditions.iter().flatten().any(|condition| ready(&condition.type_, &condition.status)),
-        restarts: all.iter().map(|container| container.restart_count).sum(),
-        waiting: all.into_iter().filter_map(|container| container.state?.waiting?.reason).collect(),
-        terminating: pod.metadata.deletion_timestamp.is_some(),
+impl From<Pod> for PodView {
+    fn from(pod: Pod) -> Self {
+        let status = pod.status.unwrap_or_default();
+        let all: Vec<_> = [status.init_container_statuses, status.container_statuses]
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect();
+        let ready = |kind: &str, status: &str| (kind, status) == ("Ready", "True");
+        Self {
+            name: pod.metadata.name.unwrap_or_default(),
+            uid: pod.metadata.uid.unwrap_or_default(),
+            component: pod
+                .metadata
+                .labels
+                .and_then(|mut labels| labels.remove("app.kubernetes.io/component"))
+                .unwrap_or_default(),
+            image: pod
+                .spec
+                .as_ref()
+                .and_then(|spec| spec.containers.first()?.image.clone())
+                .unwrap_or_default(),
+            node: pod.spec.and_then(|spec| spec.node_name),
+            address: status.pod_ip,
+            ready: status
+                .conditions
+                .iter()
+                .flatten()
+                .any(|condition| ready(&condition.type_, &condition.status)),
+            restarts: all.iter().map(|container| container.restart_count).sum(),
+            waiting: all.into_iter().filter_map(|container| container.state?.waiting?.reason).collect(),
+            terminating: pod.metadata.deletion_timestamp.is_some(),
+        }
     }
 }

@@ -64,7 +64,10 @@ impl Observer<'_> {
 }
 
 /// Returns the time at which /readyz returned 200, or `None` after the deadline.
-async fn until_ready(mut configuration: kube::Config, deadline: Instant) -> Result<Option<Instant>> {
+pub(crate) async fn until_ready(
+    mut configuration: kube::Config,
+    deadline: Instant,
+) -> Result<Option<Instant>> {
     configuration.connect_timeout = Some(REQUEST_TIMEOUT);
     let client =
         kube::Client::try_from(configuration).context("cannot create a client for the hosted API")?;

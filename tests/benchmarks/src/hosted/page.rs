@@ -1,9 +1,8 @@
-//! Renders hosted.md and its plots. No I/O.
+//! Renders hosted.md and its plot. No I/O.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::concurrent::ConcurrentInstalls;
 use super::footprint::{CpuTime, Footprint};
 use super::rounds::Installs;
 use crate::page::{Page, range};
@@ -17,7 +16,6 @@ pub(crate) struct Results {
     /// With image volumes.
     pub(crate) mounted: Installs,
     pub(crate) baseline: Installs,
-    pub(crate) concurrent: Vec<ConcurrentInstalls>,
     /// The delay between ready Pods and the memory measurement.
     pub(crate) settle: Duration,
     pub(crate) machine: String,
@@ -27,7 +25,7 @@ impl Results {
     /// Returns empty results.
     pub(crate) fn new(settle: Duration, machine: String) -> Self {
         let [pilothouse, mounted, baseline] = std::array::from_fn(|_| Installs::default());
-        Self { pilothouse, mounted, baseline, concurrent: Vec::new(), settle, machine }
+        Self { pilothouse, mounted, baseline, settle, machine }
     }
 }
 
@@ -37,13 +35,8 @@ pub(crate) fn render(results: &Results) -> Page {
     installs(&mut text, results);
     work(&mut text, results);
     memory(&mut text, results);
-    let mut plots = vec![("hosted.svg", plot(results))];
-    if !results.concurrent.is_empty() {
-        concurrent(&mut text, &results.concurrent);
-        plots.push(("hosted-concurrent.svg", concurrent_plot(&results.concurrent)));
-    }
     text.push_str(METHOD);
-    Page { name: "hosted.md", markdown: text, plots }
+    Page { name: "hosted.md", markdown: text, plots: vec![("hosted.svg", plot(results))] }
 }
 
 fn installs(text: &mut String, results: &Results) {
@@ -126,44 +119,6 @@ fn memory(text: &mut String, results: &Results) {
     );
 }
 
-fn concurrent(text: &mut String, kinds: &[ConcurrentInstalls]) {
-    let _infallible = write!(
-        text,
-        "## Concurrent installs\n\n\
-         Several tenants install `values-small.yaml` (one replica of each component) at the same time. The\n\
-         timeout is {} s. *Delivery* is the value of `images.supervisorDelivery`.\n\n\
-         | Delivery | Time until | Finished | Minimum (s) | p50 (s) | p99 (s) |\n|---|---|---|---|---|---|\n",
-        kinds.first().map_or(0, |batch| batch.timeout.as_secs()),
-    );
-    for batch in kinds {
-        for (event, sample) in
-            [("The API is ready", &batch.api_ready), ("All Pods are Ready", &batch.all_ready)]
-        {
-            let _infallible = writeln!(
-                text,
-                "| {} | {event} | {} of {} | {:.1} | {:.1} | {:.1} |",
-                batch.supervisors,
-                sample.0.len(),
-                batch.installed,
-                sample.min(),
-                sample.median(),
-                sample.percentile(99.0),
-            );
-        }
-    }
-    text.push_str(
-        "\n| Delivery | Container restarts | Memory per control plane (MiB) | Pilothouse's share (MiB) |\n\
-         |---|---|---|---|\n",
-    );
-    for batch in kinds {
-        let total = Sample(batch.footprints.iter().map(|footprint| footprint.total()).collect()).median();
-        let share = Sample(batch.footprints.iter().map(|footprint| footprint.pilothouse).collect()).median();
-        let _infallible =
-            writeln!(text, "| {} | {} | {total:.0} | {share:.1} |", batch.supervisors, batch.restarts);
-    }
-    text.push_str("\n![Concurrent install times](hosted-concurrent.svg)\n\n");
-}
-
 fn plot(results: &Results) -> anyhow::Result<String> {
     let Results { pilothouse, mounted, baseline, .. } = results;
     let group = |text, of: fn(&Installs) -> &Sample| Group {
@@ -177,18 +132,6 @@ fn plot(results: &Results) -> anyhow::Result<String> {
     plot::dots(
         "seconds (dots are installs, lines are medians)",
         "Install time",
-        &[group("API ready", |it| &it.api_ready), group("all Pods Ready", |it| &it.all_ready)],
-    )
-}
-
-fn concurrent_plot(kinds: &[ConcurrentInstalls]) -> anyhow::Result<String> {
-    let group = |text, of: fn(&ConcurrentInstalls) -> &Sample| Group {
-        text,
-        rows: kinds.iter().map(|many| Row::pilothouse(of(many)).labeled(many.supervisors)).collect(),
-    };
-    plot::dots(
-        "seconds (dots are control planes, lines are medians)",
-        "Time of concurrent installs",
         &[group("API ready", |it| &it.api_ready), group("all Pods Ready", |it| &it.all_ready)],
     )
 }
