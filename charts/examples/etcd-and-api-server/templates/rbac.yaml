@@ -8,7 +8,7 @@
 {{- $_ := set $roles $component (list $trust $lease) }}
 {{- end }}
 {{- $record := dict "apiGroups" (list "") "resources" (list "configmaps") "resourceNames" (list (printf "%s-etcd-record" $release)) "verbs" (list "get" "create" "patch" "update") }}
-{{- $set := dict "apiGroups" (list "apps") "resources" (list "statefulsets") "resourceNames" (list (printf "%s-etcd" $release)) "verbs" (list "get") }}
+{{- $set := dict "apiGroups" (list "apps") "resources" (list "statefulsets") "resourceNames" (list (printf "%s-etcd" $release)) "verbs" (list "get" "watch") }}
 {{- $members := list }}
 {{- range until (max 5 .Values.etcd.replicas | int) }}
 {{- $members = append $members (printf "%s-etcd-%d" $release .) }}

@@ -2,7 +2,7 @@
 {{- if .Values.restore.url }}
 {{- $record = list $record (include "pilothouse.rule" (list $ "" "configmaps" (list "restore") (list "get" "update"))) | join "\n" }}
 {{- end }}
-{{- $set := include "pilothouse.rule" (list $ "apps" "statefulsets" (list "etcd") (list "get")) }}
+{{- $set := include "pilothouse.rule" (list $ "apps" "statefulsets" (list "etcd") (list "get" "watch")) }}
 {{- /* Lists the Pods of the largest cluster, so that scaling does not change the Role. */}}
 {{- $names := list "etcd-0" "etcd-1" "etcd-2" "etcd-3" "etcd-4" }}
 {{- $pods := include "pilothouse.rule" (list $ "" "pods" $names (list "get")) }}

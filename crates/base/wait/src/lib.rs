@@ -6,5 +6,5 @@
 mod retry;
 mod wait;
 
-pub use retry::Backoff;
+pub use retry::{Backoff, jitter};
 pub use wait::{CheckResult, Condition, Pace, Progress, Silent, wait_for};

@@ -42,9 +42,23 @@ impl Backoff {
     }
 }
 
+/// Lengthens `interval` by up to 20%, so that instances that started together drift apart.
+#[must_use]
+pub fn jitter(interval: Duration) -> Duration {
+    let fifth = interval / 5;
+    interval + Backoff::new(fifth, fifth).next_delay().saturating_sub(fifth)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn jitter_adds_up_to_a_fifth() {
+        let seconds: Vec<u64> = (0..100).map(|_| jitter(Duration::from_secs(1000)).as_secs()).collect();
+        assert!(seconds.iter().all(|it| (1000..=1200).contains(it)), "{seconds:?}");
+        assert!(seconds.iter().any(|it| *it != seconds[0]));
+    }
 
     #[test]
     fn delays_double_up_to_the_maximum_and_reset() {

@@ -53,6 +53,8 @@ pub struct MemberStatus {
     pub quota_bytes: Option<u64>,
     /// The storage version that all members agreed on. `None` before etcd 3.6 and during startup.
     pub storage_version: Option<String>,
+    /// Whether the member reports an alarm, or that it has no leader.
+    pub has_errors: bool,
 }
 
 impl MemberStatus {
@@ -70,7 +72,7 @@ impl MemberStatus {
 }
 
 /// The active alarms of a cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Alarms {
     /// Members that exceeded their quota (NOSPACE).
     pub no_space: Vec<MemberId>,
@@ -139,6 +141,7 @@ impl MemberClient {
             revision: header.revision(),
             database_bytes: u64::try_from(status.db_size()).unwrap_or(0),
             used_bytes: u64::try_from(status.raft_used_db_size()).unwrap_or(0),
+            has_errors: !status.errors().is_empty(),
             quota_bytes: quota(status.db_size_quota()),
             storage_version: Some(status.storage_version().to_owned()).filter(|text| !text.is_empty()),
         })
@@ -190,7 +193,7 @@ impl MemberClient {
         self.request(CHANGE_TIMEOUT, "transfer leadership", client.move_leader(to.0)).await.map(drop)
     }
 
-    /// Lists the active alarms.
+    /// Lists the active alarms. The request is written to the log of every member.
     pub async fn alarms(&self, timeout: Duration) -> Result<Alarms, EtcdError> {
         let mut client = self.client.clone();
         // `AlarmType::None` selects all types.

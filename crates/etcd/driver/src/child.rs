@@ -6,11 +6,18 @@ use std::time::Duration;
 
 use etcd_api::{DEFRAGMENT_TIMEOUT, MemberStatus};
 use etcd_planner::quorum::has_quorum;
-use etcd_planner::{ELECTION_GRACE_PERIOD, MemberId};
+use etcd_planner::{ELECTION_GRACE_PERIOD, ListedMember, MemberId};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// An older [`Diagnosis`] is ignored.
 const DIAGNOSIS_MAX_AGE: Duration = Duration::from_secs(4);
+
+/// A member that has served this long without a failure is read from less often.
+const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// How long a read from a stable member stands for later probes. Each read makes all members
+/// exchange messages, and this leaves one in three. A hang is noticed up to 1 s later.
+const READ_VALIDITY: Duration = Duration::from_millis(1250);
 
 /// One etcd process.
 #[derive(Debug, Default)]
@@ -19,6 +26,14 @@ pub(crate) struct Child {
     pub(crate) health: RefCell<HealthState>,
     /// etcd's last status. Written by the membership task.
     pub(crate) status: RefCell<Option<MemberStatus>>,
+    /// etcd's last member list. Written by the membership task.
+    pub(crate) members: RefCell<Vec<ListedMember>>,
+    /// Notifies all waiters when the membership task has updated `status` and `members`.
+    pub(crate) observed: Notify,
+    /// Notifies all waiters when etcd starts or stops serving.
+    pub(crate) serving_changed: Notify,
+    /// Wakes the recovery task, which is idle while etcd serves.
+    pub(crate) recovery_due: Notify,
     /// Keeps the rollout task and the defragmentation task from disrupting two members at once.
     pub(crate) maintenance: RefCell<Maintenance>,
     /// Set when the cluster record shows that a recovery abandoned this process's cluster.
@@ -31,6 +46,11 @@ impl Child {
     /// Whether the last probe succeeded.
     pub(crate) fn serves(&self) -> bool {
         self.health.borrow().serves
+    }
+
+    /// Sleeps for `duration`, or until etcd starts or stops serving.
+    pub(crate) async fn pause(&self, duration: Duration) {
+        let _elapsed = tokio::time::timeout(duration, self.serving_changed.notified()).await;
     }
 
     /// Whether any probe has succeeded.
@@ -88,6 +108,8 @@ pub(crate) struct Diagnosis {
 pub(crate) struct HealthState {
     serves: bool,
     last_served: Option<Instant>,
+    /// When the first and the last of the current series of successful reads ended.
+    good_reads: Option<(Instant, Instant)>,
     diagnosis: Option<(Instant, Diagnosis)>,
     defragmenting_since: Option<Instant>,
     /// Whether the data directory was deleted while this process runs.
@@ -97,6 +119,18 @@ pub(crate) struct HealthState {
 }
 
 impl HealthState {
+    /// Whether a probe can do without a read.
+    pub(crate) fn has_recent_read(&self) -> bool {
+        self.good_reads
+            .is_some_and(|(first, last)| last - first >= STABLE_AFTER && last.elapsed() < READ_VALIDITY)
+    }
+
+    pub(crate) fn record_read(&mut self, succeeded: bool) {
+        let now = Instant::now();
+        self.good_reads = succeeded.then(|| (self.good_reads.map_or(now, |(first, _)| first), now));
+        self.record_probe(succeeded);
+    }
+
     pub(crate) fn record_probe(&mut self, serves: bool) {
         self.serves = serves;
         if serves {
@@ -163,6 +197,26 @@ mod tests {
 
     fn is_alive_without_livez(health: &HealthState) -> bool {
         health.liveness(Err("no response".to_owned())).is_ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_stable_member_is_spared_reads() {
+        let mut health = HealthState::default();
+        let reads_in_ten_seconds = async |health: &mut HealthState| {
+            let mut reads = 0;
+            for _probe in 0..20 {
+                if !health.has_recent_read() {
+                    health.record_read(true);
+                    reads += 1;
+                }
+                tokio::time::advance(Duration::from_millis(500)).await;
+            }
+            reads
+        };
+        assert_eq!(reads_in_ten_seconds(&mut health).await, 20);
+        assert_eq!(reads_in_ten_seconds(&mut health).await, 7);
+        health.record_read(false);
+        assert_eq!(reads_in_ten_seconds(&mut health).await, 20);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use etcd_api::{EtcdError, MemberClient, MemberStatus};
+use etcd_api::{Alarms, EtcdError, MemberClient, MemberStatus};
 use etcd_planner::{
     DatabaseSpace, DefragmentationAction, Defragmenter, ListedMember, MemberId, MemberSpace, SpaceView,
 };
@@ -20,7 +20,7 @@ use crate::member::Member;
 use crate::status_line::StatusLine;
 use crate::volume::MIB;
 
-/// Each alarm check adds an entry to etcd's log. For comparison, lease renewals add one per second.
+/// How often etcd's status is checked for alarms.
 const ALARM_INTERVAL: Duration = Duration::from_secs(10);
 /// How often sizes are checked while no member needs defragmenting. A database grows over hours.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
@@ -110,7 +110,7 @@ impl SpaceManager<'_> {
             self.report_clients(&status).await;
             return Ok(());
         }
-        let alarms = etcd.alarms(REQUEST_TIMEOUT).await?;
+        let alarms = if status.has_errors { etcd.alarms(REQUEST_TIMEOUT).await? } else { Alarms::default() };
         if !alarms.corrupt.is_empty() {
             // etcd rejects even compaction in this state.
             self.reset();

@@ -22,6 +22,11 @@ const FAST_READ: Duration = Duration::from_millis(250);
 
 /// Probes etcd once. The member is ready if it serves a linearizable read.
 pub(crate) async fn probe(member: &Member, child: &Child) -> Health {
+    if child.health.borrow().has_recent_read() {
+        let mut health = child.health.borrow_mut();
+        health.record_probe(true);
+        return Health { alive: health.liveness(Ok(())), ready: Ok(()) };
+    }
     let etcd = &member.etcd;
     let mut read = pin!(async { etcd.grpc().await?.read_linearizable(READ_TIMEOUT).await });
     let (ready, livez) = match tokio::time::timeout(FAST_READ, &mut read).await {
@@ -29,8 +34,11 @@ pub(crate) async fn probe(member: &Member, child: &Child) -> Health {
         Ok(Err(error)) => (Err(error), etcd.livez().await),
         Err(_elapsed) => tokio::join!(read, etcd.livez()),
     };
+    if child.serves() != ready.is_ok() {
+        child.serving_changed.notify_waiters();
+    }
     let mut health = child.health.borrow_mut();
-    health.record_probe(ready.is_ok());
+    health.record_read(ready.is_ok());
     let livez = if ready.is_ok() { Ok(()) } else { livez };
     let explain = |error: EtcdError| {
         if health.is_defragmenting() {

@@ -1,15 +1,18 @@
 //! The leader's background task that follows the StatefulSet. It removes surplus members and evicts
 //! outdated Pods one at a time (ADR 12). While the management API is unreachable, it does nothing.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{
-    EvictionReason, EvictionTarget, ListedMember, PodState, RolloutMember, RolloutPlanner, RolloutView,
+    EvictionReason, EvictionTarget, ListedMember, PeerIntent, PodState, RolloutMember, RolloutPlanner,
+    RolloutView,
 };
-use net_management_api::{Evicted, evict};
+use net_management_api::{Evicted, evict, follow};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::child::Child;
@@ -20,8 +23,11 @@ use crate::membership::remove_surplus;
 use crate::status_line::StatusLine;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How often the StatefulSet is read while no change is in progress.
-const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a StatefulSet that is missing or cannot be read is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// How often the peers are checked for a shutdown. A watch can stall for minutes, and a scale-down
+/// to one member loses the quorum if the leader misses it.
+const PEER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const REVISION_LABEL: &str = "controller-revision-hash";
 
@@ -35,7 +41,8 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         set,
         started: now,
         planner: RolloutPlanner::new(member.configuration.update_settle_time),
-        next_read: now,
+        next_read: Some(now),
+        next_peer_check: now,
         updating: false,
         next_eviction: now,
         eviction_error: None,
@@ -43,12 +50,34 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         surplus_status: StatusLine::new(&member.status, "surplus", "scale-down"),
     };
     loop {
-        if let Err(error) = Box::pin(rollout.round()).await {
-            tracing::debug!(%error, "failed to reconcile the StatefulSet");
-            rollout.reset();
+        while !child.leads() {
+            child.observed.notified().await;
         }
-        child.maintenance.borrow_mut().pod_change = rollout.change_in_progress();
-        tokio::time::sleep(INTERVAL).await;
+        let (changed, wake) = (Cell::new(false), Notify::new());
+        // Events only start a round, which reads the StatefulSet itself.
+        let watching = follow::<StatefulSet>(&set.api, &set.name, |_event| {
+            changed.set(true);
+            wake.notify_one();
+        });
+        let leading = async {
+            while child.leads() {
+                if changed.take() || rollout.is_due() || rollout.peer_is_stopping().await {
+                    Box::pin(rollout.step()).await;
+                    tokio::time::sleep(INTERVAL).await;
+                } else {
+                    tokio::select! {
+                        () = wake.notified() => {}
+                        () = child.observed.notified() => {}
+                    }
+                }
+            }
+        };
+        tokio::select! {
+            never = Box::pin(watching) => match never {},
+            () = leading => {}
+        }
+        rollout.reset();
+        child.maintenance.borrow_mut().pod_change = None;
     }
 }
 
@@ -58,7 +87,9 @@ struct Rollout<'a> {
     set: &'a StatefulSetMembers,
     started: Instant,
     planner: RolloutPlanner,
-    next_read: Instant,
+    /// When the StatefulSet is read even if it has not changed.
+    next_read: Option<Instant>,
+    next_peer_check: Instant,
     /// Whether the last round found Pods to update.
     updating: bool,
     next_eviction: Instant,
@@ -73,7 +104,7 @@ impl Rollout<'_> {
     /// time.
     fn reset(&mut self) {
         self.planner = RolloutPlanner::new(self.member.configuration.update_settle_time);
-        self.next_read = Instant::now();
+        self.next_read = Some(Instant::now());
         self.updating = false;
         self.update_status.clear();
         self.surplus_status.clear();
@@ -86,6 +117,29 @@ impl Rollout<'_> {
         self.surplus_status.is_set().then_some("members to leave the cluster")
     }
 
+    /// Whether a round is needed although the StatefulSet has not changed.
+    fn is_due(&self) -> bool {
+        self.change_in_progress().is_some()
+            || self.next_read.is_some_and(|at| Instant::now() >= at)
+            || self.member.desired.pending_change(&self.child.members.borrow()).is_some()
+    }
+
+    async fn peer_is_stopping(&mut self) -> bool {
+        if Instant::now() < self.next_peer_check {
+            return false;
+        }
+        self.next_peer_check = Instant::now() + PEER_CHECK_INTERVAL;
+        self.member.peers.states().await.iter().any(|peer| matches!(peer.intent, PeerIntent::Leaves { .. }))
+    }
+
+    async fn step(&mut self) {
+        if let Err(error) = self.round().await {
+            tracing::debug!(%error, "failed to reconcile the StatefulSet");
+            self.reset();
+        }
+        self.child.maintenance.borrow_mut().pod_change = self.change_in_progress();
+    }
+
     async fn round(&mut self) -> Result<(), EtcdError> {
         let (member, set) = (self.member, self.set);
         let etcd = member.etcd.grpc().await?;
@@ -95,15 +149,12 @@ impl Rollout<'_> {
             return Ok(());
         }
         let listed = etcd.quorum(REQUEST_TIMEOUT).await?.members;
-        let busy = self.updating || member.desired.pending_change(&listed).is_some();
-        if !busy && Instant::now() < self.next_read {
-            return Ok(());
-        }
-        self.next_read = Instant::now() + IDLE_INTERVAL;
+        self.next_read = None;
         let object = match member.desired.refresh_from(set).await {
             (Lookup::Included | Lookup::Excluded(_), Some(object)) => object,
             (lookup, _) => {
                 self.planner = RolloutPlanner::new(member.configuration.update_settle_time);
+                self.next_read = Some(Instant::now() + RETRY_INTERVAL);
                 if let Lookup::Unknown(reason) | Lookup::NoMembers(reason) = lookup {
                     self.update_status.set(&format!("paused: cannot read {}: {reason}", set.describe()));
                     self.updating = false;

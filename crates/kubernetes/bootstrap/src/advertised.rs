@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
 use std::str::FromStr;
 
 use k8s_openapi::api::core::v1::Service;
@@ -51,10 +52,12 @@ impl fmt::Display for HostPort {
 #[derive(Default)]
 pub struct Advertised {
     given: Option<HostPort>,
-    service: Option<WatchedService>,
+    service: Option<Rc<WatchedService>>,
+    /// Whether another watch delivers the Service.
+    shares_watch: bool,
 }
 
-struct WatchedService {
+pub(crate) struct WatchedService {
     api: ManagementApi,
     name: String,
     /// The last known addresses, which stay in use while the management API is unavailable. `None`
@@ -66,14 +69,21 @@ impl Advertised {
     /// Returns a fixed address, or none.
     #[must_use]
     pub fn new(given: Option<HostPort>) -> Self {
-        Self { given, service: None }
+        Self { given, ..Self::default() }
     }
 
     /// Adds the Service `name`. Its address and first port apply unless there is a fixed address.
     #[must_use]
     pub fn with_service(self, api: ManagementApi, name: &str) -> Self {
         let service = WatchedService { api, name: name.to_owned(), addresses: RefCell::default() };
-        Self { service: Some(service), ..self }
+        Self { service: Some(Rc::new(service)), ..self }
+    }
+
+    /// Leaves the watch to the caller, if the Service is `name`.
+    pub(crate) fn share_watch(&mut self, name: &str) -> Option<Rc<WatchedService>> {
+        let service = self.service.clone().filter(|service| service.name == name)?;
+        self.shares_watch = true;
+        Some(service)
     }
 
     pub(crate) fn is_configured(&self) -> bool {
@@ -97,13 +107,20 @@ impl Advertised {
 
     /// Keeps the Service's addresses up to date. Never returns.
     pub(crate) async fn watch(&self) {
-        let Some(watched) = &self.service else { return std::future::pending().await };
-        follow::<Service>(&watched.api, &watched.name, |followed| match followed {
-            Followed::Present(service) => *watched.addresses.borrow_mut() = Some(addresses_of(&service)),
-            Followed::Absent => *watched.addresses.borrow_mut() = Some(Vec::new()),
+        let Some(watched) = self.service.as_ref().filter(|_| !self.shares_watch) else {
+            return std::future::pending().await;
+        };
+        follow::<Service>(&watched.api, &watched.name, |followed| watched.update(&followed)).await;
+    }
+}
+
+impl WatchedService {
+    pub(crate) fn update(&self, followed: &Followed<Service>) {
+        match followed {
+            Followed::Present(service) => *self.addresses.borrow_mut() = Some(addresses_of(service)),
+            Followed::Absent => *self.addresses.borrow_mut() = Some(Vec::new()),
             Followed::Unavailable(_) => {}
-        })
-        .await;
+        }
     }
 }
 

@@ -2,12 +2,14 @@
 //! names, or from a Service in the management cluster.
 
 use std::cell::RefCell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Service;
 use net_management_api::{Followed, ManagementApi, follow, load_balancer};
 
 use crate::ApiServerAddress;
+use crate::advertised::{Advertised, WatchedService};
 
 /// A lookup that times out is retried in the next round.
 const DNS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -27,6 +29,8 @@ pub struct EndpointService {
     api: ManagementApi,
     name: String,
     seen: RefCell<Seen>,
+    /// Another user of the same watch.
+    shared_with: Option<Rc<WatchedService>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +49,13 @@ enum Reached {
 }
 
 impl EndpointSource {
+    /// Lets one watch serve `advertised` too, if both use the same Service.
+    pub fn share_watch_with(&mut self, advertised: &mut Advertised) {
+        if let Self::Service(service) = self {
+            service.shared_with = advertised.share_watch(&service.name);
+        }
+    }
+
     /// Returns the current addresses, or a status message.
     pub(crate) async fn addresses(&self) -> Result<Vec<ApiServerAddress>, String> {
         match self {
@@ -70,11 +81,14 @@ impl EndpointService {
     #[must_use]
     pub fn new(api: ManagementApi, name: &str) -> Self {
         let seen = Seen { reached: None, status: "not read yet".to_owned() };
-        Self { api, name: name.to_owned(), seen: RefCell::new(seen) }
+        Self { api, name: name.to_owned(), seen: RefCell::new(seen), shared_with: None }
     }
 
     async fn follow(&self) {
         follow::<Service>(&self.api, &self.name, |followed| {
+            if let Some(other) = &self.shared_with {
+                other.update(&followed);
+            }
             let before = self.seen.borrow().clone();
             let now = after(before.clone(), followed);
             if now != before {

@@ -1,13 +1,16 @@
 //! Connects to the management cluster with the Pod's ServiceAccount credentials.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use base_fs::FileIdentity;
 use clap::Args;
 use net_tls::bearer_client;
+use tokio::time::Instant;
 
 use crate::ManagementError;
+use crate::breaker::Breaker;
 
 // The kubelet sets these variables in every container.
 const HOST: &str = "KUBERNETES_SERVICE_HOST";
@@ -42,6 +45,8 @@ struct Access {
     authority: PathBuf,
     token: PathBuf,
     cached: Mutex<Cached>,
+    breaker: Mutex<Breaker>,
+    created: Instant,
 }
 
 struct Cached {
@@ -63,7 +68,8 @@ impl ManagementArguments {
         let (authority, token) = (file("ca.crt"), file("token"));
         let from = FileIdentity::of(&authority);
         let cached = Mutex::new(Cached { client: bearer_client(&server, &authority, &token)?, from });
-        Ok(ManagementApi { access: Arc::new(Access { authority, token, cached }), namespace, server })
+        let access = Access { authority, token, cached, breaker: Mutex::default(), created: Instant::now() };
+        Ok(ManagementApi { access: Arc::new(access), namespace, server })
     }
 }
 
@@ -97,6 +103,15 @@ impl ManagementApi {
             }
         }
         cached.client.clone()
+    }
+
+    pub(crate) fn breaker(&self) -> MutexGuard<'_, Breaker> {
+        self.access.breaker.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The breaker's clock.
+    pub(crate) fn now(&self) -> Duration {
+        self.access.created.elapsed()
     }
 
     /// Returns the API for one kind of object in the Pod's namespace.

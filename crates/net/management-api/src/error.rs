@@ -4,6 +4,9 @@ use std::path::PathBuf;
 
 use net_tls::TlsError;
 
+/// The action of an eviction.
+pub(crate) const EVICT: &str = "evict";
+
 /// A request to the management cluster could not be sent, or was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum ManagementError {
@@ -46,7 +49,23 @@ pub enum ManagementError {
         /// The timeout that expired.
         limit: std::time::Duration,
     },
+    /// The request was not sent, because the previous ones failed.
+    #[error("cannot {action} {object}")]
+    BackingOff {
+        /// The verb, such as "read", "create" or "replace".
+        action: &'static str,
+        /// The object's kind, namespace and name.
+        object: String,
+        /// The last failure.
+        #[source]
+        source: RecentFailure,
+    },
 }
+
+/// The summary of a failed request.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct RecentFailure(pub(crate) String);
 
 impl ManagementError {
     /// Returns whether an RBAC permission is missing (403).
@@ -96,7 +115,17 @@ impl ManagementError {
                 kube::Error::Service(cause) => base_telemetry::error_chain(cause.as_ref()),
                 other => base_telemetry::error_chain(other),
             },
+            Self::BackingOff { source, .. } => source.to_string(),
             other => base_telemetry::error_chain(other),
+        }
+    }
+
+    /// Returns whether the API server is unreachable or overloaded.
+    pub(crate) fn is_outage(&self) -> bool {
+        match self {
+            // A disruption budget also responds with 429.
+            Self::Call { action: EVICT, .. } if self.code().is_some() => false,
+            _ => self.code().is_none_or(|code| code == 429 || code >= 500),
         }
     }
 

@@ -6,6 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{DeleteOptions, ObjectMeta, 
 use kube::api::PostParams;
 use kube::core::Status;
 
+use crate::error::EVICT;
 use crate::object::with_timeout;
 use crate::{ManagementApi, ManagementError};
 
@@ -34,7 +35,7 @@ pub async fn evict(api: &ManagementApi, name: &str, uid: &str) -> Result<Evicted
     };
     let parameters = PostParams::default();
     let request = pods.create_subresource::<_, Status>("eviction", name, &parameters, &eviction);
-    match with_timeout::<Pod, _>("evict", api, name, request).await {
+    match with_timeout::<Pod, _>(EVICT, api, name, request).await {
         Ok(_) => Ok(Evicted::Yes),
         Err(error) if error.is_too_many_requests() => Ok(Evicted::NotNow(error.summary())),
         // 409 means that the UID precondition failed.

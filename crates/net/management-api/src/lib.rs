@@ -4,6 +4,7 @@
 //! those names. The only exceptions are listing Pods and creating Events.
 
 mod access;
+mod breaker;
 mod error;
 mod event;
 mod evict;
@@ -12,7 +13,7 @@ mod object;
 mod service;
 
 pub use access::{ManagementApi, ManagementArguments};
-pub use error::ManagementError;
+pub use error::{ManagementError, RecentFailure};
 pub use event::{PodReference, create_warning_event};
 pub use evict::{Evicted, evict};
 pub use follow::{Followed, follow};

@@ -14,10 +14,13 @@ use kube::core::NamespaceResourceScope;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{ManagementApi, ManagementError};
+use crate::{ManagementApi, ManagementError, RecentFailure};
 
 /// A healthy API server answers a request for one object in milliseconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// A request that its caller abandons after this time counts as failed. Some callers have a timeout
+/// of 3 s.
+const SLOW_REQUEST: Duration = Duration::from_millis(2500);
 
 /// The result of creating an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,6 +87,7 @@ pub async fn replace<K: Object>(api: &ManagementApi, object: &K) -> Result<K, Ma
     with_timeout::<K, _>("replace", api, &name, objects.replace(&name, &PostParams::default(), object)).await
 }
 
+/// Sends a request, unless the circuit breaker blocks it.
 pub(crate) async fn with_timeout<K: Object, T>(
     action: &'static str,
     api: &ManagementApi,
@@ -91,12 +95,42 @@ pub(crate) async fn with_timeout<K: Object, T>(
     call: impl Future<Output = kube::Result<T>>,
 ) -> Result<T, ManagementError> {
     let object = || format!("{} {}/{name} of {}", K::kind(&()), api.namespace(), api.server());
-    match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
-        Ok(answer) => answer.map_err(|source| ManagementError::Call {
-            action,
-            object: object(),
-            source: Box::new(source),
-        }),
-        Err(_late) => Err(ManagementError::Timeout { action, object: object(), limit: REQUEST_TIMEOUT }),
+    let blocked = api.breaker().blocks(api.now()).map(str::to_owned);
+    if let Some(cause) = blocked {
+        return Err(ManagementError::BackingOff { action, object: object(), source: RecentFailure(cause) });
+    }
+    let mut request = InFlight { api, sent: api.now(), answered: false };
+    let Ok(answer) = tokio::time::timeout(REQUEST_TIMEOUT, call).await else {
+        return Err(ManagementError::Timeout { action, object: object(), limit: REQUEST_TIMEOUT });
+    };
+    let result =
+        answer.map_err(|source| ManagementError::Call { action, object: object(), source: Box::new(source) });
+    request.record(result.as_ref().err());
+    result
+}
+
+/// Reports the outcome of a request to the circuit breaker, even if the request is canceled.
+struct InFlight<'a> {
+    api: &'a ManagementApi,
+    sent: Duration,
+    answered: bool,
+}
+
+impl InFlight<'_> {
+    fn record(&mut self, error: Option<&ManagementError>) {
+        self.answered = true;
+        match error.filter(|error| error.is_outage()) {
+            Some(error) => self.api.breaker().failed(self.sent, self.api.now(), error.summary()),
+            None => self.api.breaker().succeeded(),
+        }
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        let now = self.api.now();
+        if !self.answered && now >= self.sent + SLOW_REQUEST {
+            self.api.breaker().failed(self.sent, now, format!("no answer from {}", self.api.server()));
+        }
     }
 }

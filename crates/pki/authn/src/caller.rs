@@ -59,11 +59,25 @@ pub trait Authenticator {
         bearer: &str,
         now: OffsetDateTime,
     ) -> impl Future<Output = Result<Caller, AuthnError>>;
+
+    /// Like [`Self::authenticate`], but may accept a revoked token until it expires. Use this only
+    /// for requests that grant nothing and disclose no secret.
+    fn identify(
+        &self,
+        bearer: &str,
+        now: OffsetDateTime,
+    ) -> impl Future<Output = Result<Caller, AuthnError>> {
+        self.authenticate(bearer, now)
+    }
 }
 
 impl<I: Authenticator> Authenticator for std::rc::Rc<I> {
     async fn authenticate(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
         I::authenticate(self, bearer, now).await
+    }
+
+    async fn identify(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
+        I::identify(self, bearer, now).await
     }
 }
 

@@ -21,6 +21,7 @@ use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use net_management_api::{ManagementApi, ManagementError, find};
 use pki_certificates::pod_names;
 use time::OffsetDateTime;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::decision::{Expected, ObservedPod, ObservedServiceAccount, check_claims, check_objects};
@@ -45,10 +46,18 @@ pub enum TokenVerification {
     TokenReview,
 }
 
+/// What is checked about a caller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Check {
+    Token,
+    TokenAndObjects,
+}
+
 /// Authenticates the Pods of one release by the tokens that kubelet mounts into them.
 ///
-/// Every request is checked against the management cluster. Signing keys are cached for at most 5
-/// minutes, and the Pod and `ServiceAccount` are read each time. While the management API is down,
+/// Every request for a certificate or a key is checked against the management cluster. Signing keys
+/// are cached for at most 5 minutes, and the Pod and `ServiceAccount` are read each time. Polls for
+/// changes need only a valid token. While the management API is down,
 /// all callers get 503 and retry, because a deleted Pod could not be distinguished from a live Pod.
 /// This is acceptable because certificates are renewed at half of their lifetime, so they outlast
 /// any outage that the cluster itself survives.
@@ -64,6 +73,7 @@ pub struct ServiceAccountCallers {
     keys: PublishedKeys,
     rate: RefCell<RateLimit>,
     started: Instant,
+    failed: Notify,
 }
 
 impl ServiceAccountCallers {
@@ -72,7 +82,13 @@ impl ServiceAccountCallers {
     pub fn new(api: ManagementApi, objects: ReleaseObjects, verification: TokenVerification) -> Self {
         let audience = objects.audience(api.namespace());
         let keys = PublishedKeys::new(api.clone());
-        Self { api, objects, audience, verification, keys, rate: RefCell::default(), started: Instant::now() }
+        let (rate, started, failed) = (RefCell::default(), Instant::now(), Notify::new());
+        Self { api, objects, audience, verification, keys, rate, started, failed }
+    }
+
+    /// Resolves after a caller could not be checked against the management cluster.
+    pub async fn failed(&self) {
+        self.failed.notified().await;
     }
 
     /// Checks that authentication would work, by making the same API requests for `own_pod`.
@@ -122,7 +138,24 @@ impl ServiceAccountCallers {
         Ok((claims, issuers))
     }
 
-    async fn verify(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
+    async fn verify_in_time(
+        &self,
+        bearer: &str,
+        now: OffsetDateTime,
+        check: Check,
+    ) -> Result<Caller, AuthnError> {
+        let verified = tokio::time::timeout(AUTHN_TIMEOUT, self.verify(bearer, now, check)).await;
+        let result = verified.unwrap_or_else(|_elapsed| {
+            let server = self.api.server().to_owned();
+            Err(unavailable(&Unavailable::Timeout { server, timeout: AUTHN_TIMEOUT }))
+        });
+        if matches!(result, Err(AuthnError::Unavailable(_))) {
+            self.failed.notify_one();
+        }
+        result
+    }
+
+    async fn verify(&self, bearer: &str, now: OffsetDateTime, check: Check) -> Result<Caller, AuthnError> {
         let (claims, issuers) = match self.verification {
             TokenVerification::PublishedKeys => self.verify_with_keys(bearer, now).await?,
             TokenVerification::TokenReview => self.verify_by_review(bearer).await?,
@@ -139,14 +172,16 @@ impl ServiceAccountCallers {
         if !self.rate.borrow_mut().allows(&claimed.pod.uid, self.started.elapsed()) {
             return Err(AuthnError::RateLimited { instance: claimed.pod.name.clone() });
         }
-        let (pod, account) = tokio::try_join!(
-            find::<Pod>(&self.api, &claimed.pod.name),
-            find::<ServiceAccount>(&self.api, &claimed.service_account.name)
-        )
-        .map_err(|error| unavailable(&error.into()))?;
-        let pod = pod.as_ref().map(ObservedPod::from);
-        let account = account.as_ref().map(ObservedServiceAccount::from);
-        check_objects(claimed, pod.as_ref(), account.as_ref(), now)?;
+        if check == Check::TokenAndObjects {
+            let (pod, account) = tokio::try_join!(
+                find::<Pod>(&self.api, &claimed.pod.name),
+                find::<ServiceAccount>(&self.api, &claimed.service_account.name)
+            )
+            .map_err(|error| unavailable(&error.into()))?;
+            let pod = pod.as_ref().map(ObservedPod::from);
+            let account = account.as_ref().map(ObservedServiceAccount::from);
+            check_objects(claimed, pod.as_ref(), account.as_ref(), now)?;
+        }
         let (component, instance) = (claimed.component, claimed.pod.name.clone());
         let names = pod_names(component, &instance, self.api.namespace(), &self.objects)
             .map_err(|error| unavailable(&Unavailable::Names(error)))?;
@@ -195,9 +230,10 @@ fn unavailable(error: &Unavailable) -> AuthnError {
 
 impl Authenticator for ServiceAccountCallers {
     async fn authenticate(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
-        tokio::time::timeout(AUTHN_TIMEOUT, self.verify(bearer, now)).await.unwrap_or_else(|_elapsed| {
-            let server = self.api.server().to_owned();
-            Err(unavailable(&Unavailable::Timeout { server, timeout: AUTHN_TIMEOUT }))
-        })
+        self.verify_in_time(bearer, now, Check::TokenAndObjects).await
+    }
+
+    async fn identify(&self, bearer: &str, now: OffsetDateTime) -> Result<Caller, AuthnError> {
+        self.verify_in_time(bearer, now, Check::Token).await
     }
 }

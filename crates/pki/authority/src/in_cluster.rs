@@ -26,12 +26,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_names::{Component, ReleaseObjects};
-use base_wait::{Pace, wait_for};
+use base_wait::{Backoff, Pace, jitter, wait_for};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service};
 use net_health::{HealthClient, StatusRegistry};
 use net_management_api::{Followed, ManagementApi, ManagementArguments, follow};
 use pki_authn::{ServiceAccountCallers, TokenVerification};
-use pki_certificates::{InvalidName, PublishedGenerations, SubjectAltName, pod_names};
+use pki_certificates::{InvalidName, Profile, PublishedGenerations, SubjectAltName, pod_names};
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -42,7 +42,7 @@ use self::addresses::{Addresses, load_balancer_names, reachable_names};
 pub use self::import::KeySource;
 use self::ownership::Owner;
 use self::readiness::Reports;
-use self::reconcile::{ReconcileError, reconcile_forever};
+use self::reconcile::{RESYNC_INTERVAL, ReconcileError, Triggers, reconcile_forever};
 use self::rotation_backend::{ClusterBackend, FRESH_FOR};
 use self::secret_store::{OpenedSecrets, SecretStore};
 use self::startup::{AuthenticationWorks, KeysOpened, ServiceRead, StatusProgress};
@@ -50,12 +50,13 @@ use crate::backup::{Bundler, VersionRecord};
 use crate::rotation::Rotations;
 use crate::server::{CHECK_INTERVAL, ServeError, ServerSettings, serving_reason, sign};
 use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
+use crate::trust_version::TrustVersion;
 use crate::{AuthorityKeys, IssueError, Signer, SigningService};
 
 /// Timeout for a Pod's `/statusz`, which is served from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often the replica checks that authentication works.
-const SELF_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The longest pause between attempts of a task that readiness depends on, before jitter.
+const LONGEST_RETRY: Duration = Duration::from_secs(10);
 /// The probe timeout allows for reading seven Secrets, at up to 5 s each.
 const PACE: Pace = Pace {
     first: Duration::from_millis(100),
@@ -110,6 +111,9 @@ struct Release {
     rolled_back: Cell<bool>,
     /// Wakes the kubeconfig reconciler when the address or the CAs may have changed.
     kubeconfig_due: Notify,
+    /// Wakes the self-check after a request to the management API has failed.
+    self_check_due: Notify,
+    trust_version: Rc<TrustVersion>,
 }
 
 pub(crate) async fn serve_release(
@@ -147,6 +151,8 @@ pub(crate) async fn serve_release(
         published: RefCell::default(),
         rolled_back: Cell::default(),
         kubeconfig_due: Notify::new(),
+        self_check_due: Notify::new(),
+        trust_version: Rc::default(),
         api,
         objects,
     });
@@ -160,6 +166,10 @@ pub(crate) async fn serve_release(
     let keys = Rc::new(opened.keys);
     // Another replica may have stored newer keys during the wait.
     keys.mark_fresh(opened.read_from, FRESH_FOR);
+    // A certificate in a Secret is due at half of its lifetime.
+    let resync = [Profile::Administrator, Profile::MetricsClient]
+        .into_iter()
+        .fold(RESYNC_INTERVAL, |resync, profile| resync.min(lifetimes.of(profile) / 12));
     let ca = Rc::new(Signer::new(Rc::clone(&keys), naming, lifetimes));
     ca.set_discovered_names(discovered.clone());
     ca.set_discovered_konnectivity_names(for_agents);
@@ -177,14 +187,23 @@ pub(crate) async fn serve_release(
         contents: Rc::clone(&contents),
         health: HealthClient::new(STATUS_TIMEOUT)?,
         published: Rc::clone(&published),
+        keys: Rc::clone(&keys),
         backed_up: !bundler.recipients.is_empty(),
     };
     let rotations =
         Rotations::new(Rc::clone(&keys), backend, rotation, registry.clone(), serving_reason(listen_address));
     release.published.replace(rotations.published());
-    let reconciling = release.reconcile_all(&keys, &ca, &instance, &published, &registry);
+    let reconciling = release.reconcile_all(&keys, &ca, &instance, &published, resync, &registry);
     let reconciling_secrets = release.reconcile_secrets_forever(&store, &keys, &contents);
-    let service = SigningService::new(callers, Rc::clone(&ca), OffsetDateTime::now_utc).with_bundler(bundler);
+    let service = SigningService::new(callers, Rc::clone(&ca), OffsetDateTime::now_utc)
+        .with_bundler(bundler)
+        .with_trust_version(Rc::clone(&release.trust_version));
+    let stopping = stop.clone();
+    let closing = async {
+        stopping.cancelled().await;
+        release.trust_version.close();
+        std::future::pending().await
+    };
     let serving = sign(listener, service, cert, listen_address, registry.clone(), stop);
     let readiness = async {
         loop {
@@ -197,19 +216,34 @@ pub(crate) async fn serve_release(
         never = reconciling => match never {},
         never = reconciling_secrets => match never {},
         never = self_checks => never,
+        never = closing => never,
         never = rotations.run() => match never {},
         never = release.refresh_keys(&keys, &contents) => never,
         never = readiness => never,
     }
 }
 
-/// Periodically checks that authentication works, and reports the result for readiness.
+/// Checks that authentication works, and reports the result for readiness. A check runs at the
+/// start, after any sign of trouble, and at each resync.
 async fn self_check<T>(release: &Release, callers: Rc<ServiceAccountCallers>, own_pod: &str) -> T {
+    let mut backoff = Backoff::growing(Duration::from_secs(1), LONGEST_RETRY, 1.5);
     loop {
         let result = callers.self_check(own_pod).await;
         let failed = result.is_err();
+        release.trust_version.suspend(failed);
         release.reports.required("callers", result.map_err(|error| error.summary()));
-        tokio::time::sleep(if failed { CHECK_INTERVAL } else { SELF_CHECK_INTERVAL }).await;
+        if !failed {
+            backoff.reset();
+        }
+        // This also limits how often callers can cause a check.
+        tokio::time::sleep(backoff.next_delay()).await;
+        if !failed {
+            tokio::select! {
+                () = callers.failed() => {}
+                () = release.self_check_due.notified() => {}
+                () = tokio::time::sleep(jitter(RESYNC_INTERVAL)) => {}
+            }
+        }
     }
 }
 
@@ -273,20 +307,23 @@ impl Release {
         ca: &Signer,
         instance: &str,
         published: &Notify,
+        resync: Duration,
         registry: &StatusRegistry,
     ) -> Infallible {
         let (trust, kubeconfig) = (self.objects.trust(), self.objects.kubeconfig());
         let trust = reconcile_forever::<ConfigMap>(
             &self.api,
             &trust,
-            published,
+            Triggers { wake: published, resync: RESYNC_INTERVAL },
+            |version| self.trust_version.set(version),
             |outcome| self.reports.required("trust", outcome),
             async || self.publish(keys).await,
         );
         let kubeconfig = reconcile_forever::<Secret>(
             &self.api,
             &kubeconfig,
-            &self.kubeconfig_due,
+            Triggers { wake: &self.kubeconfig_due, resync },
+            |_| (),
             |outcome| self.reports.optional("kubeconfig", outcome),
             async || self.write_kubeconfig(keys, ca, instance, registry).await,
         );
@@ -294,7 +331,8 @@ impl Release {
             let (name, never_woken) = (self.objects.metrics_client(), Notify::new());
             let report = |outcome| self.reports.optional("metrics client", outcome);
             let write = async || self.write_metrics_secret(keys, ca, instance).await;
-            reconcile_forever::<Secret>(&self.api, &name, &never_woken, report, write).await
+            let triggers = Triggers { wake: &never_woken, resync };
+            reconcile_forever::<Secret>(&self.api, &name, triggers, |_| (), report, write).await
         };
         let service = self.objects.component(Component::KubeApiserver);
         let service = follow::<Service>(&self.api, &service, |seen| {

@@ -11,6 +11,7 @@ use pki_certificates::{
 };
 use rcgen::{Issuer, KeyPair};
 use time::OffsetDateTime;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::generate::{EncryptionKey, Manifest};
@@ -36,9 +37,12 @@ pub struct AuthorityKeys {
     manifest_hash: String,
     /// When the keys become stale unless they are read again. `None` if there is no other writer.
     fresh_until: Cell<Option<Instant>>,
+    /// Asks the store to read the keys again.
+    pub(crate) refresh_due: Notify,
+    refreshed: Notify,
     /// The highest admin kubeconfig number that was requested or published.
     admin_kubeconfig: Cell<u64>,
-    /// Whether the keys came from a backup.
+    /// Whether the keys came from a backup, or were imported for a snapshot.
     restored: bool,
 }
 
@@ -83,6 +87,8 @@ impl AuthorityKeys {
             authorities: RefCell::new(authorities),
             manifest_hash,
             fresh_until: Cell::new(None),
+            refresh_due: Notify::new(),
+            refreshed: Notify::new(),
             admin_kubeconfig: Cell::new(1),
             restored: false,
         })
@@ -152,6 +158,15 @@ impl AuthorityKeys {
     /// `good_for`.
     pub(crate) fn mark_fresh(&self, read_from: Instant, fresh_for: Duration) {
         self.fresh_until.set(Some(read_from + fresh_for));
+        self.refreshed.notify_waiters();
+    }
+
+    /// Has stale keys read again, and waits up to `timeout` for that.
+    pub(crate) async fn refresh_if_stale(&self, timeout: Duration) {
+        if self.are_stale() {
+            self.refresh_due.notify_one();
+            let _still_stale = tokio::time::timeout(timeout, self.refreshed.notified()).await;
+        }
     }
 
     /// Whether another replica may have stored newer keys. Stale keys are neither served nor used.

@@ -20,6 +20,7 @@ mod service;
 mod serving_certificate;
 mod signer;
 mod token_key;
+mod trust_version;
 
 pub use directory_store::{PublishError, StateError, publish_bundles};
 pub use generate::GenerateError;

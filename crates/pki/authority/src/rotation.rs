@@ -9,6 +9,7 @@ mod instance_status;
 mod local_backend;
 mod nodes;
 mod planner;
+mod poll_schedule;
 mod stage_timer;
 mod stored;
 mod transition;

@@ -5,14 +5,15 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::time::Duration;
 
 use base_names::Component;
 use http::{HeaderValue, Method, StatusCode, header};
 use net_http::{Request, Response, respond};
 use pki_authn::{Authenticator, AuthnError, Caller, RateLimit};
 use pki_certificates::{
-    BACKUP_KEYS_PATH, ErrorResponse, KNOWN_GENERATION, Profile, SharedKeySet, may_request_certificate,
-    may_request_keys,
+    BACKUP_KEYS_PATH, ErrorResponse, KNOWN_GENERATION, Profile, SharedKeySet, TRUST_VERSION_PATH,
+    TRUST_VERSION_WAIT, may_request_certificate, may_request_keys,
 };
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -21,6 +22,10 @@ use tokio::time::Instant;
 use crate::backup::Bundler;
 use crate::csr::{CsrError, public_key};
 use crate::signer::{IssueError, Signer};
+use crate::trust_version::{Answer, TrustVersion};
+
+/// How long a request waits for the keys to be read again. Clients wait 4 s in total.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The request handler of the certificate-authority. Cheap to clone.
 #[derive(Debug)]
@@ -28,6 +33,18 @@ pub struct SigningService<I> {
     inner: Rc<Inner<I>>,
     /// `None` if backups are not configured.
     bundler: Option<Rc<Bundler>>,
+    /// `None` outside a management cluster.
+    trust_version: Option<Rc<TrustVersion>>,
+}
+
+/// A request by which a supervisor checks for changes. It grants nothing and discloses no secret,
+/// so the management API is not asked whether the caller's Pod still exists (ADR 7).
+#[derive(Clone, Copy)]
+enum Poll<'a> {
+    /// A preview of the profile with this name.
+    Names(&'a str),
+    /// A request for keys that the caller already has.
+    UnchangedKeys(SharedKeySet),
 }
 
 #[derive(Debug)]
@@ -56,7 +73,11 @@ struct Rejection {
 
 impl<I> Clone for SigningService<I> {
     fn clone(&self) -> Self {
-        Self { inner: Rc::clone(&self.inner), bundler: self.bundler.clone() }
+        Self {
+            inner: Rc::clone(&self.inner),
+            bundler: self.bundler.clone(),
+            trust_version: self.trust_version.clone(),
+        }
     }
 }
 
@@ -74,6 +95,7 @@ impl<I: Authenticator> SigningService<I> {
                 started: Instant::now(),
             }),
             bundler: None,
+            trust_version: None,
         }
     }
 
@@ -82,24 +104,45 @@ impl<I: Authenticator> SigningService<I> {
         Self { bundler: (!bundler.recipients.is_empty()).then(|| Rc::new(bundler)), ..self }
     }
 
+    /// Serves the version of the trust ConfigMap.
+    pub(crate) fn with_trust_version(self, version: Rc<TrustVersion>) -> Self {
+        Self { trust_version: Some(version), ..self }
+    }
+
     /// Handles one request.
     pub async fn handle(self, request: Request) -> Response {
-        let caller = match self.caller(&request).await {
+        if let Some(version) = self.trust_version.as_ref().filter(|_| request.path == TRUST_VERSION_PATH) {
+            return next_trust_version(version, known(&request)).await;
+        }
+        let poll = self.as_poll(&request);
+        let caller = match self.caller(&request, poll.is_some()).await {
             Ok(caller) => caller,
             Err(rejection) => {
                 self.log_unauthenticated(&rejection, &request);
                 return rejection.response();
             }
         };
-        let response = if request.path == BACKUP_KEYS_PATH && request.method == Method::GET {
-            self.backup_keys(&caller).await
-        } else {
-            self.serve(&request, &caller)
+        let response = match poll {
+            Some(Poll::Names(name)) => self.preview(name, &caller),
+            Some(Poll::UnchangedKeys(set)) => authorize_keys(set, &caller).map(|()| not_modified()),
+            None => self.serve(&request, &caller).await,
         };
         response.unwrap_or_else(|rejection| {
             rejection.log(&request, &caller.instance, 0);
             rejection.response()
         })
+    }
+
+    fn as_poll<'a>(&self, request: &'a Request) -> Option<Poll<'a>> {
+        match (segments(request).as_slice(), &request.method) {
+            (["v1", "certificates", name], &Method::GET) => Some(Poll::Names(name)),
+            (["v1", "shared-keys", name], &Method::GET) => {
+                let set = name.parse().ok()?;
+                let generation = self.inner.ca.keys().shared(set)?.generation;
+                (known(request)? == generation.to_string()).then_some(Poll::UnchangedKeys(set))
+            }
+            _ => None,
+        }
     }
 
     fn log_unauthenticated(&self, rejection: &Rejection, request: &Request) {
@@ -111,7 +154,7 @@ impl<I: Authenticator> SigningService<I> {
         }
     }
 
-    async fn caller(&self, request: &Request) -> Result<Caller, Rejection> {
+    async fn caller(&self, request: &Request, is_poll: bool) -> Result<Caller, Rejection> {
         let bearer = request.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         let Some(bearer) = bearer.and_then(|value| value.strip_prefix("Bearer ")) else {
             return Err(reject(
@@ -121,19 +164,27 @@ impl<I: Authenticator> SigningService<I> {
             ));
         };
         let now = (self.inner.clock)();
-        let caller = self.inner.authenticator.authenticate(bearer, now).await.map_err(authn_rejection)?;
-        if self.inner.rate.borrow_mut().allows(&caller.instance, self.inner.started.elapsed()) {
+        let authenticator = &self.inner.authenticator;
+        let caller = if is_poll {
+            authenticator.identify(bearer, now).await
+        } else {
+            authenticator.authenticate(bearer, now).await
+        };
+        let caller = caller.map_err(authn_rejection)?;
+        // Polls with the token of a deleted Pod must not use up the limit of its successor.
+        let bucket = format!("{}{}", caller.instance, if is_poll { " polls" } else { "" });
+        if self.inner.rate.borrow_mut().allows(&bucket, self.inner.started.elapsed()) {
             Ok(caller)
         } else {
             Err(authn_rejection(AuthnError::RateLimited { instance: caller.instance }))
         }
     }
 
-    fn serve(&self, request: &Request, caller: &Caller) -> Result<Response, Rejection> {
-        let segments: Vec<&str> = request.path.trim_start_matches('/').split('/').collect();
-        match (segments.as_slice(), &request.method) {
+    async fn serve(&self, request: &Request, caller: &Caller) -> Result<Response, Rejection> {
+        self.inner.ca.keys().refresh_if_stale(REFRESH_TIMEOUT).await;
+        match (segments(request).as_slice(), &request.method) {
+            (_, &Method::GET) if request.path == BACKUP_KEYS_PATH => self.backup_keys(caller).await,
             (["v1", "certificates", name], &Method::POST) => self.issue(name, request, caller),
-            (["v1", "certificates", name], &Method::GET) => self.preview(name, caller),
             (["v1", "shared-keys", name], &Method::GET) => self.shared_keys(name, request, caller),
             (["v1", "certificates" | "shared-keys", _], _) => Err(reject(
                 StatusCode::METHOD_NOT_ALLOWED,
@@ -215,13 +266,7 @@ impl<I: Authenticator> SigningService<I> {
 
     fn shared_keys(&self, name: &str, request: &Request, caller: &Caller) -> Result<Response, Rejection> {
         let set: SharedKeySet = name.parse().map_err(|error| reject_name(StatusCode::NOT_FOUND, &error))?;
-        if !may_request_keys(caller.component, set) {
-            return Err(reject(
-                StatusCode::FORBIDDEN,
-                format!("{} may not request the {set} keys", caller.component),
-                FORBIDDEN_REMEDY,
-            ));
-        }
+        authorize_keys(set, caller)?;
         self.ensure_fresh()?;
         let Some(keys) = self.inner.ca.keys().shared(set) else {
             return Err(reject(
@@ -230,11 +275,7 @@ impl<I: Authenticator> SigningService<I> {
                 "report this as a bug",
             ));
         };
-        let known = request
-            .query
-            .as_deref()
-            .and_then(|query| query.strip_prefix(KNOWN_GENERATION)?.strip_prefix('='));
-        if known == Some(keys.generation.to_string().as_str()) {
+        if known(request) == Some(keys.generation.to_string().as_str()) {
             return Ok(not_modified());
         }
         tracing::info!(%set, generation = keys.generation, instance = caller.instance, component = %caller.component, "shared keys served");
@@ -252,6 +293,33 @@ const EXPIRED_REMEDY: &str =
 const FORBIDDEN_REMEDY: &str = "use the token of the component that needs it";
 const RECIPIENT_REMEDY: &str = "set --backup-recipient on the certificate-authority";
 const RETRY_REMEDY: &str = "retry later; see the certificate-authority's log and /statusz for the cause";
+
+fn segments(request: &Request) -> Vec<&str> {
+    request.path.trim_start_matches('/').split('/').collect()
+}
+
+/// The generation or version that the caller has.
+fn known(request: &Request) -> Option<&str> {
+    request.query.as_deref()?.strip_prefix(KNOWN_GENERATION)?.strip_prefix('=')
+}
+
+async fn next_trust_version(version: &TrustVersion, known: Option<&str>) -> Response {
+    let (status, error) = match version.next(known, TRUST_VERSION_WAIT).await {
+        Answer::Version(version) => return json_response(&version),
+        Answer::Unchanged => return not_modified(),
+        Answer::Unknown => (StatusCode::SERVICE_UNAVAILABLE, "this replica does not know the version"),
+        Answer::TooManyWaiting => (StatusCode::TOO_MANY_REQUESTS, "too many clients are waiting"),
+    };
+    reject(status, error, RETRY_REMEDY).response()
+}
+
+fn authorize_keys(set: SharedKeySet, caller: &Caller) -> Result<(), Rejection> {
+    if may_request_keys(caller.component, set) {
+        return Ok(());
+    }
+    let error = format!("{} may not request the {set} keys", caller.component);
+    Err(reject(StatusCode::FORBIDDEN, error, FORBIDDEN_REMEDY))
+}
 
 fn authorized_profile(name: &str, caller: &Caller) -> Result<Profile, Rejection> {
     let profile: Profile = name.parse().map_err(|error| reject_name(StatusCode::NOT_FOUND, &error))?;

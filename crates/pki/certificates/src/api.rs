@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
@@ -17,6 +18,12 @@ pub fn certificate_path(profile: Profile) -> String {
 
 /// Query parameter with the client's generation. If it is current, the response is 304.
 pub const KNOWN_GENERATION: &str = "known";
+
+/// GET returns the resource version of the trust ConfigMap as a JSON string, and needs no token. If
+/// [`KNOWN_GENERATION`] is that version, the response waits for a change.
+pub const TRUST_VERSION_PATH: &str = "/v1/trust-version";
+/// The longest wait for such a change. It bounds how long a dead replica stays unnoticed.
+pub const TRUST_VERSION_WAIT: Duration = Duration::from_secs(25);
 
 /// The path of a key set. GET returns [`SharedKeys`].
 #[must_use]

@@ -16,7 +16,7 @@ use time::OffsetDateTime;
 
 use crate::api::{
     BACKUP_KEYS_PATH, BackupKeys, CertificatePreview, ErrorResponse, IssuedCertificate, KNOWN_GENERATION,
-    SharedKeys, certificate_path, shared_keys_path,
+    SharedKeys, TRUST_VERSION_PATH, TRUST_VERSION_WAIT, certificate_path, shared_keys_path,
 };
 use crate::store::MAX_FILE_SIZE;
 use crate::{Profile, SharedKeySet};
@@ -138,12 +138,23 @@ impl AuthorityClient {
         let path = shared_keys_path(set);
         let path = known
             .map_or_else(|| path.clone(), |generation| format!("{path}?{KNOWN_GENERATION}={generation}"));
-        self.send_conditional(Method::GET, &path, None).await
+        self.send_conditional(Method::GET, &path, None, REQUEST_TIMEOUT).await
     }
 
     /// Fetches the current key bundle and the identity that encrypts backups.
     pub async fn backup_keys(&self) -> Result<BackupKeys, RequestError> {
         self.send(Method::GET, BACKUP_KEYS_PATH, None).await
+    }
+
+    /// Fetches the resource version of the trust ConfigMap.
+    pub async fn trust_version(&self) -> Result<String, RequestError> {
+        self.send(Method::GET, TRUST_VERSION_PATH, None).await
+    }
+
+    /// Returns the version once it is not `known`, or `None` after [`TRUST_VERSION_WAIT`].
+    pub async fn next_trust_version(&self, known: &str) -> Result<Option<String>, RequestError> {
+        let path = format!("{TRUST_VERSION_PATH}?{KNOWN_GENERATION}={known}");
+        self.send_conditional(Method::GET, &path, None, TRUST_VERSION_WAIT + REQUEST_TIMEOUT).await
     }
 
     async fn send<T: DeserializeOwned>(
@@ -153,7 +164,7 @@ impl AuthorityClient {
         body: Option<String>,
     ) -> Result<T, RequestError> {
         let status = StatusCode::NOT_MODIFIED.as_u16();
-        let newer = self.send_conditional(method, path, body).await?;
+        let newer = self.send_conditional(method, path, body, REQUEST_TIMEOUT).await?;
         newer.ok_or_else(|| RequestError::UnexpectedResponse { url: format!("{}{path}", self.url), status })
     }
 
@@ -163,12 +174,14 @@ impl AuthorityClient {
         method: Method,
         path: &str,
         body: Option<String>,
+        timeout: Duration,
     ) -> Result<Option<T>, RequestError> {
         let url = format!("{}{path}", self.url);
         let token = read_mounted_secret(&self.caller_token_file, MAX_TOKEN_SIZE)?;
         let mut request = self
             .http_client()?
             .request(method, &url)
+            .timeout(timeout)
             .bearer_auth(String::from_utf8_lossy(&token).trim())
             .header("accept", "application/json");
         if let Some(body) = body {

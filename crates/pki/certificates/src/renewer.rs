@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base_fs::FileError;
-use base_wait::{Pace, Progress, wait_for};
+use base_wait::{Backoff, Pace, Progress, wait_for};
 use net_health::{ReloadBehavior, StatusRegistry};
 use time::OffsetDateTime;
 use tokio::sync::mpsc;
@@ -230,6 +230,7 @@ impl CertificateRenewer {
             .collect();
         // Delay the first poll to reduce load while the whole control plane is starting.
         let mut next_poll = Instant::now() + FIRST_POLL_DELAY;
+        let mut poll_retries = Backoff::new(POLL_RETRY_DELAY, POLL_INTERVAL / 2);
         let mut no_keys_before = Instant::now();
         loop {
             if self.follow_bundles(&mut changes) {
@@ -239,7 +240,11 @@ impl CertificateRenewer {
             }
             if Instant::now() >= next_poll {
                 let succeeded = self.poll(&mut certificates, &mut changes).await;
-                next_poll = Instant::now() + if succeeded { POLL_INTERVAL } else { POLL_RETRY_DELAY };
+                if succeeded {
+                    poll_retries.reset();
+                }
+                next_poll =
+                    Instant::now() + if succeeded { POLL_INTERVAL } else { poll_retries.next_delay() };
             }
             if Instant::now() >= no_keys_before && !self.fetch_published_keys(&mut changes).await {
                 no_keys_before = Instant::now() + POLL_RETRY_DELAY;
@@ -326,7 +331,10 @@ impl CertificateRenewer {
             if published.has_newer(needed.set, self.store.key_generation(needed.set)) {
                 succeeded &= self.renew_keys(needed, &mut Some(&mut *changes)).await;
                 // The replica may be stale, or the published generation may not exist.
-                succeeded &= !published.has_newer(needed.set, self.store.key_generation(needed.set));
+                if published.has_newer(needed.set, self.store.key_generation(needed.set)) {
+                    succeeded = false;
+                    self.client.reconnect();
+                }
             }
         }
         succeeded

@@ -1,23 +1,34 @@
 //! Mirrors the trust ConfigMap of the management cluster into files for the certificate renewer.
 //! The files stay in place across restarts and while the management API is unavailable.
+//!
+//! The ConfigMap is watched only until the certificate authority confirms that the copy is current.
+//! The mirror then waits for a change there, which costs the management API nothing (ADR 45).
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use base_fs::{read_limited, write_public};
 use base_names::files;
-use base_wait::{CheckResult, Condition};
+use base_wait::{Backoff, CheckResult, Condition, jitter};
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use net_health::StatusRegistry;
 use net_management_api::{Followed, ManagementApi, follow};
-use pki_certificates::Authority;
+use pki_certificates::{Authority, AuthorityClient, RequestError};
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 /// Largest bundle, in bytes. A ConfigMap holds 1 MiB in total.
 const MAX_BUNDLE_SIZE: u64 = 256 * 1024;
+/// The shortest time for which the ConfigMap is watched. Changes come in bursts.
+const MIN_WATCH_TIME: Duration = Duration::from_secs(5);
+/// The longest pause between requests to a certificate authority that cannot confirm the copy.
+const LONGEST_RETRY: Duration = Duration::from_secs(15);
+/// How often the files are rewritten if the ConfigMap does not change.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Watches the ConfigMap until dropped.
+/// Follows the ConfigMap until dropped.
 pub(crate) struct TrustMirror {
     object: String,
     directory: PathBuf,
@@ -30,6 +41,8 @@ pub(crate) struct TrustMirror {
 struct Seen {
     status: String,
     owners: Vec<OwnerReference>,
+    /// The resource version that the files have.
+    version: Option<String>,
 }
 
 impl TrustMirror {
@@ -38,17 +51,24 @@ impl TrustMirror {
         api: ManagementApi,
         name: &str,
         directory: PathBuf,
+        authority: AuthorityClient,
         registry: StatusRegistry,
     ) -> Self {
         let object = format!("ConfigMap {}/{name}", api.namespace());
-        let (sender, seen) = watch::channel(Seen { status: "not read yet".to_owned(), owners: Vec::new() });
+        let (sender, seen) = watch::channel(Seen { status: "not read yet".to_owned(), ..Seen::default() });
         let (name, into, describe) = (name.to_owned(), directory.clone(), object.clone());
         let following = tokio::task::spawn_local(async move {
-            follow::<ConfigMap>(&api, &name, |followed| {
-                apply_update(followed, &describe, &into, &sender);
-                registry.detail("trustBundles", &format!("{describe}: {}", sender.borrow().status));
-            })
-            .await;
+            loop {
+                let watching = follow::<ConfigMap>(&api, &name, |followed| {
+                    apply_update(followed, &describe, &into, &sender);
+                    registry.detail("trustBundles", &format!("{describe}: {}", sender.borrow().status));
+                });
+                let version = tokio::select! {
+                    never = watching => match never {},
+                    version = until_confirmed(&authority, &sender) => version,
+                };
+                let _resync = timeout(jitter(RESYNC_INTERVAL), until_in_doubt(&authority, &version)).await;
+            }
         });
         Self { object, directory, seen, _following: AbortOnDropHandle::new(following) }
     }
@@ -97,23 +117,53 @@ impl Condition for Mirrored<'_> {
     }
 }
 
+/// Returns the version of the files once the certificate authority reports the same version.
+async fn until_confirmed(authority: &AuthorityClient, seen: &watch::Sender<Seen>) -> String {
+    let mut backoff = Backoff::new(MIN_WATCH_TIME, LONGEST_RETRY);
+    loop {
+        sleep(backoff.next_delay()).await;
+        let Ok(version) = authority.trust_version().await else { continue };
+        if seen.borrow().version.as_ref() == Some(&version) {
+            return version;
+        }
+    }
+}
+
+/// Returns when the ConfigMap has another version, or the certificate authority is unreachable. The
+/// cause of that may be an outdated bundle.
+async fn until_in_doubt(authority: &AuthorityClient, version: &str) {
+    let mut backoff = Backoff::new(Duration::from_millis(250), LONGEST_RETRY);
+    loop {
+        match authority.next_trust_version(version).await {
+            Ok(None) => backoff.reset(),
+            // The replica is stopping or cannot reach the management API. Watching would add load
+            // to an API that is in trouble.
+            Err(RequestError::Rejected { status: 503, .. }) => sleep(backoff.next_delay()).await,
+            Ok(Some(_)) | Err(_) => return,
+        }
+    }
+}
+
 fn apply_update(followed: Followed<ConfigMap>, object: &str, directory: &Path, sender: &watch::Sender<Seen>) {
-    let (status, owners) = match followed {
-        Followed::Present(map) => {
-            let status = write_bundles(&map, directory);
-            (status, map.metadata.owner_references)
-        }
+    let (status, owners, version) = match followed {
+        Followed::Present(map) => match write_bundles(&map, directory) {
+            Ok(status) => {
+                let version = write_generations(&map, directory).then_some(map.metadata.resource_version);
+                (status, map.metadata.owner_references, version.flatten())
+            }
+            Err(status) => (status, map.metadata.owner_references, None),
+        },
         Followed::Absent => {
-            ("does not exist yet; the certificate authority creates it at startup".to_owned(), None)
+            ("does not exist yet; the certificate authority creates it at startup".to_owned(), None, None)
         }
-        Followed::Unavailable(error) => (error.summary(), None),
+        Followed::Unavailable(error) => (error.summary(), None, None),
     };
     sender.send_if_modified(|seen| {
         let changed = seen.status != status;
         if changed {
             tracing::debug!(object, status, "trust bundles");
         }
-        seen.status = status;
+        (seen.status, seen.version) = (status, version);
         if let Some(owners) = owners {
             seen.owners = owners;
         }
@@ -122,7 +172,7 @@ fn apply_update(followed: Followed<ConfigMap>, object: &str, directory: &Path, s
 }
 
 /// Writes changed bundles and returns a status line.
-fn write_bundles(map: &ConfigMap, directory: &Path) -> String {
+fn write_bundles(map: &ConfigMap, directory: &Path) -> Result<String, String> {
     let data = map.data.iter().flatten();
     let mut present = Vec::new();
     for authority in Authority::ALL {
@@ -135,20 +185,22 @@ fn write_bundles(map: &ConfigMap, directory: &Path) -> String {
         {
             let error = base_telemetry::error_chain(&error);
             tracing::warn!(error, "cannot write a trust bundle; retrying at the next read of the ConfigMap");
-            return error;
+            return Err(error);
         }
         present.push(authority.bundle());
     }
-    write_generations(map, directory);
-    match present.as_slice() {
+    Ok(match present.as_slice() {
         [] => "contains no bundles yet".to_owned(),
         some => format!("contains {}", some.join(", ")),
-    }
+    })
 }
 
-/// A failure is not fatal: without this file, the supervisor only learns of new shared keys later.
-fn write_generations(map: &ConfigMap, directory: &Path) {
-    let Some(generations) = map.data.as_ref().and_then(|data| data.get(files::GENERATIONS)) else { return };
+/// Returns whether the file is current. A failure is not fatal: without this file, the supervisor
+/// only learns of new shared keys later.
+fn write_generations(map: &ConfigMap, directory: &Path) -> bool {
+    let Some(generations) = map.data.as_ref().and_then(|data| data.get(files::GENERATIONS)) else {
+        return true;
+    };
     let path = directory.join(files::GENERATIONS);
     if !read_limited(&path, MAX_BUNDLE_SIZE).is_ok_and(|known| known == generations.as_bytes())
         && let Err(error) = write_public(&path, generations.as_bytes())
@@ -157,7 +209,9 @@ fn write_generations(map: &ConfigMap, directory: &Path) {
             error = base_telemetry::error_chain(&error),
             "cannot write the published key generations"
         );
+        return false;
     }
+    true
 }
 
 #[cfg(test)]

@@ -34,6 +34,7 @@ async fn only_pods_of_the_release_get_certificates_and_keys_are_never_lost() {
     waits_for_missing_permissions(&tenancy).await;
     let both = Box::pin(keys::two_replicas_create_one_key_set(&tenancy)).await;
     Box::pin(callers::only_valid_tokens_are_accepted(&tenancy, &both[0])).await;
+    callers::a_deleted_pod_can_only_poll(&tenancy, &both[0]).await;
     callers::one_pod_is_rate_limited(&tenancy, &both[0]).await;
     callers::expired_tokens_are_rejected(&tenancy).await;
     bundles_are_restored(&tenancy).await;

@@ -359,7 +359,7 @@ async fn etcd_pods(management: &Management) -> Vec<Pod> {
 fn etcd_rules() -> Vec<(&'static str, &'static str, &'static str, &'static [&'static str])> {
     let mut rules = vec![
         TRUST,
-        ("apps", "statefulsets", "demo-etcd", ["get"].as_slice()),
+        ("apps", "statefulsets", "demo-etcd", ["get", "watch"].as_slice()),
         ("", "configmaps", "demo-etcd-record", &["get", "create", "patch", "update"]),
         ("coordination.k8s.io", "leases", "demo-restart-etcd", &["get", "create", "patch", "update"]),
     ];

@@ -71,7 +71,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
         let members: Vec<String> = (0..5).map(|ordinal| objects.etcd_member(ordinal)).collect();
         permissions.extend([
             Permission::config_maps(vec![objects.cluster_record()], MANAGE),
-            Permission::new("apps", "statefulsets", vec![objects.component(component)], &["get"]),
+            Permission::new("apps", "statefulsets", vec![objects.component(component)], &["get", "watch"]),
             Permission::new("", "pods", members.clone(), &["get"]),
             Permission::new("", "pods/eviction", members, &["create"]),
         ]);

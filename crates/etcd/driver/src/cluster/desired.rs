@@ -327,6 +327,12 @@ impl DesiredMembers {
         }
     }
 
+    /// Like [`Self::refresh`], but waits for a slow management API. For a member without data, which
+    /// cannot start without the list.
+    pub(crate) async fn refresh_patiently(&self, set: &StatefulSetMembers) -> Lookup {
+        self.read(set, Duration::MAX).await.0
+    }
+
     /// Reads the list again unless that was attempted within `interval`.
     pub(crate) async fn refresh_if_stale(&self, interval: Duration) {
         if self.set().is_some() && self.last_attempt.get().is_none_or(|at| at.elapsed() >= interval) {
@@ -337,21 +343,27 @@ impl DesiredMembers {
 
     /// Reads the list again, and also returns the `StatefulSet` if it exists.
     pub(crate) async fn refresh_from(&self, set: &StatefulSetMembers) -> (Lookup, Option<StatefulSet>) {
+        self.read(set, READ_TIMEOUT).await
+    }
+
+    async fn read(&self, set: &StatefulSetMembers, timeout: Duration) -> (Lookup, Option<StatefulSet>) {
         self.last_attempt.set(Some(Instant::now()));
-        match tokio::time::timeout(READ_TIMEOUT, find::<StatefulSet>(&set.api, &set.name)).await {
-            Ok(Ok(found)) => {
+        let (api, name) = (set.api.clone(), set.name.clone());
+        // The request outlives the timeout, so that the circuit breaker can tell slow from down.
+        let request = tokio::spawn(async move { find::<StatefulSet>(&api, &name).await });
+        match tokio::time::timeout(timeout, request).await.ok().and_then(Result::ok) {
+            Some(Ok(found)) => {
                 self.denials.reset();
                 (self.apply(set, scale(found.as_ref())), found)
             }
-            Ok(Err(error)) if is_denied(&error) && self.denials.record() && self.ever_read.get() => (
+            Some(Err(error)) if is_denied(&error) && self.denials.record() && self.ever_read.get() => (
                 Lookup::NoMembers(format!("the permission to read it was revoked: {}", error.summary())),
                 None,
             ),
-            Ok(Err(error)) => (Lookup::Unknown(error.summary()), None),
-            Err(_elapsed) => (
-                Lookup::Unknown(format!("no response from {} within {READ_TIMEOUT:?}", set.api.server())),
-                None,
-            ),
+            Some(Err(error)) => (Lookup::Unknown(error.summary()), None),
+            None => {
+                (Lookup::Unknown(format!("no response from {} within {timeout:?}", set.api.server())), None)
+            }
         }
     }
 

@@ -36,7 +36,7 @@ pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>) {
     loop {
         monitor.check_volume().await;
         monitor.diagnose().await;
-        tokio::time::sleep(if child.serves() { INTERVAL } else { FAST_INTERVAL }).await;
+        child.pause(if child.serves() { INTERVAL } else { FAST_INTERVAL }).await;
     }
 }
 
@@ -64,6 +64,7 @@ struct VolumeState {
     received_bytes: u64,
     defrag_file_modified: Option<Duration>,
     database_inode: Option<u64>,
+    has_recovery_files: bool,
 }
 
 impl VolumeState {
@@ -74,6 +75,7 @@ impl VolumeState {
             received_bytes: volume.received_bytes(),
             defrag_file_modified: volume.defrag_file_modified(),
             database_inode: volume.database_inode(),
+            has_recovery_files: volume.has_recovery_files(),
         })
     }
 }
@@ -91,7 +93,10 @@ impl Monitor<'_> {
         let Ok(result) = timeout(INTERVAL, &mut check.result).await else { return };
         let served = check.served;
         self.volume_check = None;
-        let Ok(Ok(volume)) = result else { return };
+        let Ok(Ok(volume)) = result else { return child.recovery_due.notify_one() };
+        if volume.has_recovery_files {
+            child.recovery_due.notify_one();
+        }
         self.defrag.observe(volume.defrag_file_modified, now);
         self.load.observe_file(volume.database_inode, served && child.serves(), now);
         // A member that served had data, even if it was deleted before any check could see it.

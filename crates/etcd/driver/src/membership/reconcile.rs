@@ -20,7 +20,16 @@ use crate::member::Member;
 use crate::record::{ClusterRecord, MemberEntry};
 use crate::volume::{CrashHistory, VolumeFiles};
 
+/// Used while nothing changes. A member that joins needs about this long to start and catch up.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3);
+/// Used for [`SETTLE_TIME`] after the leader or the members have changed.
 const INTERVAL: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(30);
+/// How often a follower lists the members, to learn that the desired members have changed.
+const FOLLOWER_LIST_INTERVAL: Duration = Duration::from_secs(30);
+/// A follower that serves has a leader, whose supervisor checks the record and the desired members.
+/// So it reads them only at every fifth opportunity.
+const FOLLOWER_SLOWDOWN: u32 = 5;
 /// Used until the member serves and is in the cluster record, so that its IDs appear quickly.
 const FAST_INTERVAL: Duration = Duration::from_millis(200);
 /// How often the desired members are read while etcd lists an unknown member.
@@ -41,13 +50,16 @@ pub(crate) async fn reconcile(member: Rc<Member>, child: Rc<Child>) {
         record_checked: None,
         record_error: None,
         quarantine_cleared: false,
+        last_change: started,
+        next_list: started,
     };
     loop {
         if let Err(error) = Box::pin(reconciler.round(started.elapsed())).await {
             tracing::debug!(%error, "request to the local etcd failed");
+            reconciler.last_change = Instant::now();
         }
-        let settled = child.serves() && reconciler.record_checked.is_some();
-        tokio::time::sleep(if settled { INTERVAL } else { FAST_INTERVAL }).await;
+        child.observed.notify_waiters();
+        child.pause(reconciler.interval()).await;
     }
 }
 
@@ -60,14 +72,34 @@ struct Reconciler<'a> {
     record_checked: Option<Instant>,
     record_error: Option<String>,
     quarantine_cleared: bool,
+    /// When the cluster was last seen to change or to be incomplete.
+    last_change: Instant,
+    next_list: Instant,
 }
 
 impl Reconciler<'_> {
+    fn interval(&mut self) -> Duration {
+        if !self.child.serves() || self.record_checked.is_none() {
+            self.last_change = Instant::now();
+            return FAST_INTERVAL;
+        }
+        if self.last_change.elapsed() < SETTLE_TIME { INTERVAL } else { IDLE_INTERVAL }
+    }
+
+    /// How often the record and the desired members are read.
+    fn read_interval(&self) -> Duration {
+        let interval = self.member.record.poll_interval();
+        let follows = self.child.serves() && !self.child.leads();
+        if follows && self.member.desired.set().is_some() { interval * FOLLOWER_SLOWDOWN } else { interval }
+    }
+
     async fn round(&mut self, now: Duration) -> Result<(), EtcdError> {
         let member = self.member;
-        // The rollout task reads the list more often, but only on the leader. Followers need to
-        // know their peers too, especially when their etcd hangs.
-        member.desired.refresh_if_stale(member.record.poll_interval()).await;
+        // On a working leader, the rollout task watches the list. Other members need to know their
+        // peers too, especially when their etcd hangs.
+        if !(self.child.leads() && self.child.serves()) {
+            member.desired.refresh_if_stale(self.read_interval()).await;
+        }
         let etcd = member.etcd.grpc().await?;
         let status = etcd.status(REQUEST_TIMEOUT).await?;
         self.publish(&status);
@@ -89,13 +121,22 @@ impl Reconciler<'_> {
         if !status.is_leader() {
             // Lets the monitor forget the learners that it tracked as the leader.
             self.learners.plan(&view, now);
+            if !status.learner && Instant::now() >= self.next_list {
+                self.next_list = Instant::now() + FOLLOWER_LIST_INTERVAL;
+                if member.desired.pending_change(&etcd.member_list(REQUEST_TIMEOUT).await?).is_some() {
+                    member.desired.refresh_if_stale(member.record.poll_interval()).await;
+                }
+            }
             return Ok(());
         }
         self.manage_learners(&etcd, view, now).await
     }
 
-    fn publish(&self, status: &MemberStatus) {
-        self.child.status.replace(Some(status.clone()));
+    fn publish(&mut self, status: &MemberStatus) {
+        let before = self.child.status.replace(Some(status.clone()));
+        if status.leader.is_none() || before.is_none_or(|before| before.leader != status.leader) {
+            self.last_change = Instant::now();
+        }
         let registry = &self.member.status;
         registry.detail("memberId", &status.member.to_string());
         registry.detail("clusterId", &status.cluster.to_string());
@@ -140,7 +181,7 @@ impl Reconciler<'_> {
 
     async fn update_record_if_due(&mut self, status: &MemberStatus) {
         let record = &self.member.record;
-        let mut interval = record.poll_interval();
+        let mut interval = self.read_interval();
         if self.record_error.is_some() {
             interval = interval.min(RECORD_RETRY_INTERVAL);
         }
@@ -164,7 +205,8 @@ impl Reconciler<'_> {
     async fn update_record(&self, status: &MemberStatus) -> Result<(), StepError> {
         let member = self.member;
         let volume_id = member.volume.blocking(VolumeFiles::read).await?.id;
-        if member.record.read().await?.is_none() {
+        let stored = member.record.read().await?;
+        if stored.is_none() {
             member.record.create(&member.replacement_record(volume_id.as_deref())).await?;
             tracing::warn!(record = member.record.origin(), "recreated the missing cluster record");
         }
@@ -176,9 +218,18 @@ impl Reconciler<'_> {
                 record.cluster_id = Some(cluster.clone());
             }
         };
-        let record = member.record.change(mark_started).await?;
+        let is_current = |stored: &ClusterRecord| {
+            let mut marked = stored.clone();
+            mark_started(&mut marked);
+            marked == *stored
+        };
+        let record = match stored.filter(is_current) {
+            Some(record) => record,
+            None => member.record.change(mark_started).await?,
+        };
         if record.abandoned.contains(&cluster) {
             self.child.abandoned.set(true);
+            self.child.recovery_due.notify_one();
         }
         member.last_record.replace(Some(record));
         Ok(())
@@ -219,7 +270,16 @@ impl Reconciler<'_> {
         now: Duration,
     ) -> Result<(), EtcdError> {
         let Member { desired, peers, status, .. } = self.member;
-        view.members = etcd.quorum(REQUEST_TIMEOUT).await?.members;
+        view.members = etcd.member_list(REQUEST_TIMEOUT).await?;
+        let before = self.child.members.replace(view.members.clone());
+        let pods_change = self.child.maintenance.borrow().pod_change.is_some();
+        if before != view.members || pods_change || desired.pending_change(&view.members).is_some() {
+            self.last_change = Instant::now();
+        }
+        if view.members.iter().any(|listed| listed.learner) {
+            // Decisions need a list that a quorum has confirmed.
+            view.members = etcd.quorum(REQUEST_TIMEOUT).await?.members;
+        }
         status.detail("members", &describe(&view.members));
         // A member that joined since the last read can be queried only once its address is known.
         if !view.members.iter().all(|listed| desired.contains(listed)) {

@@ -13,7 +13,7 @@ use crate::child::Child;
 use crate::cluster::{Lookup, REQUEST_TIMEOUT, count_voters};
 use crate::member::Member;
 
-/// The member list comes from the local etcd and needs no quorum.
+/// The member list and the status come from the local etcd and need no quorum.
 const MEMBER_LIST_TIMEOUT: Duration = Duration::from_millis(700);
 const NEW_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a delayed shutdown checks for a scale-down or an uninstall.
@@ -106,9 +106,13 @@ pub(crate) async fn confirm_new_leader(member: &Member, me: Option<MemberId>) {
 }
 
 async fn local_state(member: &Member, child: &Child) -> LocalState {
-    let listed = async { member.etcd.grpc().await?.member_list(MEMBER_LIST_TIMEOUT).await }.await;
+    let (listed, status) =
+        tokio::join!(async { member.etcd.grpc().await?.member_list(MEMBER_LIST_TIMEOUT).await }, async {
+            member.etcd.grpc().await?.status(MEMBER_LIST_TIMEOUT).await
+        });
+    let leads = status.map_or_else(|_| child.leads(), |status| status.is_leader());
     let voters = listed.map_or_else(|_| member.desired.known().len(), |listed| count_voters(&listed));
-    LocalState { serves: child.health.borrow().may_be_voting(), leads: child.leads(), voters }
+    LocalState { serves: child.health.borrow().may_be_voting(), leads, voters }
 }
 
 /// The cluster as a surplus member sees it, or `None` if no member has a quorum.

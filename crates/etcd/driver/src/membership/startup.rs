@@ -129,14 +129,14 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
 /// with data falls back to the list on its volume.
 async fn refresh_members(member: &Member) -> Result<Option<Outcome>, StepError> {
     let Member { desired, volume, .. } = member;
-    if desired.set().is_none() {
-        return Ok(None);
-    }
-    let detail = match desired.refresh().await {
+    let Some(set) = desired.set() else { return Ok(None) };
+    let has_data = volume.blocking(VolumeFiles::has_data).await?;
+    let lookup = if has_data { desired.refresh().await } else { desired.refresh_patiently(set).await };
+    let detail = match lookup {
         Lookup::Included => {
             let known = desired.known();
             volume.blocking(move |volume| volume.write_members(&known)).await?;
-            if !volume.blocking(VolumeFiles::has_data).await? {
+            if !has_data {
                 desired.find_surplus().await.map_err(StepError::Management)?;
             }
             return Ok(None);
@@ -148,9 +148,7 @@ async fn refresh_members(member: &Member) -> Result<Option<Outcome>, StepError> 
         Lookup::NoMembers(detail) | Lookup::Unknown(detail) => detail,
     };
     let waiting_for = format!("the replica count of {}", desired.source());
-    if volume.blocking(VolumeFiles::has_data).await?
-        && let Some(known) = volume.blocking(VolumeFiles::members).await?
-    {
+    if has_data && let Some(known) = volume.blocking(VolumeFiles::members).await? {
         tracing::info!(source = desired.source(), detail, "starting with the last known member list");
         desired.replace(known);
         return Ok(None);

@@ -103,6 +103,11 @@ impl From<StoredPosition> for Position {
 }
 
 impl VolumeFiles {
+    /// Whether a recovery is requested or in progress.
+    pub(crate) fn has_recovery_files(&self) -> bool {
+        [REQUEST, CHECKPOINT].into_iter().any(|name| self.has_file(name))
+    }
+
     pub(crate) fn recovery_request(&self) -> Result<Option<Request>, VolumeError> {
         self.json(REQUEST)
     }

@@ -44,7 +44,14 @@ pub(crate) async fn monitor(member: Rc<Member>, child: Rc<Child>, recovery: Rc<R
     };
     recovery.replayed.set(false);
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        if monitor.is_idle() {
+            tokio::select! {
+                () = child.recovery_due.notified() => {}
+                () = child.serving_changed.notified() => {}
+            }
+        } else {
+            tokio::time::sleep(INTERVAL).await;
+        }
         if let Err(error) = Box::pin(monitor.round()).await {
             tracing::warn!(error = error_chain(&error), "failed to check for a recovery; will retry");
         }
@@ -69,6 +76,11 @@ struct Monitor<'a> {
 }
 
 impl Monitor<'_> {
+    /// Whether there is nothing to do until another task finds a request or an abandoned cluster.
+    fn is_idle(&self) -> bool {
+        self.child.serves() && self.response_read && self.installed.is_none() && !self.child.abandoned.get()
+    }
+
     async fn round(&mut self) -> Result<(), StepError> {
         self.report_completion().await?;
         self.check_abandoned().await;

@@ -294,6 +294,10 @@ impl VolumeFiles {
         serde_json::from_slice(&bytes).map(Some).map_err(|source| VolumeError::Damaged { path, source })
     }
 
+    pub(crate) fn has_file(&self, name: &str) -> bool {
+        self.root.join(name).exists()
+    }
+
     pub(crate) fn write_json<T: Serialize + ?Sized>(&self, name: &str, value: &T) -> Result<(), VolumeError> {
         let path = self.root.join(name);
         let mut bytes = serde_json::to_vec_pretty(value)

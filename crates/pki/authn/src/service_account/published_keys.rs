@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use base_wait::Backoff;
 use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::JwkSet;
 use net_management_api::ManagementApi;
@@ -27,6 +28,8 @@ const UNKNOWN_KEY_TTL: Duration = Duration::from_secs(10);
 const CACHE_TTL: Duration = Duration::from_secs(5 * 60);
 /// Minimum delay between a failed fetch and the next fetch.
 const FAILURE_TTL: Duration = Duration::from_secs(1);
+/// That delay grows up to this, before jitter.
+const MAX_FAILURE_TTL: Duration = Duration::from_secs(10);
 /// Timeout for both requests together. It is shorter than the authentication timeout, because a
 /// canceled fetch would not record its failure and the next caller would fetch again.
 const FETCH_TIMEOUT: Duration = AUTHN_TIMEOUT.saturating_sub(Duration::from_millis(500));
@@ -42,7 +45,9 @@ pub(super) struct PublishedKeys {
 #[derive(Debug, Default)]
 struct Cache {
     published: Option<Published>,
+    /// When the next fetch is allowed, and why the last one failed.
     failure: Option<(Instant, String)>,
+    backoff: Option<Backoff>,
 }
 
 #[derive(Debug)]
@@ -103,8 +108,8 @@ impl PublishedKeys {
         let age_and_coverage =
             known.published.as_ref().map(|published| (published.read_at.elapsed(), covers(published)));
         if must_refresh(age_and_coverage) {
-            if let Some((at, cause)) = &known.failure
-                && at.elapsed() < FAILURE_TTL
+            if let Some((until, cause)) = &known.failure
+                && Instant::now() < *until
             {
                 return Err(PublishedKeysError::RecentFailure(cause.clone()));
             }
@@ -115,10 +120,13 @@ impl PublishedKeys {
                         None => Issuers::of(issuer),
                     };
                     let published = Some(Published { issuers, keys, read_at: Instant::now() });
-                    *known = Cache { published, failure: None };
+                    *known = Cache { published, ..Cache::default() };
                 }
                 Err(error) => {
-                    known.failure = Some((Instant::now(), error.to_string()));
+                    let backoff =
+                        known.backoff.get_or_insert_with(|| Backoff::new(FAILURE_TTL, MAX_FAILURE_TTL));
+                    let until = Instant::now() + backoff.next_delay();
+                    known.failure = Some((until, error.to_string()));
                     return Err(error);
                 }
             }

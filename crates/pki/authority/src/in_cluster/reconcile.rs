@@ -1,16 +1,16 @@
-//! A reconcile loop for one object. It runs when the object changes, when woken, and every minute.
+//! A reconcile loop for one object. It runs when the object changes, when woken, and at each resync.
 //!
 //! Repeated writes back off, so that the loop does not fight another controller at full speed.
 
 use std::time::Duration;
 
-use base_wait::Backoff;
+use base_wait::{Backoff, jitter};
 use net_management_api::{Followed, ManagementApi, ManagementError, Object, follow};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// The resync interval. It catches missed events and certificates that become due.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+pub(super) const RESYNC_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Delay before the next pass after [`Reconciled::Requeue`].
 const REQUEUE_DELAY: Duration = Duration::from_secs(3);
 /// Initial delay between consecutive writes.
@@ -47,19 +47,37 @@ pub(super) enum ReconcileError {
     Blocked(String),
 }
 
+/// What starts a pass, besides a change of the object.
+pub(super) struct Triggers<'a> {
+    pub(super) wake: &'a Notify,
+    pub(super) resync: Duration,
+}
+
 /// Reconciles the object `name` of kind `K` forever, and reports the result of each pass.
+///
+/// `on_version` receives the resource version, which is empty if the object does not exist, and
+/// `None` if it cannot be read.
 pub(super) async fn reconcile_forever<K: Object>(
     api: &ManagementApi,
     name: &str,
-    wake: &Notify,
+    triggers: Triggers<'_>,
+    on_version: impl Fn(Option<&str>),
     report: impl Fn(Result<(), String>),
     reconcile: impl AsyncFn() -> Result<Reconciled, ReconcileError>,
 ) -> std::convert::Infallible {
     let changed = Notify::new();
+    let mut last_version = None;
     let following = follow::<K>(api, name, |seen| {
-        if !matches!(seen, Followed::Unavailable(_)) {
+        let version = match seen {
+            Followed::Present(object) => object.meta().resource_version.clone(),
+            Followed::Absent => Some(String::new()),
+            Followed::Unavailable(_) => None,
+        };
+        on_version(version.as_deref());
+        if version.is_some() && version != last_version {
             changed.notify_one();
         }
+        last_version = version;
     });
     let reconciling = async {
         let mut writes = Backoff::new(INITIAL_WRITE_BACKOFF, MAX_WRITE_BACKOFF);
@@ -74,7 +92,7 @@ pub(super) async fn reconcile_forever<K: Object>(
                     tokio::time::sleep(writes.next_delay()).await;
                     continue;
                 }
-                Ok(Reconciled::UpToDate) => RESYNC_INTERVAL,
+                Ok(Reconciled::UpToDate) => jitter(triggers.resync),
                 Ok(Reconciled::Requeue) => REQUEUE_DELAY,
                 Err(_reported) => {
                     tokio::time::sleep(failures.next_delay()).await;
@@ -87,7 +105,7 @@ pub(super) async fn reconcile_forever<K: Object>(
             }
             tokio::select! {
                 () = changed.notified() => {}
-                () = wake.notified() => {}
+                () = triggers.wake.notified() => {}
                 () = tokio::time::sleep(delay) => {}
             }
         }

@@ -1,7 +1,7 @@
 //! The rotation backend for a management cluster.
 //!
-//! The first replica to update a Secret advances the rotation. All replicas reread the Secrets
-//! periodically, and stop serving keys that they have not been able to confirm recently.
+//! The first replica to update a Secret advances the rotation. A replica serves only keys that it
+//! has read recently, so it rereads the Secrets on demand.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_names::{Component, labels, ports};
+use base_wait::Backoff;
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use net_health::HealthClient;
@@ -19,14 +20,14 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::secret_contents::{Contents, Data, stored_data, without_manifest};
-use super::{ReconcileError, Release};
+use super::{LONGEST_RETRY, ReconcileError, Release};
 use crate::AuthorityKeys;
 use crate::generate::{MANIFEST, STORED_SETS};
 use crate::key_set_id::KeySetId;
 use crate::rotation::{InstanceStatus, Position, RotationBackend, Stage, StoreError, StoredKeys};
 
-/// How often the key Secrets are reread.
-pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+/// The shortest time between two reads of the key Secrets.
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// How long keys are served after a read. Must be less than the backend's `SETTLE`. Both use
 /// monotonic clocks: this period starts before the first Secret is read, and `SETTLE` when a stage
 /// is observed.
@@ -39,11 +40,20 @@ const DEAD_POD_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) struct ClusterBackend {
     pub(super) release: Rc<Release>,
     pub(super) contents: Rc<RefCell<BTreeMap<KeySetId, Data>>>,
+    pub(super) keys: Rc<AuthorityKeys>,
     pub(super) health: HealthClient,
     /// Wakes the reconciler of the trust ConfigMap.
     pub(super) published: Rc<Notify>,
     /// Whether backups are configured.
     pub(super) backed_up: bool,
+}
+
+impl ClusterBackend {
+    /// Has the keys read again, because another replica has stored newer ones.
+    fn conflict(&self) -> StoreError {
+        self.keys.refresh_due.notify_one();
+        StoreError::Conflict
+    }
 }
 
 impl RotationBackend for ClusterBackend {
@@ -95,7 +105,7 @@ impl RotationBackend for ClusterBackend {
         let read = find::<Secret>(&self.release.api, &name).await?;
         let mut secret = read.ok_or(StoreError::SecretMissing(name))?;
         if without_manifest(&secret).as_ref() != Some(&stored_data(id, before)) {
-            return Err(StoreError::Conflict);
+            return Err(self.conflict());
         }
         let mut data = stored_data(id, after);
         // The first Secret also holds the manifest, which must be preserved.
@@ -107,7 +117,7 @@ impl RotationBackend for ClusterBackend {
                 self.contents.borrow_mut().insert(id, data);
                 Ok(())
             }
-            Err(error) if error.is_conflict() => Err(StoreError::Conflict),
+            Err(error) if error.is_conflict() => Err(self.conflict()),
             Err(error) => Err(error.into()),
         }
     }
@@ -122,19 +132,25 @@ impl RotationBackend for ClusterBackend {
 }
 
 impl Release {
-    /// Rereads the key Secrets periodically, and adopts stages that another replica has stored.
+    /// Rereads the key Secrets on demand, and adopts stages that another replica has stored.
     pub(super) async fn refresh_keys<T>(
         &self,
         keys: &AuthorityKeys,
         contents: &RefCell<BTreeMap<KeySetId, Data>>,
     ) -> T {
+        let mut backoff = Backoff::growing(MIN_REFRESH_INTERVAL, LONGEST_RETRY, 1.5);
         loop {
-            let next = Instant::now() + REFRESH_INTERVAL;
+            keys.refresh_due.notified().await;
             let refreshed = mark_fresh_after(keys, self.refresh_once(keys, contents)).await;
+            if refreshed.is_ok() {
+                backoff.reset();
+            } else {
+                keys.refresh_due.notify_one();
+            }
             // Failures affect readiness only once the keys are stale.
             let outcome = if keys.are_stale() { refreshed.map_err(|error| error.summary()) } else { Ok(()) };
             self.reports.required("keys", outcome);
-            tokio::time::sleep_until(next).await;
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 
@@ -148,11 +164,19 @@ impl Release {
             let found = find::<Secret>(&self.api, &id.secret(&self.objects)).await?;
             Ok::<_, ReconcileError>((id, found))
         };
-        for (id, found) in try_join_all(to_refresh(keys).into_iter().map(read)).await? {
-            if let Some(secret) = found {
-                self.adopt(keys, contents, id, &secret);
+        let first = to_refresh(keys);
+        let read_all = async |ids: &[KeySetId]| {
+            for (id, found) in try_join_all(ids.iter().copied().map(read)).await? {
+                if let Some(secret) = found {
+                    self.adopt(keys, contents, id, &secret);
+                }
             }
-        }
+            Ok::<_, ReconcileError>(())
+        };
+        read_all(&first).await?;
+        // If the first CA has changed, the others may have changed too.
+        let rest: Vec<KeySetId> = to_refresh(keys).into_iter().filter(|id| !first.contains(id)).collect();
+        read_all(&rest).await?;
         Ok(())
     }
 

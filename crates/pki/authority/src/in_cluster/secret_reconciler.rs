@@ -6,21 +6,28 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use base_wait::jitter;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::Resource;
 use net_management_api::{Object, find, replace};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::Release;
-use super::reconcile::{ReconcileError, Reconciled, reconcile_forever};
+use super::reconcile::{RESYNC_INTERVAL, ReconcileError, Reconciled, Triggers, reconcile_forever};
 use super::secret_contents::Data;
 use super::secret_plan::ORDER;
 use super::secret_store::SecretStore;
 use crate::AuthorityKeys;
 use crate::generate::MANIFEST;
 use crate::key_set_id::KeySetId;
+
+/// The time between reads of one key Secret, before jitter. A round takes about 2 minutes.
+const POLL_INTERVAL: Duration = Duration::from_secs(20);
+/// The time between reads of a record that does not exist yet.
+const RECORD_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Release {
     /// Reconciles the Secrets forever. Only the first Secret is watched, and the others are polled.
@@ -30,15 +37,64 @@ impl Release {
         keys: &AuthorityKeys,
         contents: &RefCell<BTreeMap<KeySetId, Data>>,
     ) -> std::convert::Infallible {
-        let (first, never) = (ORDER[0].secret(&self.objects), Notify::new());
-        reconcile_forever::<Secret>(
+        let (first, due) = (ORDER[0].secret(&self.objects), Notify::new());
+        let missing = watch::Sender::new(Vec::new());
+        let reconciling = reconcile_forever::<Secret>(
             &self.api,
             &first,
-            &never,
+            Triggers { wake: &due, resync: RESYNC_INTERVAL },
+            |_| (),
             |outcome| self.reports.optional("secrets", outcome),
-            async || self.reconcile_secrets(store, keys, contents).await,
-        )
-        .await
+            async || self.reconcile_secrets(store, keys, contents, &missing).await,
+        );
+        tokio::select! {
+            never = reconciling => never,
+            never = self.poll_secrets(contents, &due) => never,
+            never = self.poll_records(missing.subscribe(), &due) => never,
+        }
+    }
+
+    /// Notifies `due` when a `missing` record appears, so that it gets its owner before a possible
+    /// uninstall. A whole pass is ten requests, and many installs at once would repeat it for minutes.
+    async fn poll_records(
+        &self,
+        mut missing: watch::Receiver<Vec<String>>,
+        due: &Notify,
+    ) -> std::convert::Infallible {
+        loop {
+            let _sender_outlives_this = missing.wait_for(|names| !names.is_empty()).await.map(drop);
+            tokio::time::sleep(RECORD_INTERVAL).await;
+            let names = missing.borrow().clone();
+            for name in names {
+                if let Ok(Some(_)) = find::<ConfigMap>(&self.api, &name).await {
+                    due.notify_one();
+                }
+            }
+        }
+    }
+
+    /// Reads the Secrets in turn, and notifies `due` of a difference. This is the only frequent
+    /// request of an idle replica, so it also detects an outage or a revoked permission.
+    async fn poll_secrets(
+        &self,
+        contents: &RefCell<BTreeMap<KeySetId, Data>>,
+        due: &Notify,
+    ) -> std::convert::Infallible {
+        loop {
+            // The first Secret is watched.
+            for id in ORDER.into_iter().skip(1) {
+                tokio::time::sleep(jitter(POLL_INTERVAL)).await;
+                match find::<Secret>(&self.api, &id.secret(&self.objects)).await {
+                    Ok(found) => {
+                        let data = found.and_then(|secret| secret.data);
+                        if data.as_ref() != contents.borrow().get(&id) {
+                            due.notify_one();
+                        }
+                    }
+                    Err(_) => self.self_check_due.notify_one(),
+                }
+            }
+        }
     }
 
     async fn reconcile_secrets(
@@ -46,6 +102,7 @@ impl Release {
         store: &SecretStore,
         keys: &AuthorityKeys,
         contents: &RefCell<BTreeMap<KeySetId, Data>>,
+        missing: &watch::Sender<Vec<String>>,
     ) -> Result<Reconciled, ReconcileError> {
         let anchor = if self.owner.keep_state { None } else { self.owner.reference().await? };
         let mut outcome = Reconciled::UpToDate;
@@ -76,14 +133,15 @@ impl Release {
             self.own(&mut secret, anchor.as_ref(), &mut outcome).await?;
         }
         // The etcd and API server supervisors create these records after the keys exist.
+        let mut awaited = Vec::new();
         for name in [self.objects.cluster_record(), self.objects.version_record()] {
             match find::<ConfigMap>(&self.api, &name).await? {
                 Some(mut record) => self.own(&mut record, anchor.as_ref(), &mut outcome).await?,
-                // Check again soon, so that the record gets its owner before a possible uninstall.
-                None if anchor.is_some() && outcome == Reconciled::UpToDate => outcome = Reconciled::Requeue,
+                None if anchor.is_some() => awaited.push(name),
                 None => {}
             }
         }
+        missing.send_replace(awaited);
         if changed.is_empty() {
             return Ok(outcome);
         }

@@ -63,6 +63,7 @@ impl Release {
         if let Some(generations) =
             behind.filter(|generations| self.published.borrow().is_behind(generations.as_bytes()))
         {
+            keys.refresh_due.notify_one();
             let compared = self.store().compare(&PublishedGenerations::parse(generations.as_bytes())).await;
             match compared {
                 Ok(()) => self.rolled_back.set(false),

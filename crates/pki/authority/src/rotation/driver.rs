@@ -20,7 +20,8 @@ use tokio::time::Instant;
 
 use super::instance_status::{InstanceStatus, nodes};
 use super::nodes::wait_for_nodes;
-use super::planner::{Confirmation, Position, Stage, Step, WaitTimes, is_hidden, step};
+use super::planner::{Confirmation, Position, Stage, Step, WaitTimes, is_hidden, step, waits_for_timer};
+use super::poll_schedule::PollSchedule;
 use super::stage_timer::{DisplayClock, Moment, StageTimers, is_checkpoint_due};
 use super::stored::StoredKeys;
 use super::transition::next_stage;
@@ -51,6 +52,9 @@ pub struct RotationSettings {
     /// How long a new CA is trusted before it signs, and how long an old CA stays trusted after the
     /// control plane stops using its certificates. This gives external clients time to update.
     pub authority_overlap: Duration,
+    /// Whether a CA rotation waits for nodes that depend on the old CA. If not, it needs no report
+    /// from cluster-bootstrap, which a tenant can keep from becoming ready.
+    pub wait_for_nodes: bool,
 }
 
 /// A rotation stage cannot be stored.
@@ -85,6 +89,29 @@ pub(crate) trait RotationBackend {
     fn publish(&self, keys: &AuthorityKeys, generations: &PublishedGenerations);
 }
 
+/// The instances as last polled for one rotation.
+struct LastPoll {
+    statuses: Result<Vec<InstanceStatus>, String>,
+    schedule: PollSchedule,
+}
+
+/// What follows from a poll.
+struct Plan {
+    step: Step,
+    /// Whether the stage's timer must pause. `None` if the instances are unknown.
+    hidden: Option<bool>,
+    is_timer: bool,
+}
+
+impl Plan {
+    fn awaited(&self) -> Option<&str> {
+        match &self.step {
+            Step::Wait(awaited) => Some(awaited),
+            Step::Idle | Step::Enter(_) => None,
+        }
+    }
+}
+
 /// Runs all rotations of one control plane.
 pub(crate) struct Rotations<P> {
     keys: Rc<AuthorityKeys>,
@@ -96,6 +123,7 @@ pub(crate) struct Rotations<P> {
     last_logged: RefCell<BTreeMap<RotationTarget, String>>,
     started: Instant,
     timers: RefCell<StageTimers>,
+    polls: RefCell<BTreeMap<RotationTarget, LastPoll>>,
     clock: RefCell<DisplayClock>,
 }
 
@@ -117,6 +145,7 @@ impl<P: RotationBackend> Rotations<P> {
             last_logged: RefCell::default(),
             started: Instant::now(),
             timers: RefCell::default(),
+            polls: RefCell::default(),
             clock: RefCell::default(),
         }
     }
@@ -182,9 +211,68 @@ impl<P: RotationBackend> Rotations<P> {
         if position.is_idle(desired) {
             return None;
         }
-        let statuses = match self.backend.instances(target).await {
+        let plan = self.poll_and_plan(target, position, desired, now).await;
+        if let Some(hidden) = plan.hidden {
+            for id in KeySetId::of(target) {
+                self.timers.borrow_mut().set_paused(*id, hidden, self.moment());
+            }
+        }
+        let stage = match plan.step {
+            Step::Idle => return None,
+            Step::Wait(awaited) => {
+                if plan.hidden.is_some() {
+                    self.store_checkpoint(target, position).await;
+                }
+                return Some(awaited);
+            }
+            Step::Enter(stage) => stage,
+        };
+        let now = OffsetDateTime::now_utc();
+        for id in KeySetId::of(target) {
+            if let Err(reason) = self.enter(*id, position, stage, now).await {
+                return Some(reason);
+            }
+        }
+        None
+    }
+
+    /// Plans the next step. While the rotation keeps waiting, the last poll is reused.
+    async fn poll_and_plan(
+        &self,
+        target: RotationTarget,
+        position: &Position,
+        desired: u64,
+        now: Moment,
+    ) -> Plan {
+        if let Some(last) = self.polls.borrow().get(&target) {
+            let plan = self.plan(target, position, desired, &last.statuses, now);
+            if !last.schedule.is_due(plan.awaited(), now.monotonic) {
+                return plan;
+            }
+        }
+        let statuses = self.backend.instances(target).await;
+        let plan = self.plan(target, position, desired, &statuses, now);
+        let mut polls = self.polls.borrow_mut();
+        let mut schedule = polls.remove(&target).map(|last| last.schedule).unwrap_or_default();
+        schedule.polled(plan.awaited(), plan.is_timer, now.monotonic);
+        polls.insert(target, LastPoll { statuses, schedule });
+        plan
+    }
+
+    fn plan(
+        &self,
+        target: RotationTarget,
+        position: &Position,
+        desired: u64,
+        statuses: &Result<Vec<InstanceStatus>, String>,
+        now: Moment,
+    ) -> Plan {
+        let statuses = match statuses {
             Ok(statuses) => statuses,
-            Err(reason) => return Some(format!("the list of instances: {reason}")),
+            Err(reason) => {
+                let step = Step::Wait(format!("the list of instances: {reason}"));
+                return Plan { step, hidden: None, is_timer: false };
+            }
         };
         let confirmations: Vec<Confirmation> = statuses
             .iter()
@@ -206,30 +294,16 @@ impl<P: RotationBackend> Rotations<P> {
             .collect();
         let rewritten = statuses.iter().filter_map(InstanceStatus::rewritten).max();
         let wait_times = self.wait_times(target);
-        let hidden = is_hidden(target, position, &confirmations, wait_times);
-        for id in KeySetId::of(target) {
-            self.timers.borrow_mut().set_paused(*id, hidden, self.moment());
-        }
         let mut next =
             step(target, position, desired, &confirmations, rewritten, self.display_time(now), wait_times);
-        if target == RotationTarget::CertificateAuthorities {
-            next = wait_for_nodes(next, position.stage, &nodes(&statuses, &self.keys));
+        if target == RotationTarget::CertificateAuthorities && self.settings.wait_for_nodes {
+            next = wait_for_nodes(next, position.stage, &nodes(statuses, &self.keys));
         }
-        let stage = match next {
-            Step::Idle => return None,
-            Step::Wait(awaited) => {
-                self.store_checkpoint(target, position).await;
-                return Some(awaited);
-            }
-            Step::Enter(stage) => stage,
-        };
-        let now = OffsetDateTime::now_utc();
-        for id in KeySetId::of(target) {
-            if let Err(reason) = self.enter(*id, position, stage, now).await {
-                return Some(reason);
-            }
+        Plan {
+            step: next,
+            hidden: Some(is_hidden(target, position, &confirmations, wait_times)),
+            is_timer: waits_for_timer(target, position, &confirmations, wait_times),
         }
-        None
     }
 
     /// Converts a moment to the wall-clock time for status messages.

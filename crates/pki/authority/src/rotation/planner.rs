@@ -163,6 +163,19 @@ pub(crate) fn is_hidden(
         && confirmed(target, position, confirmations).is_some()
 }
 
+/// Whether [`step`] waits only for time to pass.
+pub(crate) fn waits_for_timer(
+    target: RotationTarget,
+    position: &Position,
+    confirmations: &[Confirmation],
+    wait_times: WaitTimes,
+) -> bool {
+    let stage_timer_runs = position.remaining(wait_times.at(position.stage)).is_some();
+    position.remaining(wait_times.settle).is_some()
+        || (stage_timer_runs
+            && (position.stage == Stage::Retiring || confirmed(target, position, confirmations).is_none()))
+}
+
 /// What external clients need the notice period for.
 fn notice_reason(target: RotationTarget) -> &'static str {
     match target {

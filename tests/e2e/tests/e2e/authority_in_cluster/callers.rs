@@ -87,6 +87,24 @@ pub(crate) async fn only_valid_tokens_are_accepted(tenancy: &Tenancy, authority:
     }
 }
 
+/// Polls skip the check of the Pod, so they must never return keys.
+pub(crate) async fn a_deleted_pod_can_only_poll(tenancy: &Tenancy, authority: &Authority) {
+    let pod = tenancy.pod("demo-kube-apiserver-9", "demo-kube-apiserver").await;
+    let token = tenancy.token(&pod, AUDIENCE).await;
+    tenancy.delete(&pod).await;
+    for (path, token, wanted) in [
+        ("/v1/certificates/apiserver-serving", &token, 200),
+        ("/v1/shared-keys/encryption?known=1", &token, 304),
+        ("/v1/shared-keys/encryption?known=1", &forged(&token), 401),
+        ("/v1/shared-keys/encryption?known=0", &token, 401),
+        ("/v1/shared-keys/encryption", &token, 401),
+        ("/v1/shared-keys/cluster-signing?known=1", &token, 403),
+    ] {
+        let (status, body) = authority.get(path, token).await;
+        assert_eq!(status, wanted, "{path}: {body}");
+    }
+}
+
 pub(crate) async fn one_pod_is_rate_limited(tenancy: &Tenancy, authority: &Authority) {
     let noisy = tenancy.pod("demo-cloud-controller-manager-0", "demo-cloud-controller-manager").await;
     let quiet = tenancy.pod("demo-cluster-bootstrap-0", "demo-cluster-bootstrap").await;

@@ -76,6 +76,8 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
         published: RefCell::new(PublishedGenerations { key_sets: generations, ..Default::default() }),
         rolled_back: Cell::default(),
         kubeconfig_due: Notify::new(),
+        self_check_due: Notify::new(),
+        trust_version: Rc::default(),
         api,
         objects,
     };
@@ -96,12 +98,13 @@ async fn rolled_back_keys_are_reported_and_neither_used_nor_rotated() {
     with_fake_api(async |release, stored| {
         let store = release.store();
         let opened = async || store.open_or_create(OffsetDateTime::now_utc()).await;
-        let keys = opened().await.unwrap().keys;
+        let keys = Rc::new(opened().await.unwrap().keys);
         let backend = ClusterBackend {
             release: Rc::clone(&release),
             contents: Rc::default(),
             health: HealthClient::new(Duration::from_secs(1)).unwrap(),
             published: Rc::default(),
+            keys: Rc::clone(&keys),
             backed_up: false,
         };
         assert_eq!(release.publish(&keys).await.unwrap(), Reconciled::Written);

@@ -1,0 +1,95 @@
+//! A circuit breaker for all requests of one process to the management API. No I/O.
+//!
+//! Each caller retries at its own pace. While the API is down or overloaded, the breaker fails those
+//! retries locally, so that no caller can add to the overload. Times are measured from any fixed
+//! instant.
+
+use std::time::Duration;
+
+use base_wait::Backoff;
+
+/// Fewer failures in a row are normal, for example while one of several API servers restarts.
+const TOLERATED_FAILURES: u32 = 2;
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// Up to 30 s with jitter. client-go's informers wait up to 60 s.
+const LONGEST_PAUSE: Duration = Duration::from_secs(15);
+/// A pause is about half as long as the outage so far, so a short outage ends quickly.
+const GROWTH: f32 = 1.5;
+
+#[derive(Debug)]
+pub(crate) struct Breaker {
+    failures: u32,
+    last_failure: Duration,
+    backoff: Backoff,
+    /// The end of the current pause, and the failure that caused it.
+    pause: Option<(Duration, String)>,
+}
+
+impl Default for Breaker {
+    fn default() -> Self {
+        let backoff = Backoff::growing(FIRST_PAUSE, LONGEST_PAUSE, GROWTH);
+        Self { failures: 0, last_failure: Duration::ZERO, backoff, pause: None }
+    }
+}
+
+impl Breaker {
+    /// Returns the last failure if no request may be sent `now`.
+    pub(crate) fn blocks(&self, now: Duration) -> Option<&str> {
+        self.pause.as_ref().filter(|(until, _)| now < *until).map(|(_, cause)| cause.as_str())
+    }
+
+    /// Records a response that shows a working API server, which includes 403 and 404.
+    pub(crate) fn succeeded(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Records the failure of a request that was `sent` earlier. Concurrent requests count once.
+    pub(crate) fn failed(&mut self, sent: Duration, now: Duration, cause: String) {
+        if sent < self.last_failure {
+            return;
+        }
+        (self.failures, self.last_failure) = (self.failures.saturating_add(1), now);
+        if self.failures > TOLERATED_FAILURES {
+            self.pause = Some((now + self.backoff.next_delay(), cause));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn an_outage_gets_few_requests_however_fast_the_caller_retries(retry_millis in 10_u64..5000) {
+            let mut breaker = Breaker::default();
+            let mut sent = Vec::new();
+            for now in (0..1_200_000 / retry_millis).map(|round| Duration::from_millis(round * retry_millis)) {
+                if breaker.blocks(now).is_none() {
+                    breaker.failed(now, now, "refused".to_owned());
+                    sent.push(now);
+                }
+            }
+            let gaps: Vec<Duration> = sent.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).collect();
+            prop_assert!(gaps[15..].iter().all(|gap| *gap >= LONGEST_PAUSE), "{gaps:?}");
+            let longest = 2 * LONGEST_PAUSE + Duration::from_millis(retry_millis);
+            prop_assert!(gaps.iter().all(|gap| *gap <= longest), "{gaps:?}");
+        }
+    }
+
+    #[test]
+    fn concurrent_failures_count_once_and_a_success_ends_the_pause() {
+        let (mut breaker, at) = (Breaker::default(), Duration::from_secs);
+        for _request in 0..10 {
+            breaker.failed(at(0), at(1), "refused".to_owned());
+        }
+        breaker.failed(at(1), at(2), "refused".to_owned());
+        assert_eq!(breaker.blocks(at(2)), None);
+        breaker.failed(at(2), at(3), "503".to_owned());
+        assert_eq!(breaker.blocks(at(3)), Some("503"));
+        breaker.succeeded();
+        assert_eq!(breaker.blocks(at(3)), None);
+    }
+}
