@@ -222,7 +222,7 @@ livenessProbe:
   timeoutSeconds: 5
   failureThreshold: 3
   terminationGracePeriodSeconds: 15
-{{- /* /readyz is at most 2 s old and answers within 1 s, even if the child hangs. With a 1 s
+{{- /* /readyz answers from memory within 1 s, even if the child hangs. With a 1 s
        period, the kubelet notices a change within 1 to 2 s. Requiring two failures keeps one lost
        request on a busy node from removing the replica from its Service. */}}
 readinessProbe:

@@ -16,7 +16,8 @@ pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 const NOT_READY_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval for a ready API server. The proxy routes by the result.
 const API_SERVER_INTERVAL: Duration = Duration::from_millis(500);
-const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval for other ready instances. Only the display and the liveness check use the result.
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Probes until liveness has failed for too long, and returns a description of the failure.
 pub(crate) async fn probe_until_hung(instance: &Instance, client: &HealthClient, views: &Views) -> String {
@@ -24,8 +25,9 @@ pub(crate) async fn probe_until_hung(instance: &Instance, client: &HealthClient,
     let mut liveness = LivenessPolicy::default();
     let began = Instant::now();
     loop {
-        let alive = client.is_alive(&base).await;
-        let ready = alive && client.is_ready(&base).await;
+        // A supervisor that is ready is also alive.
+        let ready = client.is_ready(&base).await;
+        let alive = ready || client.is_alive(&base).await;
         // The status document of an instance that stays ready is not needed, so it is not fetched
         // again.
         let known = views

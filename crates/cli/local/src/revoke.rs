@@ -17,7 +17,7 @@ use crate::rotate::update_desired_keys;
 use crate::state_directory::StateError;
 use crate::status::collect_status;
 
-/// cluster-bootstrap reconciles every 5 s, and a round may take 20 s.
+/// cluster-bootstrap compares its inputs every 5 s, and a round may take 20 s.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A kubeconfig has a few KiB.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base_wait::{CheckResult, Condition};
 use etcd_api::describe_error;
+use net_health::StatusRegistry;
 use net_proxy::ProxyWatch;
 use net_tls::{TlsFiles, etcd_client};
 use tokio::task::{JoinSet, spawn_local};
@@ -68,13 +69,27 @@ impl EtcdQuorum {
     }
 
     /// Keeps `serving` updated with the responding cluster until the handle is dropped. Must be
-    /// called in a `LocalSet`.
-    pub(crate) fn poll_cluster_id(self, serving: Rc<Cell<Option<EtcdCluster>>>) -> AbortOnDropHandle<()> {
+    /// called in a `LocalSet`, and only if there is no proxy, which means a single endpoint.
+    pub(crate) fn poll_cluster_id(
+        self,
+        serving: Rc<Cell<Option<EtcdCluster>>>,
+        registry: StatusRegistry,
+    ) -> AbortOnDropHandle<()> {
         AbortOnDropHandle::new(spawn_local(async move {
+            // A handshake costs far more than a read, so a client is kept until it fails.
+            let mut kept = None;
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                if let Ok(cluster) = self.read().await {
-                    serving.set(Some(cluster));
+                registry.until_awake().await;
+                let client = match kept.take() {
+                    Some(client) => Ok(client),
+                    None => etcd_client(&self.endpoints, &self.files).await,
+                };
+                if let Ok(mut client) = client
+                    && let Ok(header) = linearizable_read(&mut client).await
+                {
+                    serving.set(Some(header.cluster));
+                    kept = Some(client);
                 }
             }
         }))

@@ -26,12 +26,19 @@ const SLOW_AFTER: Duration = Duration::from_millis(800);
 /// Time for which a replica still counts as slow. The kubelet needs one or two seconds to put it
 /// back into the Service, and no other replica may leave before that.
 const SLOW_FOR: Duration = Duration::from_secs(3);
+/// Interval for /livez while /readyz passes. Its only check that /readyz lacks is the expiry of the
+/// loopback certificate, after years.
+const LIVEZ_INTERVAL: Duration = Duration::from_secs(10);
+/// If /readyz has not passed by then, /livez is probed too. An idle API server needs milliseconds.
+const LIVEZ_AFTER: Duration = Duration::from_millis(100);
 
 /// The health probes of one kube-apiserver.
 #[derive(Debug)]
 pub(crate) struct Probes {
     livez: HealthProbe,
     readyz: HealthProbe,
+    /// When /livez last passed, if both endpoints have passed ever since.
+    livez_passed: Cell<Option<Instant>>,
     readiness: RefCell<Readiness>,
     began: Instant,
     last_slow: Cell<Option<Instant>>,
@@ -54,7 +61,8 @@ impl Probes {
     ) -> Self {
         Self {
             livez: HealthProbe::privileged(format!("{base}/livez?exclude=etcd"), front_proxy.clone()),
-            readyz: HealthProbe::privileged(format!("{base}/readyz?verbose"), front_proxy.clone()),
+            readyz: HealthProbe::privileged(format!("{base}/readyz"), front_proxy.clone()),
+            livez_passed: Cell::new(None),
             readiness: RefCell::default(),
             began: Instant::now(),
             last_slow: Cell::new(None),
@@ -71,6 +79,7 @@ impl Probes {
     pub(crate) fn reset(&self) {
         self.livez.reset();
         self.readyz.reset();
+        self.livez_passed.take();
         self.readiness.take();
         self.etcd_read.take();
         self.last_slow.take();
@@ -80,8 +89,7 @@ impl Probes {
     /// Polls the child once. Also returns the response of /readyz, if one has arrived. Must be
     /// called in a `LocalSet`.
     pub(crate) async fn poll(&self) -> (Health, Option<HealthResponse>) {
-        let mut responses =
-            pin!(async { tokio::join!(self.livez.poll(PROBE_WAIT), self.readyz.poll(PROBE_WAIT)) });
+        let mut responses = pin!(self.responses());
         let mut another_is_responsive = false;
         let (livez, readyz) = if let Ok(responses) = timeout(SLOW_AFTER, &mut responses).await {
             responses
@@ -116,6 +124,25 @@ impl Probes {
         }
         let alive = alive.unwrap_or_else(|| Err("/livez is slow to respond".to_owned()));
         (Health { alive, ready: verdict.readiness(another_is_responsive) }, readyz)
+    }
+
+    /// Returns the responses of /livez and /readyz that arrive within [`PROBE_WAIT`]. A passing
+    /// /readyz stands for both.
+    async fn responses(&self) -> (Option<HealthResponse>, Option<HealthResponse>) {
+        const PASSED: Option<HealthResponse> = Some(HealthResponse::Healthy);
+        let (began, mut early) = (Instant::now(), None);
+        if let Some(at) = self.livez_passed.take().filter(|at| at.elapsed() < LIVEZ_INTERVAL) {
+            early = self.readyz.poll(LIVEZ_AFTER).await;
+            if early == PASSED {
+                self.livez_passed.set(Some(at));
+                return (PASSED, PASSED);
+            }
+        }
+        let wait = PROBE_WAIT.saturating_sub(began.elapsed());
+        let readyz = async { if early.is_some() { early } else { self.readyz.poll(wait).await } };
+        let responses = tokio::join!(self.livez.poll(wait), readyz);
+        self.livez_passed.set((responses == (PASSED, PASSED)).then_some(began));
+        responses
     }
 
     fn report_slow(&self) {

@@ -7,11 +7,13 @@
 mod addons;
 mod advertised;
 mod desired;
+mod drift;
 mod encrypted_resources;
 mod endpoint_source;
 mod endpoints;
 #[cfg(test)]
 mod fake_api_server;
+mod hibernation;
 mod kubeadm;
 mod node;
 mod node_monitor;
@@ -30,6 +32,7 @@ pub use advertised::{Advertised, HostPort, HostPortError};
 pub use desired::{Desired, HostedObjects, Resource};
 pub use endpoint_source::{EndpointService, EndpointSource};
 pub use endpoints::{ApiServerAddress, ApiServerAddressError};
+pub use hibernation::while_awake;
 pub use node_objects::Network;
 pub use node_settings::{NodeSettings, NodeSettingsError};
 pub use node_support::{NodeSupport, VersionSource};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::core::{GroupVersionKind, Status};
-use net_tls::{TlsError, TlsFiles, kubernetes_client};
+use net_tls::{TlsError, TlsFiles, kubernetes_client, watching_client};
 use tokio::time::{Instant, timeout_at};
 
 use crate::subset::contains_fields;
@@ -96,6 +96,14 @@ impl Reconciler {
         self.round_with(&client, list).await
     }
 
+    /// Resolves when the objects may need another round, and after a minute at the latest.
+    pub(crate) async fn until_drift(&self, list: &[Desired]) {
+        // The next round reports why no client can be created.
+        if let Ok(client) = watching_client(&self.server, &self.files) {
+            crate::drift::until_drift(&client, list).await;
+        }
+    }
+
     /// An object that is rejected, for example by an admission webhook, does not block the others.
     /// The first rejection takes precedence over later errors.
     async fn round_with(
@@ -181,7 +189,7 @@ fn has_an_immutable_field(resource: Resource) -> bool {
     matches!(resource, Resource::ClusterRoleBinding | Resource::RoleBinding | Resource::EndpointSlice)
 }
 
-fn is_managed(live: &DynamicObject) -> bool {
+pub(crate) fn is_managed(live: &DynamicObject) -> bool {
     let managers = live.metadata.managed_fields.iter().flatten();
     managers.filter_map(|entry| entry.manager.as_deref()).any(|manager| manager == FIELD_MANAGER)
 }
@@ -190,7 +198,7 @@ fn exactly(live: &DynamicObject) -> Preconditions {
     Preconditions { uid: live.metadata.uid.clone(), resource_version: live.metadata.resource_version.clone() }
 }
 
-fn api(client: &kube::Client, desired: &Desired) -> Api<DynamicObject> {
+pub(crate) fn api(client: &kube::Client, desired: &Desired) -> Api<DynamicObject> {
     let api_version = desired.resource.api_version();
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let kind = GroupVersionKind::gvk(group, version, desired.resource.kind());

@@ -14,16 +14,20 @@ use tokio::time::{Instant, interval, sleep};
 use crate::node_support::warnings;
 use crate::{EndpointSource, HostedObjects, Outcome, Reconciler};
 
+/// The shortest pause after a successful round, and the interval at which the inputs are compared.
 /// Drift is repaired within this time.
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
-/// Longest pause after a failed round, before jitter. It is short because the usual cause is an API
-/// server that is starting.
-const MAX_BACKOFF: Duration = Duration::from_millis(500);
+/// Pauses after failed rounds, before jitter. They grow slowly, because the usual cause is an API
+/// server that is starting. When many start at once that takes minutes, and each round costs DNS
+/// lookups and a new client.
+const FIRST_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+const BACKOFF_GROWTH: f32 = 1.05;
 /// Number of consecutive rounds with rejections after which retries slow to the normal interval. A
 /// starting API server rejects objects briefly, until its namespaces exist. Longer rejections and
 /// missing addresses can last for days.
 const FAST_RETRY_ROUNDS: u32 = 20;
-/// The service is ready if its last successful round is at most this old.
+/// The service is ready if the objects were known to be correct at most this long ago.
 const READY_FOR: Duration = Duration::from_secs(30);
 /// The status registry treats readiness as stale after 2 s.
 const READINESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,20 +43,24 @@ pub async fn reconcile_forever(
     registry: &StatusRegistry,
 ) {
     let last = RefCell::new(Last { good: None, error: "the first round has not finished".to_owned() });
+    let inputs = async || {
+        let addresses = source.addresses().await;
+        let generations = std::fs::read(published.join(files::GENERATIONS)).unwrap_or_default();
+        let admin_kubeconfig = PublishedGenerations::parse(&generations).admin_kubeconfig;
+        let objects = HostedObjects {
+            // Without an address the endpoints stay as they are.
+            api_server_addresses: addresses.clone().unwrap_or_default(),
+            api_server_port,
+            anonymous_issuer_discovery,
+            admin_kubeconfig,
+        }
+        .desired();
+        (addresses, admin_kubeconfig, objects)
+    };
     let rounds = async {
         let mut pauses = RetryDelays::new();
         loop {
-            let addresses = source.addresses().await;
-            let generations = std::fs::read(published.join(files::GENERATIONS)).unwrap_or_default();
-            let admin_kubeconfig = PublishedGenerations::parse(&generations).admin_kubeconfig;
-            let objects = HostedObjects {
-                // Without an address the endpoints stay as they are.
-                api_server_addresses: addresses.clone().unwrap_or_default(),
-                api_server_port,
-                anonymous_issuer_discovery,
-                admin_kubeconfig,
-            }
-            .desired();
+            let (addresses, admin_kubeconfig, objects) = inputs().await;
             let outcomes = reconciler.round(&objects).await;
             if let (Ok(_), Some(number)) = (&outcomes, admin_kubeconfig) {
                 registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, number);
@@ -61,7 +69,20 @@ pub async fn reconcile_forever(
                 (Ok(outcomes), Ok(_)) => {
                     succeeded(&last, registry, &outcomes);
                     pauses = RetryDelays::new();
-                    sleep(ROUND_INTERVAL).await;
+                    let drift =
+                        async { tokio::join!(reconciler.until_drift(&objects), sleep(ROUND_INTERVAL)) };
+                    let other_inputs = async {
+                        sleep(ROUND_INTERVAL).await;
+                        while matches!(inputs().await, (Ok(_), _, now) if now == objects) {
+                            succeeded(&last, registry, &outcomes);
+                            sleep(ROUND_INTERVAL).await;
+                        }
+                    };
+                    tokio::select! {
+                        biased;
+                        _ = drift => {}
+                        () = other_inputs => {}
+                    }
                     continue;
                 }
                 (Ok(_), Err(lacking)) => (lacking, true),
@@ -95,7 +116,7 @@ struct RetryDelays {
 
 impl RetryDelays {
     fn new() -> Self {
-        Self { backoff: Backoff::new(Duration::from_millis(200), MAX_BACKOFF), responded: 0 }
+        Self { backoff: Backoff::growing(FIRST_BACKOFF, MAX_BACKOFF, BACKOFF_GROWTH), responded: 0 }
     }
 
     fn next(&mut self, responded: bool) -> Duration {
@@ -144,6 +165,17 @@ mod tests {
         }
         assert_eq!(pauses.next(true), ROUND_INTERVAL);
         assert!(pauses.next(false) <= 2 * MAX_BACKOFF);
+    }
+
+    #[test]
+    fn a_long_start_gets_few_rounds_and_a_short_one_little_delay() {
+        let (mut pauses, mut waited, mut rounds) = (RetryDelays::new(), Duration::ZERO, 0);
+        while waited < Duration::from_secs(200) {
+            let pause = pauses.next(false);
+            assert!(pause <= 2 * FIRST_BACKOFF + waited / 9, "{pause:?} after {waited:?}");
+            (waited, rounds) = (waited + pause, rounds + 1);
+        }
+        assert!(rounds <= 130, "{rounds} rounds");
     }
 
     #[tokio::test(start_paused = true)]

@@ -14,14 +14,14 @@ use pki_certificates::kubeconfig::{CredentialPaths, Server, render_with_files};
 use supervisor_flags::{KubernetesVersion, Release};
 use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use supervisor_probes::api_servers::{ApiServer, ApiServerSupervisors, url_host};
-use supervisor_probes::health::{HealthProbe, HealthResponse};
 use supervisor_probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
-use supervisor_runtime::{Context, RuntimeError};
+use supervisor_runtime::{Context, Hibernation, RuntimeError};
 
 use crate::api_server::{NewEnoughApiServers, ReadyApiServer, any_remains};
 use crate::configuration::KUBECONFIG;
+use crate::health::{PROBE_WAIT, Probes};
 use crate::kind::LEASE_NAMESPACE;
 use crate::leadership::Leadership;
 use crate::proxy::{ApiServerBackends, DISCONNECT_AFTER};
@@ -30,8 +30,6 @@ use crate::scheduler_configuration::names_kubeconfig;
 use crate::shutdown::no_api_server_remains;
 use crate::{ControllerConfiguration, Kind};
 
-/// Time a health poll waits for a response. The lifecycle allows 1.4 s per poll.
-const PROBE_WAIT: Duration = Duration::from_millis(1200);
 /// Longest time that releasing the Lease may delay a start or a shutdown. An unreleased Lease
 /// blocks the standbys and the next child for 15 s.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(12);
@@ -43,12 +41,12 @@ pub struct Controller {
     configuration: ControllerConfiguration,
     context: Context,
     binary: UpstreamBinary,
+    hibernation: Hibernation,
     identity: TlsFiles,
     /// The API server, over the same path that the child uses.
     api_server: ApiServer,
     supervisors: ApiServerSupervisors,
-    liveness: HealthProbe,
-    readiness: Option<HealthProbe>,
+    probes: Probes,
     leadership: Rc<Leadership>,
     _observation: tokio_util::task::AbortOnDropHandle<()>,
     proxy: Option<Proxy>,
@@ -80,12 +78,10 @@ impl Controller {
             kind.lease(),
         );
         let leadership = Rc::new(Leadership::new(lease, context.registry.clone(), &context.instance));
-        let own_readiness = kind.readiness_path() != kind.liveness_path();
         Ok(Self {
+            hibernation: Hibernation::new(&configuration.hibernation, &context.registry)?,
             binary: UpstreamBinary::new(context.child.program.clone()),
-            liveness: HealthProbe::new(format!("{base}{}", kind.liveness_path()), bundle.clone()),
-            readiness: own_readiness
-                .then(|| HealthProbe::new(format!("{base}{}", kind.readiness_path()), bundle)),
+            probes: Probes::new(kind, &base, &bundle),
             _observation: Rc::clone(&leadership).observe(),
             leadership,
             identity,
@@ -160,14 +156,6 @@ impl Controller {
     }
 }
 
-/// Informers stay unsynced while the hosted cluster's RBAC denies a list. A restart would not help.
-fn is_alive(response: &HealthResponse) -> Result<(), String> {
-    match response {
-        HealthResponse::Failing(checks) if checks.iter().all(|check| check == "informer-sync") => Ok(()),
-        response => response.healthy(),
-    }
-}
-
 /// Starts a proxy to the ready API servers if there can be several. A Service would keep sending
 /// connections to a dead one until Kubernetes notices that its node is gone.
 fn proxy(
@@ -183,6 +171,7 @@ fn proxy(
         servers: configuration.serving_api_servers.clone(),
         supervisors: supervisors.clone(),
         files: identity.clone(),
+        registry: context.registry.clone(),
     };
     let registry = context.registry.clone();
     let report = move |line: &str| registry.detail("apiServers", line);
@@ -191,10 +180,7 @@ fn proxy(
 
 impl Supervised for Controller {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
-        self.liveness.reset();
-        if let Some(readiness) = &self.readiness {
-            readiness.reset();
-        }
+        self.probes.reset();
         self.write_kubeconfig(progress).await?;
         let mut api_server = self.ready_api_server();
         // A proxy runs the same check more cheaply and wakes this wait on a change.
@@ -232,12 +218,7 @@ impl Supervised for Controller {
         if self.leadership.restore.get() == RestoreDetector::Restored {
             self.context.restart_requester.request("etcd was restored, so the child's caches are stale");
         }
-        let slow = || HealthResponse::Unreachable("slow to respond".to_owned());
-        let liveness = async { self.liveness.poll(PROBE_WAIT).await.unwrap_or_else(slow) };
-        let readiness = async { Some(self.readiness.as_ref()?.poll(PROBE_WAIT).await.unwrap_or_else(slow)) };
-        let (alive, ready, ()) = tokio::join!(liveness, readiness, self.restart_if_locked_out());
-        let ready = ready.unwrap_or_else(|| alive.clone());
-        Health { alive: is_alive(&alive), ready: ready.healthy() }
+        tokio::join!(self.probes.poll(), self.restart_if_locked_out()).0
     }
 
     async fn can_restart(&self) -> Result<(), String> {
@@ -254,6 +235,14 @@ impl Supervised for Controller {
 
     async fn shutdown_is_futile(&self) -> String {
         std::future::pending().await
+    }
+
+    async fn until_sleep(&self) -> String {
+        self.hibernation.until_sleep(|| false).await
+    }
+
+    async fn until_wake(&self) -> String {
+        self.hibernation.until_wake(|| false).await
     }
 
     async fn on_exit(&self, _exit: ChildExit, stopping: bool) {

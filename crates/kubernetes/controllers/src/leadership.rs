@@ -14,6 +14,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// Poll interval for the Lease. A standby itself polls every 1.0 to 2.2 s.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Number of polls that are skipped in a row while the child leads. A child that loses the Lease
+/// exits, so the remaining polls only detect a restore.
+const SKIPPED_WHILE_LEADING: u32 = 4;
 /// Fast, because a standby is waiting and failures must be logged before the timeout.
 const RELEASE_PACE: Pace =
     Pace { longest: Duration::from_millis(500), report_every: Duration::from_secs(1), ..Pace::DEFAULT };
@@ -43,10 +46,23 @@ impl Leadership {
     pub(crate) fn observe(self: Rc<Self>) -> AbortOnDropHandle<()> {
         AbortOnDropHandle::new(tokio::task::spawn_local(async move {
             loop {
+                self.registry.until_awake().await;
                 self.poll().await;
                 tokio::time::sleep(POLL_INTERVAL).await;
+                for _ in 0..SKIPPED_WHILE_LEADING {
+                    if self.is_settled_leader() {
+                        tokio::time::sleep(POLL_INTERVAL).await;
+                    }
+                }
             }
         }))
+    }
+
+    /// Returns whether the current child is ready and leads, and a restore would be detected.
+    fn is_settled_leader(&self) -> bool {
+        let document = self.registry.document();
+        let renewed = matches!(self.restore.get(), RestoreDetector::Renewed(_));
+        renewed && document.ready && document.leads() == Some(true)
     }
 
     async fn poll(&self) {

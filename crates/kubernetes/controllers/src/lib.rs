@@ -7,6 +7,7 @@ mod api_server;
 mod arguments;
 mod component;
 mod configuration;
+mod health;
 mod kind;
 mod leadership;
 mod lease;

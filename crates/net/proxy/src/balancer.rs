@@ -34,7 +34,8 @@ impl Balancer {
         let failures = ConnectFailures::new(Rc::clone(&reprobe), None);
         let mut monitor = JoinSet::new();
         monitor.spawn_local(async move {
-            run_monitor(kind, &backends, disconnect_after, &sender, &reprobe, report).await;
+            // It has no spares, because its callers keep the connections.
+            run_monitor(kind, &backends, disconnect_after, &sender, &reprobe, None, report).await;
         });
         Self { routing, failures, _monitor: monitor }
     }

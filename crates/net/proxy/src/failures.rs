@@ -12,6 +12,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
+use crate::spares::Spares;
+
 /// The results of connection attempts to backends.
 #[derive(Debug)]
 pub(crate) struct ConnectFailures {
@@ -19,12 +21,14 @@ pub(crate) struct ConnectFailures {
     reprobe: Rc<Notify>,
     refusing: watch::Sender<BTreeSet<SocketAddr>>,
     close_after: Option<Duration>,
+    /// Counts the open connections.
+    pub(crate) spares: Rc<Spares>,
 }
 
 impl ConnectFailures {
     /// Connections to a terminating backend are closed after they are idle for `close_after`.
     pub(crate) fn new(reprobe: Rc<Notify>, close_after: Option<Duration>) -> Self {
-        Self { reprobe, refusing: watch::Sender::default(), close_after }
+        Self { reprobe, refusing: watch::Sender::default(), close_after, spares: Rc::default() }
     }
 
     pub(crate) fn accepted(&self, backend: SocketAddr) {

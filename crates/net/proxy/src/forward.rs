@@ -119,6 +119,7 @@ async fn forward_connection(
         tracing::debug!("no backend became usable in time; closed client connection");
         return;
     };
+    let _open = failures.spares.connected(address);
     let last_active = Cell::new(Instant::now());
     let [mut client, mut backend] = [client, backend]
         .map(|stream| InspectReader::new(stream, |_: &[u8]| last_active.set(Instant::now())));

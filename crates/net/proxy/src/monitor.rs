@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use futures_util::future::{Fuse, FusedFuture as _, FutureExt as _, LocalBoxFuture};
+use futures_util::future::{Fuse, FusedFuture as _, FutureExt as _, LocalBoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
@@ -21,9 +21,10 @@ use crate::addresses::Resolved;
 use crate::failures::ConnectFailures;
 use crate::forward::serve_with;
 use crate::pool::{BackendState, DisconnectAfter, Pool, Routing};
+use crate::spares::Spares;
 use crate::watch_handle::ProxyWatch;
 
-/// The pause between two probes of a backend.
+/// The pause between two probes of a backend. [`Spares`] extends it.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause while no backend is serving, as (divisor of the outage's duration, minimum). The child
 /// is waiting, so probes start fast. They slow down over time to save CPU when many instances start
@@ -50,6 +51,11 @@ pub trait Backends {
 
     /// Resolves the current backends. The error is a status text.
     fn resolve(&self) -> impl Future<Output = Result<Resolved<Self::Backend>, String>>;
+
+    /// Resolves once the proxy has a client. Probes and lookups wait for this.
+    fn until_needed(&self) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
 
     /// Probes a backend over the connection that the previous probe returned.
     ///
@@ -98,9 +104,10 @@ impl Proxy {
         let reprobe = Rc::new(Notify::new());
         let (served, stop) = (receiver.clone(), CancellationToken::new());
         let failures = ConnectFailures::new(Rc::clone(&reprobe), disconnect_after.terminating);
+        let spares = Rc::clone(&failures.spares);
         tasks.spawn_local(serve_with(listener, served, stop, failures));
         tasks.spawn_local(async move {
-            run_monitor(kind, &backends, disconnect_after, &routing, &reprobe, report).await;
+            run_monitor(kind, &backends, disconnect_after, &routing, &reprobe, Some(&spares), report).await;
         });
         Ok(Self { address, watch: ProxyWatch::new(receiver, summary), _tasks: tasks })
     }
@@ -134,6 +141,7 @@ struct Monitor<'a, B: Backends> {
     served: Instant,
     /// Ends the pause before every pending probe.
     reprobe: &'a Notify,
+    spares: Option<&'a Spares>,
 }
 
 /// A finished probe.
@@ -153,6 +161,7 @@ pub(crate) async fn run_monitor<B: Backends>(
     disconnect_after: DisconnectAfter,
     routing: &watch::Sender<Routing>,
     reprobe: &Notify,
+    spares: Option<&Spares>,
     report: impl Fn(&str),
 ) {
     let mut monitor = Monitor {
@@ -166,6 +175,7 @@ pub(crate) async fn run_monitor<B: Backends>(
         not_found: None,
         served: Instant::now(),
         reprobe,
+        spares,
     };
     let (mut summary, mut ticks) = (String::new(), 0_u32);
     monitor.found(resolve(backends).await);
@@ -228,19 +238,32 @@ impl<B: Backends> Monitor<'_, B> {
         pause: Duration,
     ) {
         let Some(backend) = self.known.get(&address).map(Rc::clone) else { return };
-        let (backends, reprobe) = (self.backends, self.reprobe);
+        let (backends, reprobe, spares) = (self.backends, self.reprobe, self.spares);
         self.pending.insert(address);
         self.probes.push(Box::pin(async move {
-            let _reprobed = timeout(pause, reprobe.notified()).await;
+            let due = async {
+                sleep(pause).await;
+                OptionFuture::from(spares.map(|spares| spares.pause(address))).await;
+            };
+            tokio::select! {
+                () = reprobe.notified() => {}
+                () = due => {}
+            }
+            backends.until_needed().await;
             let probed_at = Instant::now();
-            let spare = connection.clone().filter(|_| !timed_out);
-            match timeout(PROBE_TIMEOUT, backends.probe(address, &backend, connection)).await {
+            let kept = connection.clone().filter(|_| !timed_out);
+            let probe = timeout(PROBE_TIMEOUT, backends.probe(address, &backend, connection));
+            let probed = match spares {
+                Some(spares) => spares.observe(address, probe).await,
+                None => probe.await,
+            };
+            match probed {
                 Ok((state, connection)) => {
                     ProbeResult { address, state, probed_at, timed_out: false, connection }
                 }
                 Err(_elapsed) => {
                     let state = BackendState::Unresponsive(format!("no answer within {PROBE_TIMEOUT:?}"));
-                    ProbeResult { address, state, probed_at, timed_out: true, connection: spare }
+                    ProbeResult { address, state, probed_at, timed_out: true, connection: kept }
                 }
             }
         }));
@@ -276,6 +299,9 @@ impl<B: Backends> Monitor<'_, B> {
         let now = self.began.elapsed();
         let awaited = self.pool.awaits_leader(now);
         let result = update(&mut self.pool, now);
+        if let Some(spares) = self.spares {
+            spares.set_serving(self.pool.all_serving());
+        }
         if !awaited && self.pool.awaits_leader(now) {
             self.reprobe.notify_waiters();
         }
@@ -306,6 +332,7 @@ fn pause(awaits_leader: bool, outage: Option<Duration>, open: bool) -> Duration 
 }
 
 async fn resolve<B: Backends>(backends: &B) -> Result<Resolved<B::Backend>, String> {
+    backends.until_needed().await;
     timeout(PROBE_TIMEOUT, backends.resolve())
         .await
         .unwrap_or_else(|_elapsed| Err(format!("no name server answered within {PROBE_TIMEOUT:?}")))

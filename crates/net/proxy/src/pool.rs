@@ -234,6 +234,15 @@ impl Pool {
         self.known.values().flatten().any(|seen| seen.state.serves())
     }
 
+    /// Returns all backends and whether each is the leader, or none unless all are serving.
+    pub(crate) fn all_serving(&self) -> BTreeMap<SocketAddr, bool> {
+        let serving = |(address, seen): (&SocketAddr, &Option<LastProbe>)| {
+            let state = &seen.as_ref()?.state;
+            state.serves().then_some((*address, *state == BackendState::Leader))
+        };
+        self.known.iter().map(serving).collect::<Option<_>>().unwrap_or_default()
+    }
+
     /// Describes the state of all backends in one line.
     pub(crate) fn summary(&self) -> String {
         let one = |(address, seen): (&SocketAddr, &Option<LastProbe>)| match seen

@@ -11,7 +11,7 @@ use test_harness::{ControlPlane, SMALLEST, client, eventually, reexec_in_namespa
 
 const ADDRESS: &str = "10.99.0.1";
 const NAME: &str = "api.pilothouse.example";
-/// cluster-bootstrap reconciles every 5 s.
+/// cluster-bootstrap repairs an object within 5 s.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,7 +13,7 @@ const REPLACED: &str = "pilothouse:kubelet-clients";
 /// This binding grants the administrators' permissions, which the test itself uses.
 const DELETED: &str = "pilothouse:cluster-admins";
 const EDITED: &str = "pilothouse:cloud-controller-manager";
-/// cluster-bootstrap reconciles every 5 s.
+/// cluster-bootstrap repairs an object within 5 s.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -18,7 +18,7 @@ const LONGEST_FREEZE: Duration = Duration::from_secs(7);
 const FEWEST_REQUESTS: usize = 100;
 /// Spreads the requests over all phases of the supervisor's own probes, which time out after 1.4 s.
 const PAUSE: Duration = Duration::from_millis(12);
-/// Readiness is at most 2 s old, and a probe may take 1.4 s.
+/// A controller is probed every 1.5 s, and is unready 1.7 s after a probe that gets no response.
 const UNREADY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Covers 30 s of failing liveness, the kill, a start on a busy machine and a leader election.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(90);

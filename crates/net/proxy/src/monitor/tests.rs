@@ -192,6 +192,30 @@ async fn the_probe_connection_is_dropped_after_the_second_timeout() {
         .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_stall_of_all_backends_disconnects_none_although_spares_are_probed_rarely() {
+    LocalSet::new()
+        .run_until(async {
+            let [leader, follower] = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+            let disconnect = DisconnectAfter { unresponsive: Duration::from_secs(3), ..DISCONNECT };
+            // The stall begins in each second of the follower's pause.
+            for offset in 0..5 {
+                let replicas = Scripted::default();
+                replicas.says(leader, Some(BackendState::Leader));
+                replicas.says(follower, Some(BackendState::Serving));
+                let proxy = Proxy::start("test", replicas.clone(), disconnect, |_| {}).unwrap();
+                sleep(Duration::from_millis(10_100 + offset * 1000)).await;
+                replicas.says(leader, None);
+                replicas.says(follower, None);
+                for _ in 0..100 {
+                    sleep(FAST_INTERVAL).await;
+                    assert_eq!(proxy.watch().lost(), [], "{offset}");
+                }
+            }
+        })
+        .await;
+}
+
 fn monitor<'a>(backends: &'a Scripted, reprobe: &'a Notify) -> Monitor<'a, Scripted> {
     Monitor {
         kind: "test",
@@ -204,6 +228,7 @@ fn monitor<'a>(backends: &'a Scripted, reprobe: &'a Notify) -> Monitor<'a, Scrip
         not_found: None,
         served: Instant::now(),
         reprobe,
+        spares: None,
     }
 }
 
