@@ -25,6 +25,8 @@ enum Benchmark {
     Start(Start),
     /// `helm install` on three nodes, compared with plain Pods. Needs root.
     Hosted(Hosted),
+    /// Concurrent installs, and many hibernating control planes on three nodes. Needs root.
+    Density(Density),
     /// Failed and slow requests during changes, compared with plain Pods. Needs root.
     ///
     /// With --rate, --set or --without-baseline, the page goes to target/bench instead of docs.
@@ -33,6 +35,12 @@ enum Benchmark {
     Tunnel(Tunnel),
     /// RPO, write latency and restore time with MinIO. Needs micromamba and 10 GB of disk.
     Backup(Backup),
+    /// CPU and memory of idle and sleeping control planes, compared with the same binaries without
+    /// supervisors.
+    Idle(Idle),
+    /// Scheduling throughput and resources with nodes that KWOK simulates, compared with the same
+    /// binaries without supervisors.
+    LargeTenant(LargeTenant),
 }
 
 #[derive(clap::Args)]
@@ -50,12 +58,29 @@ struct Hosted {
     /// Number of measurements of each installation.
     #[arg(long, default_value_t = 5, value_name = "COUNT")]
     rounds: u32,
-    /// Number of small control planes to install at once. 0 skips this part.
-    #[arg(long, default_value_t = 10, value_name = "COUNT")]
-    control_planes: usize,
     #[command(flatten)]
     nodes: OnNodes,
 }
+
+#[derive(clap::Args)]
+struct Density {
+    /// Run only this part.
+    #[arg(value_parser = DENSITY_PARTS)]
+    part: Option<String>,
+    /// Number of control planes [default: 10 installs, and 30 that hibernate].
+    #[arg(long, value_name = "COUNT")]
+    control_planes: Option<u32>,
+    /// Number of measurements of the concurrent installs.
+    #[arg(long, default_value_t = 1, value_name = "COUNT")]
+    rounds: u32,
+    /// Also install another build, from a directory with its images/ and charts/.
+    #[arg(long, value_name = "DIRECTORY")]
+    compare_with: Option<PathBuf>,
+    #[command(flatten)]
+    nodes: OnNodes,
+}
+
+const DENSITY_PARTS: [&str; 2] = ["installs", "hibernation"];
 
 #[derive(clap::Args)]
 struct Disruption {
@@ -92,6 +117,36 @@ struct Backup {
     /// Number of measurements of each side.
     #[arg(long, default_value_t = 5, value_name = "COUNT")]
     rounds: u32,
+}
+
+#[derive(clap::Args)]
+struct Idle {
+    /// Parts to measure, separated by commas: single, ha, wake and gc. Other parts keep their
+    /// published results.
+    #[arg(long, default_value = "single,ha,wake", value_name = "NAMES")]
+    parts: String,
+    /// Number of measurements of each side.
+    #[arg(long, default_value_t = 5, value_name = "COUNT")]
+    rounds: u32,
+    /// Directory with another build of the Pilothouse binaries, to measure as a further side.
+    #[arg(long, value_name = "DIR")]
+    other_binaries: Option<PathBuf>,
+    /// The name of that build on the page.
+    #[arg(long, default_value = "Other build", value_name = "TEXT")]
+    other_name: String,
+}
+
+#[derive(clap::Args)]
+struct LargeTenant {
+    /// Number of measurements of each side.
+    #[arg(long, default_value_t = 3, value_name = "COUNT")]
+    rounds: u32,
+    /// Number of simulated nodes.
+    #[arg(long, default_value_t = 500, value_name = "COUNT")]
+    nodes: u32,
+    /// Number of Pods.
+    #[arg(long, default_value_t = 5000, value_name = "COUNT")]
+    pods: u32,
 }
 
 /// The results are merged into docs/benchmarks/conformance.md.
@@ -137,7 +192,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             &["backup", "--rounds", &rounds.to_string()],
             crate::test::use_minio,
         ),
-        Benchmark::Hosted(hosted) => hosted.run(),
+        Benchmark::Hosted(Hosted { rounds, nodes }) => {
+            nodes.run(&["hosted", "--rounds", &rounds.to_string()], Extra::Nothing, &published())
+        }
+        Benchmark::Density(density) => density.run(),
+        Benchmark::Idle(idle) => idle.run(),
+        Benchmark::LargeTenant(tenant) => tenant.run(),
         Benchmark::Disruption(disruption) => disruption.run(),
         Benchmark::Tunnel(Tunnel { rounds, nodes }) => {
             nodes.run(&["tunnel", "--rounds", &rounds.to_string()], Extra::Workers, &published())
@@ -157,14 +217,43 @@ fn on_this_machine(kubernetes: &str, line: &[&str], prepare: fn(&mut Command) ->
     program::run(bench.env(scratch::VARIABLE, scratch.path()).args(line))
 }
 
-impl Hosted {
+impl Density {
     fn run(&self) -> Result<()> {
-        let (rounds, control_planes) = (self.rounds.to_string(), self.control_planes.to_string());
-        self.nodes.run(
-            &["hosted", "--rounds", &rounds, "--control-planes", &control_planes],
-            Extra::Nothing,
-            &published(),
-        )
+        let (rounds, count) = (self.rounds.to_string(), self.control_planes.map(|count| count.to_string()));
+        // The benchmark runs in another working directory.
+        let other = self.compare_with.as_ref().map(std::path::absolute).transpose()?;
+        let other = other.map(|directory| directory.display().to_string());
+        for part in DENSITY_PARTS.into_iter().filter(|part| self.part.as_ref().is_none_or(|it| it == part)) {
+            let mut line = vec!["density", part];
+            line.extend(count.iter().flat_map(|count| ["--control-planes", count.as_str()]));
+            if part == "installs" {
+                line.extend(["--rounds", &rounds]);
+                line.extend(other.iter().flat_map(|other| ["--compare-with", other.as_str()]));
+            }
+            self.nodes.run(&line, Extra::Nothing, &published())?;
+        }
+        Ok(())
+    }
+}
+
+impl Idle {
+    fn run(&self) -> Result<()> {
+        let rounds = self.rounds.to_string();
+        let other = self.other_binaries.as_ref().map(std::path::absolute).transpose()?;
+        let other = other.map(|directory| format!("--other-binaries={}", directory.display()));
+        let mut line =
+            vec!["idle", "--parts", &self.parts, "--rounds", &rounds, "--other-name", &self.other_name];
+        line.extend(other.as_deref());
+        on_this_machine(DEFAULT_KUBERNETES, &line, |_| Ok(()))
+    }
+}
+
+impl LargeTenant {
+    fn run(&self) -> Result<()> {
+        let [rounds, nodes, pods] = [self.rounds, self.nodes, self.pods].map(|count| count.to_string());
+        let kwok = format!("--kwok={}", components::ensure_tools(components::Tools::Kwok)?.display());
+        let line = ["large-tenant", "--rounds", &rounds, "--nodes", &nodes, "--pods", &pods, &kwok];
+        on_this_machine(DEFAULT_KUBERNETES, &line, |_| Ok(()))
     }
 }
 

@@ -3,11 +3,15 @@
 #![allow(clippy::print_stdout, reason = "this command prints its progress and results")]
 
 mod backup;
+mod bare;
 mod baseline;
 mod cleanup;
 mod conformance;
+mod density;
 mod disruption;
 mod hosted;
+mod idle;
+mod large_tenant;
 mod machine;
 mod memory;
 mod page;
@@ -16,6 +20,7 @@ mod sample;
 mod start;
 mod timeout;
 mod tunnel;
+mod usage;
 
 use std::path::PathBuf;
 
@@ -38,15 +43,22 @@ enum Command {
     Start(start::Arguments),
     /// Measure `helm install` on three nodes
     Hosted(hosted::Arguments),
+    /// Measure many small control planes on three nodes
+    #[command(subcommand)]
+    Density(density::Part),
     /// Measure the effect of changes and failures on clients
     Disruption(disruption::Arguments),
     /// Measure the effect of rollouts on webhooks, logs and aggregated APIs
     Tunnel(tunnel::Arguments),
     /// Measure the RPO and the cost of backups, and the time of a restore
     Backup(backup::Arguments),
+    /// Measure the CPU and memory use of idle and sleeping control planes on this machine
+    Idle(idle::Arguments),
+    /// Measure a control plane with many simulated nodes and Pods on this machine
+    LargeTenant(large_tenant::Arguments),
     /// Run upstream's conformance tests
     Conformance(conformance::Arguments),
-    /// Render the disruption and conformance pages from their saved results, without measuring
+    /// Render the pages that have saved results, without measuring
     Render,
 }
 
@@ -56,13 +68,17 @@ async fn main() -> Result<()> {
     net_tls::install_provider();
     let page = match &arguments.command {
         Command::Start(options) => start::run(options).await?,
-        Command::Hosted(options) => hosted::run(options, &arguments.output).await?,
+        Command::Hosted(options) => hosted::run(options).await?,
+        Command::Density(part) => density::run(part, &arguments.output).await?,
         Command::Disruption(options) => disruption::run(options, &arguments.output).await?,
         Command::Tunnel(options) => tunnel::run(options).await?,
         Command::Backup(options) => backup::run(options).await?,
+        Command::Idle(options) => idle::run(options, &arguments.output).await?,
+        Command::LargeTenant(options) => large_tenant::run(options).await?,
         Command::Conformance(options) => conformance::run(options, &arguments.output).await?,
         Command::Render => {
             conformance::render_saved(&arguments.output)?.write(&arguments.output)?;
+            idle::render_saved(&arguments.output)?.write(&arguments.output)?;
             disruption::render_saved(&arguments.output)?
         }
     };

@@ -6,6 +6,8 @@ use anyhow::{Context as _, Result};
 pub(crate) const OWN: [&str; 2] = ["RssAnon:", "RssShmem:"];
 /// All resident pages.
 pub(crate) const ALL: [&str; 1] = ["VmRSS:"];
+/// The highest value of [`ALL`] so far.
+pub(crate) const PEAK: [&str; 1] = ["VmHWM:"];
 
 /// Returns the sum of the named lines of /proc/PID/status, in MiB.
 pub(crate) fn resident(pid: u32, lines: &[&str]) -> Result<f64> {

@@ -36,6 +36,23 @@ pub(crate) fn range(sample: &Sample, decimals: usize, unit: &str) -> String {
     format!("{median:.decimals$} {unit} ({min:.decimals$} to {max:.decimals$})")
 }
 
+/// Formats the ratio of two medians.
+pub(crate) fn ratio(sample: &Sample, baseline: &Sample) -> String {
+    format!("{:.2}", sample.median() / baseline.median())
+}
+
+/// Formats a Markdown table. Every line ends with a newline.
+pub(crate) fn table<const N: usize>(
+    header: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    let mut text = format!("| {} |\n{}|\n", header.join(" | "), "|---".repeat(N));
+    for row in rows {
+        text.extend(["| ", &row.join(" | "), " |\n"]);
+    }
+    text
+}
+
 /// Asserts that the page in docs/benchmarks equals the one that `render` makes from saved results.
 #[cfg(test)]
 pub(crate) fn assert_up_to_date(render: fn(&Path) -> Result<Page>) {

@@ -24,7 +24,7 @@ impl Starts {
 }
 
 /// Repeated measurements of one quantity.
-#[derive(Debug, Default, Clone)]
+#[derive(Debug, Default, Clone, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Sample(pub(crate) Vec<f64>);
 
 impl Sample {

@@ -29,6 +29,8 @@ pub(crate) enum Tools {
     Chart,
     /// Cilium's agent, CNI plugin and BPF sources, to enforce network policies.
     Policies,
+    /// KWOK and its stages, to simulate nodes.
+    Kwok,
 }
 
 const PAUSE_VERSION: &str = "1.0.0";
@@ -102,6 +104,13 @@ const POLICIES: [Source; 1] = [Source {
     ..Source::folder("cilium")
 }];
 
+const KWOK: [Source; 1] = [Source {
+    module: "sigs.k8s.io/kwok",
+    tags: KUBERNETES_TAGS,
+    data: "kustomize/stage",
+    ..Source::folder("kwok")
+}];
+
 impl ComponentSet {
     /// All control plane binaries of a release.
     pub(crate) fn of_release(release: &Release) -> Result<Self> {
@@ -144,6 +153,7 @@ impl ComponentSet {
             Tools::Workers => Self::of_sources("Tools for workers", "workers", WORKERS.iter()),
             Tools::Chart => Self::of_sources("Chart tools", "chart", CHART.iter()),
             Tools::Policies => Self::of_sources("Cilium", "policies", POLICIES.iter()),
+            Tools::Kwok => Self::of_sources("KWOK", "kwok", KWOK.iter()),
         }
     }
 
@@ -186,6 +196,7 @@ mod tests {
     fn tool_sets_contain_the_documented_binaries() {
         assert_eq!(names(Tools::Chart), ["kubeconform", "helm-4", "helm-3", "helm-unittest"]);
         assert_eq!(names(Tools::Policies), ["bpf", "cilium-agent", "cilium-cni"]);
+        assert_eq!(names(Tools::Kwok), ["stage", "kwok"]);
         assert_eq!(
             names(Tools::Workers),
             ["images", "ginkgo", "kubeadm", "agnhost", "sample-apiserver", "e2e.test"]

@@ -9,7 +9,10 @@ mod pilothouse;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use test_harness::ControlPlane;
 
+pub(crate) use self::pilothouse::{until_leases_held, until_ready};
+use crate::bare::Bare;
 use crate::machine;
 use crate::page::Page;
 use crate::sample::Starts;
@@ -28,11 +31,15 @@ pub(crate) struct Arguments {
 /// Runs the benchmark and returns its page.
 pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
     println!("starting a control plane to record its flags, certificates and overhead");
-    let (template, overhead) = baseline::Template::take(arguments.idle_time).await?;
+    // The cloud controller manager counts for the overhead, but not for the compared starts.
+    let template = ControlPlane::ready_with_cloud(&[]).await;
+    let instances = template.status().await.map_err(anyhow::Error::msg)?;
+    let overhead = overhead::measure(&instances, arguments.idle_time).await?;
+    let mut bare = Bare::from_template(template).await?;
     let mut baseline = Starts::default();
     let mut pilothouse = Starts::default();
     for round in 1..=arguments.rounds {
-        let start = template.start().await.with_context(|| format!("baseline start {round}"))?;
+        let start = baseline::start(&mut bare).await.with_context(|| format!("baseline start {round}"))?;
         println!(
             "round {round}: baseline    API ready {:.2} s, both leases {:.2} s",
             start.api_ready, start.leases_held

@@ -102,6 +102,8 @@ pub struct ControlPlane {
     directory: TempDir,
     port: u16,
     components: PathBuf,
+    /// The `pilothouse` binary of another build.
+    other_build: Option<PathBuf>,
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
     nobody: Option<Nobody>,
@@ -142,6 +144,7 @@ impl ControlPlane {
             directory: TempDir::with_prefix("pilothouse-test-").expect("a temporary directory"),
             port: free_port(),
             components: components(),
+            other_build: None,
             arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
             environment: Vec::new(),
             nobody: None,
@@ -158,6 +161,11 @@ impl ControlPlane {
     /// Sets the directory of upstream binaries for the next [`Self::start`].
     pub fn set_components(&mut self, directory: &Path) {
         directory.clone_into(&mut self.components);
+    }
+
+    /// Uses the Pilothouse binaries in `directory` for every later start and command.
+    pub fn set_binaries(&mut self, directory: &Path) {
+        self.other_build = Some(directory.join("pilothouse"));
     }
 
     /// Makes every later [`Self::start`] run as the user `nobody`. Panics unless called by root.
@@ -177,7 +185,9 @@ impl ControlPlane {
     pub fn start(&mut self) {
         let state = self.state_directory();
         let spawn = match &self.nobody {
-            None => Spawn::new(binary_for("pilothouse", &self.environment)),
+            None => Spawn::new(
+                self.other_build.clone().unwrap_or_else(|| binary_for("pilothouse", &self.environment)),
+            ),
             Some(nobody) => {
                 Nobody::runs(&nobody.binaries().join("pilothouse")).environment("HOME", self.directory.path())
             }
@@ -225,7 +235,8 @@ impl ControlPlane {
 
     /// Runs [`pilothouse`] against this control plane.
     pub async fn command(&self, arguments: &[&str]) -> (i32, String, String) {
-        pilothouse(arguments, &self.state_directory()).await
+        let program = self.other_build.clone().unwrap_or_else(|| binary("pilothouse"));
+        run_command(program, arguments, &self.state_directory()).await
     }
 
     /// The status of all instances. The error holds the command's output.
@@ -376,7 +387,11 @@ impl Drop for ControlPlane {
 
 /// Runs `pilothouse ARGUMENTS --name test --state-dir DIR`. Returns exit code, stdout and stderr.
 pub async fn pilothouse(arguments: &[&str], state_directory: &Path) -> (i32, String, String) {
-    let spawn = Spawn::new(binary("pilothouse"))
+    run_command(binary("pilothouse"), arguments, state_directory).await
+}
+
+async fn run_command(program: PathBuf, arguments: &[&str], state_directory: &Path) -> (i32, String, String) {
+    let spawn = Spawn::new(program)
         .arguments(arguments)
         .arguments(["--name", "test"])
         .arguments([Path::new("--state-dir"), state_directory])

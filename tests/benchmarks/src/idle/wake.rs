@@ -1,0 +1,69 @@
+//! Compares the first response of a sleeping control plane with the start of a bare kube-apiserver.
+
+use anyhow::Result;
+use base_names::Component;
+use k8s_openapi::api::core::v1::Namespace;
+use kube::Api;
+use test_harness::{ControlPlane, Instance, SMALLEST, client, with_slow_polling};
+use tokio::time::Instant;
+
+use super::TIMEOUT;
+use super::results::Wake;
+use crate::bare::{Bare, CONTROLLERS};
+
+/// Starts a control plane with one replica of each component that soon falls asleep. The delay lets
+/// its controllers finish their start after each wake.
+pub(super) async fn start_sleeper() -> ControlPlane {
+    ControlPlane::ready(&[SMALLEST.as_slice(), &["--hibernate-after=5s"]].concat()).await
+}
+
+/// Whether the API servers and the controllers have stopped.
+pub(super) fn is_asleep(instances: &[Instance]) -> bool {
+    let sleeps = |instance: &&Instance| {
+        CONTROLLERS.iter().chain([&Component::KubeApiserver]).any(|it| it.name() == instance.component)
+    };
+    instances.iter().filter(sleeps).all(|instance| instance.state == "Asleep" && instance.pid.is_none())
+}
+
+pub(super) async fn until_asleep(plane: &ControlPlane) {
+    with_slow_polling(plane.until("asleep", TIMEOUT, is_asleep)).await;
+}
+
+pub(super) async fn measure(rounds: u32) -> Result<Wake> {
+    let sleeper = start_sleeper().await;
+    // As after a sleep, etcd is running and has the data of an earlier start.
+    let mut bare = Bare::from_template(ControlPlane::ready(&SMALLEST).await).await?;
+    bare.spawn(&[Component::Etcd])?;
+    start_and_kill(&mut bare).await?;
+    let mut wake = Wake::default();
+    for round in 1..=rounds {
+        // The sleeper's controllers must not compete with the bare start.
+        until_asleep(&sleeper).await;
+        let seconds = start_and_kill(&mut bare).await?;
+        println!("round {round}: the bare kube-apiserver is ready after {seconds:.2} s");
+        wake.bare.0.push(seconds);
+
+        // A new client for each round, because an open connection prevents the sleep.
+        let namespaces = Api::<Namespace>::all(client(&sleeper.kubeconfig()).await);
+        let began = Instant::now();
+        let response = namespaces.get("default").await;
+        let seconds = began.elapsed().as_secs_f64();
+        if let Err(error) = response {
+            println!("round {round}: the first request failed after {seconds:.2} s: {error}");
+            wake.failed_requests += 1;
+        } else {
+            println!("round {round}: Pilothouse responds after {seconds:.2} s");
+            wake.pilothouse.0.push(seconds);
+        }
+    }
+    Ok(wake)
+}
+
+/// Returns the seconds that kube-apiserver needs to become ready.
+async fn start_and_kill(bare: &mut Bare) -> Result<f64> {
+    let began = Instant::now();
+    bare.spawn(&[Component::KubeApiserver])?;
+    let seconds = bare.until_ready(began).await?;
+    bare.kill(&[Component::KubeApiserver]).await?;
+    Ok(seconds)
+}
