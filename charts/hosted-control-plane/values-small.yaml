@@ -13,6 +13,9 @@ etcd:
   resources:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 512Mi}
+  # Collect garbage more often, which trades CPU time for memory: see docs/benchmarks/idle.md.
+  # Helm replaces lists, so repeat this variable if you set your own `extraEnv`.
+  extraEnv: &less-memory [{name: GOGC, value: "25"}]
 apiServer:
   replicas: 1
   shutdown:
@@ -21,16 +24,19 @@ apiServer:
   resources:
     requests: {cpu: 50m, memory: 256Mi}
     limits: {memory: 1Gi}
+  extraEnv: *less-memory
 controllerManager:
   replicas: 1
   resources:
     requests: {cpu: 20m, memory: 64Mi}
     limits: {memory: 512Mi}
+  extraEnv: *less-memory
 scheduler:
   replicas: 1
   resources:
     requests: {cpu: 10m, memory: 48Mi}
     limits: {memory: 256Mi}
+  extraEnv: *less-memory
 konnectivity:
   replicas: 1
 certificateAuthority:
