@@ -7,7 +7,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_process::{ChildExit, Spawn, capture};
 use hosted_tests::{Helm, HostedApi, Release, Status, Tenant, TestNodes, helm_binary};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
@@ -15,12 +14,13 @@ use test_harness::{eventually, readme_block, repository_root};
 use tokio::time::Instant;
 
 use self::registry::Registry;
-use crate::shell::Shell;
+use crate::shell::{Shell, run_in};
 
 /// The number of Pods with the default values.
 const PODS: usize = 14;
 /// The time for the remaining replicas to become ready after `helm test`.
 const TIMEOUT: Duration = Duration::from_secs(120);
+const BASH: &[&str] = &["bash", "-euo", "pipefail"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_release_installs_from_a_private_registry() {
@@ -41,7 +41,7 @@ async fn a_release_installs_from_a_private_registry() {
     let commands =
         format!("{install} --set 'global.imagePullSecrets={{registry}}'\n{}", readme_block("connect"));
     let started = Instant::now();
-    println!("{}", shell.run(&["bash", "-euo", "pipefail"], &commands).await);
+    println!("{}", shell.run(BASH, &commands).await);
     println!("the README's Helm commands took {:.1?}", started.elapsed());
     check_images(&tenant, &files).await;
 
@@ -81,7 +81,7 @@ async fn run_release(command: &str, registry: &Registry) -> PathBuf {
     let mut environment = registry.environment();
     // The suite has built this profile already. The `release` profile would be another full build.
     environment.push(("PILOTHOUSE_RELEASE_PROFILE", "ci".to_owned()));
-    let output = bash(command, &repository_root(), &environment).await;
+    let output = run_in(&repository_root(), &environment, BASH, command).await;
     let directory = output.split_once("checksums are in ").and_then(|(_, rest)| rest.split_once(".\n"));
     PathBuf::from(directory.unwrap_or_else(|| panic!("no directory in: {output}")).0)
 }
@@ -98,7 +98,7 @@ async fn check_files(files: &Path) {
          test $(grep --count pkg:cargo/object_store@ etcd-supervisor-*.cdx.json) = 0",
         unpacked.path().display()
     );
-    println!("{}", bash(&commands, files, &[]).await);
+    println!("{}", run_in(files, &[], BASH, &commands).await);
 }
 
 /// Every Pod runs a released image, and names it by digest.
@@ -115,17 +115,4 @@ async fn check_images(tenant: &Tenant, files: &Path) {
         let images: Vec<_> = containers.filter_map(|container| container.image.as_deref()).collect();
         assert!(released.lines().any(|image| images.contains(&image)), "{images:?} has none of:\n{released}");
     }
-}
-
-async fn bash(commands: &str, directory: &Path, environment: &[(&str, String)]) -> String {
-    let spawn = Spawn::new("/usr/bin/env")
-        .arguments(["bash", "-eu", "-c", commands])
-        .working_directory(directory)
-        .allow_any_thread();
-    let spawn = environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
-    let captured =
-        capture(&spawn, Duration::from_secs(900)).await.expect("the commands exit before the timeout");
-    let output = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
-    assert_eq!(captured.exit, ChildExit::Exited(0), "{commands}\n{output}");
-    output
 }

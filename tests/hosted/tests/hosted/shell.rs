@@ -8,8 +8,8 @@ use base_process::{ChildExit, Spawn, capture};
 use hosted_tests::{Tenant, helm_binary};
 use test_harness::{component, repository_root};
 
-/// Longer than the waits in any block: 120 s for `kubectl wait`, plus 300 s for `helm test`.
-const TIMEOUT: Duration = Duration::from_secs(480);
+/// Allows for `cargo xtask release`, which takes longer than the waits in any other block.
+const TIMEOUT: Duration = Duration::from_secs(900);
 
 /// A temporary working directory with a link to `charts/`, and with `helm` and `kubectl` on the
 /// PATH.
@@ -40,22 +40,33 @@ impl Shell {
         self.directory.path()
     }
 
-    /// Runs `commands` with `interpreter`, such as `["sh", "-e"]`. Returns stdout and stderr, or
-    /// panics with them if the commands fail.
+    /// Like [`run_in`], in this directory and as the tenant.
     pub(crate) async fn run(&self, interpreter: &[&str], commands: &str) -> String {
-        let path = format!("{}:{}", self.directory().display(), std::env::var("PATH").unwrap());
-        let spawn = Spawn::new("/usr/bin/env")
-            .arguments([interpreter, &["-c", commands]].concat())
-            .working_directory(self.directory())
-            .environment("PATH", path)
-            .environment("HOME", self.directory())
-            .environment("KUBECONFIG", self.kubeconfig.as_path())
-            .allow_any_thread();
-        let spawn =
-            self.environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
-        let captured = capture(&spawn, TIMEOUT).await.expect("the commands exit before the timeout");
-        let output = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
-        assert_eq!(captured.exit, ChildExit::Exited(0), "{commands}\n{output}");
-        output
+        let directory = self.directory().display().to_string();
+        let own = [
+            ("PATH", format!("{directory}:{}", std::env::var("PATH").unwrap())),
+            ("HOME", directory),
+            ("KUBECONFIG", self.kubeconfig.display().to_string()),
+        ];
+        run_in(self.directory(), &[&own[..], &self.environment].concat(), interpreter, commands).await
     }
+}
+
+/// Runs `commands` with `interpreter`, such as `["sh", "-e"]`. Returns stdout and stderr, or panics
+/// with them if the commands fail.
+pub(crate) async fn run_in(
+    directory: &Path,
+    environment: &[(&str, String)],
+    interpreter: &[&str],
+    commands: &str,
+) -> String {
+    let spawn = Spawn::new("/usr/bin/env")
+        .arguments([interpreter, &["-c", commands]].concat())
+        .working_directory(directory)
+        .allow_any_thread();
+    let spawn = environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
+    let captured = capture(&spawn, TIMEOUT).await.expect("the commands exit before the timeout");
+    let output = String::from_utf8_lossy(&[captured.stdout, captured.stderr].concat()).into_owned();
+    assert_eq!(captured.exit, ChildExit::Exited(0), "{commands}\n{output}");
+    output
 }
