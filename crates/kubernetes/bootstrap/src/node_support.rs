@@ -111,7 +111,7 @@ impl NodeSupport {
         let shared = Shared::default();
         let loops = async {
             // Leave a starting API server to the objects that the control plane itself needs.
-            while !self.registry.document().ready {
+            while !self.registry.document().is_responsive() {
                 sleep(Duration::from_millis(200)).await;
             }
             tokio::join!(self.maintain_objects(&shared), NodeMonitor::new(self, &shared).run());
@@ -286,3 +286,6 @@ fn record(text: Option<&String>) -> Record {
 fn bundle_hash(bundle: &str) -> String {
     short_hash(&bundle_fingerprints(bundle.as_bytes()).unwrap_or_default().concat())
 }
+
+#[cfg(test)]
+mod tests;

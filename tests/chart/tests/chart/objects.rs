@@ -10,6 +10,7 @@ use crate::{CHART, EVERYTHING, EXAMPLE, NAMED};
 
 const CLOUD: &str =
     r#"cloudControllerManager={"enabled":true,"image":{"repository":"c","tag":"1"},"command":"/c"}"#;
+const BACKUP: &str = r#"backup={"url":"s3://before","recipients":["age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"]}"#;
 
 fn charts() -> Result<[(&'static str, Rendered); 4]> {
     Ok([
@@ -162,6 +163,7 @@ fn immutable(rendered: &Rendered) -> Vec<(String, Value)> {
                 }
                 fields.push((name, spec));
             }
+            Some("Service") => fields.push((name, object["spec"]["clusterIP"].clone())),
             Some("RoleBinding") => fields.push((name, object["roleRef"].clone())),
             _ => {}
         }
@@ -172,18 +174,15 @@ fn immutable(rendered: &Rendered) -> Vec<(String, Value)> {
 
 #[test]
 fn upgrade_changes_no_immutable_field() -> Result<()> {
-    let before = Rendered::of(CHART, &[], &[CLOUD])?;
+    // The optional workloads run before the upgrade too, so that every object is compared.
+    let before = Rendered::of(CHART, &[], &[CLOUD, BACKUP])?;
     let after = ChartCopies::new()?.render_with_version(
         CHART,
         "9.9.9",
         &["tests/scenarios/every-mutable-value.yaml"],
         &[],
     )?;
-    // The scenario also enables optional objects, which have no earlier version.
-    let upgraded = immutable(&after);
-    for object in immutable(&before) {
-        assert!(upgraded.contains(&object), "changed or removed: {object:?}");
-    }
+    assert_eq!(immutable(&before), immutable(&after));
     let pod = |rendered: &Rendered| Ok::<_, anyhow::Error>(rendered.pod("demo-kube-scheduler")?.to_string());
     assert_ne!(pod(&before)?, pod(&after)?, "the versions differ");
     Ok(())
