@@ -11,7 +11,7 @@
 # path, for example `mirror.example.com/cache`. `imagePullSecrets` lists names of Secrets, or objects
 # with a `name`, and is added to `images.pullSecrets`.
 # @schema {open: true, properties: {
-#   imageRegistry: {type: [string, "null"], pattern: '^([^/:]+(:[0-9]+)?(/[^:@]*)?)?$'},
+#   imageRegistry: {type: [string, "null"]},
 #   imagePullSecrets: {type: [array, "null"], items: {type: [string, object], required: [name]}}}}
 global: {imageRegistry: "", imagePullSecrets: []}
 
@@ -324,7 +324,7 @@ apiServer:
   # `HOST:PORT` with the host written as in its URL. List your audit, authentication and authorization
   # webhooks and your tracing collector. A tenant's webhooks can reach these destinations too. JWT
   # issuers need no entry.
-  # @schema {items: {type: string, pattern: '^(\[[0-9a-fA-F:]+\]|[-A-Za-z0-9_.]+):[1-9][0-9]{0,4}$'}}
+  # @schema {items: {type: string}}
   directEgress: []
   # -- Additional host names and IPs for the API servers' serving certificates. A name can be a
   # wildcard such as `*.example.com`.
@@ -674,7 +674,6 @@ nodes:
   # -- Address at which nodes reach the API servers, as `HOST:PORT`. The host must be in
   # `apiServer.externalAddresses` or `apiServer.certSANs`. Defaults to the address in the kubeconfig.
   # A node keeps the address with which it joined.
-  # @schema {pattern: '^((\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-.A-Za-z0-9]*[A-Za-z0-9])?):[1-9][0-9]{0,4})?$'}
   joinAddress: ""
   # -- Fields of the KubeletConfiguration that kubeadm installs, for example `{maxPods: 200}`. A node
   # gets changes with `kubeadm upgrade node`.
@@ -685,7 +684,7 @@ nodes:
     # `kubectl logs` and `kubectl exec` need this certificate.
     approve: true
     # -- CIDRs that must contain a node's IP addresses. An empty list allows all addresses.
-    # @schema {items: {type: string, pattern: '^[0-9a-fA-F.:]+/[0-9]+$'}}
+    # @schema {items: {type: string}}
     allowedCIDRs: []
     # -- Domains that must contain a node's DNS names, for example `nodes.example.com`. A node name
     # without dots is always allowed. An empty list allows all names.
@@ -744,12 +743,18 @@ addons:
       requests: {cpu: 10m, memory: 32Mi}
       limits: {memory: 256Mi}
 
+# Stop the API servers and controllers while there are no clients. See docs/how-to/hibernate.md.
+hibernation:
+  # -- Time without clients after which the control plane sleeps, for example `30m`. The next
+  # connection wakes it. The Pods and their resource requests stay. Empty turns hibernation off.
+  # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
+  after: ""
+
 # Back up etcd and all keys continuously. See docs/how-to/back-up-and-restore.md.
 backup:
   # -- Location of the backups. Setting it turns the backup on. Use `s3://BUCKET/PREFIX`,
   # `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX?account_name=NAME`, or the path of a volume in
   # `backup.pod`. An S3 URL takes `?region=NAME&endpoint=URL`.
-  # @schema {pattern: '^((s3|gs|az)://[^/?@:]+([/?].*)?|(file://)?/.*)?$'}
   url: ""
   # -- age public keys, from `age-keygen`. Each of their identities can restore the cluster. Keep the
   # identities outside the management cluster.
@@ -796,14 +801,11 @@ backup:
 restore:
   # -- Location of the backups, in the format of `backup.url`. Setting it turns the restore on. A
   # release that already has keys rejects it. A directory must be mounted in `etcd.pod`.
-  # @schema {like: backup.url}
   url: ""
   # -- Secret with the age identity that decrypts the backup, under the key `identity`. Delete it
   # after the restore.
-  # @schema {pattern: '^([a-z0-9]([-.a-z0-9]*[a-z0-9])?)?$'}
   identitySecret: ""
   # -- Time to restore, such as `2026-12-24T18:30:00Z`. Defaults to the latest state.
-  # @schema {pattern: '^([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]+)?(Z|[-+][0-9]{2}:[0-9]{2}))?$'}
   time: ""
   # -- etcd revision to restore instead of a time. Every resourceVersion is a revision.
   # @schema {minimum: 0}
@@ -812,7 +814,7 @@ restore:
   # to the same location.
   cluster: ""
   # -- Secret with the credentials of the store, in the format of `backup.credentialsSecret`.
-  # @schema {like: restore.identitySecret}
+  # @schema {pattern: '^([a-z0-9]([-.a-z0-9]*[a-z0-9])?)?$'}
   credentialsSecret: ""
   # -- Annotations of etcd's ServiceAccount during the restore, for workload identity.
   # @schema {like: serviceAccountAnnotations}
@@ -829,7 +831,7 @@ import:
   # -- Secret with the cluster CA: `tls.crt` and `tls.key`, or kubeadm's `ca.crt` and `ca.key`.
   # `front-proxy-ca.crt`, `front-proxy-ca.key` and `sa.key` are used if they exist. Ignored during a
   # restore.
-  # @schema {like: restore.identitySecret}
+  # @schema {like: restore.credentialsSecret}
   secretName: ""
   # -- Wait for an etcd snapshot from `etcd-supervisor recover` instead of starting empty.
   awaitSnapshot: false

@@ -9,11 +9,14 @@ use clap::Args;
 use humantime::parse_duration;
 use kubernetes_apiserver::{
     Apiserver, ApiserverConfiguration, CREDENTIALS, EgressSettings, EncryptionSettings, EtcdMembers,
-    FileSettings, KmsPlugin,
+    FileSettings, HibernationSettings, KmsPlugin,
 };
 use supervisor_lifecycle::Configuration;
 use supervisor_probes::api_servers::ServingApiServers;
-use supervisor_runtime::{Context, Credentials, ReplicaService, RuntimeError, SupervisedComponent};
+use supervisor_runtime::{
+    ApiServerReplicaArguments, Context, Credentials, HibernationArguments, ReplicaService, RuntimeError,
+    SupervisedComponent, VersionRecordArguments,
+};
 use supervisor_store::VersionRecord;
 
 /// Flags that are specific to the API server.
@@ -86,36 +89,10 @@ pub(crate) struct ApiserverArguments {
     /// Use with two or more replicas
     #[arg(long, env = "PILOTHOUSE_GOAWAY_CHANCE", value_name = "FRACTION")]
     goaway_chance: Option<f64>,
-    /// File, shared by all replicas, that records the highest version they have all run. An older
-    /// minor version does not start
-    #[arg(
-        long,
-        env = "PILOTHOUSE_VERSION_RECORD",
-        value_name = "FILE",
-        conflicts_with = "version_record_config_map"
-    )]
-    version_record: Option<PathBuf>,
-    /// ConfigMap in the management cluster for the version record. Created once all API servers run
-    /// one version
-    #[arg(long, env = "PILOTHOUSE_VERSION_RECORD_CONFIG_MAP", value_name = "NAME")]
-    version_record_config_map: Option<String>,
-    /// URL of one API server replica, including this one (repeatable). Replicas may differ by at
-    /// most one minor version [default: only this replica]
-    #[arg(
-        long = "serving-api-server",
-        env = "PILOTHOUSE_SERVING_API_SERVER",
-        value_name = "URL",
-        value_delimiter = ','
-    )]
-    serving_api_servers: Vec<String>,
-    /// Headless Service and port of the ready API servers. Alternative to --serving-api-server
-    #[arg(
-        long,
-        env = "PILOTHOUSE_API_SERVER_REPLICAS",
-        value_name = "HOST:PORT",
-        conflicts_with = "serving_api_servers"
-    )]
-    api_server_replicas: Option<ReplicaService>,
+    #[command(flatten)]
+    record: VersionRecordArguments,
+    #[command(flatten)]
+    replicas: ApiServerReplicaArguments,
     /// Headless Service and health port of all API server supervisors, ready or not. The version
     /// record is not raised while any of them reports an older minor version
     #[arg(
@@ -168,7 +145,7 @@ pub(crate) struct ApiserverArguments {
     #[arg(
         long,
         env = "PILOTHOUSE_KMS_NAME",
-        default_value = "kms",
+        default_value = base_names::DEFAULT_KMS_NAME,
         value_name = "NAME",
         requires = "kms_socket"
     )]
@@ -179,29 +156,45 @@ pub(crate) struct ApiserverArguments {
     /// Use the KMS plugin only to decrypt. Set this while you add or remove the plugin
     #[arg(long, env = "PILOTHOUSE_KMS_DECRYPT_ONLY", requires = "kms_socket")]
     kms_decrypt_only: bool,
+    /// Stop kube-apiserver after this time without clients, and start it for the next one. Clients
+    /// must connect to --wake-port
+    #[arg(long, env = "PILOTHOUSE_HIBERNATE_AFTER", value_name = "DURATION", value_parser = hibernation_delay, requires = "hibernate_with")]
+    hibernate_after: Option<Duration>,
+    /// Port on which the supervisor accepts clients, and holds them until kube-apiserver is ready
+    #[arg(long, env = "PILOTHOUSE_WAKE_PORT", default_value_t = ports::KUBE_APISERVER_WAKE, value_name = "PORT", requires = "hibernate_after")]
+    wake_port: u16,
+    #[command(flatten)]
+    hibernation: HibernationArguments,
+}
+
+fn hibernation_delay(text: &str) -> Result<Duration, String> {
+    match parse_duration(text).map_err(|error| error.to_string())? {
+        delay if delay < Duration::from_secs(1) => Err("use at least 1s".to_owned()),
+        delay => Ok(delay),
+    }
 }
 
 impl ApiserverArguments {
     fn version_record(&self, context: &Context) -> Result<Option<VersionRecord>, RuntimeError> {
-        if let Some(name) = &self.version_record_config_map {
+        if let Some(name) = &self.record.version_record_config_map {
             return Ok(Some(VersionRecord::config_map(context.management.api()?, name)));
         }
-        Ok(self.version_record.as_ref().map(VersionRecord::file))
+        Ok(self.record.version_record.as_ref().map(VersionRecord::file))
     }
 
     fn configuration(self, version_record: Option<VersionRecord>) -> ApiserverConfiguration {
         ApiserverConfiguration {
             version_record,
-            serving_api_servers: match self.api_server_replicas {
+            serving_api_servers: match self.replicas.api_server_replicas {
                 Some(replicas) => {
                     ServingApiServers::Service { replicas, server_name: PEER_SERVER_NAME.to_owned() }
                 }
-                None if self.serving_api_servers.is_empty() => {
+                None if self.replicas.serving_api_servers.is_empty() => {
                     let own =
                         supervisor_probes::preflight::local_address(self.bind_address, self.secure_port);
                     ServingApiServers::Listed(vec![format!("https://{own}")])
                 }
-                None => ServingApiServers::Listed(self.serving_api_servers),
+                None => ServingApiServers::Listed(self.replicas.serving_api_servers),
             },
             api_server_supervisors: self.api_server_supervisors,
             etcd: EtcdMembers { endpoints: self.etcd_endpoints, replicas: self.etcd_members },
@@ -219,6 +212,11 @@ impl ApiserverArguments {
             min_restart_delay: self.min_restart_delay,
             send_retry_after: self.shutdown_send_retry_after,
             goaway_chance: self.goaway_chance,
+            hibernation: self.hibernate_after.map(|after| HibernationSettings {
+                after,
+                wake_port: self.wake_port,
+                replicas: self.hibernation,
+            }),
             files: FileSettings {
                 jwt_authenticators: self.jwt_authenticators,
                 anonymous_issuer_discovery: self.anonymous_issuer_discovery,
@@ -254,6 +252,9 @@ impl SupervisedComponent for ApiserverArguments {
     }
 
     fn supervised(self, context: Context) -> Result<Apiserver, RuntimeError> {
+        if self.hibernate_after.is_none() && !self.hibernation.hibernate_with.is_empty() {
+            return Err(RuntimeError::setting("--hibernate-with has no effect", "set --hibernate-after too"));
+        }
         let record = self.version_record(&context)?;
         Apiserver::new(self.configuration(record), context)
     }

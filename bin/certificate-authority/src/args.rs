@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base_names::is_dns_label;
 use base_names::objects::MAX_RELEASE_NAME_LENGTH;
-use base_telemetry::LogArguments;
+use base_telemetry::{LogArguments, Unquoted};
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use ipnet::IpNet;
 use net_management_api::ManagementArguments;
@@ -59,7 +59,13 @@ pub(crate) struct Run {
     #[arg(long, env = "PILOTHOUSE_LIFETIME", value_delimiter = ',', value_name = "PROFILE=DURATION")]
     pub(crate) lifetime: Vec<String>,
     /// age public key to which the key bundle of a backup is encrypted (repeatable)
-    #[arg(long, env = "PILOTHOUSE_BACKUP_RECIPIENT", value_delimiter = ',', value_name = "KEY")]
+    #[arg(
+        long,
+        env = "PILOTHOUSE_BACKUP_RECIPIENT",
+        value_delimiter = ',',
+        value_name = "KEY",
+        value_parser = Unquoted(str::parse::<pki_age::Recipient>)
+    )]
     pub(crate) backup_recipient: Vec<pki_age::Recipient>,
     #[command(flatten)]
     pub(crate) rotation: Rotation,
@@ -123,6 +129,16 @@ pub(crate) struct Rotation {
         value_parser = whole_seconds
     )]
     pub(crate) certificate_authority_overlap: Duration,
+    /// Make a CA rotation wait until no node depends on the old CA. If false, the rotation
+    /// disconnects such nodes
+    #[arg(
+        long,
+        env = "PILOTHOUSE_WAIT_FOR_NODES",
+        value_name = "BOOLEAN",
+        default_value_t = true,
+        action = clap::ArgAction::Set
+    )]
+    pub(crate) wait_for_nodes: bool,
     /// Sequence number of the admin kubeconfig. Increase it to revoke all earlier admin kubeconfigs
     #[arg(long, env = "PILOTHOUSE_ADMIN_KUBECONFIG", default_value_t = 1, value_name = "NUMBER")]
     pub(crate) admin_kubeconfig: u64,
@@ -202,6 +218,7 @@ pub(crate) struct Local {
 /// Flags for storing keys in Secrets. Mutually exclusive with [`Local`].
 #[derive(Debug, Args)]
 #[command(next_help_heading = "In a management cluster")]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct InCluster {
     /// Name of the Helm release. Keys are stored in the release's Secrets, and the release's Pods
     /// may request certificates
@@ -272,6 +289,9 @@ pub(crate) struct InCluster {
         conflicts_with = "restore_request"
     )]
     import_secret: Option<String>,
+    /// Record with the imported keys that etcd must wait for a snapshot and never start empty
+    #[arg(long, env = "PILOTHOUSE_IMPORT_WITH_SNAPSHOT", requires = "import_secret")]
+    import_with_snapshot: bool,
     /// Port of the API servers' Service and of its load balancer
     #[arg(long, env = "PILOTHOUSE_SERVICE_PORT", default_value_t = base_names::ports::KUBE_APISERVER, value_name = "PORT")]
     pub(crate) service_port: u16,
@@ -289,7 +309,10 @@ impl InCluster {
                 identity_secret,
                 service_subnets: service_subnets.to_vec(),
             }),
-            None => self.import_secret.clone().map(|secret| KeySource::Provided { secret }),
+            None => self
+                .import_secret
+                .clone()
+                .map(|secret| KeySource::Provided { secret, with_snapshot: self.import_with_snapshot }),
         }
     }
 }

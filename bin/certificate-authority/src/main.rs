@@ -82,6 +82,7 @@ fn settings(arguments: Run, instance: &str) -> anyhow::Result<ServerSettings> {
             token_notice: arguments.rotation.service_account_key_notice,
             token_overlap: arguments.rotation.service_account_key_overlap,
             authority_overlap: arguments.rotation.certificate_authority_overlap,
+            wait_for_nodes: arguments.rotation.wait_for_nodes,
         },
         environment: environment(arguments.directories, arguments.release, arguments.management, key_source)?,
     })

@@ -1,18 +1,18 @@
 //! The flags of cluster-bootstrap.
 
-use std::path::PathBuf;
-
 use base_names::{Component, ports};
 use clap::Args;
 use ipnet::IpNet;
 use kubernetes_bootstrap::{
     Advertised, ApiServerAddress, EndpointService, EndpointSource, HostPort, Network, NodeSettings,
-    NodeSupport, Reconciler, Reencryptor, VersionSource, reconcile_forever,
+    NodeSupport, Reconciler, Reencryptor, VersionSource, reconcile_forever, while_awake,
 };
 use net_health::ReloadBehavior::OwnClient;
 use net_tls::TlsFiles;
 use pki_certificates::{Authority, Profile, SubjectAltName};
-use supervisor_runtime::{Context, Credentials, RuntimeError, Service};
+use supervisor_runtime::{
+    Context, Credentials, Hibernation, HibernationArguments, RuntimeError, Service, VersionRecordArguments,
+};
 use tokio_util::sync::CancellationToken;
 
 /// Flags for the API server and the endpoints of the `kubernetes` Service.
@@ -67,6 +67,8 @@ pub(crate) struct ClusterBootstrapArguments {
     )]
     encrypted_resources: Vec<base_names::ResourceName>,
     #[command(flatten)]
+    hibernation: HibernationArguments,
+    #[command(flatten)]
     nodes: NodeArguments,
 }
 
@@ -115,18 +117,8 @@ struct NodeArguments {
     /// Address range for Pods, one per IP family
     #[arg(long = "pod-subnet", env = "PILOTHOUSE_POD_SUBNET", value_name = "CIDR", value_delimiter = ',')]
     pod_subnets: Vec<IpNet>,
-    /// File with the version that all API servers have reached, which kubeadm and kube-proxy follow
-    /// [default: ask an API server]
-    #[arg(
-        long,
-        env = "PILOTHOUSE_VERSION_RECORD",
-        value_name = "FILE",
-        conflicts_with = "version_record_config_map"
-    )]
-    version_record: Option<PathBuf>,
-    /// ConfigMap in the management cluster with the version record. Alternative to --version-record
-    #[arg(long, env = "PILOTHOUSE_VERSION_RECORD_CONFIG_MAP", value_name = "NAME")]
-    version_record_config_map: Option<String>,
+    #[command(flatten)]
+    record: VersionRecordArguments,
 }
 
 impl NodeArguments {
@@ -155,9 +147,9 @@ impl NodeArguments {
                 pod_subnets: self.pod_subnets,
                 dns_domain: self.cluster_domain,
             },
-            version: match self.version_record_config_map {
+            version: match self.record.version_record_config_map {
                 Some(name) => VersionSource::ConfigMap(context.management.api()?, name),
-                None => self.version_record.map_or(VersionSource::ApiServer, VersionSource::File),
+                None => self.record.version_record.map_or(VersionSource::ApiServer, VersionSource::File),
             },
             join: advertised(self.node_settings.join_address().or(self.join_address), self.join_service)?,
             tunnel: advertised(self.konnectivity_address, self.konnectivity_service)?,
@@ -180,7 +172,7 @@ impl Service for ClusterBootstrapArguments {
     }
 
     async fn serve(self, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
-        let source = match &self.endpoint_service {
+        let mut source = match &self.endpoint_service {
             Some(name) => {
                 let service = EndpointService::new(context.management.api()?, name);
                 EndpointSource::Service(Box::new(service))
@@ -194,12 +186,13 @@ impl Service for ClusterBootstrapArguments {
             );
         }
         let identity = context.paths.tls_files(Profile::ClusterBootstrapClient, Authority::Cluster);
-        let nodes = self.nodes.support(self.api_server.clone(), identity.clone(), &context)?;
+        let mut nodes = self.nodes.support(self.api_server.clone(), identity.clone(), &context)?;
+        source.share_watch_with(&mut nodes.join);
         let reconciler = Reconciler::new(self.api_server.clone(), identity.clone());
         let reencryptor =
             Reencryptor::new(self.api_server, identity, context.published.clone(), context.registry.clone())
                 .with_resources(self.encrypted_resources);
-        let keep = Box::pin(async {
+        let work = async || {
             tokio::join!(
                 reconcile_forever(
                     &reconciler,
@@ -212,7 +205,10 @@ impl Service for ClusterBootstrapArguments {
                 reencryptor.run(),
                 nodes.run(),
             )
-        });
+        };
+        let hibernation = Hibernation::new(&self.hibernation, &context.registry)?;
+        let bundle = context.paths.trust(Authority::Cluster);
+        let keep = Box::pin(while_awake(&hibernation, &context.registry, &context.published, &bundle, work));
         let _stopped = stop.run_until_cancelled(keep).await;
         Ok(())
     }

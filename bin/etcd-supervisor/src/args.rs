@@ -123,6 +123,10 @@ pub(crate) struct EtcdArguments {
     /// Reject a snapshot whose first Service subnet is not this one
     #[arg(long, env = "PILOTHOUSE_RESTORE_SERVICE_SUBNET", value_name = "CIDR")]
     restore_service_subnet: Option<ipnet::IpNet>,
+    /// Name of the API servers' KMS provider. With --await-restore, a snapshot with Secrets of any
+    /// other KMS provider is rejected
+    #[arg(long, env = "PILOTHOUSE_RESTORE_KMS_NAME", value_name = "NAME", requires = "await_restore")]
+    restore_kms_name: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -154,6 +158,7 @@ impl SupervisedComponent for EtcdArguments {
             http_port: self.http_port,
             await_restore: self.await_restore,
             restore_service_subnet: self.restore_service_subnet.map(|subnet| subnet.trunc().to_string()),
+            restore_kms_name: self.restore_kms_name,
             quota_backend_bytes: self.quota_backend_bytes,
             update_settle_time: self.update_settle_time.into(),
             defragmentation: (self.defragment == Defragment::Auto).then(|| DefragmentationPolicy {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use backup_store::{StoreConfig, StoreUrl};
 use base_names::{Component, ResourceName};
-use base_telemetry::{LogArguments, LogFormat};
+use base_telemetry::{LogArguments, LogFormat, Unquoted};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
@@ -154,6 +154,10 @@ pub(crate) struct UpArguments {
     /// Marks the background process that --detach starts
     #[arg(long, hide = true)]
     pub(crate) background: bool,
+    /// Stop the API servers and controllers after this time without clients, for example 30m. The
+    /// next connection starts them again. The value is saved; `none` clears it
+    #[arg(long, value_name = "DURATION", value_parser = seconds_or_none)]
+    hibernate_after: Option<OrNone<Duration>>,
     #[command(flatten)]
     pub(crate) selection: Selection,
     #[command(flatten)]
@@ -222,10 +226,10 @@ struct Addresses {
 struct Backups {
     /// Back up continuously to this store: a directory, or an s3, gs or az URL. `none` turns the
     /// backup off
-    #[arg(id = "backup-to", long, value_name = "URL", value_parser = backup_url)]
+    #[arg(id = "backup-to", long, value_name = "URL", value_parser = Unquoted(backup_url))]
     url: Option<OrNone<StoreUrl>>,
     /// age public key that can restore the backup, from `age-keygen` (repeatable)
-    #[arg(id = "backup-recipient", long, value_name = "KEY")]
+    #[arg(id = "backup-recipient", long, value_name = "KEY", value_parser = Unquoted(str::parse::<pki_age::Recipient>))]
     recipients: Vec<pki_age::Recipient>,
     /// Directory with one file per credential of the store, named like the provider's environment
     /// variable [default: read the environment variables]
@@ -539,7 +543,7 @@ pub(crate) enum BackupCommand {
     #[command(mut_arg("from", |from| from.requires("identity")))]
     Verify {
         /// File with the age identity that decrypts the backup
-        #[arg(long, value_name = "FILE", requires = "from")]
+        #[arg(long, value_name = "FILE", requires = "from", value_parser = Unquoted(pki_age::identity_path))]
         identity: Option<PathBuf>,
         /// Cluster name or timeline ID. Required if the store holds several clusters
         #[arg(long, value_name = "NAME", requires = "from")]
@@ -557,7 +561,7 @@ pub(crate) enum BackupCommand {
 #[command(next_help_heading = "Store")]
 pub(crate) struct DirectStore {
     /// Read this store directly: a directory, or an s3, gs or az URL
-    #[arg(long, value_name = "URL", conflicts_with = "release")]
+    #[arg(long, value_name = "URL", conflicts_with = "release", value_parser = Unquoted(str::parse::<StoreUrl>))]
     from: Option<StoreUrl>,
     /// Directory with one file per credential, named like the provider's environment variable
     /// [default: read the environment variables]
@@ -638,6 +642,12 @@ fn positive_duration(text: &str) -> Result<Duration> {
     let duration = humantime::parse_duration(text)?;
     anyhow::ensure!(!duration.is_zero(), "the duration must be greater than zero");
     Ok(duration)
+}
+
+fn seconds_or_none(text: &str) -> Result<OrNone<Duration>> {
+    let duration = text.parse::<OrNone<String>>()?.0.as_deref().map(positive_duration).transpose()?;
+    anyhow::ensure!(duration.is_none_or(|it| it.subsec_nanos() == 0), "use whole seconds");
+    Ok(OrNone(duration))
 }
 
 fn kubeconfig_ttl(text: &str) -> Result<Duration> {
@@ -743,6 +753,7 @@ impl UpArguments {
                 cloud_controller_manager: self.binaries.cloud_controller_manager,
                 api: self.api.requested(),
                 backup: self.backup.requested(),
+                hibernate_after: self.hibernate_after,
                 purge_command: paths.command("down --purge"),
             },
             options: RunOptions {

@@ -151,6 +151,22 @@ fn invalid_usage_exits_with_2_before_any_download_or_file() {
 }
 
 #[test]
+fn a_misplaced_secret_is_not_printed() {
+    let (key, url) = ("AGE-SECRET-KEY-1HUNTER2", "s3://user:HUNTER2@bucket");
+    for (arguments, remedy) in [
+        (&["up", "--backup-to=/backups", "--backup-recipient", key][..], "age-keygen -y"),
+        (&["up", "--restore-from=/backups", "--restore-identity", key], "save it in a file"),
+        (&["backup", "verify", "--from=/backups", "--identity", key], "save it in a file"),
+        (&["up", "--backup-to", url], "without credentials"),
+        (&["up", "--restore-identity=file", "--restore-from", url], "without credentials"),
+        (&["backup", "list", "--from", url], "without credentials"),
+    ] {
+        let message = rejection(arguments, 2);
+        assert!(message.contains(remedy) && !message.contains("HUNTER2"), "{message}");
+    }
+}
+
+#[test]
 fn a_missing_component_is_named() {
     let home = TempDir::new().unwrap();
     let state = home.path().join("state");

@@ -44,7 +44,6 @@
       "nodes" (dict
         "joinAddress" $nodes.joinAddress
         "kubeletConfiguration" ($nodes.kubeletConfiguration | default dict)
-        "delayCARotation" $nodes.delayCARotation
         "servingCertificates" (dict
           "approve" $serving.approve
           "allowedCIDRs" ($serving.allowedCIDRs | default list)

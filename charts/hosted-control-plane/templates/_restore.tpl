@@ -18,6 +18,9 @@
 - --restore-identity-secret={{ .Values.restore.identitySecret }}
 {{- else if .Values.import.secretName -}}
 - --import-secret={{ .Values.import.secretName }}
+{{- if .Values.import.awaitSnapshot }}
+- --import-with-snapshot
+{{- end }}
 {{- end }}
 {{- end }}
 

@@ -1,6 +1,6 @@
 {{- /* Rejects invalid combinations of values and reports all errors at once. Each error says what
-       to set. values.schema.json checks single values. This template renders no objects. */}}
-{{- $errors := list }}
+       to set. values.schema.json checks most single values. This template renders no objects. */}}
+{{- $errors := include "pilothouse.formatErrors" . | fromYamlArray }}
 {{- $api := .Values.apiServer }}
 {{- $service := $api.service }}
 
@@ -232,6 +232,10 @@
 {{- $cloud := .Values.cloudControllerManager }}
 {{- if and $cloud.enabled (or (not $cloud.image.repository) (not (or $cloud.image.tag $cloud.image.digest)) (not $cloud.command)) }}
 {{- $errors = append $errors "The cloud controller manager needs an image and a command. Set cloudControllerManager.image.repository, its tag or digest, and cloudControllerManager.command." }}
+{{- end }}
+
+{{- if and .Values.hibernation.after (eq (include "pilothouse.seconds" .Values.hibernation.after) "0") }}
+{{- $errors = append $errors "hibernation.after must be at least 1s. Leave it empty to turn hibernation off." }}
 {{- end }}
 
 {{- if $errors }}

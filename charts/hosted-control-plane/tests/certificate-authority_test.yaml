@@ -29,3 +29,8 @@ tests:
     asserts:
       - contains: {path: "spec.template.spec.containers[0].args", content: --token-review}
       - contains: {path: "spec.template.spec.containers[0].args", content: --admin-kubeconfig=3}
+  - it: does not wait for nodes if the operator says so
+    template: certificate-authority/deployment.yaml
+    set: {nodes.delayCARotation: false}
+    asserts:
+      - contains: {path: "spec.template.spec.containers[0].args", content: --wait-for-nodes=false}

@@ -32,3 +32,18 @@ tests:
     set: {import.secretName: ca}
     asserts:
       - contains: {path: rules, content: {apiGroups: [""], resources: [secrets], resourceNames: [ca], verbs: [get]}}
+  - it: records with imported keys that a snapshot follows
+    template: certificate-authority/deployment.yaml
+    set: {import: {secretName: pki, awaitSnapshot: true}}
+    asserts:
+      - contains: {path: "spec.template.spec.containers[0].args", content: --import-with-snapshot}
+  - it: names the KMS provider to etcd while it awaits a snapshot
+    template: etcd/statefulset.yaml
+    set: {import.awaitSnapshot: true, apiServer.encryption.kms: {mode: DecryptOnly, name: vault}}
+    asserts:
+      - contains: {path: "spec.template.spec.containers[0].args", content: --restore-kms-name=vault}
+  - it: does not replace etcd's Pods for a KMS plugin otherwise
+    template: etcd/statefulset.yaml
+    set: {apiServer.encryption.kms: {mode: DecryptOnly, name: vault}}
+    asserts:
+      - notContains: {path: "spec.template.spec.containers[0].args", content: --restore-kms-name=vault}

@@ -340,3 +340,41 @@ tests:
   - it: protects the add-ons of an imported cluster
     set: {import: {secretName: pki, awaitSnapshot: true}}
     asserts: [{failedTemplate: {errorPattern: "The add-ons would overwrite those of the imported cluster"}}]
+  - it: rejects a registry with a scheme
+    set: {global.imageRegistry: "https://mirror.example.com"}
+    asserts: [{failedTemplate: {errorPattern: 'global.imageRegistry is not a registry. Set it to HOST'}}]
+  - it: rejects a URL as a direct destination
+    set: {apiServer.directEgress: ["https://audit.example.com"]}
+    asserts: [{failedTemplate: {errorPattern: 'directEgress: .* is not HOST:PORT. Write only'}}]
+  - it: rejects a join address without a port
+    set: {nodes.joinAddress: api.example.com}
+    asserts: [{failedTemplate: {errorPattern: 'joinAddress: .* is not HOST:PORT'}}]
+  - it: rejects a join address with an impossible port
+    set: {nodes.joinAddress: "api.example.com:65536"}
+    asserts: [{failedTemplate: {errorPattern: 'joinAddress: .* is not HOST:PORT'}}]
+  - it: rejects an allowed CIDR without a prefix length
+    set: {nodes.servingCertificates.allowedCIDRs: [10.0.0.1]}
+    asserts: [{failedTemplate: {errorPattern: 'allowedCIDRs: "10.0.0.1" is not a CIDR'}}]
+  - it: rejects an impossible allowed CIDR
+    set: {nodes.servingCertificates.allowedCIDRs: [10.0.0.0/33]}
+    asserts: [{failedTemplate: {errorPattern: 'allowedCIDRs: "10.0.0.0/33" is not a CIDR'}}]
+  - it: rejects a store URL with credentials without printing it
+    set: {backup.url: "s3://user:password@bucket"}
+    asserts: [{failedTemplate: {errorPattern: 'backup.url is not the location of a store.*backup.credentialsSecret'}}]
+  - it: rejects an Azure container without an account
+    set: {restore: {url: "az://backups/demo", identitySecret: age}}
+    asserts: [{failedTemplate: {errorPattern: 'Add .account_name=NAME to restore.url'}}]
+  - it: rejects a restore time without a zone
+    set: {restore.time: "2026-12-24T18:30:00"}
+    asserts: [{failedTemplate: {errorPattern: 'restore.time: .* is not a time'}}]
+  - it: rejects an impossible restore time
+    set: {restore.time: "2026-24-12T18:30:00Z"}
+    asserts: [{failedTemplate: {errorPattern: 'restore.time: .* is not a time'}}]
+  - it: rejects a private key as the name of its Secret without printing it
+    set: {restore.identitySecret: AGE-SECRET-KEY-EXAMPLE}
+    asserts: [{failedTemplate: {errorPattern: 'restore.identitySecret is not the name of a Secret'}}]
+  - it: accepts host bits, a zone offset and an Azure account from a Secret
+    set:
+      nodes.servingCertificates.allowedCIDRs: [10.0.0.1/24, "2001:db8::/64"]
+      restore: {url: "az://backups/demo", identitySecret: age, credentialsSecret: azure, time: "2026-12-24T18:30:00.5+01:00"}
+    asserts: [{notFailedTemplate: {}}]

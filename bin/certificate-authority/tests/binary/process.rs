@@ -334,3 +334,10 @@ fn inspect_lists_every_certificate_and_its_consumer() {
     assert!(String::from_utf8(damaged.stdout).unwrap().contains("unreadable"));
     running.stop();
 }
+
+#[test]
+fn a_private_key_in_place_of_a_recipient_is_not_printed() {
+    let output = Fixture::new().command(&["--backup-recipient=AGE-SECRET-KEY-1HUNTER2"]).output().unwrap();
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert!(message.contains("not an age public key") && !message.contains("HUNTER2"), "{message}");
+}

@@ -65,6 +65,9 @@ spec:
             - --encryption-key={{ $values.rotation.encryptionKey }}
             - --certificate-authorities={{ $values.rotation.certificateAuthorities }}
             - --certificate-authority-overlap={{ $values.rotation.certificateAuthorityOverlap }}
+            {{- if not .Values.nodes.delayCARotation }}
+            - --wait-for-nodes=false
+            {{- end }}
             - --admin-kubeconfig={{ $values.rotation.adminKubeconfig | int }}
             {{- if $values.tokenReview.enabled }}
             - --token-review

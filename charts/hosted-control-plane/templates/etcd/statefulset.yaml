@@ -47,6 +47,9 @@ spec:
             {{- if or .Values.restore.url .Values.import.awaitSnapshot }}
             - --await-restore
             - {{ printf "--restore-service-subnet=%s" (first .Values.network.serviceSubnets) | quote }}
+            {{- if ne .Values.apiServer.encryption.kms.mode "Disabled" }}
+            - {{ printf "--restore-kms-name=%s" .Values.apiServer.encryption.kms.name | quote }}
+            {{- end }}
             {{- end }}
             - --quota-backend-bytes={{ include "pilothouse.bytes" $etcd.quota }}
             - --defragment={{ $etcd.defragmentation.enabled | ternary "auto" "never" }}

@@ -36,7 +36,7 @@ pub struct RestoreCommand {
     #[arg(long, value_name = "TEXT")]
     request: String,
     /// File with the age identity that decrypts the backup
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = base_telemetry::Unquoted(pki_age::identity_path))]
     identity_file: PathBuf,
     /// Cluster name or timeline ID. Required if the store holds several clusters
     #[arg(long, value_name = "NAME")]

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base_telemetry::error_chain;
+use base_telemetry::{Unquoted, error_chain};
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
@@ -36,7 +36,7 @@ pub struct StoreConfig {
 #[command(next_help_heading = "Store")]
 pub struct StoreArguments {
     /// Location of the backups: a directory, or an s3, gs or az URL with bucket and prefix
-    #[arg(long, env = "PILOTHOUSE_STORE_URL", value_name = "URL")]
+    #[arg(long, env = "PILOTHOUSE_STORE_URL", value_name = "URL", value_parser = Unquoted(str::parse::<StoreUrl>))]
     pub store_url: StoreUrl,
     /// Directory with one file per credential, named like the provider's environment variable.
     /// Omit it to use workload identity

@@ -3,8 +3,10 @@
 
 mod logs;
 mod standard_error;
+mod unquoted;
 
 pub use logs::{LogArguments, LogFormat, TelemetryError, error_chain, print_stderr};
+pub use unquoted::Unquoted;
 
 /// The version of all binaries in the workspace, which are released together.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -85,9 +85,9 @@ impl ApiSettings {
         arguments
     }
 
-    /// Returns whether a KMS plugin is configured.
-    pub(crate) fn has_kms(&self) -> bool {
-        self.kms_socket.is_some()
+    /// Returns the name of the KMS provider, if a plugin is configured.
+    pub(crate) fn kms_name(&self) -> Option<&str> {
+        self.kms_socket.as_ref().map(|_| self.kms_name.as_deref().unwrap_or(base_names::DEFAULT_KMS_NAME))
     }
 }
 

@@ -29,6 +29,7 @@ pub(crate) fn arguments(inputs: &PlanInputs<'_>, component: Component, ordinal: 
         Component::Node | Component::Konnectivity => {}
     }
     line.arguments.extend(inputs.settings.api.arguments(component));
+    hibernation(&mut line);
     line.overrides();
     line.child();
     line.arguments
@@ -75,6 +76,9 @@ fn certificate_authority(line: &mut Line<'_>) {
     if !overlap.is_empty() {
         line.flag("--certificate-authority-overlap", overlap);
     }
+    if !settings.delays_ca_rotation() {
+        line.flag("--wait-for-nodes", false);
+    }
     line.logs();
 }
 
@@ -101,6 +105,7 @@ fn etcd(line: &mut Line<'_>) {
             "--restore-service-subnet",
             inputs.settings.service_subnets.get(..1).unwrap_or_default(),
         );
+        line.repeated("--restore-kms-name", inputs.settings.api.kms_name().as_slice());
     }
     line.supervision(ETCD_SHUTDOWN_TIMEOUT);
     line.flag("--max-shutdown-delay", format!("{ETCD_MAX_SHUTDOWN_DELAY}s"));
@@ -135,7 +140,7 @@ fn kube_controller_manager(line: &mut Line<'_>) {
 fn leader_elected(line: &mut Line<'_>) {
     line.common();
     let inputs = line.inputs;
-    line.flag("--api-server", proxy_url(inputs.settings));
+    line.api_server();
     line.serving_api_servers();
     for ordinal in 0..count(inputs.settings, Component::KubeApiserver) {
         let health = address(inputs, Component::KubeApiserver, ordinal, PortUse::Health);
@@ -148,7 +153,7 @@ fn leader_elected(line: &mut Line<'_>) {
 fn cluster_bootstrap(line: &mut Line<'_>) {
     line.common();
     let settings = line.inputs.settings;
-    line.flag("--api-server", proxy_url(settings));
+    line.api_server();
     if let Some(address) = settings.advertise_address {
         line.flag("--endpoint-address", address);
         line.flag("--endpoint-port", settings.port);
@@ -158,7 +163,7 @@ fn cluster_bootstrap(line: &mut Line<'_>) {
     line.repeated("--service-subnet", &settings.service_subnets);
     line.repeated("--pod-subnet", &settings.pod_subnets);
     line.repeated("--reserved-name", &settings.certificate_names);
-    line.repeated("--node-settings", settings.node_settings.as_slice());
+    line.repeated("--node-settings", settings.effective_node_settings().as_slice());
     line.path("--version-record", &line.inputs.paths.version_record());
 }
 
@@ -177,6 +182,22 @@ fn etcd_backup(line: &mut Line<'_>) {
     }
     if let Some(seconds) = backup.retention_seconds {
         line.flag("--retention", format!("{seconds}s"));
+    }
+}
+
+fn hibernation(line: &mut Line<'_>) {
+    let inputs = line.inputs;
+    let Some(after) = inputs.settings.hibernate_after_seconds else { return };
+    match line.component {
+        Component::CertificateAuthority | Component::Etcd | Component::EtcdBackup => return,
+        Component::KubeApiserver => {
+            line.flag("--hibernate-after", format!("{after}s"));
+            line.flag("--wake-port", inputs.block.wake_port(line.ordinal));
+        }
+        _ => {}
+    }
+    for ordinal in 0..inputs.settings.api_servers {
+        line.flag("--hibernate-with", address(inputs, Component::KubeApiserver, ordinal, PortUse::Health));
     }
 }
 
@@ -252,6 +273,15 @@ impl<'a> Line<'a> {
     fn serving(&mut self) {
         self.flag("--bind-address", LOOPBACK);
         self.flag("--secure-port", self.address(PortUse::Secure).port());
+    }
+
+    /// With hibernation, a component that used the clients' address would keep the API servers awake.
+    fn api_server(&mut self) {
+        let url = match self.inputs.settings.hibernate_after_seconds {
+            Some(_) => format!("https://{LOOPBACK}:{}", self.inputs.block.internal_proxy_port()),
+            None => proxy_url(self.inputs.settings),
+        };
+        self.flag("--api-server", url);
     }
 
     fn serving_api_servers(&mut self) {

@@ -16,6 +16,7 @@ mod down;
 mod leftovers;
 mod log_files;
 mod node_credentials;
+mod node_settings;
 mod paths;
 mod pid_file;
 mod plan;

@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use base_fs::FileError;
+use base_names::timings::{COMPACTION_WARNING, FIRST_COMPACTION};
 use base_process::ProcessIdentity;
 use cli_download::{Download, DownloadError, Mirror, Release};
 use pki_authn::RegistryError;
@@ -128,6 +129,7 @@ pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepar
     leftovers::stop(&leftovers::find(&paths), &paths, |line| display.message(line)).await;
 
     settings.restored |= request.seed.as_ref().is_some_and(Seed::has_data);
+    settings.imported |= matches!(request.seed, Some(Seed::Import { snapshot: Some(_), .. }));
     let (manifest, ports) = manifest(&directory, request.name, settings)?;
     let plan = Plan::new(&PlanInputs {
         name: &manifest.name,
@@ -232,6 +234,9 @@ async fn checked_settings(
         base_telemetry::print_stderr(&format!(
             "Warning: Pilothouse has not been tested with Kubernetes {version}."
         ));
+    }
+    if settings.hibernate_after_seconds.is_some_and(|after| after <= FIRST_COMPACTION.as_secs()) {
+        base_telemetry::print_stderr(&format!("Warning: {COMPACTION_WARNING}."));
     }
     let previous = match recorded {
         Some(_) => VersionRecord::file(request.paths.version_record()).read().await?,

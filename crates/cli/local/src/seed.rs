@@ -106,7 +106,12 @@ impl Seed {
                 keys
             }
             Self::Import { pki, snapshot } => {
-                let keys = ImportedKeys::from_files(&read_pki(pki)?, None, OffsetDateTime::now_utc())?;
+                let keys = ImportedKeys::from_files(
+                    &read_pki(pki)?,
+                    snapshot.is_some(),
+                    None,
+                    OffsetDateTime::now_utc(),
+                )?;
                 if let Some(path) = snapshot {
                     let unreadable = |source| SeedError::Snapshot { path: path.clone(), source };
                     let staging = Staging::on_volume(&volume);

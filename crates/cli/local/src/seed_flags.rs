@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use backup_restore::{Source, parse_time, target};
 use backup_store::{StoreConfig, StoreUrl};
+use base_telemetry::Unquoted;
 use clap::Args;
 use time::OffsetDateTime;
 
@@ -18,10 +19,10 @@ const IMPORT_ISSUERS: [&str; 2] =
 #[command(next_help_heading = "Restore and import (only for a new control plane)")]
 pub struct RestoreArguments {
     /// Restore the keys and data from this backup store: a directory, or an s3, gs or az URL
-    #[arg(long, value_name = "URL", requires = "restore_identity")]
+    #[arg(long, value_name = "URL", requires = "restore_identity", value_parser = Unquoted(str::parse::<StoreUrl>))]
     restore_from: Option<StoreUrl>,
     /// File with the age identity that decrypts the backup
-    #[arg(long, value_name = "FILE", requires = "restore_from")]
+    #[arg(long, value_name = "FILE", requires = "restore_from", value_parser = Unquoted(pki_age::identity_path))]
     restore_identity: Option<PathBuf>,
     /// Restore the state at this time, such as 2026-12-24T18:30:00Z [default: the latest state]
     #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "restore_from")]
@@ -45,7 +46,7 @@ pub struct RestoreArguments {
     #[arg(long, value_name = "DIR", conflicts_with = "restore_from")]
     import_pki: Option<PathBuf>,
     /// Start from this etcd snapshot of the imported cluster. Tokens of kubeadm's default issuer stay
-    /// valid unless you set --service-account-issuer
+    /// valid unless you set --service-account-issuer. The cluster keeps its CoreDNS and kube-proxy
     #[arg(long, value_name = "FILE", requires = "import_pki")]
     import_snapshot: Option<PathBuf>,
 }

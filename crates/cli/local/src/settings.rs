@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::time::Duration;
 
 use base_names::Component;
 use ipnet::IpNet;
@@ -55,6 +56,8 @@ pub struct Requested {
     pub api: RequestedApi,
     /// The backup.
     pub backup: RequestedBackup,
+    /// The time without clients after which the control plane sleeps, in whole seconds.
+    pub hibernate_after: Option<OrNone<Duration>>,
     /// The command that removes this control plane, for error messages.
     pub purge_command: String,
 }
@@ -91,12 +94,18 @@ pub struct Settings {
     /// Whether etcd was set to start from a backup or a snapshot. It then never starts empty.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restored: bool,
+    /// Whether the data came from another cluster's snapshot, which has add-ons of its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub imported: bool,
     /// Authentication and encryption.
     #[serde(default)]
     pub api: ApiSettings,
     /// The backup, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSettings>,
+    /// The seconds without clients after which the control plane sleeps, if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hibernate_after_seconds: Option<u64>,
 }
 
 /// A flag has an invalid value.
@@ -216,7 +225,12 @@ impl Requested {
         let needs_kms = self.api.kms_name.is_some() || self.api.kms_decrypt_only == Some(true);
         let settings = Settings {
             backup: self.backup.resolve(recorded.and_then(|known| known.backup.as_ref()))?,
+            hibernate_after_seconds: one_or(
+                self.hibernate_after.map(|given| OrNone(given.0.map(|after| after.as_secs()))),
+                recorded.and_then(|known| known.hibernate_after_seconds),
+            ),
             restored: recorded.is_some_and(|known| known.restored),
+            imported: recorded.is_some_and(|known| known.imported),
             api: self.api.resolve(recorded.map(|it| it.api.clone()).unwrap_or_default()),
             etcd_members: pick(self.etcd_members, |known| known.etcd_members, 3),
             api_servers: pick(self.api_servers, |known| known.api_servers, 2),
@@ -241,7 +255,7 @@ impl Requested {
                 recorded.and_then(|it| it.cloud_controller_manager.clone()),
             ),
         };
-        if needs_kms && !settings.api.has_kms() {
+        if needs_kms && settings.api.kms_name().is_none() {
             return Err(SettingsError::NoKmsSocket);
         }
         settings.check()?;

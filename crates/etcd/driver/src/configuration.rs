@@ -37,6 +37,9 @@ pub struct EtcdConfiguration {
     pub await_restore: bool,
     /// The first Service subnet, as Kubernetes prints it. A snapshot with another one is rejected.
     pub restore_service_subnet: Option<String>,
+    /// With `await_restore`, the name of the API servers' KMS provider, if they have one. Other
+    /// control planes do not pass it, because a change would replace all members.
+    pub restore_kms_name: Option<String>,
 }
 
 /// The certificates that etcd needs. It reloads certificates on each handshake, but reads trust

@@ -15,7 +15,7 @@ use crate::ClusterId;
 use crate::observation::{Data, PeerVolume};
 use crate::quorum::has_quorum;
 
-pub use content::{UnreadableSecrets, service_subnet_rejection};
+pub use content::{KmsPlugin, UnreadableSecrets, service_subnet_rejection};
 pub use report::report;
 pub use revision::first_revision;
 pub use steps::{Phase, RecordState, RecoveryProgress, RecoveryStep, Verdict, next_recovery_step};

@@ -84,10 +84,8 @@ impl<'a> NodeMonitor<'a> {
             };
             if let Err(message) = &passed {
                 self.support.warn(REQUESTS_WARNING, message);
-                if self.support.settings.nodes.delay_ca_rotation {
-                    // An outdated report could let a CA rotation continue.
-                    self.support.registry.detail(NodesOnOldAuthority::DETAIL, "");
-                }
+                // An outdated report could let a CA rotation continue.
+                self.support.registry.detail(NodesOnOldAuthority::DETAIL, "");
                 // Nothing is watched now, so a joining node waits for the next pass.
                 pause = pause.min(MIN_PAUSE * 4);
             }
@@ -106,15 +104,6 @@ impl<'a> NodeMonitor<'a> {
         let authorities = bundle_fingerprints(bundle.as_bytes()).unwrap_or_default();
         // During a rotation, the bundle holds the old CA and then the new one.
         let new_ca = authorities.last().filter(|_| authorities.len() > 1);
-        let report = |nodes: String| {
-            let report =
-                new_ca.map(|ca| NodesOnOldAuthority { new_authority: ca.clone(), nodes }.to_string());
-            registry.detail(NodesOnOldAuthority::DETAIL, &report.unwrap_or_default());
-        };
-        // This needs no request, so a tenant cannot prevent it.
-        if !settings.nodes.delay_ca_rotation {
-            report(String::new());
-        }
         let client = net_tls::watching_client(server, identity).map_err(|error| error_chain(&error))?;
         // A node that joins gets the new CA only if cluster-info is current.
         let published_ca = new_ca.filter(|_| *self.shared.published_bundle.borrow() == bundle);
@@ -155,9 +144,9 @@ impl<'a> NodeMonitor<'a> {
                 on_old_ca.push(node);
             }
         }
-        if settings.nodes.delay_ca_rotation {
-            report(names(on_old_ca));
-        }
+        let report =
+            new_ca.map(|ca| NodesOnOldAuthority { new_authority: ca.clone(), nodes: names(on_old_ca) });
+        registry.detail(NodesOnOldAuthority::DETAIL, &report.map(|it| it.to_string()).unwrap_or_default());
         self.support.warn(
             REQUESTS_WARNING,
             &match problems.as_slice() {

@@ -40,8 +40,9 @@ pub(crate) struct Nodes {
     join_address: String,
     pub(crate) kubelet_configuration: Map<String, Value>,
     pub(crate) serving_certificates: ServingCertificates,
+    /// Only validated here. `pilothouse up` passes it to the certificate authority.
     #[serde(rename = "delayCARotation")]
-    pub(crate) delay_ca_rotation: bool,
+    delay_ca_rotation: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Deserialize)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use supervisor_probes::api_servers::ServingApiServers;
-use supervisor_runtime::{ReplicaService, RuntimeError};
+use supervisor_runtime::{ApiServerReplicaArguments, HibernationArguments, RuntimeError};
 
 use crate::{ControllerConfiguration, Kind};
 
@@ -15,24 +15,8 @@ pub struct LeaderElectedArguments {
     /// URL of the API server, or of a Service or load balancer for all replicas
     #[arg(long, env = "PILOTHOUSE_API_SERVER", value_name = "URL")]
     api_server: String,
-    /// URL of one API server replica (repeatable). The component connects to ready replicas. It does
-    /// not start while a replica runs an older Kubernetes version [default: --api-server]
-    #[arg(
-        long = "serving-api-server",
-        env = "PILOTHOUSE_SERVING_API_SERVER",
-        value_name = "URL",
-        value_delimiter = ','
-    )]
-    serving_api_servers: Vec<String>,
-    /// Headless Service and port of all API servers, ready or not. Alternative to
-    /// --serving-api-server
-    #[arg(
-        long,
-        env = "PILOTHOUSE_API_SERVER_REPLICAS",
-        value_name = "HOST:PORT",
-        conflicts_with = "serving_api_servers"
-    )]
-    api_server_replicas: Option<ReplicaService>,
+    #[command(flatten)]
+    replicas: ApiServerReplicaArguments,
     /// Health port of the API servers' supervisors: one for all, or one per --serving-api-server.
     /// They are asked if the hosted cluster's RBAC or flow control blocks this component's probes
     #[arg(
@@ -58,17 +42,19 @@ pub struct LeaderElectedArguments {
         value_parser = humantime::parse_duration
     )]
     leader_shutdown_delay: Duration,
+    #[command(flatten)]
+    hibernation: HibernationArguments,
 }
 
 impl LeaderElectedArguments {
     /// Returns the common settings. Component-specific settings are empty.
     pub fn configuration(self, kind: Kind) -> Result<ControllerConfiguration, RuntimeError> {
-        let serving_api_servers = match self.api_server_replicas {
+        let serving_api_servers = match self.replicas.api_server_replicas {
             Some(replicas) => ServingApiServers::service(replicas, &self.api_server)?,
-            None if self.serving_api_servers.is_empty() => {
+            None if self.replicas.serving_api_servers.is_empty() => {
                 ServingApiServers::Listed(vec![self.api_server.clone()])
             }
-            None => ServingApiServers::Listed(self.serving_api_servers),
+            None => ServingApiServers::Listed(self.replicas.serving_api_servers),
         };
         Ok(ControllerConfiguration {
             kind,
@@ -81,6 +67,7 @@ impl LeaderElectedArguments {
             service_subnets: Vec::new(),
             cluster_name: None,
             leader_shutdown_delay: self.leader_shutdown_delay,
+            hibernation: self.hibernation,
         })
     }
 }

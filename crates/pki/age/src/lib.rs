@@ -9,6 +9,7 @@ mod key_bundle;
 
 use std::fmt;
 use std::io::{self, Read, Write};
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -25,6 +26,9 @@ pub enum AgeError {
     /// The text contains no private key, or a line that is not one.
     #[error("not an age identity: expected AGE-SECRET-KEY-... as written by `age-keygen`")]
     InvalidIdentity,
+    /// A private key was given in place of a path.
+    #[error("this is a private key: save it in a file, and give the path of that file")]
+    KeyAsPath,
     /// The recipients are missing, or cannot be combined.
     #[error("give at least one age recipient, and do not mix post-quantum and X25519 recipients")]
     UnusableRecipients,
@@ -145,6 +149,12 @@ impl fmt::Debug for Identity {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Identity").finish_non_exhaustive()
     }
+}
+
+/// Parses the path of an identity file. It rejects the key itself, which the error about a missing
+/// file would print.
+pub fn identity_path(text: &str) -> Result<PathBuf, AgeError> {
+    if text.contains("AGE-SECRET-KEY-") { Err(AgeError::KeyAsPath) } else { Ok(text.into()) }
 }
 
 /// Encrypts `plaintext` so that each of `recipients` can decrypt it.

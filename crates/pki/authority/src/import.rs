@@ -27,6 +27,14 @@ use crate::rotation::{Rotation, Stage, StoredKeys};
 
 /// The origin of keys that the operator provided.
 pub(crate) const IMPORTED: &str = "import";
+/// The origin of provided keys whose cluster's snapshot is imported too.
+const IMPORTED_WITH_SNAPSHOT: &str = "import with snapshot";
+
+/// Whether keys of the `stored` origin satisfy a request for `wanted`. All imports match, because
+/// the operator may stop awaiting the snapshot once it has arrived.
+pub(crate) fn is_same_origin(stored: &str, wanted: &str) -> bool {
+    stored == wanted || (stored, wanted) == (IMPORTED_WITH_SNAPSHOT, IMPORTED)
+}
 
 /// The complete keys of a new control plane, before they are stored.
 #[derive(Debug)]
@@ -125,12 +133,16 @@ impl ImportedKeys {
 
     /// Takes the CAs and the service account key from `files`, by the names in [`PROVIDED_FILES`],
     /// and generates all other keys. Only the cluster CA is required.
+    ///
+    /// `with_snapshot` marks the keys as those of an existing cluster, so that etcd never starts empty.
     pub fn from_files(
         files: &BTreeMap<String, String>,
+        with_snapshot: bool,
         tokens: Option<pki_certificates::TokenAlgorithm>,
         now: OffsetDateTime,
     ) -> Result<Self, ImportError> {
-        Self::with_manifest(provided::key_sets(files, tokens, now)?, IMPORTED, None)
+        let origin = if with_snapshot { IMPORTED_WITH_SNAPSHOT } else { IMPORTED };
+        Self::with_manifest(provided::key_sets(files, tokens, now)?, origin, None)
     }
 
     /// The manifest depends only on the cluster CA, so that concurrent replicas write the same one.

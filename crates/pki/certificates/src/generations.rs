@@ -30,7 +30,8 @@ pub struct PublishedGenerations {
     /// `helm rollback` does not undo a revocation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub admin_kubeconfig: Option<u64>,
-    /// Whether the keys came from a backup. Nodes already trust them, so etcd must not start empty.
+    /// Whether the keys came from a backup, or were imported for a snapshot. Nodes already trust
+    /// them, so etcd must not start empty.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub restored: bool,
 }

@@ -39,10 +39,13 @@ async fn a_kubeadm_cluster_keeps_its_credentials_and_its_secrets_get_encrypted()
     let snapshot = old.snapshot("snapshot.db").await;
     old.etcdctl(&["put", "/registry/secrets/shop/other", "k8s:enc:aescbc:v1:old:data"]).await;
     let encrypted = old.snapshot("encrypted.db").await;
+    old.etcdctl(&["put", "/registry/secrets/shop/other", "k8s:enc:kms:v2:vault:data"]).await;
+    let with_kms = old.snapshot("kms.db").await;
 
     println!("unusable snapshots");
     assert_waits(importing(&old, &snapshot, &[]), "the snapshot has the Service subnet 10.96.0.0/12").await;
     assert_waits(importing(&old, &encrypted, &[SUBNET]), "encrypted with the aescbc key \"old\"").await;
+    assert_waits(importing(&old, &with_kms, &[SUBNET]), "configure a KMS v2 plugin").await;
     let mut older = importing(&old, &snapshot, &[SUBNET]);
     older.set_components(&older_components()[0]);
     assert_waits(older, "the snapshot is from etcd 3.7, which etcd 3.6").await;

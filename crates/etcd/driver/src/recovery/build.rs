@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use backup_staging::Change;
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::recovery::{
-    Position, RecoverySource, UnreadableSecrets, first_revision, service_subnet_rejection,
+    KmsPlugin, Position, RecoverySource, UnreadableSecrets, first_revision, service_subnet_rejection,
 };
 
 use super::etcdutl::{EtcdutlError, NewCluster};
@@ -149,7 +149,12 @@ async fn check_content(
     if names.is_empty() {
         tracing::warn!("the names of the encryption keys are not published, so they are not checked");
     } else {
-        let mut secrets = UnreadableSecrets::new(&names);
+        let kms = match &member.configuration.restore_kms_name {
+            Some(name) => KmsPlugin::Named(name),
+            None if member.configuration.await_restore => KmsPlugin::Absent,
+            None => KmsPlugin::Unknown,
+        };
+        let mut secrets = UnreadableSecrets::new(&names, kms);
         client.scan(SECRETS.0, SECRETS.1, |value| secrets.check(value)).await?;
         rejection = secrets.rejection();
     }

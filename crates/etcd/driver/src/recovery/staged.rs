@@ -80,8 +80,9 @@ pub(crate) fn unfinished_restore(recovery: &Recovery) -> Option<String> {
 
 fn bootstrap_objection(published: &Path) -> Option<String> {
     published_generations(published).restored.then(|| {
-        "the keys of this control plane came from a backup, so it does not start empty. Set the restore values \
-         again, run `etcd-supervisor recover --snapshot FILE`, or uninstall the release and delete its state"
+        "the keys of this control plane came from a backup or from an imported cluster, so it does not start \
+         empty. Set the restore values or import.awaitSnapshot again, run `etcd-supervisor recover --snapshot \
+         FILE`, or uninstall the release and delete its state"
             .to_owned()
     })
 }

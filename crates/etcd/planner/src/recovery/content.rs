@@ -7,11 +7,23 @@ const ENCRYPTED: &[u8] = b"k8s:enc:";
 /// Longer than any such prefix. It keeps a damaged value out of messages.
 const MAX_PREFIX: usize = 128;
 
+/// The KMS v2 plugin of the API servers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KmsPlugin<'a> {
+    /// The supervisor was not told, so the values of any plugin pass.
+    Unknown,
+    /// The API servers have no plugin.
+    Absent,
+    /// The API servers have a plugin with this provider name.
+    Named(&'a str),
+}
+
 /// Counts the stored Secrets whose key the API servers lack. One such Secret keeps every API server
 /// from becoming ready.
 #[derive(Debug)]
 pub struct UnreadableSecrets<'a> {
     known: &'a [String],
+    kms: KmsPlugin<'a>,
     /// The number of Secrets by provider and key name.
     counts: BTreeMap<(String, String), u64>,
 }
@@ -19,17 +31,23 @@ pub struct UnreadableSecrets<'a> {
 impl<'a> UnreadableSecrets<'a> {
     /// `known` holds the names of the control plane's secretbox keys.
     #[must_use]
-    pub fn new(known: &'a [String]) -> Self {
-        Self { known, counts: BTreeMap::new() }
+    pub fn new(known: &'a [String], kms: KmsPlugin<'a>) -> Self {
+        Self { known, kms, counts: BTreeMap::new() }
     }
 
-    /// Checks one stored value. The keys of a KMS plugin are not known here, so they pass.
+    /// Checks one stored value. Keys and KMS providers are compared only by name.
     pub fn check(&mut self, value: &[u8]) {
         let Some(rest) = value.strip_prefix(ENCRYPTED) else { return };
         let prefix = String::from_utf8_lossy(&rest[..rest.len().min(MAX_PREFIX)]);
         let mut parts = prefix.split(':');
-        let (provider, key) = (parts.next().unwrap_or_default(), parts.nth(1).unwrap_or_default());
-        if provider != "kms" && (provider != "secretbox" || !self.known.iter().any(|known| known == key)) {
+        let mut next = || parts.next().unwrap_or_default();
+        let (provider, version, key) = (next(), next(), next());
+        let is_readable = match provider {
+            "secretbox" => self.known.iter().any(|known| known == key),
+            "kms" => self.kms == KmsPlugin::Unknown || (version, self.kms) == ("v2", KmsPlugin::Named(key)),
+            _ => false,
+        };
+        if !is_readable {
             *self.counts.entry((provider.to_owned(), key.to_owned())).or_default() += 1;
         }
     }
@@ -44,6 +62,10 @@ impl<'a> UnreadableSecrets<'a> {
                  decrypt the Secrets in the source cluster and take a new snapshot",
                 self.known.join(" and ")
             )
+        } else if provider == "kms" {
+            "configure a KMS v2 plugin with that name in apiServer.encryption.kms, or with --kms-socket and \
+             --kms-name on one machine, or decrypt them in the source cluster and take a new snapshot"
+                .to_owned()
         } else {
             "decrypt them in the source cluster and take a new snapshot".to_owned()
         };
@@ -83,8 +105,12 @@ mod tests {
     use super::*;
 
     fn rejection(values: &[&[u8]]) -> Option<String> {
+        rejection_with(KmsPlugin::Unknown, values)
+    }
+
+    fn rejection_with(kms: KmsPlugin<'_>, values: &[&[u8]]) -> Option<String> {
         let known = ["key2".to_owned(), "key3".to_owned()];
-        let mut secrets = UnreadableSecrets::new(&known);
+        let mut secrets = UnreadableSecrets::new(&known, kms);
         for value in values {
             secrets.check(value);
         }
@@ -104,6 +130,17 @@ mod tests {
         );
         let other = rejection(&[b"k8s:enc:aescbc:v1:key2:a"]).unwrap();
         assert!(other.contains("aescbc") && other.contains("decrypt them"), "{other}");
+    }
+
+    #[test]
+    fn secrets_of_a_kms_plugin_need_a_plugin_with_that_name() {
+        let stored: &[u8] = b"k8s:enc:kms:v2:vault:data";
+        assert_eq!(rejection_with(KmsPlugin::Named("vault"), &[stored]), None);
+        for kms in [KmsPlugin::Absent, KmsPlugin::Named("other")] {
+            let message = rejection_with(kms, &[stored]).unwrap();
+            assert!(message.contains("kms key \"vault\": configure a KMS v2 plugin"), "{message}");
+        }
+        assert!(rejection_with(KmsPlugin::Named("vault"), &[b"k8s:enc:kms:v1:vault:data"]).is_some());
     }
 
     #[test]

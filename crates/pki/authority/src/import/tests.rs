@@ -156,7 +156,7 @@ fn self_signed(change: impl FnOnce(&mut CertificateParams)) -> (String, String) 
 
 fn import(files: &[(&str, &str)]) -> Result<ImportedKeys, ImportError> {
     let files = files.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
-    ImportedKeys::from_files(&files, Some(TokenAlgorithm::Es256), NOW)
+    ImportedKeys::from_files(&files, false, Some(TokenAlgorithm::Es256), NOW)
 }
 
 #[test]
@@ -178,6 +178,16 @@ fn only_the_intermediate_of_a_tls_secret_is_trusted() {
     advance(&keys, ENCRYPTION);
     assert_eq!(keys.encryption_key_names(), ["imported", "key2"]);
     assert!(!keys.are_restored(), "a control plane with its own CA starts empty");
+}
+
+#[test]
+fn keys_that_were_imported_for_a_snapshot_keep_etcd_from_starting_empty() {
+    let (certificate, key) = self_signed(|_| {});
+    let files = BTreeMap::from([("ca.crt".to_owned(), certificate), ("ca.key".to_owned(), key)]);
+    let imported = ImportedKeys::from_files(&files, true, Some(TokenAlgorithm::Es256), NOW).unwrap();
+    assert!(read_back(&imported).are_restored());
+    let origin = serde_json::from_slice::<Manifest>(&imported.manifest.0).unwrap().origin.unwrap();
+    assert!(is_same_origin(&origin, IMPORTED) && !is_same_origin(&origin, "s3://backups/demo"));
 }
 
 #[test]

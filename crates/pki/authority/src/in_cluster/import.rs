@@ -20,7 +20,7 @@ use super::secret_contents::stored_data;
 use super::secret_plan::ORDER;
 use super::secret_store::{SecretStore, SecretStoreError};
 use crate::generate::MANIFEST;
-use crate::import::{BundlePair, IMPORTED, ImportedKeys, cluster_authority};
+use crate::import::{BundlePair, IMPORTED, ImportedKeys, cluster_authority, is_same_origin};
 use crate::key_set_id::KeySetId;
 
 /// Where the keys of a new release come from, instead of being generated.
@@ -39,6 +39,8 @@ pub enum KeySource {
     Provided {
         /// The name of the Secret.
         secret: String,
+        /// Whether a snapshot of the cluster that these keys belong to is imported too.
+        with_snapshot: bool,
     },
 }
 
@@ -65,7 +67,7 @@ impl SecretStore {
             secrets: secrets.keys().map(|id| id.secret(&self.objects)).collect(),
         };
         if let Some(manifest) = self.contents(&secrets, |contents| contents.manifest())? {
-            let same = manifest.origin.as_deref() == Some(source.origin());
+            let same = manifest.origin.is_some_and(|origin| is_same_origin(&origin, source.origin()));
             return if same && self.is_still_provided(source, &secrets, now).await? {
                 Ok(())
             } else {
@@ -107,7 +109,7 @@ impl SecretStore {
         secrets: &BTreeMap<KeySetId, Secret>,
         now: OffsetDateTime,
     ) -> Result<bool, SecretStoreError> {
-        let KeySource::Provided { secret } = source else { return Ok(true) };
+        let KeySource::Provided { secret, .. } = source else { return Ok(true) };
         let Some(files) = self.files(secret).await? else { return Ok(true) };
         let provided = cluster_authority(&files, now)?;
         let stored = secrets.get(&KeySetId::Authority(Authority::Cluster)).and_then(|it| it.data.as_ref());
@@ -120,9 +122,9 @@ impl SecretStore {
         let awaited = SecretStoreError::Awaited;
         let missing = |name: &str| awaited(format!("Secret {name} does not exist; create it"));
         let (request, identity_secret, service_subnets) = match source {
-            KeySource::Provided { secret } => {
+            KeySource::Provided { secret, with_snapshot } => {
                 let files = self.files(secret).await?.ok_or_else(|| missing(secret))?;
-                return Ok(ImportedKeys::from_files(&files, self.token_algorithm, now)?);
+                return Ok(ImportedKeys::from_files(&files, *with_snapshot, self.token_algorithm, now)?);
             }
             KeySource::Backup { request, identity_secret, service_subnets } => {
                 (request, identity_secret, service_subnets)

@@ -81,6 +81,7 @@ impl Fixture {
                 token_notice: Duration::ZERO,
                 token_overlap: DAY,
                 authority_overlap: DAY,
+                wait_for_nodes: true,
             },
         }
     }

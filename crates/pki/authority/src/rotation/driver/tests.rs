@@ -4,6 +4,7 @@
 use std::cell::Cell;
 
 use base_names::Component;
+use net_health::AuthorityInUse;
 use time::macros::datetime;
 use tokio::time::timeout;
 
@@ -13,6 +14,7 @@ use crate::generate::{generate_authority, generate_shared_keys};
 const KEY_SET: KeySetId = KeySetId::Shared(SharedKeySet::ServiceAccount);
 const OVERLAP: Duration = Duration::from_secs(3000);
 const API_SERVER: &str = "kube-apiserver-0";
+const BOOTSTRAP: &str = "cluster-bootstrap-0";
 
 struct Fake {
     keys: Rc<AuthorityKeys>,
@@ -33,7 +35,19 @@ impl RotationBackend for Fake {
         let registry = StatusRegistry::new(self.responds, component, "0");
         let generation = self.keys.shared(SharedKeySet::ServiceAccount).map_or(0, |keys| keys.generation);
         registry.key_generation(SharedKeySet::ServiceAccount.name(), generation);
-        Ok(vec![InstanceStatus::new(API_SERVER.to_owned(), component, Some(registry.document()))])
+        // cluster-bootstrap follows the bundle, but never reports on the nodes.
+        let bootstrap = StatusRegistry::new(BOOTSTRAP, Component::ClusterBootstrap, "0");
+        for instance in [&registry, &bootstrap] {
+            instance.authority(Authority::Cluster.name(), AuthorityInUse::default());
+        }
+        Ok(vec![
+            InstanceStatus::new(API_SERVER.to_owned(), component, Some(registry.document())),
+            InstanceStatus::new(
+                BOOTSTRAP.to_owned(),
+                Component::ClusterBootstrap,
+                Some(bootstrap.document()),
+            ),
+        ])
     }
 
     async fn store(
@@ -58,6 +72,7 @@ fn new_run(keys: &Rc<AuthorityKeys>, writes: &Rc<Cell<usize>>, responds: &'stati
         token_notice: Duration::ZERO,
         token_overlap: OVERLAP,
         authority_overlap: OVERLAP,
+        wait_for_nodes: true,
     };
     let registry = StatusRegistry::new("certificate-authority-0", Component::CertificateAuthority, "0");
     Rotations::new(Rc::clone(keys), backend, settings, registry, String::new())
@@ -129,6 +144,24 @@ async fn the_notice_period_pauses_while_no_api_server_serves_the_new_key() {
     timeout(Duration::from_secs(8 * 3600), with_notice("other-pod").run()).await.unwrap_err();
     timeout(Duration::from_secs(3000), with_notice(API_SERVER).run()).await.unwrap_err();
     assert_eq!(keys.stored(KEY_SET).unwrap().position().stage, Stage::Introduced);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_operator_can_rotate_the_cas_without_a_report_on_the_nodes() {
+    let (certificate, key) = generate_authority(Authority::Cluster, OffsetDateTime::now_utc()).unwrap();
+    let id = KeySetId::Authority(Authority::Cluster);
+    let stored = BTreeMap::from([(id, StoredKeys::initial_authority(certificate, key))]);
+    let keys = Rc::new(AuthorityKeys::assemble(stored, String::new()).unwrap());
+    let mut rotations = new_run(&keys, &Rc::default(), API_SERVER);
+    rotations.settings.desired.certificate_authorities = 2;
+    rotations.settings.authority_overlap = Duration::from_secs(60);
+    let status = |rotations: &Rotations<Fake>| rotations.registry.document().rotations.remove(0);
+
+    timeout(Duration::from_secs(600), rotations.run()).await.unwrap_err();
+    assert_eq!(status(&rotations).waiting_for.as_deref(), Some("cluster-bootstrap to check the nodes"));
+    rotations.settings.wait_for_nodes = false;
+    timeout(Duration::from_secs(600), rotations.run()).await.unwrap_err();
+    assert_eq!((status(&rotations).key, status(&rotations).in_progress), (2, false));
 }
 
 #[tokio::test(start_paused = true)]
