@@ -8,7 +8,8 @@ pub(super) struct Metrics(String);
 
 impl Metrics {
     pub(super) async fn of(cluster: &ManagementCluster) -> Result<Self> {
-        Ok(Self(cluster.kubectl(["get", "--raw=/metrics"]).await?.output))
+        let client = test_harness::client(&cluster.kubeconfig()).await;
+        Ok(Self(client.request_text(http::Request::get("/metrics").body(Vec::new())?).await?))
     }
 
     /// Returns the number of finished requests from all clients.
