@@ -124,6 +124,14 @@ pub(crate) async fn keep_state_controls_owner_references(tenancy: &Tenancy, both
         let authority = tenancy.authority(0, &arguments).await;
         authority.until("the authority is ready", |document| document.ready).await;
         owned(wanted).await;
+        if wanted {
+            tenancy.create::<ConfigMap>(json!({ "metadata": { "name": "demo-version-record" } })).await;
+            eventually("a record that appears later gets its owner", TIMEOUT, async || {
+                let record = records.get("demo-version-record").await.unwrap();
+                record.metadata.owner_references.ok_or("it has none")
+            })
+            .await;
+        }
         eventually("the operator's address comes first", TIMEOUT, async || {
             let text = kubeconfig_of(&secrets.get("demo-kubeconfig").await.unwrap());
             if text.contains("https://api.example.net:443\n") { Ok(()) } else { Err("another server") }
