@@ -62,7 +62,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         let leading = async {
             while child.leads() {
                 if changed.take() || rollout.is_due() || rollout.peer_is_stopping().await {
-                    Box::pin(rollout.step()).await;
+                    rollout.step().await;
                     tokio::time::sleep(INTERVAL).await;
                 } else {
                     tokio::select! {
@@ -133,7 +133,7 @@ impl Rollout<'_> {
     }
 
     async fn step(&mut self) {
-        if let Err(error) = self.round().await {
+        if let Err(error) = Box::pin(self.round()).await {
             tracing::debug!(%error, "failed to reconcile the StatefulSet");
             self.reset();
         }

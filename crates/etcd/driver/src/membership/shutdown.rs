@@ -106,10 +106,9 @@ pub(crate) async fn confirm_new_leader(member: &Member, me: Option<MemberId>) {
 }
 
 async fn local_state(member: &Member, child: &Child) -> LocalState {
-    let (listed, status) =
-        tokio::join!(async { member.etcd.grpc().await?.member_list(MEMBER_LIST_TIMEOUT).await }, async {
-            member.etcd.grpc().await?.status(MEMBER_LIST_TIMEOUT).await
-        });
+    let listed = Box::pin(async { member.etcd.grpc().await?.member_list(MEMBER_LIST_TIMEOUT).await });
+    let status = Box::pin(async { member.etcd.grpc().await?.status(MEMBER_LIST_TIMEOUT).await });
+    let (listed, status) = tokio::join!(listed, status);
     let leads = status.map_or_else(|_| child.leads(), |status| status.is_leader());
     let voters = listed.map_or_else(|_| member.desired.known().len(), |listed| count_voters(&listed));
     LocalState { serves: child.health.borrow().may_be_voting(), leads, voters }
