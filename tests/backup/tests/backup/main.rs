@@ -11,6 +11,7 @@ mod bad_input;
 mod history;
 mod outages;
 mod state;
+mod two_writers;
 
 use std::time::Duration;
 

@@ -1,0 +1,54 @@
+//! Two etcd-backup processes write to one timeline, as they do during a rollout. They use no lock and
+//! no conditional write (ADR 42).
+
+use backup_store::Target;
+use base_process::{Signal, Spawn};
+use test_harness::{Backups, Frozen, SMALLEST, eventually, free_port};
+
+use crate::outages::put;
+use crate::state::Checker;
+use crate::{BACKUP, TIMEOUT, start};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn overlapping_segments_of_two_writers_restore_the_same_history() {
+    let backups = Backups::in_directory();
+    let plane = start(&backups, &SMALLEST).await;
+    let mut etcd = plane.etcd().await;
+    backups.until_stored(put(&mut etcd, 0, 64).await).await;
+
+    let first = plane.instance(BACKUP).await;
+    let line = std::fs::read_to_string(format!("/proc/{}/cmdline", first.supervisor_pid.unwrap())).unwrap();
+    let mut line: Vec<String> = line.split_terminator('\0').map(str::to_owned).collect();
+    let runtime = tempfile::tempdir().unwrap();
+    for (flag, value) in [
+        ("--health-address", format!("127.0.0.1:{}", free_port())),
+        ("--runtime-directory", runtime.path().join("runtime").display().to_string()),
+    ] {
+        let position = line.iter().position(|word| word == flag).unwrap();
+        line[position + 1] = value;
+    }
+    let second = Spawn::new(&line[0]).arguments(&line[1..]).death_signal(Some(Signal::SIGKILL));
+    let _second = second.allow_any_thread().start().unwrap();
+
+    // Only the second writer can store these changes now. The first stores them again afterward.
+    let frozen = Frozen::supervisor_of(&first);
+    let mut revisions = vec![put(&mut etcd, 1, 64).await, put(&mut etcd, 2, 64).await];
+    backups.until_stored(revisions[1]).await;
+    drop(frozen);
+    eventually("two segments hold the same revision", TIMEOUT, async || {
+        let revision = put(&mut etcd, revisions.len() % 3, 64).await;
+        revisions.push(revision);
+        backups.until_stored(revision).await;
+        let segments = backups.catalog().await.timelines.remove(0).segments;
+        let overlap = segments.windows(2).any(|pair| pair[1].name.first <= pair[0].name.last);
+        if overlap { Ok(()) } else { Err(segments) }
+    })
+    .await;
+
+    let mut checker = Checker::new(&backups);
+    for revision in revisions {
+        assert_eq!(checker.check(&etcd, Target::Revision(revision)).await, revision);
+    }
+    let (code, report) = backups.command("verify").await;
+    assert!(code == 0 && report.matches("Timeline:").count() == 1 && !report.contains("Gap:"), "{report}");
+}
