@@ -174,8 +174,8 @@ fn immutable(rendered: &Rendered) -> Vec<(String, Value)> {
 
 #[test]
 fn upgrade_changes_no_immutable_field() -> Result<()> {
-    // The optional workloads run before the upgrade too, so that every object is compared.
-    let before = Rendered::of(CHART, &[], &[CLOUD, BACKUP])?;
+    // The optional objects exist before the upgrade too, so that every object is compared.
+    let before = Rendered::of(CHART, &[], &[CLOUD, BACKUP, r#"hibernation.after="1h""#])?;
     let after = ChartCopies::new()?.render_with_version(
         CHART,
         "9.9.9",
