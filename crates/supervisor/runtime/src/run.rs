@@ -78,7 +78,18 @@ impl Process {
         let (published_trust, mirror) = match &common.authority.trust_config_map {
             Some(name) => {
                 let directory = root.join(PUBLISHED);
-                let mirror = TrustMirror::start(management.api()?, name, directory.clone(), registry.clone());
+                let authority = pki_certificates::AuthorityClient::new(
+                    &common.authority.authority_url,
+                    &common.authority.caller_token_file,
+                    directory.join(pki_certificates::Authority::Internal.bundle()),
+                );
+                let mirror = TrustMirror::start(
+                    management.api()?,
+                    name,
+                    directory.clone(),
+                    authority,
+                    registry.clone(),
+                );
                 (directory, Some(mirror))
             }
             // clap requires one of the two flags.
