@@ -112,7 +112,7 @@ async fn measure_pilothouse(arguments: &Arguments, incidents: &mut Incidents) ->
     let plane = ControlPlane::ready(&UNTHROTTLED).await;
     let (server, files) = (format!("https://127.0.0.1:{}", plane.port()), bare::superuser(&plane));
     let processes = Process::all_of(&plane).await;
-    incidents.record(&plane, measure("Pilothouse", arguments, &server, &files, &processes)).await?
+    incidents.record(&plane, Box::pin(measure("Pilothouse", arguments, &server, &files, &processes))).await?
 }
 
 async fn measure(
