@@ -6,7 +6,9 @@ use base_names::Component;
 use clap::Args;
 use kubernetes_konnectivity::{CREDENTIALS, Konnectivity, KonnectivityConfiguration, policy};
 use supervisor_lifecycle::Configuration;
-use supervisor_runtime::{Context, Credentials, ReplicaService, RuntimeError, SupervisedComponent};
+use supervisor_runtime::{
+    Context, Credentials, HibernationArguments, ReplicaService, RuntimeError, SupervisedComponent,
+};
 
 /// Flags that are specific to the konnectivity server.
 #[derive(Debug, Clone, Args)]
@@ -37,6 +39,8 @@ pub(crate) struct KonnectivityArguments {
         value_delimiter = ','
     )]
     konnectivity_supervisors: Vec<ReplicaService>,
+    #[command(flatten)]
+    hibernation: HibernationArguments,
 }
 
 impl SupervisedComponent for KonnectivityArguments {
@@ -53,9 +57,10 @@ impl SupervisedComponent for KonnectivityArguments {
     }
 
     fn supervised(self, context: Context) -> Result<Konnectivity, RuntimeError> {
-        let Self { api_server, bind_address, replicas, konnectivity_supervisors: supervisors } = self;
+        let Self { api_server, bind_address, replicas, konnectivity_supervisors: supervisors, hibernation } =
+            self;
         Konnectivity::new(
-            KonnectivityConfiguration { api_server, bind_address, replicas, supervisors },
+            KonnectivityConfiguration { api_server, bind_address, replicas, supervisors, hibernation },
             context,
         )
     }

@@ -35,6 +35,9 @@
 - {{ printf "--bind-address=%s" .root.Values.listenAddress | quote }}
 - --shutdown-timeout={{ include "pilothouse.controllerShutdownTimeout" . }}s
 - --leader-shutdown-delay={{ include "pilothouse.controllerLeaderShutdownDelay" . }}s
+{{- with include "pilothouse.hibernationArguments" .root }}
+{{ . }}
+{{- end }}
 {{- end }}
 
 {{/* Repeats a flag for each entry. Argument: list flag entries. */}}

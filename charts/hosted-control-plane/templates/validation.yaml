@@ -234,7 +234,7 @@
 {{- $errors = append $errors "The cloud controller manager needs an image and a command. Set cloudControllerManager.image.repository, its tag or digest, and cloudControllerManager.command." }}
 {{- end }}
 
-{{- if and .Values.hibernation.after (eq (include "pilothouse.seconds" .Values.hibernation.after) "0") }}
+{{- if and (.Values.hibernation).after (eq (include "pilothouse.seconds" (.Values.hibernation).after) "0") }}
 {{- $errors = append $errors "hibernation.after must be at least 1s. Leave it empty to turn hibernation off." }}
 {{- end }}
 

@@ -63,6 +63,10 @@ spec:
             - --goaway-chance={{ . }}
             {{- end }}
             {{- end }}
+            {{- with (.Values.hibernation).after }}
+            - --hibernate-after={{ include "pilothouse.seconds" . }}s
+            {{- include "pilothouse.hibernationArguments" $ | nindent 12 }}
+            {{- end }}
             {{- if $api.jwtAuthenticators }}
             - --jwt-authenticators=/etc/pilothouse/authentication/jwt.json
             {{- end }}
@@ -84,7 +88,13 @@ spec:
             {{- end }}
             {{- include "pilothouse.child" (list $component "/usr/local/bin/kube-apiserver" $own) | nindent 12 }}
           ports:
+            {{- if (.Values.hibernation).after }}
+            {{- /* The Service targets the name, so old and new Pods both serve while hibernation is turned on. */}}
+            - {name: https, containerPort: 6444}
+            - {name: direct, containerPort: 6443}
+            {{- else }}
             - {name: https, containerPort: 6443}
+            {{- end }}
             - {name: health, containerPort: 8686}
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}

@@ -52,3 +52,20 @@ spec:
     {{- include "pilothouse.selector" (list $ "kube-apiserver") | nindent 4 }}
   ports:
     - {name: https, port: 6443, targetPort: https}
+{{- if (.Values.hibernation).after }}
+---
+{{- /* Bypasses the port that wakes the API servers, for the control plane's own components. */}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "pilothouse.name" (list $ "kube-apiserver-internal") }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "pilothouse.labels" (list $ "kube-apiserver") | nindent 4 }}
+spec:
+  {{- include "pilothouse.serviceFamily" . | nindent 2 }}
+  selector:
+    {{- include "pilothouse.selector" (list $ "kube-apiserver") | nindent 4 }}
+  ports:
+    - {name: https, port: 6443, targetPort: 6443}
+{{- end }}

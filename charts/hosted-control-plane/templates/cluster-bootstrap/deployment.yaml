@@ -26,7 +26,10 @@ spec:
           args:
             {{- include "pilothouse.commonArguments" $component | nindent 12 }}
             - --pod-address=$(POD_IP)
-            - --api-server={{ include "pilothouse.apiServerURL" . }}
+            - --api-server={{ include "pilothouse.internalApiServerURL" . }}
+            {{- with include "pilothouse.hibernationArguments" . }}
+            {{- . | nindent 12 }}
+            {{- end }}
             {{- include "pilothouse.endpointArguments" . | nindent 12 }}
             {{- include "pilothouse.nodeArguments" . | nindent 12 }}
             {{- include "pilothouse.konnectivityArguments" . | nindent 12 }}

@@ -26,7 +26,10 @@ spec:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
             {{- include "pilothouse.supervisorArguments" $component | nindent 12 }}
-            - --api-server={{ include "pilothouse.apiServerURL" . }}
+            - --api-server={{ include "pilothouse.internalApiServerURL" . }}
+            {{- with include "pilothouse.hibernationArguments" . }}
+            {{- . | nindent 12 }}
+            {{- end }}
             - {{ printf "--bind-address=%s" .Values.listenAddress | quote }}
             - --replicas={{ $values.replicas }}
             - --konnectivity-supervisors={{ $supervisors }}

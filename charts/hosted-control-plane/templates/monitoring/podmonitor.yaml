@@ -16,6 +16,11 @@
       (dict "port" "health")
       (dict "port" "metrics")
       (dict "port" "https" "scheme" "https" "tlsConfig" $tls "relabelings" (list $upstream)) }}
+{{- if (.Values.hibernation).after }}
+{{- /* A scrape of the API servers' https port would keep them awake. */}}
+{{- $_ := set $upstream "regex" (trimPrefix "kube-apiserver|" $upstream.regex) }}
+{{- $endpoints = append $endpoints (dict "port" "direct" "scheme" "https" "tlsConfig" $tls) }}
+{{- end }}
 {{- range $endpoint := $endpoints }}
 {{- $_ := merge $endpoint (dict "path" "/metrics" "interval" $monitor.interval) }}
 {{- with $monitor.metricRelabelings }}{{ $_ := set $endpoint "metricRelabelings" . }}{{ end }}

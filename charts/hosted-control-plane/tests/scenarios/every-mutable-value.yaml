@@ -165,3 +165,4 @@ networkPolicies:
   egress: {enabled: true, dnsPorts: [5353], to: [{to: [{ipBlock: {cidr: 198.51.100.0/24}}]}]}
 test: {image: *image, timeout: 10m, stepTimeout: 30s, resources: *resources}
 grafanaDashboard: {enabled: true, labels: {grafana_dashboard: "2"}}
+hibernation: {after: 30m}

@@ -82,6 +82,12 @@ impl ReleaseObjects {
         self.named("kube-apiserver-replicas")
     }
 
+    /// The Service through which components reach the API servers without waking them.
+    #[must_use]
+    pub fn apiserver_internal(&self) -> String {
+        self.named("kube-apiserver-internal")
+    }
+
     /// The headless Service of all API servers, ready or not.
     #[must_use]
     pub fn apiserver_addresses(&self) -> String {

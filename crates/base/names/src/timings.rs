@@ -11,3 +11,10 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Longest time that etcd-backup takes to store its last changes after SIGTERM.
 pub const BACKUP_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long kube-apiserver runs before it first compacts etcd: twice its default interval
+/// (k8s.io/apiserver `pkg/storage/etcd3/compact.go`).
+pub const FIRST_COMPACTION: Duration = Duration::from_mins(10);
+/// The warning for a hibernation delay of at most [`FIRST_COMPACTION`].
+pub const COMPACTION_WARNING: &str = "with a hibernation delay of 10m or less, the API server may never run long \
+                                      enough to compact etcd, and the database grows; use 15m or more";

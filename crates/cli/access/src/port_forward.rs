@@ -26,12 +26,13 @@ impl PortForward {
         let selected = ListParams::default().labels(&labels::selector(&objects, &[Component::KubeApiserver]));
         let action = format!("list pods in namespace {}", management.namespace);
         let listed = request(&action, access.timeout, pods.list(&selected)).await?;
-        let Some(name) = listed.items.iter().find(|pod| is_serving(pod)).map(Pod::name_any) else {
+        let Some(pod) = listed.items.iter().find(|pod| is_serving(pod)) else {
             return Err(AccessError::NoApiServer { release: access.release.to_string() });
         };
+        let (name, port) = (pod.name_any(), client_port(pod));
         // A later failure only closes the connection, so find a missing permission here.
         let action = format!("forward a port to Pod {name}");
-        request(&action, access.timeout, pods.portforward(&name, &[ports::KUBE_APISERVER])).await?.abort();
+        request(&action, access.timeout, pods.portforward(&name, &[port])).await?.abort();
         let failed = |error: std::io::Error| AccessError::Request {
             action: "listen on 127.0.0.1".to_owned(),
             cause: error.to_string(),
@@ -41,7 +42,7 @@ impl PortForward {
         let accepting = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((connection, _peer)) = listener.accept().await {
-                connections.spawn(forward(pods.clone(), name.clone(), connection));
+                connections.spawn(forward(pods.clone(), name.clone(), port, connection));
             }
         });
         Ok(Self { address, accepting })
@@ -54,12 +55,20 @@ impl Drop for PortForward {
     }
 }
 
-async fn forward(pods: Api<Pod>, name: String, mut connection: TcpStream) {
-    let Ok(mut forwarder) = pods.portforward(&name, &[ports::KUBE_APISERVER]).await else { return };
-    if let Some(mut stream) = forwarder.take_stream(ports::KUBE_APISERVER) {
+async fn forward(pods: Api<Pod>, name: String, port: u16, mut connection: TcpStream) {
+    let Ok(mut forwarder) = pods.portforward(&name, &[port]).await else { return };
+    if let Some(mut stream) = forwarder.take_stream(port) {
         let _reported_by_the_client = tokio::io::copy_bidirectional(&mut connection, &mut stream).await;
     }
     forwarder.abort();
+}
+
+/// Returns the port that the Service targets. With hibernation, only that port wakes the API server.
+fn client_port(pod: &Pod) -> u16 {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let mut declared = containers.flat_map(|container| container.ports.iter().flatten());
+    let https = declared.find(|port| port.name.as_deref() == Some("https"));
+    https.and_then(|port| port.container_port.try_into().ok()).unwrap_or(ports::KUBE_APISERVER)
 }
 
 fn is_serving(pod: &Pod) -> bool {

@@ -58,6 +58,17 @@ impl PortBlock {
         self.first..self.first + BLOCK_SIZE
     }
 
+    /// Returns the port on which the supervisor of an API server accepts clients if hibernation is on.
+    /// API servers have no other use for this port and the next.
+    pub(crate) fn wake_port(self, ordinal: u32) -> u16 {
+        self.port(Component::KubeApiserver, ordinal, PortUse::EtcdPeer)
+    }
+
+    /// Returns the port of the proxy through which components reach the API servers without waking them.
+    pub(crate) fn internal_proxy_port(self) -> u16 {
+        self.port(Component::KubeApiserver, 0, PortUse::EtcdHttp)
+    }
+
     /// Returns whether two blocks share a port.
     #[must_use]
     pub fn overlaps(self, other: Self) -> bool {

@@ -17,7 +17,7 @@ use crate::cluster_name::ClusterName;
 use crate::display::{Display, Row};
 use crate::paths::{SELF, StatePaths};
 use crate::pid_file::PidFile;
-use crate::plan::{Instance, Plan, SHUTDOWN_STAGES, stop_timeout};
+use crate::plan::{Instance, LOOPBACK, Plan, SHUTDOWN_STAGES, stop_timeout};
 use crate::ports::PortUse;
 use crate::prepare::{Prepared, write_own_pid_file};
 use crate::runner::{self, RunnerContext, Stop};
@@ -63,7 +63,16 @@ pub async fn up(prepared: Prepared, signals: &Signals, display: &mut Display) ->
     let views = Views::new(&plan.instances);
     let stop_proxy = CancellationToken::new();
     let mut tasks = JoinSet::new();
-    start_proxy(&plan, &views, &stop_proxy, &mut tasks).await?;
+    let direct = |instance: &Instance| instance.listener(PortUse::Secure);
+    if manifest.settings.hibernate_after_seconds.is_some() {
+        let ports = manifest.port_block;
+        let waking = |instance: &Instance| SocketAddr::new(LOOPBACK, ports.wake_port(instance.ordinal));
+        let internal = [SocketAddr::new(LOOPBACK, ports.internal_proxy_port())];
+        start_proxy(&plan.proxy, waking, &plan, &views, &stop_proxy, &mut tasks).await?;
+        start_proxy(&internal, direct, &plan, &views, &stop_proxy, &mut tasks).await?;
+    } else {
+        start_proxy(&plan.proxy, direct, &plan, &views, &stop_proxy, &mut tasks).await?;
+    }
     let context =
         RunnerContext { paths: paths.clone(), views: views.clone(), client: status::health_client()? };
     let running: Vec<Running> = plan.instances.iter().map(|instance| start(instance, &context)).collect();
@@ -107,14 +116,17 @@ async fn next_change<T>(of: &mut watch::Receiver<T>) {
     }
 }
 
+/// Forwards `addresses` to the `backend` of each ready API server.
 async fn start_proxy(
+    addresses: &[SocketAddr],
+    backend: impl Fn(&Instance) -> SocketAddr,
     plan: &Plan,
     views: &Views,
     stop: &CancellationToken,
     tasks: &mut JoinSet<()>,
 ) -> Result<(), UpError> {
     let (ready, servers) = watch::channel(Routing::default());
-    for address in &plan.proxy {
+    for address in addresses {
         let listener = TcpListener::bind(address)
             .await
             .map_err(|source| UpError::Proxy { address: *address, source })?;
@@ -124,7 +136,7 @@ async fn start_proxy(
         .instances
         .iter()
         .filter(|instance| instance.component == Component::KubeApiserver)
-        .map(|instance| (instance.name.clone(), instance.listener(PortUse::Secure)))
+        .map(|instance| (instance.name.clone(), backend(instance)))
         .collect();
     let views = views.clone();
     tasks.spawn_local(async move {

@@ -1,7 +1,7 @@
 //! Summarizes the hosted cluster's nodes and their konnectivity agents. No I/O.
 
 use base_names::Component;
-use net_health::AGENTS_DETAIL;
+use net_health::{AGENTS_DETAIL, State};
 
 use crate::row::InstanceStatus;
 
@@ -11,6 +11,10 @@ const NO_AGENT: &str = "No agent is connected, so logs, exec, webhooks and aggre
 
 /// Returns the lines that follow the table. They are empty if there is nothing to report.
 pub(crate) fn summary(statuses: &[InstanceStatus]) -> String {
+    let api_servers = || statuses.iter().filter(|status| status.component == Component::KubeApiserver);
+    if api_servers().next().is_some() && api_servers().all(|it| it.state == State::Asleep.to_string()) {
+        return "\nThe control plane is asleep. The next connection to its API wakes it.\n".to_owned();
+    }
     let details = |component: Component, key: &'static str| {
         let instances = statuses.iter().filter(move |status| status.component == component);
         instances.filter_map(move |status| status.details.get(key))

@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Superv
 use supervisor_probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
-use supervisor_runtime::{Context, RuntimeError};
+use supervisor_runtime::{Context, HIBERNATION_POLL_INTERVAL, RuntimeError};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::ApiserverConfiguration;
@@ -30,6 +31,7 @@ use crate::etcd_read::{EtcdCluster, EtcdQuorum};
 use crate::first_start::FirstStart;
 use crate::flags::flags;
 use crate::health::Probes;
+use crate::hibernation::Hibernator;
 use crate::reload::ReloadTracker;
 use crate::upgrade::{Recording, Upgrades};
 
@@ -47,6 +49,7 @@ pub struct Apiserver {
     probes: Probes,
     upgrades: Rc<Upgrades>,
     recording: Recording,
+    hibernator: Option<Hibernator>,
     /// The etcd cluster that responded when the child was prepared.
     prepared_with: Cell<Option<EtcdCluster>>,
     /// The etcd cluster that responded most recently.
@@ -63,10 +66,8 @@ impl Apiserver {
     pub fn new(configuration: ApiserverConfiguration, context: Context) -> Result<Self, RuntimeError> {
         let paths = &context.paths;
         let etcd_client = paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
-        let registry = context.registry.clone();
-        let report = move |line: &str| registry.detail("etcdMembers", line);
         let serving = Rc::default();
-        let proxy = configuration.etcd.proxy(&etcd_client, Rc::clone(&serving), report)?;
+        let proxy = configuration.etcd.proxy(&etcd_client, Rc::clone(&serving), context.registry.clone())?;
         let front_proxy = paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::Cluster);
         let supervisors = HealthClient::new(SUPERVISOR_TIMEOUT)?;
         let base =
@@ -92,13 +93,18 @@ impl Apiserver {
         };
         let own = std::net::SocketAddr::new(configuration.advertise_address, configuration.secure_port);
         let peers = Peers { name: configuration.api_server_supervisors.clone(), own };
+        let hibernate =
+            |settings| Hibernator::start(settings, configuration.listen_address(), &context.registry);
         Ok(Self {
+            hibernator: configuration.hibernation.as_ref().map(hibernate).transpose()?,
             _egress: Egress::start(&configuration.egress, peers, paths, &context.registry)?,
             upgrades: Rc::new(upgrades),
             recording: Recording::default(),
             binary: UpstreamBinary::new(context.child.program.clone()),
             first_start: FirstStart::new(etcd.clone(), &context.instance),
-            _cluster_id_poller: proxy.is_none().then(|| etcd.clone().poll_cluster_id(Rc::clone(&serving))),
+            _cluster_id_poller: proxy
+                .is_none()
+                .then(|| etcd.clone().poll_cluster_id(Rc::clone(&serving), context.registry.clone())),
             probes: Probes::new(&base, &front_proxy, etcd.clone(), supervisors, &context),
             etcd,
             config_files: ConfigFiles::new(paths, configuration.files.clone()),
@@ -166,6 +172,10 @@ impl Supervised for Apiserver {
         if let (Some(response), Some(cluster)) = (&readyz, self.prepared_with.get()) {
             self.first_start.observe(response, cluster);
         }
+        if let (Some(hibernator), Ok(())) = (&self.hibernator, &health.ready) {
+            // A starting API server accepts connections earlier, and responds with 403.
+            hibernator.gate.open();
+        }
         health
     }
 
@@ -179,7 +189,31 @@ impl Supervised for Apiserver {
         no_quorum(self.configuration.shutdown_delay, async || self.etcd.read().await.map(drop)).await
     }
 
+    async fn until_sleep(&self) -> String {
+        let Some(hibernator) = &self.hibernator else { return pending().await };
+        hibernator.until_sleep(&self.recording).await
+    }
+
+    async fn until_wake(&self) -> String {
+        let Some(hibernator) = &self.hibernator else { return pending().await };
+        // The old child has no clients, but its controllers write with the old keys until it exits.
+        let follow_keys = async {
+            while self.context.registry.document().pid.is_some() {
+                tokio::time::sleep(HIBERNATION_POLL_INTERVAL).await;
+            }
+            self.loaded.follow(&self.config_files).await;
+            pending().await
+        };
+        tokio::select! {
+            why = hibernator.until_wake() => why,
+            never = follow_keys => never,
+        }
+    }
+
     async fn on_exit(&self, _exit: ChildExit, _stopping: bool) {
+        if let Some(hibernator) = &self.hibernator {
+            hibernator.gate.close();
+        }
         self.recording.end();
     }
 }

@@ -50,6 +50,8 @@ pub struct ApiserverConfiguration {
     pub api_server_supervisors: Option<ReplicaService>,
     /// The settings of authentication and encryption.
     pub files: crate::FileSettings,
+    /// If `None`, the API server never sleeps.
+    pub hibernation: Option<crate::HibernationSettings>,
 }
 
 /// The certificates and keys of an API server.
@@ -133,6 +135,7 @@ mod tests {
             serving_api_servers: ServingApiServers::Listed(Vec::new()),
             api_server_supervisors: None,
             files: crate::FileSettings::default(),
+            hibernation: None,
         };
         let good = configuration.policy().clean_exits;
         assert!(good.contain(ChildExit::Exited(0)));

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use net_health::StatusRegistry;
 use net_proxy::{BackendState, Backends, DisconnectAfter, Proxy, Resolved, resolve_all};
 use net_tls::{TlsFiles, etcd_client_for_address};
 use supervisor_runtime::{ReplicaService, RuntimeError};
@@ -46,13 +47,13 @@ impl fmt::Display for EtcdMembers {
 }
 
 impl EtcdMembers {
-    /// Starts a proxy if there can be several members. `report` receives their status, and
+    /// Starts a proxy if there can be several members. `registry` receives their status, and
     /// `serving` tracks the cluster that responded last.
     pub(crate) fn proxy(
         &self,
         files: &TlsFiles,
         serving: Rc<Cell<Option<EtcdCluster>>>,
-        report: impl Fn(&str) + 'static,
+        registry: StatusRegistry,
     ) -> Result<Option<Proxy>, RuntimeError> {
         match (&self.replicas, self.endpoints.len()) {
             (None, 0 | 1) => return Ok(None),
@@ -64,7 +65,13 @@ impl EtcdMembers {
             }
             _ => {}
         }
-        let members = MemberBackends { members: self.clone(), files: files.clone(), serving };
+        let members = MemberBackends {
+            members: self.clone(),
+            files: files.clone(),
+            registry: registry.clone(),
+            serving,
+        };
+        let report = move |line: &str| registry.detail("etcdMembers", line);
         Proxy::start("etcd member", members, DISCONNECT_AFTER, report)
             .map(Some)
             .map_err(RuntimeError::proxy_port)
@@ -74,6 +81,7 @@ impl EtcdMembers {
 struct MemberBackends {
     members: EtcdMembers,
     files: TlsFiles,
+    registry: StatusRegistry,
     serving: Rc<Cell<Option<EtcdCluster>>>,
 }
 
@@ -99,6 +107,10 @@ impl Backends for MemberBackends {
         }
         // A deleted Pod has no address, and the remaining members may have a quorum.
         resolve_all(lookups).await
+    }
+
+    async fn until_needed(&self) {
+        self.registry.until_awake().await;
     }
 
     async fn probe(
@@ -184,12 +196,20 @@ fn host_of(url: &str) -> Result<(String, ReplicaService), InvalidEndpoint> {
 mod tests {
     use super::*;
 
+    fn registry() -> StatusRegistry {
+        StatusRegistry::new("api", base_names::Component::KubeApiserver, "0")
+    }
+
     fn files() -> TlsFiles {
         TlsFiles { authority: "a".into(), certificate: "c".into(), key: "k".into() }
     }
 
     async fn found(members: EtcdMembers) -> Vec<(SocketAddr, String)> {
-        MemberBackends { members, files: files(), serving: Rc::default() }.resolve().await.unwrap().replicas
+        MemberBackends { members, files: files(), registry: registry(), serving: Rc::default() }
+            .resolve()
+            .await
+            .unwrap()
+            .replicas
     }
 
     #[tokio::test]
@@ -208,7 +228,9 @@ mod tests {
         let expected = [("127.0.0.1:2389".parse().unwrap(), "127.0.0.1".to_owned())];
         assert_eq!(found(EtcdMembers { endpoints, replicas: None }).await, expected);
         let members = EtcdMembers { endpoints: vec![gone.clone(), gone], replicas: None };
-        let why = MemberBackends { members, files: files(), serving: Rc::default() }.resolve().await;
+        let why = MemberBackends { members, files: files(), registry: registry(), serving: Rc::default() }
+            .resolve()
+            .await;
         assert!(why.unwrap_err().contains("has no address yet"));
     }
 
@@ -222,7 +244,7 @@ mod tests {
         let expected = [("127.0.0.7:2379".parse().unwrap(), "demo-etcd.n.svc".to_owned())];
         assert_eq!(found(members.clone()).await, expected);
         members.endpoints.push("https://other:2379".into());
-        let error = members.proxy(&files(), Rc::default(), |_| {}).unwrap_err().to_string();
+        let error = members.proxy(&files(), Rc::default(), registry()).unwrap_err().to_string();
         assert!(error.contains("2 URLs") && error.contains("remove --etcd-members"), "{error}");
     }
 

@@ -58,6 +58,11 @@ impl Recording {
         *self.0.borrow_mut() = Some(AbortOnDropHandle::new(recording));
     }
 
+    /// Returns whether the task has found the record to be at least this version.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.0.borrow().as_ref().is_some_and(AbortOnDropHandle::is_finished)
+    }
+
     pub(crate) fn end(&self) {
         self.0.borrow_mut().take();
     }

@@ -10,7 +10,7 @@ use supervisor_flags::{
     kube_controller_manager, kube_scheduler,
 };
 use supervisor_probes::api_servers::ServingApiServers;
-use supervisor_runtime::Paths;
+use supervisor_runtime::{HibernationArguments, Paths};
 
 use crate::Kind;
 
@@ -38,6 +38,8 @@ pub struct ControllerConfiguration {
     pub cluster_name: Option<String>,
     /// Time the leader delays its shutdown.
     pub leader_shutdown_delay: Duration,
+    /// The API servers with which the component sleeps.
+    pub hibernation: HibernationArguments,
 }
 
 /// Name of the rendered kubeconfig.

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use net_health::{State, StatusDocument};
+use net_health::{State, StatusDocument, StatusRegistry};
 use net_proxy::{BackendState, Backends, DisconnectAfter, Resolved, resolve_all};
 use net_tls::TlsFiles;
 use supervisor_probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
@@ -28,6 +28,7 @@ pub(crate) struct ApiServerBackends {
     pub(crate) servers: ServingApiServers,
     pub(crate) supervisors: ApiServerSupervisors,
     pub(crate) files: TlsFiles,
+    pub(crate) registry: StatusRegistry,
 }
 
 /// The probe of one API server.
@@ -47,6 +48,10 @@ impl Backends for ApiServerBackends {
         let servers = self.servers.list().await.map_err(|error| base_telemetry::error_chain(&error))?;
         let address = async |server: &ApiServer| Ok(vec![server.address().await?]);
         resolve_all(servers.iter().map(|server| (server.clone(), address(server)))).await
+    }
+
+    async fn until_needed(&self) {
+        self.registry.until_awake().await;
     }
 
     async fn probe(
@@ -136,7 +141,8 @@ mod tests {
             let files = TlsFiles { authority: "a".into(), certificate: "c".into(), key: "k".into() };
             net_tls::install_provider();
             let supervisors = ApiServerSupervisors::new(servers.clone(), Vec::new()).unwrap();
-            ApiServerBackends { servers, supervisors, files }.resolve().await
+            let registry = StatusRegistry::new("kube-scheduler-0", Component::KubeScheduler, "1");
+            ApiServerBackends { servers, supervisors, files, registry }.resolve().await
         };
         // A label of 64 characters fails without a DNS query.
         let gone = format!("https://{}.invalid:6443", "n".repeat(64));

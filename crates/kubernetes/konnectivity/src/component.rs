@@ -20,7 +20,7 @@ use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Superv
 use supervisor_probes::preflight::{
     BinaryError, UpstreamBinary, local_address, retry_while_disk_full, wait_for_port,
 };
-use supervisor_runtime::{Context, ReplicaService, RuntimeError};
+use supervisor_runtime::{Context, Hibernation, ReplicaService, RuntimeError};
 
 use crate::KonnectivityConfiguration;
 use crate::agents::AgentCounter;
@@ -36,6 +36,7 @@ pub struct Konnectivity {
     configuration: KonnectivityConfiguration,
     context: Context,
     binary: UpstreamBinary,
+    hibernation: Hibernation,
     counter: AgentCounter,
     supervisors: HealthClient,
     /// The number of connected agents at the last successful probe.
@@ -46,6 +47,7 @@ impl Konnectivity {
     /// Creates the hooks. Fails if no HTTP client can be created.
     pub fn new(configuration: KonnectivityConfiguration, context: Context) -> Result<Self, RuntimeError> {
         Ok(Self {
+            hibernation: Hibernation::new(&configuration.hibernation, &context.registry)?,
             binary: UpstreamBinary::new(context.child.program.clone()),
             counter: AgentCounter::new(local_address(configuration.bind_address, ports::KONNECTIVITY_HTTP))?,
             supervisors: HealthClient::new(SUPERVISOR_TIMEOUT)?,
@@ -174,6 +176,14 @@ impl Supervised for Konnectivity {
 
     async fn shutdown_is_futile(&self) -> String {
         std::future::pending().await
+    }
+
+    async fn until_sleep(&self) -> String {
+        self.hibernation.until_sleep(|| false).await
+    }
+
+    async fn until_wake(&self) -> String {
+        self.hibernation.until_wake(|| false).await
     }
 
     async fn on_exit(&self, _exit: ChildExit, _stopping: bool) {

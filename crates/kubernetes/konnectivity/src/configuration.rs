@@ -6,7 +6,7 @@ use std::time::Duration;
 use net_health::ReloadBehavior::{NeedsRestart, ReloadsLate};
 use pki_certificates::{Authority, Profile};
 use supervisor_lifecycle::{CleanExits, Configuration};
-use supervisor_runtime::{Credentials, ReplicaService};
+use supervisor_runtime::{Credentials, HibernationArguments, ReplicaService};
 
 /// The settings of one konnectivity server.
 #[derive(Debug, Clone)]
@@ -19,6 +19,8 @@ pub struct KonnectivityConfiguration {
     pub replicas: u32,
     /// The supervisors of all servers, ready or not. May include this one.
     pub supervisors: Vec<ReplicaService>,
+    /// The API servers with which the component sleeps.
+    pub hibernation: HibernationArguments,
 }
 
 /// The certificates of a konnectivity server. The server reads its serving certificates and trust

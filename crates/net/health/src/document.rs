@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
 /// The lifecycle state of an instance. Services without a child process use only `Bootstrapping`,
-/// `Running`, `Draining` and `Stopped`.
+/// `Waiting`, `Running`, `Asleep`, `Draining` and `Stopped`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum State {
     /// The instance is obtaining its certificates and keys.
@@ -24,6 +24,9 @@ pub enum State {
     Running,
     /// The child has crashed or is being replaced. After a crash, the next start follows a backoff.
     Restarting,
+    /// The control plane hibernates. The child is stopping or has stopped, and the instance counts as
+    /// ready.
+    Asleep,
     /// A stop was requested. The supervisor is delaying SIGTERM, or the child is shutting down.
     Draining,
     /// No child is running, and the supervisor will not start another.
@@ -57,6 +60,16 @@ pub const AGENTS_DETAIL: &str = "agents";
 
 /// The key in `details` that is present while a konnectivity server must get no new tunnels.
 pub const DRAINING_DETAIL: &str = "draining";
+
+/// The key in `details` that says what keeps an API server awake, or else holds [`IDLE`]. It is
+/// present only if hibernation is on.
+pub const HIBERNATION_DETAIL: &str = "hibernation";
+
+/// The value of [`HIBERNATION_DETAIL`] while nothing keeps the API server awake.
+pub const IDLE: &str = "idle";
+
+/// The key in `details` with the port on which a connection wakes an API server.
+pub const WAKE_PORT_DETAIL: &str = "wakePort";
 
 /// How a component loads a renewed certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -224,10 +237,11 @@ pub struct StatusDocument {
 }
 
 impl StatusDocument {
-    /// Returns whether the instance is ready and has not been slow recently.
+    /// Returns whether the instance is ready, is not asleep or waking, and has not been slow recently.
     #[must_use]
     pub fn is_responsive(&self) -> bool {
-        self.ready && !self.details.contains_key(SLOW_DETAIL)
+        let is_awake = !matches!(self.state, State::Asleep | State::Waiting | State::Starting);
+        self.ready && is_awake && !self.details.contains_key(SLOW_DETAIL)
     }
 
     /// Returns the number of agents of a konnectivity server.

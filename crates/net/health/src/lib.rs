@@ -15,8 +15,8 @@ mod server;
 pub use client::{HealthClient, HealthClientError};
 pub use document::{
     AGENTS_DETAIL, ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, DRAINING_DETAIL,
-    LAST_CRASH_DETAIL, RESTART_DETAIL, ReloadBehavior, RotationStatus, SLOW_DETAIL, State, StatusDocument,
-    VERSION_DETAIL,
+    HIBERNATION_DETAIL, IDLE, LAST_CRASH_DETAIL, RESTART_DETAIL, ReloadBehavior, RotationStatus, SLOW_DETAIL,
+    State, StatusDocument, VERSION_DETAIL, WAKE_PORT_DETAIL,
 };
 pub use registry::{MAX_READINESS_AGE, StatusRegistry};
 pub use server::{BindError, HealthServer};

@@ -18,12 +18,13 @@ use crate::document::{BackupStatus, State, StatusDocument};
 /// Content type of the OpenMetrics text format.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-const STATES: [State; 7] = [
+const STATES: [State; 8] = [
     State::Bootstrapping,
     State::Waiting,
     State::Starting,
     State::Running,
     State::Restarting,
+    State::Asleep,
     State::Draining,
     State::Stopped,
 ];

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base_names::Component;
 use time::OffsetDateTime;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::document::{
@@ -13,6 +14,10 @@ use crate::document::{
 
 /// A readiness result that is older than this counts as not ready.
 pub const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
+
+/// How long a waking instance still counts as ready. A Service without ready Pods would refuse the
+/// connections that wait for the wake, which takes a few seconds.
+const MAX_WAKE_TIME: Duration = Duration::from_secs(30);
 
 /// A shared handle to the status document of this process. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -25,6 +30,9 @@ struct Inner {
     document: StatusDocument,
     ready_at: Option<Instant>,
     alive: Result<(), String>,
+    is_asleep: watch::Sender<bool>,
+    /// When the instance left `Asleep`, until the wake has succeeded or failed.
+    woken_at: Option<Instant>,
 }
 
 impl StatusRegistry {
@@ -52,7 +60,13 @@ impl StatusRegistry {
             backup: None,
             peer: None,
         };
-        let inner = Inner { document, ready_at: None, alive: Ok(()) };
+        let inner = Inner {
+            document,
+            ready_at: None,
+            alive: Ok(()),
+            is_asleep: watch::Sender::new(false),
+            woken_at: None,
+        };
         Self { inner: Arc::new(Mutex::new(inner)) }
     }
 
@@ -69,6 +83,12 @@ impl StatusRegistry {
         let from = inner.document.state;
         if from != state {
             inner.document.since = OffsetDateTime::now_utc();
+            inner.is_asleep.send_replace(state == State::Asleep);
+            inner.woken_at = match (from, state) {
+                (State::Asleep, State::Waiting) => Some(Instant::now()),
+                (State::Waiting, State::Starting) => inner.woken_at,
+                _ => None,
+            };
         }
         inner.document.state = state;
         reason.clone_into(&mut inner.document.reason);
@@ -188,7 +208,8 @@ impl StatusRegistry {
         self.lock().document.peer = Some(document);
     }
 
-    /// Returns the current document. Readiness expires after [`MAX_READINESS_AGE`].
+    /// Returns the current document. Readiness expires after [`MAX_READINESS_AGE`]. An instance that
+    /// is asleep or has just been woken is ready while its certificates are valid.
     #[must_use]
     pub fn document(&self) -> StatusDocument {
         let inner = self.lock();
@@ -198,7 +219,20 @@ impl StatusRegistry {
             document.ready = false;
             document.not_ready_reason = format!("no probe result within {MAX_READINESS_AGE:?}");
         }
+        if document.state == State::Asleep || inner.woken_at.is_some_and(|at| at.elapsed() < MAX_WAKE_TIME) {
+            let now = OffsetDateTime::now_utc();
+            let valid = document.certificates.iter().try_for_each(|leaf| leaf.check_validity(now));
+            document.ready = valid.is_ok();
+            document.not_ready_reason = valid.err().unwrap_or_default();
+        }
         document
+    }
+
+    /// Resolves once the state is not `Asleep`. Background work that serves only the child waits here.
+    pub async fn until_awake(&self) {
+        let mut is_asleep = self.lock().is_asleep.subscribe();
+        // `self` owns the sender, so this wait cannot fail.
+        drop(is_asleep.wait_for(|is_asleep| !is_asleep).await);
     }
 
     /// Returns the result that `/livez` reports.
@@ -240,5 +274,23 @@ mod tests {
         registry.observed("2 of 3 members");
         registry.readiness(Ok(()));
         assert_eq!(seen(&registry).unwrap(), "2 of 3 members", "the child is ready while the restart waits");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wake_counts_as_ready_until_it_fails_or_takes_too_long() {
+        let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
+        let ready_in = |states: &[State]| {
+            for state in states {
+                registry.enter(*state, "test");
+            }
+            assert!(!registry.document().is_responsive());
+            registry.document().ready
+        };
+        assert!(ready_in(&[State::Asleep]));
+        assert!(ready_in(&[State::Waiting, State::Starting]));
+        assert!(!ready_in(&[State::Restarting, State::Waiting]));
+        assert!(ready_in(&[State::Asleep, State::Waiting]));
+        tokio::time::advance(MAX_WAKE_TIME).await;
+        assert!(!ready_in(&[]));
     }
 }

@@ -23,6 +23,9 @@ pub fn pod_names(
     if component.descriptor().has_service {
         names.extend(service_names(&objects.component(component), namespace)?);
     }
+    if component == Component::KubeApiserver {
+        names.push(SubjectAltName::dns(&format!("{}.{namespace}.svc", objects.apiserver_internal()))?);
+    }
     Ok(names)
 }
 
@@ -92,6 +95,7 @@ mod tests {
             "demo-kube-apiserver",
             "demo-kube-apiserver.tenants",
             "demo-kube-apiserver.tenants.svc",
+            "demo-kube-apiserver-internal.tenants.svc",
             "localhost",
             "127.0.0.1",
             "::1",

@@ -152,6 +152,8 @@ struct Driver<'a, S> {
     delaying: OptionalFuture<'a, ()>,
     draining: OptionalFuture<'a, String>,
     cleanup: OptionalFuture<'a, ()>,
+    until_sleep: OptionalFuture<'a, String>,
+    until_wake: OptionalFuture<'a, String>,
     spawned_before: bool,
     restarts: u32,
     last_exit: Option<ChildExit>,
@@ -176,6 +178,8 @@ impl<'a, S: Supervised> Driver<'a, S> {
             delaying: OptionalFuture::default(),
             draining: OptionalFuture::default(),
             cleanup: OptionalFuture::default(),
+            until_sleep: OptionalFuture::default(),
+            until_wake: OptionalFuture::default(),
             spawned_before: false,
             restarts: 0,
             last_exit: None,
@@ -221,6 +225,9 @@ impl<'a, S: Supervised> Driver<'a, S> {
         restarts: &mut mpsc::Receiver<RestartReason>,
     ) -> Observation {
         self.schedule_probe();
+        let supervised = self.supervised;
+        self.until_sleep.keep_while(self.machine.may_sleep(), || supervised.until_sleep());
+        self.until_wake.keep_while(self.machine.may_wake(), || supervised.until_wake());
         let wakes_at = self.machine.wakes_at().map(|moment| self.began + moment);
         tokio::select! {
             biased;
@@ -246,6 +253,12 @@ impl<'a, S: Supervised> Driver<'a, S> {
             why = self.draining.result() => Observation::ShutdownFutile(why),
             () = self.cleanup.result() => Observation::CleanedUp,
             Some(RestartReason(why)) = restarts.recv() => Observation::RestartRequested(why),
+            why = self.until_sleep.result() => Observation::SleepRequested(why),
+            why = self.until_wake.result() => {
+                // The next start is not a restart.
+                self.spawned_before = false;
+                Observation::WakeRequested(why)
+            }
         }
     }
 
@@ -446,6 +459,15 @@ impl<T> Default for OptionalFuture<'_, T> {
 impl<'a, T> OptionalFuture<'a, T> {
     fn begin(&mut self, future: impl Future<Output = T> + 'a) {
         self.0 = Some(Box::pin(future));
+    }
+
+    /// Begins the future if it is `wanted` and not running, and cancels it if it is not wanted.
+    fn keep_while<F: Future<Output = T> + 'a>(&mut self, wanted: bool, future: impl FnOnce() -> F) {
+        if !wanted {
+            self.cancel();
+        } else if !self.is_pending() {
+            self.begin(future());
+        }
     }
 
     fn cancel(&mut self) {

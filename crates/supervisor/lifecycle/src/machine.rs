@@ -44,6 +44,10 @@ pub(crate) enum Observation {
     CrashedDuringDelay(ChildExit),
     /// A restart was requested for this reason.
     RestartRequested(String),
+    /// The child is not needed for this reason. Valid only while [`Machine::may_sleep`].
+    SleepRequested(String),
+    /// The child is needed again for this reason.
+    WakeRequested(String),
     /// The component no longer delays SIGTERM.
     DelayFinished,
     /// Waiting for the child to exit is futile for this reason.
@@ -120,6 +124,8 @@ enum Phase {
     CleaningUp { until: Duration, then: Then },
     /// The machine is waiting for the backoff to elapse.
     BackingOff { until: Duration },
+    /// No child runs, and none is needed.
+    Asleep,
     /// The exit code was decided.
     Finished,
 }
@@ -145,6 +151,10 @@ enum Replacement {
     Requested(String),
     /// The child is hung, which counts as a crash.
     Hung(String),
+    /// The child is not needed for this reason. The next one starts at a wake.
+    Sleep(String),
+    /// The next child is needed for this reason, before the one that was put to sleep is gone.
+    Wake(String),
 }
 
 /// The state machine of one supervisor. The times passed to it must not decrease.
@@ -206,6 +216,8 @@ impl Machine {
                 self.exited(now, exit);
             }
             Observation::RestartRequested(why) => self.restart(now, why),
+            Observation::SleepRequested(why) => self.sleep(now, why),
+            Observation::WakeRequested(why) => self.wake(now, why),
             Observation::DelayFinished => self.delay_finished(now),
             Observation::ShutdownFutile(why) => self.shutdown_futile(now, &why),
             Observation::CleanedUp => self.cleaned_up(now),
@@ -229,8 +241,19 @@ impl Machine {
             | Phase::BackingOff { until } => Some(*until),
             Phase::Killed { fail_liveness_at, .. } => *fail_liveness_at,
             Phase::Preparing => self.delay_deadline,
-            Phase::Fresh | Phase::Spawning | Phase::Running { .. } | Phase::Finished => None,
+            Phase::Fresh | Phase::Spawning | Phase::Running { .. } | Phase::Asleep | Phase::Finished => None,
         }
+    }
+
+    /// Returns whether [`Observation::SleepRequested`] would take effect.
+    pub(crate) fn may_sleep(&self) -> bool {
+        !self.stop_requested
+            && matches!(self.phase, Phase::Preparing | Phase::Starting { .. } | Phase::Running { .. })
+    }
+
+    /// Returns whether [`Observation::WakeRequested`] would take effect.
+    pub(crate) fn may_wake(&self) -> bool {
+        !self.stop_requested && matches!(self.replacement, Some(Replacement::Sleep(_)))
     }
 
     /// Returns the probe interval, or `None` while the child must not be probed.
@@ -256,7 +279,9 @@ impl Machine {
                 self.act(Action::CancelPrepare);
                 self.exit(0, "stop requested before the child started");
             }
-            Phase::BackingOff { .. } => self.exit(0, "stop requested while no child was running"),
+            Phase::BackingOff { .. } | Phase::Asleep => {
+                self.exit(0, "stop requested while no child was running");
+            }
             Phase::CleaningUp { then, .. } => {
                 if matches!(then, Then::Start { .. }) {
                     let reason = "stop requested while no child was running".to_owned();
@@ -384,6 +409,44 @@ impl Machine {
         }
     }
 
+    /// SIGTERM is not delayed, because nothing depends on an idle child.
+    fn sleep(&mut self, now: Duration, why: String) {
+        if !self.may_sleep() {
+            return;
+        }
+        if self.phase == Phase::Preparing {
+            self.phase = Phase::Asleep;
+            self.act(Action::CancelPrepare);
+        } else {
+            self.phase = Phase::Draining { until: now + self.timings.shutdown_timeout };
+            self.act(Action::SendTerminate);
+        }
+        self.enter(State::Asleep, why.clone());
+        self.replacement = Some(Replacement::Sleep(why));
+    }
+
+    /// A child that is still shutting down is killed. It has no clients, and a new client cannot wait
+    /// for kube-apiserver's shutdown delay.
+    fn wake(&mut self, now: Duration, why: String) {
+        if !self.may_wake() {
+            return;
+        }
+        self.replacement = Some(Replacement::Wake(why));
+        match self.phase {
+            Phase::Asleep => self.start_next(),
+            Phase::Draining { .. } => self.kill(now, "the child is needed again before it has stopped"),
+            _ => {}
+        }
+    }
+
+    fn start_next(&mut self) {
+        match self.replacement.clone() {
+            Some(Replacement::Sleep(_)) => self.phase = Phase::Asleep,
+            Some(Replacement::Wake(why)) => self.prepare(&format!("waking: {why}")),
+            _ => self.prepare("checking the child's dependencies"),
+        }
+    }
+
     fn delay_shutdown(&mut self, now: Duration) {
         if let Phase::Starting { spawned, .. } | Phase::Running { spawned, .. } = self.phase {
             let was_ready = matches!(self.phase, Phase::Running { .. });
@@ -468,6 +531,9 @@ impl Machine {
                 format!("the child exited ({how}) during the shutdown delay; restarting it"),
             );
             Then::Start { not_before: now }
+        } else if let Some(Replacement::Sleep(why) | Replacement::Wake(why)) = self.replacement.clone() {
+            self.enter(State::Asleep, why);
+            Then::Start { not_before: now }
         } else {
             match self.replacement.take() {
                 Some(Replacement::Requested(why)) if terminate_sent => {
@@ -520,7 +586,7 @@ impl Machine {
             Then::Start { not_before } if now < not_before => {
                 self.phase = Phase::BackingOff { until: not_before }
             }
-            Then::Start { .. } => self.prepare("checking the child's dependencies"),
+            Then::Start { .. } => self.start_next(),
         }
     }
 
@@ -557,7 +623,11 @@ impl Machine {
 
     /// Only a stop uses `Draining`, because peers treat a draining instance as leaving.
     fn terminating_state(&self) -> State {
-        if self.stop_requested { State::Draining } else { State::Restarting }
+        match self.replacement {
+            _ if self.stop_requested => State::Draining,
+            Some(Replacement::Sleep(_) | Replacement::Wake(_)) => State::Asleep,
+            _ => State::Restarting,
+        }
     }
 
     fn exit(&mut self, code: u8, reason: impl Into<String>) {

@@ -87,6 +87,17 @@ pub trait Supervised {
     /// Resolves with a reason if waiting for the child to exit after SIGTERM becomes futile.
     fn shutdown_is_futile(&self) -> impl Future<Output = String>;
 
+    /// Resolves with a reason once the child is not needed. The driver then sends SIGTERM before any
+    /// other task runs.
+    fn until_sleep(&self) -> impl Future<Output = String> {
+        std::future::pending()
+    }
+
+    /// Resolves with a reason once the child is needed again.
+    fn until_wake(&self) -> impl Future<Output = String> {
+        std::future::pending()
+    }
+
     /// Cleans up after the child was reaped, for example by releasing a leader lease. `stopping`
     /// means that a stop was requested and no child follows.
     fn on_exit(&self, exit: ChildExit, stopping: bool) -> impl Future<Output = ()>;

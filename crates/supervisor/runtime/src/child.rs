@@ -68,6 +68,14 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
         self.component.shutdown_is_futile().await
     }
 
+    async fn until_sleep(&self) -> String {
+        self.component.until_sleep().await
+    }
+
+    async fn until_wake(&self) -> String {
+        self.component.until_wake().await
+    }
+
     async fn on_exit(&self, exit: ChildExit, stopping: bool) {
         self.component.on_exit(exit, stopping).await;
     }

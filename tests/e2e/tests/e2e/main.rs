@@ -27,6 +27,7 @@ mod failover;
 mod false_alarms;
 mod first_start;
 mod full_disk;
+mod hibernation;
 mod hosted_objects;
 mod import;
 mod join;

@@ -60,6 +60,7 @@ impl Servers {
             supervisors,
             health: HealthClient::new(STATUS_TIMEOUT)?,
             draining: Rc::clone(&draining),
+            registry: registry.clone(),
         };
         let report = move |line: &str| registry.detail("konnectivityServers", line);
         let balancer = Balancer::start("konnectivity server", probes, DISCONNECT_AFTER, report);
@@ -136,6 +137,7 @@ async fn request(
 struct Probes {
     supervisors: Vec<ReplicaService>,
     health: HealthClient,
+    registry: StatusRegistry,
     draining: Rc<watch::Sender<BTreeSet<SocketAddr>>>,
 }
 
@@ -159,6 +161,10 @@ impl Backends for Probes {
             false
         });
         Ok(resolved)
+    }
+
+    async fn until_needed(&self) {
+        self.registry.until_awake().await;
     }
 
     async fn probe(

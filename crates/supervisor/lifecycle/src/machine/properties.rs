@@ -103,6 +103,7 @@ impl World {
                     let is_owed = self.restart_requested_at.take().is_some();
                     assert!(self.stop_requested_at.is_none() || is_owed, "spawned after a stop");
                     assert!(!self.child_lives && !self.spawn_ordered, "two children");
+                    assert_ne!(self.state, State::Asleep, "spawned while asleep");
                     self.spawn_ordered = true;
                 }
                 Action::SendTerminate => {
@@ -244,6 +245,8 @@ fn observation() -> impl Strategy<Value = Observation> {
         6 => exit().prop_map(Observation::ChildExited),
         3 => exit().prop_map(Observation::CrashedDuringDelay),
         3 => Just(Observation::RestartRequested("renewed".into())),
+        2 => Just(Observation::SleepRequested("idle".into())),
+        4 => Just(Observation::WakeRequested("a client".into())),
         4 => Just(Observation::DelayFinished),
         1 => Just(Observation::ShutdownFutile("no quorum".into())),
         6 => Just(Observation::CleanedUp),

@@ -447,3 +447,29 @@ fn only_invalid_settings_and_permanent_spawn_failures_exit_immediately() {
         assert_eq!(exit_code(&actions), code);
     }
 }
+
+#[test]
+fn sleep_is_no_crash_and_lasts_until_a_wake() {
+    let mut machine = running();
+    for _ in 0..10 {
+        let actions = machine.observe(SECOND, Observation::SleepRequested("idle".into()));
+        assert!(actions.contains(&Action::SendTerminate), "{actions:?}");
+        assert_eq!(states(&exit_child(&mut machine, SECOND, ChildExit::Exited(0))), [State::Asleep]);
+        assert_eq!(machine.wakes_at(), None);
+        let actions = machine.observe(SECOND, Observation::WakeRequested("a client".into()));
+        assert_eq!(actions.last(), Some(&Action::Prepare));
+        machine.observe(SECOND, Observation::Prepared);
+        machine.observe(SECOND, Observation::Spawned);
+    }
+}
+
+#[test]
+fn a_wake_does_not_wait_for_the_shutdown_of_the_old_child() {
+    let mut machine = running();
+    machine.observe(SECOND, Observation::SleepRequested("idle".into()));
+    let actions = machine.observe(SECOND, Observation::WakeRequested("a client".into()));
+    assert_eq!(actions.last(), Some(&Action::SendKill));
+    let actions = exit_child(&mut machine, SECOND, ChildExit::Signaled(9));
+    assert_eq!(states(&actions), [State::Asleep, State::Waiting]);
+    assert_eq!(actions.last(), Some(&Action::Prepare));
+}

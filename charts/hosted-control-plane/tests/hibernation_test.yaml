@@ -1,0 +1,41 @@
+suite: hibernation
+release: {name: demo, namespace: tenant}
+set:
+  hibernation: {after: 30m}
+tests:
+  - it: sends clients to the port that wakes the API server
+    template: apiserver/deployment.yaml
+    asserts:
+      - contains: {path: "spec.template.spec.containers[0].args", content: --hibernate-after=1800s}
+      - contains: {path: "spec.template.spec.containers[0].ports", content: {name: https, containerPort: 6444}}
+  - it: keeps the control plane's own clients off that port
+    templates: [cluster-bootstrap/deployment.yaml, konnectivity/deployment.yaml]
+    asserts:
+      - contains:
+          path: spec.template.spec.containers[0].args
+          content: --api-server=https://demo-kube-apiserver-internal.tenant.svc:6443
+  - it: keeps Prometheus off that port
+    template: monitoring/podmonitor.yaml
+    set: {podMonitor.enabled: true}
+    asserts:
+      - notMatchRegex: {path: "spec.podMetricsEndpoints[2].relabelings[0].regex", pattern: kube-apiserver}
+      - equal: {path: "spec.podMetricsEndpoints[3].port", value: direct}
+  - it: warns about a delay that prevents compaction
+    template: NOTES.txt
+    set: {hibernation.after: 10m}
+    asserts:
+      - matchRegexRaw: {pattern: compact etcd}
+  - it: rejects a delay of zero
+    template: validation.yaml
+    set: {hibernation.after: 0s}
+    asserts:
+      - failedTemplate: {errorPattern: hibernation.after must be at least 1s}
+  - it: lets clients and components wake it, and every sleeper read its status
+    template: apiserver/policies.yaml
+    documentSelector: {path: kind, value: NetworkPolicy}
+    set: {networkPolicies.apiServerFrom: [{ipBlock: {cidr: 192.0.2.0/24}}]}
+    asserts:
+      - contains: {path: "spec.ingress[1].ports", content: {protocol: TCP, port: 6444}}
+      - contains: {path: "spec.ingress[2].ports", content: {protocol: TCP, port: 6444}}
+      - equal: {path: "spec.ingress[3].ports", value: [{protocol: TCP, port: 8686}]}
+      - lengthEqual: {path: "spec.ingress[3].from", count: 5}

@@ -1,0 +1,131 @@
+//! Stops kube-apiserver while it has no clients, and starts it for the next one (ADR 44).
+//!
+//! Clients connect through a [`Gate`]. The control plane's own components connect to kube-apiserver
+//! directly, so they do not keep it awake.
+
+mod idleness;
+
+use std::cell::{Cell, RefCell};
+use std::net::{SocketAddr, TcpListener};
+use std::time::Duration;
+
+use base_names::timings::{COMPACTION_WARNING, FIRST_COMPACTION};
+use net_health::{HIBERNATION_DETAIL, IDLE, StatusRegistry, WAKE_PORT_DETAIL};
+use net_proxy::Gate;
+use supervisor_probes::preflight::local_address;
+use supervisor_runtime::{
+    Activity, HIBERNATION_POLL_INTERVAL, Hibernation, HibernationArguments, RuntimeError,
+};
+use tokio::time::{Instant, sleep};
+
+use self::idleness::Idleness;
+use crate::upgrade::Recording;
+
+/// The settings of hibernation.
+#[derive(Debug, Clone)]
+pub struct HibernationSettings {
+    /// The time without clients after which the API server stops.
+    pub after: Duration,
+    /// The port for clients.
+    pub wake_port: u16,
+    /// The supervisors of all API servers, including this one.
+    pub replicas: HibernationArguments,
+}
+
+/// The hibernation of one API server.
+#[derive(Debug)]
+pub(crate) struct Hibernator {
+    pub(crate) gate: Gate,
+    replicas: Hibernation,
+    registry: StatusRegistry,
+    began: Instant,
+    idleness: RefCell<Idleness>,
+    version_is_recorded: Cell<bool>,
+}
+
+impl Hibernator {
+    /// Listens for the clients of the API server at `server`. Must be called in a `LocalSet`.
+    pub(crate) fn start(
+        settings: &HibernationSettings,
+        server: SocketAddr,
+        registry: &StatusRegistry,
+    ) -> Result<Self, RuntimeError> {
+        if settings.after <= FIRST_COMPACTION {
+            tracing::warn!("{COMPACTION_WARNING}");
+        }
+        let address = SocketAddr::new(server.ip(), settings.wake_port);
+        let gate = TcpListener::bind(address)
+            .and_then(|listener| Gate::start(listener, local_address(server.ip(), server.port())))
+            .map_err(|error| {
+                RuntimeError::setting(
+                    format!("cannot listen on {address}: {error}"),
+                    "use a free --wake-port",
+                )
+            })?;
+        registry.detail(WAKE_PORT_DETAIL, &settings.wake_port.to_string());
+        Ok(Self {
+            gate,
+            replicas: Hibernation::new(&settings.replicas, registry)?,
+            registry: registry.clone(),
+            began: Instant::now(),
+            idleness: RefCell::new(Idleness::new(settings.after)),
+            version_is_recorded: Cell::new(false),
+        })
+    }
+
+    /// Resolves with a reason once all API servers are idle. From then on, clients are held.
+    pub(crate) async fn until_sleep(&self, recording: &Recording) -> String {
+        loop {
+            self.version_is_recorded.set(self.version_is_recorded.get() || recording.is_finished());
+            let all_are_idle = self.report() && self.replicas.activity().await == Activity::Idle;
+            // A client may have arrived meanwhile. Nothing awaits between this check and SIGTERM.
+            self.report();
+            if self.idleness.borrow_mut().may_sleep(self.began.elapsed(), all_are_idle) {
+                self.gate.close();
+                return "there are no clients; the next connection wakes the control plane".to_owned();
+            }
+            sleep(HIBERNATION_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Resolves with a reason once this replica has a client, or another one has woken.
+    pub(crate) async fn until_wake(&self) -> String {
+        let why = tokio::select! {
+            () = self.gate.until_used() => self.last_client(),
+            why = self.replicas.until_wake(|| false) => why,
+        };
+        self.registry.detail(HIBERNATION_DETAIL, &why);
+        why
+    }
+
+    /// Publishes whether this replica is idle, or why it is not. Returns whether it is idle.
+    fn report(&self) -> bool {
+        let (now, clients) = (self.began.elapsed(), self.gate.clients());
+        let need = if !self.registry.document().is_responsive() {
+            Some("the API server is not ready".to_owned())
+        } else if clients.connections > 0 {
+            Some(format!("{} open connections; {}", clients.connections, self.last_client()))
+        } else if !self.version_is_recorded.get() {
+            Some("not all API servers have run this version yet".to_owned())
+        } else {
+            None
+        };
+        let mut idleness = self.idleness.borrow_mut();
+        if need.is_some() {
+            idleness.busy(now);
+        } else if let Some((_, at)) = clients.last {
+            idleness.busy(at.duration_since(self.began));
+        }
+        let is_idle = idleness.is_idle(now);
+        let detail = if is_idle { IDLE.to_owned() } else { need.unwrap_or_else(|| self.last_client()) };
+        self.registry.detail(HIBERNATION_DETAIL, &detail);
+        is_idle
+    }
+
+    fn last_client(&self) -> String {
+        self.gate.clients().last.map_or_else(
+            || "no client has connected yet".to_owned(),
+            |(address, at)| format!("the last client was {address}, {}s ago", at.elapsed().as_secs()),
+        )
+    }
+}

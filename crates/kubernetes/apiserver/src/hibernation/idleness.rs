@@ -1,0 +1,69 @@
+//! Decides when an API server is idle, and when it may sleep. No I/O.
+//!
+//! Times are measured from the supervisor's start.
+
+use std::time::Duration;
+
+/// How long all API servers must be idle before they stop. The controllers notice within a second,
+/// and use the rest to exit and release their Leases.
+const NOTICE: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(super) struct Idleness {
+    after: Duration,
+    last_busy: Duration,
+    all_idle_since: Option<Duration>,
+}
+
+impl Idleness {
+    pub(super) fn new(after: Duration) -> Self {
+        Self { after, last_busy: Duration::ZERO, all_idle_since: None }
+    }
+
+    /// Records that this API server was needed at `at`, which may be in the past.
+    pub(super) fn busy(&mut self, at: Duration) {
+        if at > self.last_busy {
+            (self.last_busy, self.all_idle_since) = (at, None);
+        }
+    }
+
+    pub(super) fn is_idle(&self, now: Duration) -> bool {
+        now.saturating_sub(self.last_busy) >= self.after
+    }
+
+    /// Records whether all replicas have reported that they are idle, and returns whether to sleep.
+    pub(super) fn may_sleep(&mut self, now: Duration, all_are_idle: bool) -> bool {
+        if !all_are_idle || !self.is_idle(now) {
+            self.all_idle_since = None;
+            return false;
+        }
+        now.saturating_sub(*self.all_idle_since.get_or_insert(now)) >= NOTICE
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn it_sleeps_exactly_after_the_delay_and_an_undisturbed_notice(
+            after in 1..6_u64,
+            seconds in prop::collection::vec((prop::bool::weighted(0.1), prop::bool::weighted(0.9)), 1..60),
+        ) {
+            let mut idleness = Idleness::new(Duration::from_secs(after));
+            let (mut last_busy, mut undisturbed) = (0, 0);
+            for (second, (busy, all_are_idle)) in (1..).zip(seconds) {
+                let now = Duration::from_secs(second);
+                if busy {
+                    last_busy = second;
+                    idleness.busy(now);
+                }
+                undisturbed = if all_are_idle && second >= last_busy + after { undisturbed + 1 } else { 0 };
+                prop_assert_eq!(idleness.may_sleep(now, all_are_idle), undisturbed > NOTICE.as_secs());
+            }
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Follows the API servers into hibernation and out of it (ADR 44).
+//!
+//! Each API server's supervisor says on `/statusz` whether it is idle. Every instance reads all of
+//! them and draws the same conclusion, so there is no coordinator and no stored state.
+
+use std::cell::{Cell, RefCell};
+use std::future::pending;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use clap::Args;
+use net_health::{
+    HIBERNATION_DETAIL, HealthClient, IDLE, State, StatusDocument, StatusRegistry, WAKE_PORT_DETAIL,
+};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{ReplicaService, RuntimeError};
+
+/// How often the API servers' supervisors are asked. An API server needs longer than this to start.
+pub const HIBERNATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A supervisor serves its status from memory.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long addresses are reused while all of them respond. A new API server is noticed this late.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
+const ASLEEP: &str = "the API servers are idle";
+
+/// The flag of every component that hibernates.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
+pub struct HibernationArguments {
+    /// Headless Service and health port of all API server supervisors, ready or not, or the health
+    /// address of each (repeatable). This instance sleeps while all of them are idle
+    #[arg(long, env = "PILOTHOUSE_HIBERNATE_WITH", value_name = "HOST:PORT", value_delimiter = ',')]
+    pub hibernate_with: Vec<ReplicaService>,
+}
+
+/// What the API servers' supervisors say together.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Activity {
+    /// All of them are idle.
+    Idle,
+    /// Some do not respond, and the others are idle. Nothing falls asleep, and nothing wakes.
+    Unknown,
+    /// The instance with this name is not idle.
+    Busy(String),
+}
+
+/// One response per supervisor, or `None` if there was none.
+type Responses = Vec<(SocketAddr, Option<StatusDocument>)>;
+
+impl Activity {
+    fn of(responses: &Responses) -> Self {
+        // In every other state the detail may be outdated.
+        let is_idle = |document: &StatusDocument| {
+            matches!(document.state, State::Running | State::Asleep)
+                && document.details.get(HIBERNATION_DETAIL).is_some_and(|it| it == IDLE)
+        };
+        match responses.iter().filter_map(|(_, it)| it.as_ref()).find(|it| !is_idle(it)) {
+            Some(busy) => Self::Busy(busy.name.clone()),
+            None if responses.is_empty() || responses.iter().any(|(_, it)| it.is_none()) => Self::Unknown,
+            None => Self::Idle,
+        }
+    }
+}
+
+/// An instance's view of the API servers' supervisors.
+#[derive(Debug)]
+pub struct Hibernation {
+    supervisors: Vec<ReplicaService>,
+    client: HealthClient,
+    registry: StatusRegistry,
+    addresses: RefCell<Vec<SocketAddr>>,
+    resolved_at: Cell<Option<Instant>>,
+    has_run: Cell<bool>,
+}
+
+impl Hibernation {
+    /// Returns the view of the instance that reports to `registry`. Without the flag, it sends no
+    /// requests and the instance never sleeps.
+    pub fn new(arguments: &HibernationArguments, registry: &StatusRegistry) -> Result<Self, RuntimeError> {
+        Ok(Self {
+            supervisors: arguments.hibernate_with.clone(),
+            client: HealthClient::new(REQUEST_TIMEOUT)?,
+            registry: registry.clone(),
+            addresses: RefCell::default(),
+            resolved_at: Cell::new(None),
+            has_run: Cell::new(false),
+        })
+    }
+
+    /// Asks all supervisors once.
+    pub async fn activity(&self) -> Activity {
+        Activity::of(&self.ask().await)
+    }
+
+    /// Resolves with a reason once this instance should sleep.
+    ///
+    /// It keeps the control plane awake while `has_work`, and until it has run once. A rollout
+    /// therefore still proves that a new Pod works.
+    pub async fn until_sleep(&self, has_work: impl Fn() -> bool) -> String {
+        if self.supervisors.is_empty() {
+            return pending().await;
+        }
+        loop {
+            let responses = self.ask().await;
+            self.has_run.set(self.has_run.get() || self.registry.document().state == State::Running);
+            if !self.has_run.get() || has_work() {
+                wake(&responses).await;
+            } else if Activity::of(&responses) == Activity::Idle {
+                return ASLEEP.to_owned();
+            }
+            sleep(HIBERNATION_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Resolves with a reason once the control plane is in use and an API server is ready. Until
+    /// then, the API server needs the CPU. Wakes the control plane if `has_work`.
+    pub async fn until_wake(&self, has_work: impl Fn() -> bool) -> String {
+        loop {
+            sleep(HIBERNATION_POLL_INTERVAL).await;
+            let responses = self.ask().await;
+            if has_work() {
+                wake(&responses).await;
+            }
+            let serves =
+                responses.iter().any(|(_, it)| it.as_ref().is_some_and(StatusDocument::is_responsive));
+            if let (Activity::Busy(name), true) = (Activity::of(&responses), serves) {
+                return format!("{name} is awake");
+            }
+        }
+    }
+
+    async fn ask(&self) -> Responses {
+        if self.resolved_at.get().is_none_or(|at| at.elapsed() >= RESOLVE_INTERVAL) {
+            self.resolve().await;
+        }
+        let ask = |address: &SocketAddr| {
+            let (address, client) = (*address, self.client.clone());
+            async move { (address, client.status(&format!("http://{address}")).await.ok()) }
+        };
+        let requests: JoinSet<_> = self.addresses.borrow().iter().map(ask).collect();
+        let responses = requests.join_all().await;
+        if responses.iter().any(|(_, document)| document.is_none()) {
+            self.resolved_at.take();
+        }
+        responses
+    }
+
+    /// Keeps the known addresses if a lookup fails, so that a DNS outage cannot prevent a wake.
+    async fn resolve(&self) {
+        let mut addresses = Vec::new();
+        for name in &self.supervisors {
+            let Ok(found) = name.resolve().await else { return };
+            addresses.extend(found);
+        }
+        self.addresses.replace(addresses);
+        self.resolved_at.set(Some(Instant::now()));
+    }
+}
+
+/// Counts as a client of every API server, because one of them may be unable to start.
+async fn wake(responses: &Responses) {
+    for (address, document) in responses {
+        let port = document.as_ref().and_then(|it| it.details.get(WAKE_PORT_DETAIL)?.parse().ok());
+        let Some(address) = port.map(|port| SocketAddr::new(address.ip(), port)) else { continue };
+        if !matches!(timeout(REQUEST_TIMEOUT, net_proxy::wake(address)).await, Ok(Ok(()))) {
+            tracing::warn!(%address, "cannot wake the API server; check the NetworkPolicies");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base_names::Component;
+
+    use super::*;
+
+    fn activity(replicas: &[Option<(State, &str)>]) -> Activity {
+        let document = |(state, detail)| {
+            let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
+            registry.enter(state, "test");
+            registry.detail(HIBERNATION_DETAIL, detail);
+            registry.document()
+        };
+        Activity::of(&replicas.iter().map(|it| (([127, 0, 0, 1], 1).into(), it.map(document))).collect())
+    }
+
+    #[test]
+    fn sleep_needs_every_answer_and_a_wake_needs_one() {
+        let (idle, asleep) = (Some((State::Running, IDLE)), Some((State::Asleep, IDLE)));
+        assert_eq!(activity(&[idle, asleep]), Activity::Idle);
+        assert_eq!([activity(&[]), activity(&[idle, None])], [Activity::Unknown, Activity::Unknown]);
+        // The second replica has hibernation turned off.
+        for busy in [(State::Running, "a client"), (State::Running, ""), (State::Draining, IDLE)] {
+            assert_eq!(activity(&[None, asleep, Some(busy)]), Activity::Busy("api".to_owned()));
+        }
+    }
+}

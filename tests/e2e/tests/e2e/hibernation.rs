@@ -1,0 +1,220 @@
+//! Lets control planes fall asleep, and wakes them with an unmodified kubectl.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base_process::{ChildExit, Spawn, capture};
+use tempfile::TempDir;
+use test_harness::{
+    Backups, ControlPlane, Frozen, Instance, SMALLEST, client, component, create_secret, eventually,
+    has_secret, median, rounds,
+};
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+const API_SERVER: &str = "kube-apiserver-0";
+const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const SLEEPERS: [&str; 4] =
+    ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "cluster-bootstrap"];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_request_wakes_it_and_succeeds() {
+    // The shutdown delay is the time in which a client can find the API server falling asleep.
+    let delay = "--supervisor-argument=kube-apiserver=--shutdown-delay=2s";
+    let (plane, user) = User::with_plane(&["--hibernate-after=1s", delay]).await;
+    assert!(plane.output().contains("compact etcd"), "{}", plane.output());
+    let mut times = Vec::new();
+    for round in 0..rounds(4, 50) {
+        let is_early = round % 3 == 2;
+        if is_early {
+            let is_stopping =
+                |it: &Instance| it.name == API_SERVER && it.state == "Asleep" && it.pid.is_some();
+            plane.until("the API server is falling asleep", TIMEOUT, |all| all.iter().any(is_stopping)).await;
+        } else {
+            until_asleep(&plane).await;
+        }
+        let began = Instant::now();
+        let result = if round % 2 == 0 { user.write(round).await } else { user.read(round - 1).await };
+        let took = began.elapsed();
+        println!("round {round}: {took:.2?}{}", if is_early { ", while it fell asleep" } else { "" });
+        result.unwrap();
+        times.push(took);
+    }
+    println!("wake: median {:.2?}, longest {:.2?}", median(&times), times.iter().max().unwrap());
+
+    // The controllers wake too.
+    user.kubectl(ADMIN, &["create", "namespace", "late"]).await.unwrap();
+    let wait = ["wait", "--for=create", "--namespace=late", "serviceaccount/default", "--timeout=60s"];
+    user.kubectl(ADMIN, &wait).await.unwrap();
+    let all = until_asleep(&plane).await;
+    assert!(all.iter().all(|it| it.restarts == 0), "a wake is not a restart: {all:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_wake_closes_the_connection_and_loses_nothing() {
+    let (mut plane, user) = User::with_plane(&["--hibernate-after=1s"]).await;
+    user.write(0).await.unwrap();
+    let assert_fails = async |cause: &str| {
+        let error = user.write(1).await.unwrap_err();
+        assert!(!error.contains("timeout") && !error.contains("Forbidden"), "{error}");
+        let is_explained = |it: &Instance| it.name == API_SERVER && !it.ready && it.reason.contains(cause);
+        plane.until("the status has the cause", TIMEOUT, |all| all.iter().any(is_explained)).await;
+    };
+    let recovers = async || eventually("the data is back", TIMEOUT, async || user.read(0).await).await;
+
+    until_asleep(&plane).await;
+    std::fs::remove_file(user.tokens()).unwrap();
+    assert_fails("tokens.csv").await;
+    user.write_tokens();
+    recovers().await;
+
+    until_asleep(&plane).await;
+    // The supervisor would replace a hung etcd.
+    let etcd = plane.instance("etcd-0").await;
+    let frozen = (Frozen::supervisor_of(&etcd), Frozen::of(&etcd));
+    assert_fails("etcd").await;
+    drop(frozen);
+    recovers().await;
+    assert!(user.read(1).await.unwrap_err().contains("NotFound"), "a closed connection wrote nothing");
+
+    until_asleep(&plane).await;
+    assert_eq!(plane.stop().await, ChildExit::Exited(0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_clients_and_rotations_keep_it_awake() {
+    let backups = Backups::in_directory();
+    let mut plane = backups.source(&[
+        "--etcd=1",
+        "--controller-managers=1",
+        "--schedulers=1",
+        "--hibernate-after=3s",
+        "--lifetime=apiserver-serving=30s",
+        "--certificate-authority-overlap=5s",
+    ]);
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+
+    // A fake kubelet: like a real one, it keeps a watch open. It uses only one of two API servers.
+    let admin = client(&plane.kubeconfig()).await;
+    let nodes = kube::Api::<k8s_openapi::api::core::v1::Node>::all(admin.clone());
+    let watch = nodes.watch(&kube::api::WatchParams::default(), "0").await.unwrap();
+    let is_idle = |it: &Instance| it.details.get("hibernation").is_some_and(|it| it == "idle");
+    plane.until("the other API server is idle", TIMEOUT, |all| all.iter().any(is_idle)).await;
+    through_a_renewal(&plane, |it| it.state == "Running").await;
+    let revision = create_secret(&admin, "default", "last").await;
+    drop((watch, nodes, admin));
+
+    let all = until_asleep(&plane).await;
+    let backup = all.iter().find_map(|it| it.backup.clone()).unwrap();
+    assert!(backup.latest_revision >= Some(revision.unsigned_abs()), "{backup:?}");
+    through_a_renewal(&plane, |it| it.state == "Asleep").await;
+    let (code, table, _) = plane.command(&["status"]).await;
+    assert!(code == 0 && table.contains("The control plane is asleep"), "{table}");
+
+    // Each of these has a step that needs an API server.
+    for target in ["admin-kubeconfig", "certificate-authorities"] {
+        until_asleep(&plane).await;
+        let (code, output, error) = plane.command(&["rotate", target]).await;
+        assert_eq!(code, 0, "{output}{error}");
+    }
+    eventually("the CAs are rotated", TIMEOUT * 3, async || {
+        let all = plane.rotations().await;
+        if all.values().any(|it| it.key == 2) && all.values().all(|it| !it.in_progress) {
+            Ok(())
+        } else {
+            Err(all)
+        }
+    })
+    .await;
+    until_asleep(&plane).await;
+    assert!(has_secret(&client(&plane.kubeconfig()).await, "default", "last").await);
+}
+
+async fn until_asleep(plane: &ControlPlane) -> Vec<Instance> {
+    let sleeps = |it: &Instance| it.state == "Asleep" && it.pid.is_none();
+    let is_settled = |it: &Instance| it.ready && sleeps(it) == SLEEPERS.contains(&it.component.as_str());
+    plane.until("the control plane is asleep", TIMEOUT, |all| all.iter().all(is_settled)).await
+}
+
+/// Asserts that `holds` for every sleeper, under TCP health checks and `pilothouse status`, for one
+/// whole period between two renewals of an API server's certificate.
+async fn through_a_renewal(plane: &ControlPlane, holds: impl Fn(&Instance) -> bool) {
+    let endpoint = plane.instance(API_SERVER).await.endpoint;
+    let supervisor = net_health::HealthClient::new(Duration::from_secs(5)).unwrap();
+    let mut seen = std::collections::BTreeSet::new();
+    eventually("two renewals", TIMEOUT, async || {
+        drop(TcpStream::connect(("127.0.0.1", plane.port())).await.unwrap());
+        for instance in plane.status().await?.iter().filter(|it| SLEEPERS.contains(&it.component.as_str())) {
+            assert!(holds(instance) || instance.state == "Unresponsive", "{instance:#?}");
+        }
+        let certificates =
+            supervisor.status(&endpoint).await.map_err(|error| error.to_string())?.certificates;
+        seen.extend(
+            certificates.iter().filter(|it| it.profile == "apiserver-serving").map(|it| it.not_after),
+        );
+        if seen.len() > 2 { Ok(()) } else { Err(format!("{seen:?}")) }
+    })
+    .await;
+}
+
+const ADMIN: &[&str] = &[];
+/// A starting API server responds with 403 to this user, but not to `system:masters`.
+const ALICE: &[&str] = &["--user=alice"];
+
+/// A user with a static token, who may use ConfigMaps through RBAC.
+struct User {
+    directory: TempDir,
+}
+
+impl User {
+    async fn with_plane(arguments: &[&str]) -> (ControlPlane, Self) {
+        let user = Self { directory: TempDir::new().unwrap() };
+        user.write_tokens();
+        let tokens = format!("--kube-apiserver-argument=--token-auth-file={}", user.tokens().display());
+        let plane = ControlPlane::ready(&[&SMALLEST, arguments, &[&tokens]].concat()).await;
+        std::fs::copy(plane.kubeconfig(), user.directory.path().join("kubeconfig")).unwrap();
+        for command in [
+            "config set-credentials alice --token=secret",
+            "create role maps --verb=get,create --resource=configmaps",
+            "create rolebinding maps --role=maps --user=alice",
+        ] {
+            user.kubectl(ADMIN, &command.split(' ').collect::<Vec<_>>()).await.unwrap();
+        }
+        let allowed = async || user.kubectl(ALICE, &["auth", "can-i", "create", "configmaps"]).await;
+        eventually("the binding applies", TIMEOUT, allowed).await;
+        (plane, user)
+    }
+
+    fn tokens(&self) -> PathBuf {
+        self.directory.path().join("tokens.csv")
+    }
+
+    fn write_tokens(&self) {
+        base_fs::write_private(&self.tokens(), b"secret,alice,1\n").unwrap();
+    }
+
+    /// Sends one POST. Without `--raw`, kubectl would first send a read, which it repeats on failure.
+    async fn write(&self, number: usize) -> Result<(), String> {
+        let file = self.directory.path().join("object.json");
+        let object = serde_json::json!({ "metadata": { "name": format!("map-{number}") } });
+        base_fs::write_private(&file, object.to_string().as_bytes()).unwrap();
+        self.kubectl(ALICE, &["create", "--raw", CONFIG_MAPS, "-f", file.to_str().unwrap()]).await
+    }
+
+    async fn read(&self, number: usize) -> Result<(), String> {
+        self.kubectl(ALICE, &["get", "--raw", &format!("{CONFIG_MAPS}/map-{number}")]).await
+    }
+
+    async fn kubectl(&self, user: &[&str], arguments: &[&str]) -> Result<(), String> {
+        let spawn = Spawn::new(component("kubectl"))
+            .environment("KUBECONFIG", self.directory.path().join("kubeconfig"))
+            .environment("KUBECACHEDIR", self.directory.path())
+            .arguments([user, arguments].concat())
+            .allow_any_thread();
+        let captured = capture(&spawn, TIMEOUT * 2).await.unwrap();
+        let error = String::from_utf8_lossy(&captured.stderr).into_owned();
+        if captured.exit == ChildExit::Exited(0) { Ok(()) } else { Err(error) }
+    }
+}

@@ -1,0 +1,107 @@
+//! Upgrades a sleeping control plane, rotates its encryption key and drains one of its nodes.
+
+use std::time::Duration;
+
+use base_names::{Component, ports};
+use hosted_tests::{
+    HostedControlPlane, NetworkNamespace, Status, Tenant, TestNodes, create_secrets, kubernetes_version,
+    node_of, read_secrets, rotation_value, until_rotated, with_release_on,
+};
+use pki_certificates::RotationTarget;
+use test_harness::{eventually, with_slow_polling};
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+const PODS: usize = 8;
+const TIMEOUT: Duration = Duration::from_secs(240);
+/// Longer than a wake needs to show in every instance.
+const QUIET_PERIOD: Duration = Duration::from_secs(10);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: about 7 minutes"]
+async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
+    let (nodes, versions) = TestNodes::for_upgrade("hibernation").await;
+    let [.., older, newer] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };
+    let values = [
+        "--set=hibernation.after=5s,apiServer.shutdown.delay=3s,etcd.replicas=1,konnectivity.replicas=1",
+        "--set=controllerManager.replicas=1,scheduler.replicas=1,certificateAuthority.replicas=1",
+        &kubernetes_version(older),
+    ];
+    let steps = async |plane: &HostedControlPlane<'_>, tenant: &Tenant| {
+        create_secrets(plane.hosted).await;
+        until_asleep(plane, "the install").await;
+        assert_checks_do_not_wake(plane, tenant).await;
+        wake(plane).await;
+        until_asleep(plane, "a wake").await;
+
+        let upgrade = async || drop(plane.release.change(&[&kubernetes_version(newer)]).await);
+        plane.replaced(Component::KubeScheduler, TIMEOUT, upgrade).await;
+        until_asleep(plane, "the upgrade").await;
+
+        let key = RotationTarget::Encryption;
+        plane.release.change(&[&format!("--set={}=2", rotation_value(key))]).await;
+        until_rotated(plane, tenant, key, 2, TIMEOUT).await;
+        until_asleep(plane, "the rotation").await;
+
+        // The only etcd member cannot leave its volume's node.
+        let etcd = node_of(&plane.pods_of(Component::Etcd).await[0]);
+        let servers = plane.pods_of(Component::KubeApiserver).await;
+        plane.drain(servers.iter().map(node_of).find(|node| *node != etcd).unwrap_or(etcd % 3 + 1)).await;
+        until_asleep(plane, "the drain").await;
+
+        wake(plane).await;
+        read_secrets(plane.hosted).await;
+        let version = plane.hosted.kubectl(1, &["get", "--raw=/version"]).await.unwrap();
+        assert!(version.contains(&newer.kubernetes), "{version}");
+    };
+    with_slow_polling(Box::pin(with_release_on(nodes, &values, PODS, steps))).await;
+}
+
+/// Sends one write, which kubectl does not repeat.
+async fn wake(plane: &HostedControlPlane<'_>) {
+    let file = plane.hosted.kubeconfig().with_file_name("object.json");
+    std::fs::write(&file, r#"{"metadata": {"generateName": "wake-"}}"#).unwrap();
+    let line = ["create", "--raw=/api/v1/namespaces/default/configmaps", "-f", file.to_str().unwrap()];
+    let began = Instant::now();
+    plane.hosted.kubectl(1, &line).await.unwrap();
+    println!("woken by a write in {:.2?}", began.elapsed());
+}
+
+async fn until_asleep(plane: &HostedControlPlane<'_>, after: &str) {
+    let began = Instant::now();
+    eventually(&format!("asleep after {after}"), TIMEOUT, async || is_asleep(plane).await).await;
+    println!("asleep {:.0?} after {after}", began.elapsed());
+}
+
+/// Checks that all Pods are Ready, and that only etcd has a child.
+async fn is_asleep(plane: &HostedControlPlane<'_>) -> Result<(), String> {
+    let pods = plane.release.pods().await;
+    if pods.len() != PODS || !pods.iter().all(|pod| pod.ready && !pod.terminating) {
+        return Err(format!("{pods:?}"));
+    }
+    for pod in pods.iter().filter(|pod| !["etcd", "certificate-authority"].contains(&pod.component.as_str()))
+    {
+        let document = plane.document(pod).await?;
+        if document.state != net_health::State::Asleep || document.pid.is_some() {
+            return Err(format!(
+                "{}: {}: {}: {:?}",
+                pod.name, document.state, document.reason, document.details
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn assert_checks_do_not_wake(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+    let (began, node) = (Instant::now(), NetworkNamespace::enter(plane.cluster, 1));
+    let service = plane.hosted.server().trim_start_matches("https://").to_owned();
+    while began.elapsed() < QUIET_PERIOD {
+        drop(node.run(TcpStream::connect(service.clone())).await.unwrap());
+        for pod in plane.pods_of(Component::KubeApiserver).await {
+            plane.get(&pod, ports::HEALTH, "/readyz").await.unwrap();
+        }
+        let status = Status::of(plane.release, tenant.kubeconfig()).await;
+        assert_eq!(status.code, 0, "{status:?}");
+        is_asleep(plane).await.unwrap();
+    }
+}
