@@ -17,6 +17,9 @@ use crate::{checkout, images, management_cluster, products, program};
 pub(crate) struct Arguments {
     #[command(subcommand)]
     benchmark: Benchmark,
+    /// Cargo profile of the measured binaries. `ci` has no link-time optimization and builds much faster.
+    #[arg(long, global = true, default_value = "release", value_parser = ["release", products::TEST_PROFILE])]
+    profile: String,
 }
 
 #[derive(Subcommand)]
@@ -58,8 +61,6 @@ struct Hosted {
     /// Number of measurements of each installation.
     #[arg(long, default_value_t = 5, value_name = "COUNT")]
     rounds: u32,
-    #[command(flatten)]
-    nodes: OnNodes,
 }
 
 #[derive(clap::Args)]
@@ -76,8 +77,6 @@ struct Density {
     /// Also install another build, from a directory with its images/ and charts/.
     #[arg(long, value_name = "DIRECTORY")]
     compare_with: Option<PathBuf>,
-    #[command(flatten)]
-    nodes: OnNodes,
 }
 
 const DENSITY_PARTS: [&str; 2] = ["installs", "hibernation"];
@@ -99,8 +98,6 @@ struct Disruption {
     /// Do not measure the plain Pods.
     #[arg(long)]
     without_baseline: bool,
-    #[command(flatten)]
-    nodes: OnNodes,
 }
 
 #[derive(clap::Args)]
@@ -108,8 +105,6 @@ struct Tunnel {
     /// Number of measurements of each change.
     #[arg(long, default_value_t = 3, value_name = "COUNT")]
     rounds: u32,
-    #[command(flatten)]
-    nodes: OnNodes,
 }
 
 #[derive(clap::Args)]
@@ -174,51 +169,55 @@ enum Extra {
     Workers,
 }
 
-/// Options of the benchmarks that use nodes.
-#[derive(clap::Args)]
-struct OnNodes {
-    /// Cargo profile of the images: `release`, or `ci`, which builds much faster.
-    #[arg(long, default_value = "release", value_name = "NAME")]
-    profile: String,
-}
-
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+    let profile = arguments.profile.as_str();
     match &arguments.benchmark {
         Benchmark::Start(Start { kubernetes, rounds }) => {
-            on_this_machine(kubernetes, &["start", "--rounds", &rounds.to_string()], |_| Ok(()))
+            on_this_machine(profile, kubernetes, &["start", "--rounds", &rounds.to_string()], |_| Ok(()))
         }
         Benchmark::Backup(Backup { rounds }) => on_this_machine(
+            profile,
             DEFAULT_KUBERNETES,
             &["backup", "--rounds", &rounds.to_string()],
             crate::test::use_minio,
         ),
-        Benchmark::Hosted(Hosted { rounds, nodes }) => {
-            nodes.run(&["hosted", "--rounds", &rounds.to_string()], Extra::Nothing, &published())
+        Benchmark::Hosted(Hosted { rounds }) => {
+            on_nodes(profile, &["hosted", "--rounds", &rounds.to_string()], Extra::Nothing, &published())
         }
-        Benchmark::Density(density) => density.run(),
-        Benchmark::Idle(idle) => idle.run(),
-        Benchmark::LargeTenant(tenant) => tenant.run(),
-        Benchmark::Disruption(disruption) => disruption.run(),
-        Benchmark::Tunnel(Tunnel { rounds, nodes }) => {
-            nodes.run(&["tunnel", "--rounds", &rounds.to_string()], Extra::Workers, &published())
+        Benchmark::Density(density) => density.run(profile),
+        Benchmark::Idle(idle) => idle.run(profile),
+        Benchmark::LargeTenant(tenant) => tenant.run(profile),
+        Benchmark::Disruption(disruption) => disruption.run(profile),
+        Benchmark::Tunnel(Tunnel { rounds }) => {
+            on_nodes(profile, &["tunnel", "--rounds", &rounds.to_string()], Extra::Workers, &published())
         }
     }
 }
 
 /// Runs a benchmark of local control planes. `prepare` adds the other programs that it needs.
-fn on_this_machine(kubernetes: &str, line: &[&str], prepare: fn(&mut Command) -> Result<()>) -> Result<()> {
+fn on_this_machine(
+    profile: &str,
+    kubernetes: &str,
+    line: &[&str],
+    prepare: fn(&mut Command) -> Result<()>,
+) -> Result<()> {
     let release = Release::pinned(kubernetes)?;
     requirements::ensure(&[Need::Protoc])?;
     let workspace = Workspace::read()?;
-    program::run(&mut products::release_build(&workspace))?;
-    let mut bench = bench(&workspace.target_directory.join("release"), &release, &published())?;
+    let (mut build, binaries) = if profile == products::TEST_PROFILE {
+        (products::static_build(&workspace), products::static_directory(&workspace))
+    } else {
+        (products::release_build(&workspace), workspace.target_directory.join("release"))
+    };
+    program::run(&mut build)?;
+    let mut bench = bench(profile, &binaries, &release, &published())?;
     prepare(&mut bench)?;
     let scratch = Scratch::claim()?;
     program::run(bench.env(scratch::VARIABLE, scratch.path()).args(line))
 }
 
 impl Density {
-    fn run(&self) -> Result<()> {
+    fn run(&self, profile: &str) -> Result<()> {
         let (rounds, count) = (self.rounds.to_string(), self.control_planes.map(|count| count.to_string()));
         // The benchmark runs in another working directory.
         let other = self.compare_with.as_ref().map(std::path::absolute).transpose()?;
@@ -230,35 +229,35 @@ impl Density {
                 line.extend(["--rounds", &rounds]);
                 line.extend(other.iter().flat_map(|other| ["--compare-with", other.as_str()]));
             }
-            self.nodes.run(&line, Extra::Nothing, &published())?;
+            on_nodes(profile, &line, Extra::Nothing, &published())?;
         }
         Ok(())
     }
 }
 
 impl Idle {
-    fn run(&self) -> Result<()> {
+    fn run(&self, profile: &str) -> Result<()> {
         let rounds = self.rounds.to_string();
         let other = self.other_binaries.as_ref().map(std::path::absolute).transpose()?;
         let other = other.map(|directory| format!("--other-binaries={}", directory.display()));
         let mut line =
             vec!["idle", "--parts", &self.parts, "--rounds", &rounds, "--other-name", &self.other_name];
         line.extend(other.as_deref());
-        on_this_machine(DEFAULT_KUBERNETES, &line, |_| Ok(()))
+        on_this_machine(profile, DEFAULT_KUBERNETES, &line, |_| Ok(()))
     }
 }
 
 impl LargeTenant {
-    fn run(&self) -> Result<()> {
+    fn run(&self, profile: &str) -> Result<()> {
         let [rounds, nodes, pods] = [self.rounds, self.nodes, self.pods].map(|count| count.to_string());
         let kwok = format!("--kwok={}", components::ensure_tools(components::Tools::Kwok)?.display());
         let line = ["large-tenant", "--rounds", &rounds, "--nodes", &nodes, "--pods", &pods, &kwok];
-        on_this_machine(DEFAULT_KUBERNETES, &line, |_| Ok(()))
+        on_this_machine(profile, DEFAULT_KUBERNETES, &line, |_| Ok(()))
     }
 }
 
 impl Disruption {
-    fn run(&self) -> Result<()> {
+    fn run(&self, profile: &str) -> Result<()> {
         let (rounds, rate) = (self.rounds.to_string(), self.rate.map(|rate| rate.to_string()));
         let mut line = vec!["disruption", "--rounds", &rounds];
         line.extend(rate.iter().flat_map(|rate| ["--rate", rate.as_str()]));
@@ -269,7 +268,7 @@ impl Disruption {
         let is_standard = self.rate.is_none() && self.set.is_empty() && !self.without_baseline;
         let output =
             if is_standard { published() } else { Workspace::read()?.target_directory.join("bench") };
-        self.nodes.run(&line, Extra::PreviousVersion, &output)
+        on_nodes(profile, &line, Extra::PreviousVersion, &output)
     }
 }
 
@@ -281,30 +280,29 @@ impl Conformance {
             line.extend(value.iter().flat_map(|value| [flag, value.as_str()]));
         }
         line.extend(self.remaining.then_some("--remaining"));
-        OnNodes { profile: products::TEST_PROFILE.to_owned() }.run(&line, Extra::Workers, &published())
+        on_nodes(products::TEST_PROFILE, &line, Extra::Workers, &published())
     }
 }
 
-impl OnNodes {
-    fn run(&self, line: &[&str], extra: Extra, output: &Path) -> Result<()> {
-        requirements::ensure(&[Need::Root, Need::Protoc, Need::Images, Need::Nodes])?;
-        let release = Release::pinned(DEFAULT_KUBERNETES)?;
-        let workspace = Workspace::read()?;
-        // The management cluster is not measured, so it can use the faster build.
-        program::run(&mut products::static_build(&workspace))?;
-        images::with_profile(&self.profile)?;
-        let mut bench = bench(&products::static_directory(&workspace), &release, output)?;
-        management_cluster::use_nodes(&mut bench)?;
-        if extra == Extra::Workers {
-            requirements::ensure(&[Need::Workers])?;
-            management_cluster::use_workers(&mut bench)?;
-        }
-        if extra == Extra::PreviousVersion {
-            bench.env("PILOTHOUSE_UPGRADE_FROM", components::ensure_previous_servers()?);
-        }
-        let scratch = Scratch::claim()?;
-        program::run(bench.env(scratch::VARIABLE, scratch.path()).args(line))
+/// Runs a benchmark on test nodes, with images of this cargo profile.
+fn on_nodes(profile: &str, line: &[&str], extra: Extra, output: &Path) -> Result<()> {
+    requirements::ensure(&[Need::Root, Need::Protoc, Need::Images, Need::Nodes])?;
+    let release = Release::pinned(DEFAULT_KUBERNETES)?;
+    let workspace = Workspace::read()?;
+    // The management cluster is not measured, so it can use the faster build.
+    program::run(&mut products::static_build(&workspace))?;
+    images::with_profile(profile)?;
+    let mut bench = bench(profile, &products::static_directory(&workspace), &release, output)?;
+    management_cluster::use_nodes(&mut bench)?;
+    if extra == Extra::Workers {
+        requirements::ensure(&[Need::Workers])?;
+        management_cluster::use_workers(&mut bench)?;
     }
+    if extra == Extra::PreviousVersion {
+        bench.env("PILOTHOUSE_UPGRADE_FROM", components::ensure_previous_servers()?);
+    }
+    let scratch = Scratch::claim()?;
+    program::run(bench.env(scratch::VARIABLE, scratch.path()).args(line))
 }
 
 /// The folder of the published results.
@@ -313,11 +311,11 @@ fn published() -> PathBuf {
 }
 
 /// The command that runs tests/benchmarks. The caller adds the benchmark and its options.
-fn bench(binaries: &Path, release: &Release, output: &Path) -> Result<Command> {
+fn bench(profile: &str, binaries: &Path, release: &Release, output: &Path) -> Result<Command> {
     let mut command = program::cargo();
     command.args(["run", "--quiet", "--package", "benchmarks", "--features", "plots", "--"]);
     command.arg("--output").arg(output);
     command.env("PILOTHOUSE_COMPONENTS", components::ensure(release)?);
-    command.env("PILOTHOUSE_BINARIES", binaries);
+    command.env("PILOTHOUSE_BINARIES", binaries).env("PILOTHOUSE_PROFILE", profile);
     Ok(command)
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 
-/// Returns one line with the CPU, memory and kernel version.
+/// Returns one line with the CPU, memory, kernel version and the cargo profile of the binaries.
 pub(crate) fn describe() -> String {
     let cpus = std::thread::available_parallelism().map_or(0, usize::from);
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
@@ -19,8 +19,9 @@ pub(crate) fn describe() -> String {
         .and_then(|it| it.parse().ok())
         .unwrap_or_default();
     let kernel = read("/proc/sys/kernel/osrelease");
+    let profile = std::env::var("PILOTHOUSE_PROFILE").unwrap_or_else(|_| "unknown".to_owned());
     format!(
-        "{cpus} cores ({}), {:.0} GiB of memory, Linux {}",
+        "{cpus} cores ({}), {:.0} GiB of memory, Linux {}. Cargo profile: {profile}",
         if model.is_empty() { "unknown model" } else { &model },
         memory / f64::from(1 << 20),
         kernel.trim()
