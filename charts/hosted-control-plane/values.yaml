@@ -508,8 +508,8 @@ cloudControllerManager:
 # open to these servers. See docs/explanation/konnectivity.md.
 konnectivity:
   # -- Send the API servers' outgoing connections through the hosted cluster's nodes. If false, the API
-  # servers need a route to the nodes and Pods, and the hosted cluster's administrators can make them
-  # connect to any address in the management network.
+  # servers need a route to the nodes and Pods, and the hosted cluster's administrators can make the
+  # API servers connect to any address in the management network.
   enabled: true
   # -- Number of konnectivity servers. Each agent connects to all of them.
   # @schema {minimum: 1, maximum: 8}
@@ -524,7 +524,8 @@ konnectivity:
   # @schema {like: etcd.image}
   supervisorImage: {repository: "", tag: "", digest: ""}
   # -- Host name or IP at which agents reach the servers, with an optional `:port`. With a TLSRoute or
-  # Ingress, this must be a host name of its own. For type NodePort, it defaults to the API's first endpoint address
+  # Ingress, use a host name that differs from the API's. For type NodePort, it defaults to the
+  # API's first endpoint address
   # or external address. Otherwise it defaults to the Service's load balancer or cluster IP.
   # @schema {maxLength: 259,
   #   pattern: '^((\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?)?$'}
@@ -675,23 +676,23 @@ nodes:
   # `apiServer.externalAddresses` or `apiServer.certSANs`. Defaults to the address in the kubeconfig.
   # A node keeps the address with which it joined.
   joinAddress: ""
-  # -- Fields of the KubeletConfiguration that kubeadm installs, for example `{maxPods: 200}`. A node
-  # gets changes with `kubeadm upgrade node`.
+  # -- Fields of the KubeletConfiguration that kubeadm installs, for example `{maxPods: 200}`. To
+  # apply a change, run `kubeadm upgrade node` on each node.
   # @schema {open: true, propertyNames: {not: {enum: [apiVersion, kind]}}}
   kubeletConfiguration: {}
   servingCertificates:
     # -- Approve a kubelet's serving certificate if it has only the node's own names and addresses.
     # `kubectl logs` and `kubectl exec` need this certificate.
     approve: true
-    # -- CIDRs that must contain a node's IP addresses. An empty list allows all addresses.
+    # -- Approve only IP addresses in these ranges. An empty list allows all addresses.
     # @schema {items: {type: string}}
     allowedCIDRs: []
-    # -- Domains that must contain a node's DNS names, for example `nodes.example.com`. A node name
+    # -- Approve only DNS names in these domains, for example `nodes.example.com`. A node name
     # without dots is always allowed. An empty list allows all names.
     # @schema {items: {type: string, pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'}}
     allowedDNSSuffixes: []
-  # -- Make a CA rotation wait until every node has joined again. If false, the rotation disconnects
-  # the nodes that have not.
+  # -- Make a CA rotation wait until every node has joined again. If false, the rotation does not
+  # wait, and nodes that still use the old CA lose access.
   delayCARotation: true
 
 # Add-ons that run on the hosted cluster's nodes. Disabling an add-on deletes its objects.
@@ -746,17 +747,18 @@ addons:
 # Stop the API servers and controllers while there are no clients. See docs/how-to/hibernate.md.
 hibernation:
   # -- Time without clients after which the control plane sleeps, for example `30m`. The next
-  # connection wakes it. The Pods and their resource requests stay. Empty turns hibernation off.
+  # connection wakes it. Pods and requests stay reserved. Empty turns hibernation off.
   # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
   after: ""
 
 # Back up etcd and all keys continuously. See docs/how-to/back-up-and-restore.md.
 backup:
   # -- Location of the backups. Setting it turns the backup on. Use `s3://BUCKET/PREFIX`,
-  # `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX?account_name=NAME`, or the path of a volume in
-  # `backup.pod`. An S3 URL takes `?region=NAME&endpoint=URL`.
+  # `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX?account_name=NAME`, or a directory that you mount
+  # with `backup.pod`. An S3 URL takes `?region=NAME&endpoint=URL`.
   url: ""
-  # -- age public keys, from `age-keygen`. Each of their identities can restore the cluster. Keep the
+  # -- age public keys, from `age-keygen`. Any one of the matching private keys (identities) can
+  # restore the cluster. Keep the
   # identities outside the management cluster.
   # @schema {items: {type: string}}
   recipients: []
@@ -768,14 +770,14 @@ backup:
   serviceAccountAnnotations: {}
   # -- PEM certificates of the store's CA. The public CAs are always trusted.
   caBundle: ""
-  # -- Period for which every state stays restorable. The newest base is always kept.
+  # -- How far back you can restore. The newest full snapshot is always kept.
   # @schema {pattern: '^([1-9][0-9]{0,5}[smhd]){1,4}$'}
   retention: 7d
   # -- Longest time between two bases (full snapshots).
   # @schema {like: backup.retention}
   baseInterval: 24h
-  # -- Longest time to collect changes before uploading them. A longer delay saves
-  # requests and raises the RPO.
+  # -- Longest time to collect changes before uploading them. A longer delay means fewer uploads,
+  # but more changes can be lost.
   # @schema {like: backup.retention}
   maxUploadDelay: 2s
   # -- Egress rules that let etcd-backup reach the store, if `networkPolicies.egress.enabled` is set.

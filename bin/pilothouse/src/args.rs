@@ -48,8 +48,9 @@ pub(crate) enum Action {
     /// The first start downloads the official Kubernetes and etcd binaries, unless you set
     /// --components. Without --detach, the control plane runs until you press Ctrl-C.
     ///
-    /// Replica counts, network options, the upstream binaries and the cloud controller manager are
-    /// saved for later starts. You cannot change --etcd or --service-subnet later. To clear a saved
+    /// Later starts reuse your replica counts, network options, Kubernetes and etcd binaries, and
+    /// cloud controller manager. You cannot change --etcd or --service-subnet later. To clear a
+    /// saved
     /// --advertise-address, --pod-subnet, --certificate-name or --cloud-controller-manager, set it
     /// to `none`.
     Up(Box<UpArguments>),
@@ -57,7 +58,7 @@ pub(crate) enum Action {
     ///
     /// Run `eval "$(pilothouse env)"` to use kubectl and pilothouse in the current shell.
     Env(Selection),
-    /// Show the state of every instance
+    /// Show the state of every replica
     ///
     /// Exits with 3 if any instance is not ready.
     ///
@@ -97,7 +98,8 @@ pub(crate) enum Action {
     ///
     /// The certificates are valid for one year. Run the command again to renew them.
     NodeCredentials(NodeCredentialsArguments),
-    /// Rotate a shared key, all CAs or the admin kubeconfig while the control plane runs
+    /// Rotate the service account key, the encryption key or the CAs, or revoke admin kubeconfigs
+    /// while the control plane runs
     ///
     /// The command starts the rotation and returns. Follow its progress with `pilothouse status`.
     /// Components restart one replica at a time. An interrupted rotation resumes at the next start.
@@ -228,7 +230,8 @@ struct Backups {
     /// backup off
     #[arg(id = "backup-to", long, value_name = "URL", value_parser = Unquoted(backup_url))]
     url: Option<OrNone<StoreUrl>>,
-    /// age public key that can restore the backup, from `age-keygen` (repeatable)
+    /// age public key to encrypt the backup to. A restore needs its private key, from `age-keygen`
+    /// (repeatable)
     #[arg(id = "backup-recipient", long, value_name = "KEY", value_parser = Unquoted(str::parse::<pki_age::Recipient>))]
     recipients: Vec<pki_age::Recipient>,
     /// Directory with one file per credential of the store, named like the provider's environment
@@ -238,7 +241,7 @@ struct Backups {
     /// PEM file with CA certificates of the store, in addition to the public CAs
     #[arg(id = "backup-ca-file", long, value_name = "FILE", value_parser = absolute_or_none)]
     ca_file: Option<OrNone<PathBuf>>,
-    /// Period for which every state stays restorable [default: 7d]
+    /// How far back you can restore [default: 7d]
     #[arg(id = "backup-retention", long, value_name = "DURATION", value_parser = positive_duration)]
     retention: Option<Duration>,
 }
@@ -266,7 +269,7 @@ struct ApiArguments {
     /// Name of the KMS provider. It is stored with each object [default: kms]
     #[arg(long, value_name = "NAME")]
     kms_name: Option<String>,
-    /// Use the KMS plugin only to decrypt, so that a key rotation moves all objects away from it
+    /// Use the KMS plugin only to decrypt. To stop using KMS, set this and rotate the encryption key
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     kms_decrypt_only: Option<bool>,
 }
@@ -359,7 +362,7 @@ struct ExtraArguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Certificates and keys (not saved)")]
 struct Certificates {
-    /// Lifetime of the certificates of one profile, such as etcd-server=20m (repeatable)
+    /// Lifetime of one kind of certificate, such as etcd-server=20m (repeatable)
     #[arg(long = "lifetime", value_name = "PROFILE=DURATION")]
     lifetimes: Vec<String>,
     /// Algorithm of new service account keys: ES256 or RS256. An existing key is replaced only by
@@ -370,8 +373,8 @@ struct Certificates {
     /// longest token lifetime [default: 25h]
     #[arg(long, value_name = "DURATION")]
     service_account_key_overlap: Option<String>,
-    /// Time that external clients get for each of the two steps of a CA rotation: trusting the new
-    /// CAs, and replacing their certificates [default: 7d]
+    /// A CA rotation waits this long twice: for external clients to trust the new CAs, and then to
+    /// replace their certificates [default: 7d]
     #[arg(long, value_name = "DURATION")]
     certificate_authority_overlap: Option<String>,
 }

@@ -19,15 +19,18 @@ async fn overlapping_segments_of_two_writers_restore_the_same_history() {
     let first = plane.instance(BACKUP).await;
     let line = std::fs::read_to_string(format!("/proc/{}/cmdline", first.supervisor_pid.unwrap())).unwrap();
     let mut line: Vec<String> = line.split_terminator('\0').map(str::to_owned).collect();
+    let [address, directory] = ["--health-address", "--runtime-directory"]
+        .map(|flag| line.iter().position(|word| word == flag).unwrap() + 1);
+    line[address] = format!("127.0.0.1:{}", free_port());
+    // On one machine, the path of the runtime directory identifies the control plane. Like a second
+    // Pod, this writer has its own directory at the same path.
     let runtime = tempfile::tempdir().unwrap();
-    for (flag, value) in [
-        ("--health-address", format!("127.0.0.1:{}", free_port())),
-        ("--runtime-directory", runtime.path().join("runtime").display().to_string()),
-    ] {
-        let position = line.iter().position(|word| word == flag).unwrap();
-        line[position + 1] = value;
-    }
-    let second = Spawn::new(&line[0]).arguments(&line[1..]).death_signal(Some(Signal::SIGKILL));
+    let second = Spawn::new("/usr/bin/unshare")
+        .arguments(["--map-root-user", "--mount", "/bin/sh", "-c"])
+        .arguments([r#"/bin/mount --bind "$0" "$1" && shift && chmod 700 "$0" && exec "$@""#])
+        .arguments([runtime.path().to_str().unwrap(), &line[directory]])
+        .arguments(&line)
+        .death_signal(Some(Signal::SIGKILL));
     let _second = second.allow_any_thread().start().unwrap();
 
     // Only the second writer can store these changes now. The first stores them again afterward.

@@ -57,6 +57,8 @@ async fn a_frozen_child_never_delays_probes_and_is_eventually_restarted() {
     let plane = ControlPlane::ready(&TWO_API_SERVERS).await;
     for instance in plane.status().await.unwrap().iter().filter(|instance| instance.pid.is_some()) {
         until_responsive(&plane).await;
+        // A controller that is still starting may exit while an earlier instance is frozen.
+        let instance = &plane.instance(&instance.name).await;
         answers_while_frozen(instance).await;
         // A short freeze must not cause a restart.
         plane.until_ready_without_restarts(std::slice::from_ref(instance), Duration::from_secs(60)).await;
