@@ -22,14 +22,15 @@ async fn overlapping_segments_of_two_writers_restore_the_same_history() {
     let [address, directory] = ["--health-address", "--runtime-directory"]
         .map(|flag| line.iter().position(|word| word == flag).unwrap() + 1);
     line[address] = format!("127.0.0.1:{}", free_port());
-    // On one machine, the path of the runtime directory identifies the control plane. Like a second
-    // Pod, this writer has its own directory at the same path.
+    // On one machine, the host name and the runtime directory identify the control plane. Like a
+    // second Pod, this writer has its own directory at the same path.
     let runtime = tempfile::tempdir().unwrap();
     let second = Spawn::new("/usr/bin/unshare")
         .arguments(["--map-root-user", "--mount", "/bin/sh", "-c"])
         .arguments([r#"/bin/mount --bind "$0" "$1" && shift && chmod 700 "$0" && exec "$@""#])
         .arguments([runtime.path().to_str().unwrap(), &line[directory]])
         .arguments(&line)
+        .hostname(BACKUP)
         .death_signal(Some(Signal::SIGKILL));
     let _second = second.allow_any_thread().start().unwrap();
 
