@@ -64,7 +64,7 @@ pub(super) static SUITES: [Suite; 12] = [
     },
     Suite {
         name: "etcd",
-        help: "Membership, defragmentation and recovery with real etcd. 12 min, needs root and Go",
+        help: "Membership, defragmentation and recovery with real etcd. 15 min, needs root and Go",
         needs: &[Root, Protoc, Faults],
         needs_go: true,
         run: |context| context.run(&mut context.local("etcd")?, &[]),
@@ -90,7 +90,7 @@ pub(super) static SUITES: [Suite; 12] = [
     },
     Suite {
         name: "hosted",
-        help: "Install, upgrade and join workers on real nodes. 25 min, needs root and Go",
+        help: "Install, upgrade and join workers on real nodes. 35 min, needs root and Go",
         needs: &[Root, Protoc, Images, Nodes, Prometheus, Workers],
         needs_go: true,
         run: hosted,
