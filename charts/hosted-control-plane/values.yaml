@@ -525,8 +525,8 @@ konnectivity:
   supervisorImage: {repository: "", tag: "", digest: ""}
   # -- Host name or IP at which agents reach the servers, with an optional `:port`. With a TLSRoute or
   # Ingress, use a host name that differs from the API's. For type NodePort, it defaults to the
-  # API's first endpoint address
-  # or external address. Otherwise it defaults to the Service's load balancer or cluster IP.
+  # API's first endpoint address or external address. Otherwise it defaults to the Service's load
+  # balancer or cluster IP.
   # @schema {maxLength: 259,
   #   pattern: '^((\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?)?$'}
   externalAddress: ""
@@ -758,8 +758,7 @@ backup:
   # with `backup.pod`. An S3 URL takes `?region=NAME&endpoint=URL`.
   url: ""
   # -- age public keys, from `age-keygen`. Any one of the matching private keys (identities) can
-  # restore the cluster. Keep the
-  # identities outside the management cluster.
+  # restore the cluster. Keep the identities outside the management cluster.
   # @schema {items: {type: string}}
   recipients: []
   # -- Secret whose keys are named like the provider's environment variables, such as
