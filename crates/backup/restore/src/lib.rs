@@ -56,7 +56,17 @@ pub enum RestoreError {
     /// The timeline lacks its keys.
     #[error("timeline {0} lacks an intact key bundle for this restore; select another one")]
     NoBundle(String),
-    /// The identity is wrong, or the bundle is damaged.
+    /// No identity in the file is a recipient of a key bundle that the restore needs.
+    #[error(
+        "the backup is not encrypted to this age identity; use an identity whose public key was a backup \
+         recipient, and if the recipients have changed, put the old and the new identity in one file (key \
+         bundle {object})"
+    )]
+    WrongIdentity {
+        /// The path of the bundle in the store.
+        object: String,
+    },
+    /// The bundle is damaged.
     #[error("cannot open the key bundle {object}")]
     Bundle {
         /// The path of the bundle in the store.
@@ -95,8 +105,13 @@ impl Restore {
         let timeline = &plan.timeline;
         let open = async |name: Option<&BundleName>| {
             let name = name.ok_or_else(|| RestoreError::NoBundle(timeline.id.clone()))?;
-            let failed =
-                |source| RestoreError::Bundle { object: format!("{}/{}", timeline.id, name.path()), source };
+            let failed = |source| {
+                let object = format!("{}/{}", timeline.id, name.path());
+                match source {
+                    AgeError::WrongIdentity => RestoreError::WrongIdentity { object },
+                    source => RestoreError::Bundle { object, source },
+                }
+            };
             let bundle = KeyBundle::open(&store.read_bundle(&timeline.id, name).await?, &identity);
             let bundle = bundle.map_err(failed)?;
             Ok::<_, RestoreError>((bundle.data_identity.parse::<Identity>().map_err(failed)?, bundle.keys))

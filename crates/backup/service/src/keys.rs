@@ -1,6 +1,7 @@
 //! Stores each key bundle, and only then confirms its generations.
 //!
-//! A rotation waits for that confirmation, so no key is used before it is backed up.
+//! A rotation waits for that confirmation, so no key is used before it is backed up. A revocation
+//! of the admin kubeconfigs takes effect without it, and is only reported as incomplete.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use backup_store::{BundleName, whole_milliseconds};
 use base64::Engine as _;
-use pki_certificates::RuntimeDirectory;
+use pki_certificates::{PublishedGenerations, RuntimeDirectory};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
@@ -21,9 +22,57 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the certificate-authority is polled for changes without a generation: the version
 /// record and the recipients.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// How often a shutdown checks whether a revocation has been stored.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How far the backup has followed the admin kubeconfig number (ADR 35).
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Revocation {
+    /// The number that was last read from the published generations.
+    published: u64,
+    /// The number in the bundle that this process last confirmed.
+    stored: u64,
+}
+
+impl Revocation {
+    /// Whether a restore might make revoked kubeconfigs valid again. Number 1 revokes nothing.
+    fn is_pending(self) -> bool {
+        self.published > self.stored.max(1)
+    }
+
+    /// The text for `pilothouse status`, or `None` if nothing was ever revoked.
+    pub(crate) fn status(self) -> Option<String> {
+        if self.is_pending() {
+            return Some(format!("waiting to store admin kubeconfig number {}", self.published));
+        }
+        (self.stored > 1).then(|| format!("admin kubeconfig number {} is stored", self.stored))
+    }
+}
+
+/// Reads the published generations, named as in a bundle, and records the admin kubeconfig number.
+fn read_published(service: &Service) -> BTreeMap<String, u64> {
+    let published = RuntimeDirectory::published_generations(&service.context.published);
+    let mut generations = published.key_sets;
+    if let Some(number) = published.admin_kubeconfig {
+        service.revocation.set(Revocation { published: number, ..service.revocation.get() });
+        generations.insert(PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), number);
+    }
+    generations
+}
+
+/// Waits until the running tasks have stored the published admin kubeconfig number.
+pub(crate) async fn flush(service: &Service) {
+    read_published(service);
+    if service.revocation.get().is_pending() {
+        tracing::info!("delaying shutdown to store the revocation of the admin kubeconfigs");
+    }
+    while service.revocation.get().is_pending() {
+        tokio::time::sleep(FLUSH_INTERVAL).await;
+    }
+}
 
 pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infallible {
-    let published = || RuntimeDirectory::published_generations(&service.context.published).key_sets;
+    let published = || read_published(service);
     loop {
         let seen =
             service.retry(Task::Keys, async || store_bundle(service, session, published()).await).await;
@@ -32,7 +81,7 @@ pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infal
             && published() == seen
             && session.timeline.borrow().newest_bundle().is_some()
         {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            base_wait::next_tick(CHECK_INTERVAL).await;
         }
     }
 }
@@ -44,7 +93,7 @@ async fn store_bundle(
     published: BTreeMap<String, u64>,
 ) -> Result<BTreeMap<String, u64>, Error> {
     let keys = service.context.authority.backup_keys().await?;
-    // A restore takes its CAs from the newest bundle, so an older one must not follow it.
+    // A restore takes CAs and revocations from the newest bundle, so an older one must not follow it.
     if published.iter().any(|(set, known)| keys.generations.get(set).is_some_and(|offered| offered < known)) {
         service.context.authority.reconnect();
         return Err(Error::InvalidKeys("keys that are older than the published ones"));
@@ -69,5 +118,25 @@ async fn store_bundle(
     for (set, generation) in &keys.generations {
         service.context.registry.key_generation(set, *generation);
     }
+    if let Some(&stored) = keys.generations.get(PublishedGenerations::ADMIN_KUBECONFIG) {
+        service.revocation.set(Revocation { stored, ..service.revocation.get() });
+    }
     Ok(published)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_confirmed_revocation_is_reported_as_stored() {
+        let status = |published, stored| Revocation { published, stored }.status();
+        assert_eq!([status(1, 0), status(1, 1)], [None, None]);
+        for stored in 0..3 {
+            assert_eq!(status(3, stored).unwrap(), "waiting to store admin kubeconfig number 3");
+        }
+        for published in [2, 3] {
+            assert_eq!(status(published, 3).unwrap(), "admin kubeconfig number 3 is stored");
+        }
+    }
 }

@@ -8,6 +8,7 @@ use net_health::{BackupStatus, State};
 use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
 
+use crate::keys::Revocation;
 use crate::schedule::base_is_missing;
 use crate::service::{Service, signed};
 use crate::session::Session;
@@ -46,7 +47,7 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
             if !std::mem::replace(&mut is_running, true) {
                 registry.enter(State::Running, "the backup can be restored");
             }
-            let summary = summary(&status, failure);
+            let summary = summary(&status, service.revocation.get(), failure);
             let limit = signed(service.settings.max_upload_delay) + TOLERATED_LAG;
             registry.reason(&summary);
             registry.readiness(if status.rpo_seconds > limit.as_seconds_f64() {
@@ -56,7 +57,7 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
             });
         }
         registry.backup(status);
-        tokio::time::sleep(INTERVAL).await;
+        base_wait::next_tick(INTERVAL).await;
     }
 }
 
@@ -87,7 +88,7 @@ fn status_of(service: &Service, session: &Session) -> BackupStatus {
 }
 
 /// The reason that `pilothouse status` shows.
-fn summary(status: &BackupStatus, failure: Option<String>) -> String {
+fn summary(status: &BackupStatus, revocation: Revocation, failure: Option<String>) -> String {
     let time = |time: Option<OffsetDateTime>| {
         time.map_or_else(|| "never".to_owned(), |time| rfc3339(time.replace_nanosecond(0).unwrap_or(time)))
     };
@@ -103,5 +104,5 @@ fn summary(status: &BackupStatus, failure: Option<String>) -> String {
     };
     let rpo = status.rpo_seconds;
     let parts = [format!("RPO {rpo:.0}s"), format!("restorable {earliest} to {latest}{gaps}"), verified];
-    parts.into_iter().chain(failure).collect::<Vec<_>>().join("; ")
+    parts.into_iter().chain(revocation.status()).chain(failure).collect::<Vec<_>>().join("; ")
 }

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
 use crate::etcd::Member;
+use crate::keys::Revocation;
 use crate::log::Moment;
 use crate::session::Session;
 use crate::{bases, control, follow, keys, maintenance, report, upload};
@@ -73,6 +74,7 @@ pub(crate) struct Service {
     pub(crate) owner: u64,
     pub(crate) session: RefCell<Option<Rc<Session>>>,
     pub(crate) uploads: Cell<u64>,
+    pub(crate) revocation: Cell<Revocation>,
     /// The current failure of each task, and when it was last logged.
     failures: RefCell<BTreeMap<Task, (String, Instant)>>,
     store: RefCell<Option<Store>>,
@@ -100,6 +102,7 @@ pub async fn run(settings: Settings, context: Context, stop: CancellationToken) 
         owner,
         session: RefCell::default(),
         uploads: Cell::default(),
+        revocation: Cell::default(),
         failures: RefCell::default(),
         store: RefCell::default(),
         endpoint: Cell::default(),
@@ -107,10 +110,7 @@ pub async fn run(settings: Settings, context: Context, stop: CancellationToken) 
     };
     let shut_down = async {
         stop.cancelled().await;
-        let Some(session) = service.session.borrow().clone() else { return };
-        if tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, upload::flush(&service, &session)).await.is_err() {
-            tracing::warn!("the last changes are not stored; the next start reads them from etcd again");
-        }
+        service.flush().await;
     };
     tokio::select! {
         () = shut_down => Ok(()),
@@ -149,6 +149,28 @@ impl Service {
             self.session.take();
             self.failures.take();
             diverged = Some(session.id.clone());
+        }
+    }
+
+    /// Gives the running tasks time to store the last changes and a pending revocation.
+    async fn flush(&self) {
+        let changes = async {
+            let Some(session) = self.session.borrow().clone() else { return };
+            upload::flush(self, &session).await;
+        };
+        let (changes, revocation) = tokio::join!(
+            tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, changes),
+            tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, keys::flush(self))
+        );
+        if changes.is_err() {
+            tracing::warn!("the last changes are not stored; the next start reads them from etcd again");
+        }
+        if revocation.is_err() {
+            tracing::warn!(
+                error = self.failure(),
+                "the backup may lack the revocation of the admin kubeconfigs until the next start; if you \
+                 restore it before that, revoke them again"
+            );
         }
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base_fs::{FileError, read_limited};
 use base_names::{Component, files};
+use cli_status::InstanceStatus;
 use net_health::HealthClientError;
 use pki_certificates::identities::administrators_group;
 use pki_certificates::kubeconfig::embedded_certificates;
@@ -23,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A kubeconfig has a few KiB.
 const MAX_BYTES: u64 = 256 * 1024;
 
-/// The earlier kubeconfigs may still work.
+/// The earlier kubeconfigs may still work, now or after a restore.
 #[derive(Debug, thiserror::Error)]
 pub enum RevokeError {
     /// The state directory cannot be used.
@@ -41,9 +42,24 @@ pub enum RevokeError {
         /// What has not happened.
         reason: String,
     },
+    /// The revocation is in effect, but the backup does not have it.
+    #[error(
+        "the earlier admin kubeconfigs are revoked, but restoring the backup would make them valid again; \
+         repair the backup, and wait until `{status_command}` shows \"admin kubeconfig number {number} is \
+         stored\": {reason}"
+    )]
+    NotBackedUp {
+        /// The new admin kubeconfig number.
+        number: u64,
+        /// The `pilothouse status` command for this control plane.
+        status_command: String,
+        /// What etcd-backup reports.
+        reason: String,
+    },
 }
 
-/// Raises the admin kubeconfig number, and returns it once only the new kubeconfig is authorized.
+/// Raises the admin kubeconfig number, and returns it once only the new kubeconfig is authorized
+/// and the backup, if there is one, has the number.
 pub async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterName) -> Result<u64, RevokeError> {
     let plan = Plan::load(paths, name)?;
     let published = read_limited(&paths.trust().join(files::GENERATIONS), MAX_BYTES)?;
@@ -52,28 +68,38 @@ pub async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterName) ->
     update_desired_keys(&paths.desired_keys(), |desired| desired.or(requested)).await?;
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let Some(reason) = pending(&plan, paths, number).await? else { return Ok(number) };
+        let statuses = collect_status(&plan, paths).await?;
+        let Err(incomplete) = check(&statuses, paths, number) else { return Ok(number) };
         if Instant::now() >= deadline {
-            return Err(RevokeError::Pending { reason });
+            return Err(incomplete);
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Returns what the revocation is still waiting for.
-async fn pending(plan: &Plan, paths: &StatePaths, number: u64) -> Result<Option<String>, HealthClientError> {
-    for status in collect_status(plan, paths).await? {
-        let bound = status.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG);
-        if status.component == Component::ClusterBootstrap && bound.is_none_or(|bound| *bound < number) {
-            let reason = status.last_observation.unwrap_or(status.reason);
-            return Ok(Some(format!("{} has not updated the ClusterRoleBinding ({reason})", status.name)));
-        }
+/// Checks that the revocation is complete. The error says what it is still waiting for.
+fn check(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result<(), RevokeError> {
+    let behind = |component| {
+        let late = statuses.iter().find(|status| {
+            let applied = status.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG);
+            status.component == component && applied.is_none_or(|applied| *applied < number)
+        })?;
+        Some((&late.name, late.last_observation.as_ref().unwrap_or(&late.reason)))
+    };
+    if let Some((name, reason)) = behind(Component::ClusterBootstrap) {
+        let reason = format!("{name} has not updated the ClusterRoleBinding ({reason})");
+        return Err(RevokeError::Pending { reason });
     }
     let kubeconfig = read_limited(&paths.kubeconfig(), MAX_BYTES).unwrap_or_default();
     let certificates = embedded_certificates(&String::from_utf8_lossy(&kubeconfig)).clients;
     let group = certificates
         .first()
         .and_then(|pem| CertificateInfo::parse(pem, None, None).ok()?.contents.organization);
-    let is_renewed = group == Some(administrators_group(number));
-    Ok((!is_renewed).then(|| format!("{} has not been renewed", paths.kubeconfig().display())))
+    if group != Some(administrators_group(number)) {
+        let reason = format!("{} has not been renewed", paths.kubeconfig().display());
+        return Err(RevokeError::Pending { reason });
+    }
+    let Some((name, reason)) = behind(Component::EtcdBackup) else { return Ok(()) };
+    let (status_command, reason) = (paths.command("status"), format!("{name}: {reason}"));
+    Err(RevokeError::NotBackedUp { number, status_command, reason })
 }

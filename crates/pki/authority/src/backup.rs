@@ -12,7 +12,7 @@ use ipnet::IpNet;
 use k8s_openapi::api::core::v1::ConfigMap;
 use net_management_api::{ManagementApi, find};
 use pki_age::{AgeError, Identity, KeyBundle, Recipient};
-use pki_certificates::{BackupKeys, sha256_hex};
+use pki_certificates::{BackupKeys, PublishedGenerations, sha256_hex};
 use serde::{Deserialize, Serialize};
 
 use crate::AuthorityKeys;
@@ -85,10 +85,12 @@ impl Bundler {
         });
         let identity = data_identity(keys);
         let recipients: Vec<String> = self.recipients.iter().map(ToString::to_string).collect();
+        let generations = stored().map(|(id, stored)| (id.published_name(), stored.keys.generation));
+        let admin_kubeconfig = (PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), keys.admin_kubeconfig());
         Ok(BackupKeys {
             bundle: STANDARD.encode(KeyBundle::encrypt(&self.recipients, &identity, &plaintext)?),
             bundle_id: sha256_hex(&json(&(sha256_hex(&plaintext), recipients))),
-            generations: stored().map(|(id, stored)| (id.published_name(), stored.keys.generation)).collect(),
+            generations: generations.chain([admin_kubeconfig]).collect(),
             identity,
         })
     }

@@ -111,6 +111,8 @@ struct Release {
     rolled_back: Cell<bool>,
     /// Wakes the kubeconfig reconciler when the address or the CAs may have changed.
     kubeconfig_due: Notify,
+    /// Wakes the reconciler of the metrics client's Secret when the CAs may have changed.
+    metrics_client_due: Notify,
     /// Wakes the self-check after a request to the management API has failed.
     self_check_due: Notify,
     trust_version: Rc<TrustVersion>,
@@ -151,6 +153,7 @@ pub(crate) async fn serve_release(
         published: RefCell::default(),
         rolled_back: Cell::default(),
         kubeconfig_due: Notify::new(),
+        metrics_client_due: Notify::new(),
         self_check_due: Notify::new(),
         trust_version: Rc::default(),
         api,
@@ -208,7 +211,7 @@ pub(crate) async fn serve_release(
     let readiness = async {
         loop {
             registry.readiness(release.reports.readiness());
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            base_wait::next_tick(CHECK_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -328,10 +331,10 @@ impl Release {
             async || self.write_kubeconfig(keys, ca, instance, registry).await,
         );
         let metrics = async {
-            let (name, never_woken) = (self.objects.metrics_client(), Notify::new());
+            let name = self.objects.metrics_client();
             let report = |outcome| self.reports.optional("metrics client", outcome);
             let write = async || self.write_metrics_secret(keys, ca, instance).await;
-            let triggers = Triggers { wake: &never_woken, resync };
+            let triggers = Triggers { wake: &self.metrics_client_due, resync };
             reconcile_forever::<Secret>(&self.api, &name, triggers, |_| (), report, write).await
         };
         let service = self.objects.component(Component::KubeApiserver);

@@ -88,7 +88,8 @@ pub struct BackupKeys {
     pub bundle: String,
     /// A hexadecimal hash of the bundle's content and recipients. Equal on all replicas.
     pub bundle_id: String,
-    /// The generations in the bundle, named as in [`crate::PublishedGenerations::key_sets`].
+    /// The generations in the bundle, named as in [`crate::PublishedGenerations::key_sets`], and the
+    /// number [`crate::PublishedGenerations::ADMIN_KUBECONFIG`].
     pub generations: BTreeMap<String, u64>,
 }
 

@@ -10,6 +10,7 @@
 mod bad_input;
 mod history;
 mod outages;
+mod revocation;
 mod state;
 mod two_writers;
 

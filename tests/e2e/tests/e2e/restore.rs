@@ -118,7 +118,12 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     let (absent, empty) = (Backups::in_directory(), Backups::in_directory());
     std::fs::create_dir(&empty.url).unwrap();
     for (store, identity, more, message) in [
-        (&backups, &empty, &[][..], "not encrypted to this age identity"),
+        (
+            &backups,
+            &empty,
+            &[][..],
+            "cannot restore the backup: the backup is not encrypted to this age identity",
+        ),
         (&absent, &backups, &[], "the directory does not exist"),
         (&empty, &backups, &[], "holds no backup"),
         (&backups, &backups, &["--restore-time=2020-01-01T00:00:00Z"], "before the first base"),

@@ -134,6 +134,17 @@ impl Backups {
         bundle.data_identity.parse().expect("an identity")
     }
 
+    /// The admin kubeconfig number that a restore of the latest timeline would get.
+    pub async fn admin_kubeconfig(&self) -> u64 {
+        let timeline = self.catalog().await.timelines.pop().expect("a timeline");
+        let name = timeline.newest_bundle().expect("a bundle");
+        let bundle = self.store().read_bundle(&timeline.id, name).await.expect("the bundle can be read");
+        let bundle = KeyBundle::open(&bundle, &self.identity()).expect("the bundle opens");
+        let keys = self.identity().decrypt(&bundle.keys).expect("the keys can be decrypted");
+        let keys: serde_json::Value = serde_json::from_slice(&keys).expect("JSON");
+        keys["adminKubeconfig"].as_u64().expect("a number")
+    }
+
     /// Waits until `revision` can be restored.
     pub async fn until_stored(&self, revision: i64) {
         let plan = async || self.catalog().await.plan(None, Target::Revision(revision)).map(drop);

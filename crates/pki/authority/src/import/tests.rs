@@ -93,6 +93,7 @@ proptest! {
         keys.raise_admin_kubeconfig(3);
         let newest = bundle(&keys, "1.37.2");
         prop_assert_eq!(&newest.identity, &at_target.identity);
+        prop_assert_eq!(newest.generations[pki_certificates::PublishedGenerations::ADMIN_KUBECONFIG], 3);
 
         let imported = restore(&newest, &at_target, 1, "10.96.0.0/12").unwrap();
         prop_assert_eq!(imported.kubernetes_version.as_deref(), Some("1.36.1"));

@@ -127,6 +127,7 @@ impl RotationBackend for ClusterBackend {
             generations.clone_into(&mut self.release.published.borrow_mut());
             self.published.notify_one();
             self.release.kubeconfig_due.notify_one();
+            self.release.metrics_client_due.notify_one();
         }
     }
 }

@@ -1,10 +1,11 @@
-//! Tests the handling of rolled-back Secrets, against a fake API that stores objects in memory.
+//! Tests publishing and rolled-back Secrets, against a fake API that stores objects in memory.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use base_names::ReleaseObjects;
+use futures_util::FutureExt as _;
 use http::{Method, StatusCode};
 use k8s_openapi::api::core::v1::Secret;
 use net_health::{HealthClient, StatusRegistry};
@@ -76,6 +77,7 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
         published: RefCell::new(PublishedGenerations { key_sets: generations, ..Default::default() }),
         rolled_back: Cell::default(),
         kubeconfig_due: Notify::new(),
+        metrics_client_due: Notify::new(),
         self_check_due: Notify::new(),
         trust_version: Rc::default(),
         api,
@@ -93,20 +95,24 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
     tokio::join!(serve(listener, None, Limits::default(), handler, stop.clone()), Box::pin(testing));
 }
 
+fn backend(release: &Rc<Release>, keys: &Rc<AuthorityKeys>) -> ClusterBackend {
+    ClusterBackend {
+        release: Rc::clone(release),
+        contents: Rc::default(),
+        health: HealthClient::new(Duration::from_secs(1)).unwrap(),
+        published: Rc::default(),
+        keys: Rc::clone(keys),
+        backed_up: false,
+    }
+}
+
 #[tokio::test]
 async fn rolled_back_keys_are_reported_and_neither_used_nor_rotated() {
     with_fake_api(async |release, stored| {
         let store = release.store();
         let opened = async || store.open_or_create(OffsetDateTime::now_utc()).await;
         let keys = Rc::new(opened().await.unwrap().keys);
-        let backend = ClusterBackend {
-            release: Rc::clone(&release),
-            contents: Rc::default(),
-            health: HealthClient::new(Duration::from_secs(1)).unwrap(),
-            published: Rc::default(),
-            keys: Rc::clone(&keys),
-            backed_up: false,
-        };
+        let backend = backend(&release, &keys);
         assert_eq!(release.publish(&keys).await.unwrap(), Reconciled::Written);
         assert_eq!(release.publish(&keys).await.unwrap(), Reconciled::UpToDate);
 
@@ -154,6 +160,24 @@ async fn rolled_back_keys_are_reported_and_neither_used_nor_rotated() {
         assert_eq!(release.publish(&keys).await.unwrap(), Reconciled::Written);
         assert!(backend.desired().is_ok());
         opened().await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_new_signer_wakes_the_reconcilers_of_both_client_secrets() {
+    with_fake_api(async |release, _stored| {
+        let keys = Rc::new(release.store().open_or_create(OffsetDateTime::now_utc()).await.unwrap().keys);
+        let backend = backend(&release, &keys);
+        let mut generations = release.published.borrow().clone();
+        generations.signers.insert(Authority::Cluster.name().to_owned(), "new".to_owned());
+        // Publishing is repeated every second, and only the first call has news.
+        for is_woken in [true, false] {
+            backend.publish(&keys, &generations);
+            for due in [&release.kubeconfig_due, &release.metrics_client_due] {
+                assert_eq!(due.notified().now_or_never().is_some(), is_woken);
+            }
+        }
     })
     .await;
 }
