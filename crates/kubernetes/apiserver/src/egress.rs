@@ -9,10 +9,12 @@ mod destination;
 mod relay;
 mod servers;
 
+use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use net_health::StatusRegistry;
@@ -21,8 +23,9 @@ use serde_json::json;
 use supervisor_runtime::{Paths, ReplicaService, RuntimeError};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use self::destination::{connect_target, is_listed};
 use self::servers::Servers;
@@ -36,8 +39,6 @@ const DIRECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most tunnels at a time. Each uses two file descriptors and about 50 KiB. Tenants control the
 /// number, and must not exhaust the memory or descriptors that the etcd proxy needs.
 const MAX_CONNECTIONS: usize = 4096;
-/// The pause after a failed accept, which usually means that file descriptors ran out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const ESTABLISHED: &[u8] = b"HTTP/1.1 200 OK\r\n\r\n";
 
 /// Where kube-apiserver's outgoing connections go.
@@ -77,7 +78,7 @@ impl Peers {
 /// The running proxy. Dropping it closes all connections.
 #[derive(Debug)]
 pub(crate) struct Egress {
-    _listeners: JoinSet<()>,
+    _listeners: JoinSet<Infallible>,
 }
 
 /// An egress selection of kube-apiserver.
@@ -154,28 +155,14 @@ fn listen(socket: &Path) -> io::Result<UnixListener> {
     }
 }
 
-async fn serve(listener: UnixListener, selection: Selection, router: Rc<Router>) {
-    let mut connections = JoinSet::new();
-    loop {
-        let accepted = tokio::select! {
-            Some(_ended) = connections.join_next() => continue,
-            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => accepted,
-        };
-        match accepted {
-            Ok((client, _address)) => {
-                let router = Rc::clone(&router);
-                connections.spawn_local(async move {
-                    if let Err(error) = router.handle(client, selection).await {
-                        tracing::trace!(%error, "egress connection failed");
-                    }
-                });
-            }
-            Err(error) => {
-                tracing::warn!(%error, "egress proxy cannot accept a connection");
-                sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
+async fn serve(listener: UnixListener, selection: Selection, router: Rc<Router>) -> Infallible {
+    let handle = |(client, _address)| {
+        let router = Rc::clone(&router);
+        async move { router.handle(client, selection).await }
+    };
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let remedy = "Look for clients that keep many logs, exec or port-forward sessions open";
+    net_proxy::accept_connections(permits, remedy, async || listener.accept().await, handle).await
 }
 
 impl Router {

@@ -17,6 +17,9 @@ const MAX_CONNECTIONS: u64 = 16_384;
 const RESERVE: u64 = 160;
 /// The usual soft limit, assumed if getrlimit fails.
 const DEFAULT_LIMIT: u64 = 1024;
+/// What an operator can do when the connections are used up.
+pub(crate) const REMEDY: &str =
+    "Raise the file descriptor limit (ulimit -Hn) to allow up to 16384 connections";
 
 /// Returns the process-wide semaphore with one permit per connection.
 pub(crate) fn permits() -> Arc<Semaphore> {

@@ -4,17 +4,16 @@ use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::task::JoinSet;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 
+use crate::accept::accept_connections;
 use crate::descriptors;
 use crate::failures::ConnectFailures;
 use crate::pool::{Preference, Routing};
@@ -39,10 +38,6 @@ const BACKEND_KEEPALIVE: (u32, u32, u32) = (2, 1, 3);
 /// `TCP_USER_TIMEOUT` for backends in milliseconds: how long data may stay unacknowledged or
 /// blocked by a zero window.
 const BACKEND_USER_TIMEOUT_MS: u32 = 5000;
-/// The pause after a failed accept, which usually means that file descriptors ran out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The minimum interval between warnings about the connection limit.
-const FULL_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Chooses round-robin among the usable backends that were not tried yet.
 fn choose(usable: &[SocketAddr], tried: &[SocketAddr], sequence: usize) -> Option<SocketAddr> {
@@ -64,48 +59,20 @@ pub(crate) async fn serve_with(
     failures: ConnectFailures,
 ) {
     let failures = Rc::new(failures);
-    let free = descriptors::permits();
-    let mut connections = JoinSet::new();
     let mut sequence = 0_usize;
-    let mut warned_at: Option<Instant> = None;
-    loop {
-        if free.available_permits() == 0 && warned_at.is_none_or(|at| at.elapsed() >= FULL_WARNING_INTERVAL) {
-            warned_at = Some(Instant::now());
-            tracing::warn!(
-                "proxy connection limit reached; new connections wait until others close. Raise the file descriptor \
-                 limit (ulimit -Hn) to allow up to 16384 connections"
-            );
-        }
-        let accepted = tokio::select! {
-            () = stop.cancelled() => return,
-            Some(_ended) = connections.join_next() => continue,
-            accepted = accept(&listener, &free) => accepted,
-        };
-        match accepted {
-            Ok((client, permit)) => {
-                sequence = sequence.wrapping_add(1);
-                let (backends, failures) = (backends.clone(), Rc::clone(&failures));
-                connections.spawn_local(async move {
-                    forward_connection(client, backends, sequence, &failures).await;
-                    drop(permit);
-                });
-            }
-            Err(error) => {
-                tracing::warn!(%error, "proxy cannot accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
-}
-
-/// Cancel-safe. Clients beyond the limit stay in the backlog.
-async fn accept(
-    listener: &TcpListener,
-    free: &Arc<Semaphore>,
-) -> io::Result<(TcpStream, OwnedSemaphorePermit)> {
-    let permit = Arc::clone(free).acquire_owned().await.map_err(io::Error::other)?;
-    let (client, _peer) = listener.accept().await?;
-    Ok((client, permit))
+    let forward = |(client, _peer)| {
+        sequence = sequence.wrapping_add(1);
+        let (backends, failures) = (backends.clone(), Rc::clone(&failures));
+        async move { forward_connection(client, backends, sequence, &failures).await }
+    };
+    let accept = async || listener.accept().await;
+    stop.run_until_cancelled(accept_connections(
+        descriptors::permits(),
+        descriptors::REMEDY,
+        accept,
+        forward,
+    ))
+    .await;
 }
 
 async fn forward_connection(
@@ -113,11 +80,11 @@ async fn forward_connection(
     mut backends: RoutingReceiver,
     sequence: usize,
     failures: &ConnectFailures,
-) {
+) -> io::Result<()> {
     keep_alive_slowly(&client);
     let Some((address, backend)) = connect(&mut backends, sequence, failures).await else {
         tracing::debug!("no backend became usable in time; closed client connection");
-        return;
+        return Ok(());
     };
     let _open = failures.spares.connected(address);
     let last_active = Cell::new(Instant::now());
@@ -125,16 +92,13 @@ async fn forward_connection(
         .map(|stream| InspectReader::new(stream, |_: &[u8]| last_active.set(Instant::now())));
     let lost = until_lost(&mut backends, address);
     tokio::select! {
-        copied = tokio::io::copy_bidirectional(&mut client, &mut backend) => {
-            if let Err(error) = copied {
-                tracing::trace!(%error, "proxied connection failed");
-            }
-        }
+        copied = tokio::io::copy_bidirectional(&mut client, &mut backend) => return copied.map(drop),
         () = lost => tracing::debug!(backend = %address, "closed connection to lost backend"),
         () = failures.until_idle(address, &last_active) => {
             tracing::debug!(backend = %address, "closed idle connection to terminating backend");
         }
     }
+    Ok(())
 }
 
 /// Connects to a usable backend, waiting for one if necessary.

@@ -1,17 +1,22 @@
 //! The client port of a server that hibernates. It holds connections until the server is ready, and
 //! records who uses the server.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncWriteExt as _, copy_bidirectional};
+use tokio::io::{AsyncWriteExt as _, copy};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::accept::accept_connections;
 use crate::descriptors;
 use crate::forward::keep_alive_slowly;
 
@@ -26,8 +31,8 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const WAKE: u8 = b'!';
 /// How long one call of [`wake`] counts as a connection.
 const WAKE_LASTS: Duration = Duration::from_secs(3);
-/// The pause after a failed accept, which usually means that file descriptors ran out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How long a client has to read the last response and close, after the server has closed.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The use of a [`Gate`]. A connection counts once it begins a TLS handshake, so the TCP health
 /// checks of load balancers do not count.
@@ -44,7 +49,7 @@ pub struct Clients {
 #[derive(Debug)]
 pub struct Gate {
     shared: Rc<Shared>,
-    _accepting: JoinSet<()>,
+    _accepting: JoinSet<Infallible>,
 }
 
 #[derive(Debug)]
@@ -94,30 +99,15 @@ pub async fn wake(address: SocketAddr) -> io::Result<()> {
     TcpStream::connect(address).await?.write_all(&[WAKE]).await
 }
 
-async fn accept(listener: TcpListener, shared: Rc<Shared>) {
+async fn accept(listener: TcpListener, shared: Rc<Shared>) -> Infallible {
     // Anyone can connect here. The other half is for the server's own connections to etcd.
-    let limit = descriptors::permits().available_permits().div_ceil(2);
-    let mut connections = JoinSet::new();
-    loop {
-        let accepted = tokio::select! {
-            Some(_ended) = connections.join_next() => continue,
-            accepted = listener.accept(), if connections.len() < limit => accepted,
-        };
-        match accepted {
-            Ok((client, peer)) => {
-                let shared = Rc::clone(&shared);
-                connections.spawn_local(async move {
-                    if let Err(error) = shared.serve(client, peer.ip().to_canonical()).await {
-                        tracing::trace!(%error, "client connection failed");
-                    }
-                });
-            }
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a client connection");
-                sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
+    let permits = Semaphore::new(descriptors::permits().available_permits().div_ceil(2));
+    let serve = |(client, peer): (TcpStream, SocketAddr)| {
+        let shared = Rc::clone(&shared);
+        async move { shared.serve(client, peer.ip().to_canonical()).await }
+    };
+    let remedy = "Add API server replicas, or turn hibernation off";
+    accept_connections(Arc::new(permits), remedy, async || listener.accept().await, serve).await
 }
 
 impl Shared {
@@ -140,7 +130,29 @@ impl Shared {
         let mut server = TcpStream::connect(self.server).await?;
         keep_alive_slowly(&client);
         server.set_nodelay(true)?;
-        copy_bidirectional(&mut client, &mut server).await.map(drop)
+        relay(&mut client, &mut server).await
+    }
+}
+
+/// Copies in both directions, but ends soon after the server has closed. Some connection pools, such
+/// as Python's urllib3, notice that only at their next request, and would prevent sleep until then.
+async fn relay(client: &mut TcpStream, server: &mut TcpStream) -> io::Result<()> {
+    async fn send(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
+        copy(&mut from, &mut to).await?;
+        to.shutdown().await
+    }
+    let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
+    let mut requests = pin!(send(from_client, to_server));
+    let mut responses = pin!(send(from_server, to_client));
+    tokio::select! {
+        sent = &mut requests => {
+            sent?;
+            responses.await
+        }
+        sent = &mut responses => {
+            sent?;
+            timeout(CLOSE_TIMEOUT, requests).await?
+        }
     }
 }
 
@@ -159,5 +171,46 @@ impl Drop for Counted<'_> {
     fn drop(&mut self) {
         let last = Some((self.1, Instant::now()));
         self.0.send_modify(|now| *now = Clients { connections: now.connections - 1, last });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt as _;
+    use tokio::task::LocalSet;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_client_counts_from_its_handshake_until_the_server_closes() {
+        let test = async {
+            let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+            let address = listener.local_addr().unwrap();
+            let gate = Gate::start(listener, server.local_addr().unwrap()).unwrap();
+
+            let mut health_check = TcpStream::connect(address).await.unwrap();
+            health_check.shutdown().await.unwrap();
+            assert_eq!(health_check.read(&mut [0]).await.unwrap(), 0);
+            assert_eq!(gate.clients(), Clients::default());
+
+            let mut client = TcpStream::connect(address).await.unwrap();
+            client.write_u8(TLS_HANDSHAKE).await.unwrap();
+            gate.until_used().await;
+            timeout(Duration::from_millis(100), server.accept()).await.expect_err("the gate is closed");
+            gate.open();
+            let (mut forwarded, _) = server.accept().await.unwrap();
+            assert_eq!(forwarded.read_u8().await.unwrap(), TLS_HANDSHAKE);
+            forwarded.write_all(b"response").await.unwrap();
+            drop(forwarded);
+            let mut response = String::new();
+            client.read_to_string(&mut response).await.unwrap();
+            assert_eq!((response.as_str(), gate.clients().connections), ("response", 1));
+
+            // The client keeps its end open.
+            tokio::time::pause();
+            gate.shared.clients.subscribe().wait_for(|it| it.connections == 0).await.unwrap();
+        };
+        LocalSet::new().run_until(timeout(CLOSE_TIMEOUT * 2, test)).await.expect("in time");
     }
 }

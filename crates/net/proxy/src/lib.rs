@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod accept;
 mod addresses;
 mod balancer;
 mod descriptors;
@@ -11,6 +12,7 @@ mod pool;
 mod spares;
 mod watch_handle;
 
+pub use accept::accept_connections;
 pub use addresses::{Resolved, resolve_all};
 pub use balancer::Balancer;
 pub use forward::{keep_alive_slowly, serve};
