@@ -158,3 +158,25 @@ tests:
     promql_expr_test:
       - {eval_time: 69m, expr: 'count(ALERTS{alertname="PilothouseBackupGap", alertstate="firing"})', exp_samples: []}
       - {eval_time: 71m, expr: 'count(ALERTS{alertname="PilothouseBackupGap", alertstate="firing"})', exp_samples: [{value: 1}]}
+  # The supervisors stay ready. The children's targets go down, and their series end. The last sample
+  # of the scheduler shows it without its Lease.
+  - name: No alert is even pending while the control plane sleeps from minute 10
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tenants/demo", endpoint="health", pod="api"}', values: '1x60'}
+      - {series: 'up{job="tenants/demo", endpoint="direct", pod="api"}', values: '1x9 0x50'}
+      - {series: 'up{job="tenants/demo", endpoint="health", pod="scheduler"}', values: '1x60'}
+      - {series: 'up{job="tenants/demo", endpoint="https", pod="scheduler"}', values: '1x9 0x50'}
+      - {series: 'up{job="tenants/demo", endpoint="metrics", pod="konnectivity"}', values: '1x9 0x50'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="kube-apiserver", pod="api"}', values: '1x60'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="kube-scheduler", pod="scheduler"}', values: '1x60'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="etcd", pod="a"}', values: '1x60'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="etcd", pod="b"}', values: '1x60'}
+      - {series: 'pilothouse_supervisor_ready{job="tenants/demo", container="etcd", pod="c"}', values: '1x60'}
+      - {series: 'apiserver_request_total{job="tenants/demo", code="200"}', values: '0+400x9 stale'}
+      - {series: 'apiserver_request_total{job="tenants/demo", code="500"}', values: '0+4x9 stale'}
+      - {series: 'leader_election_master_status{job="tenants/demo", container="kube-scheduler", pod="scheduler"}', values: '1x8 0 stale'}
+      - {series: 'pilothouse_backup_rpo_seconds{job="tenants/demo"}', values: '0x60'}
+      - {series: 'pilothouse_backup_latest_restorable_timestamp_seconds{job="tenants/demo"}', values: '1+60x9 541x50'}
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'max_over_time(ALERTS[50m])', exp_samples: []}

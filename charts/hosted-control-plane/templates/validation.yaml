@@ -237,6 +237,12 @@
 {{- if and (.Values.hibernation).after (eq (include "pilothouse.seconds" (.Values.hibernation).after) "0") }}
 {{- $errors = append $errors "hibernation.after must be at least 1s. Leave it empty to turn hibernation off." }}
 {{- end }}
+{{- /* Clients of this port would not count, so the API servers would stop while they are in use. */}}
+{{- range .Values.apiServer.service.additionalPorts }}
+{{- if and ($.Values.hibernation).after (has (toString (.targetPort | default .port)) (list "6443" "direct")) }}
+{{- $errors = append $errors (printf "With hibernation, port 6443 of a Pod neither wakes the API server nor keeps it awake. Set targetPort to https for %s in apiServer.service.additionalPorts." .name) }}
+{{- end }}
+{{- end }}
 
 {{- if $errors }}
 {{- fail (printf "\n\n  %s\n" (join "\n  " $errors)) }}

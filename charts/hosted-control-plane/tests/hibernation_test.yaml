@@ -30,12 +30,36 @@ tests:
     set: {hibernation.after: 0s}
     asserts:
       - failedTemplate: {errorPattern: hibernation.after must be at least 1s}
-  - it: lets clients and components wake it, and every sleeper read its status
+  - it: rejects a Service port that bypasses the port that wakes the API server
+    template: validation.yaml
+    set: {apiServer.service.additionalPorts: [{name: web, port: 443, targetPort: 6443}]}
+    asserts:
+      - failedTemplate: {errorPattern: Set targetPort to https for web}
+  - it: lets every client wake it by default
     template: apiserver/policies.yaml
     documentSelector: {path: kind, value: NetworkPolicy}
-    set: {networkPolicies.apiServerFrom: [{ipBlock: {cidr: 192.0.2.0/24}}]}
     asserts:
-      - contains: {path: "spec.ingress[1].ports", content: {protocol: TCP, port: 6444}}
-      - contains: {path: "spec.ingress[2].ports", content: {protocol: TCP, port: 6444}}
+      - equal:
+          path: spec.ingress[1]
+          value: {ports: &api [{protocol: TCP, port: 6443}, {protocol: TCP, port: 6444}]}
+  - it: lets allowed clients and every sleeper wake it, and every sleeper read its status
+    template: apiserver/policies.yaml
+    documentSelector: {path: kind, value: NetworkPolicy}
+    set: {networkPolicies.apiServerFrom: &clients [{ipBlock: {cidr: 192.0.2.0/24}}]}
+    asserts:
+      - equal: {path: 'spec.ingress[0].from[0].podSelector.matchLabels["app.kubernetes.io/component"]', value: kube-apiserver}
+      - contains: {path: "spec.ingress[0].ports", content: {protocol: TCP, port: 8686}}
+      - equal: {path: 'spec.ingress[1].from[0].podSelector.matchLabels["app.kubernetes.io/component"]', value: kube-controller-manager}
+      - equal: {path: 'spec.ingress[1].from[1].podSelector.matchLabels["app.kubernetes.io/component"]', value: kube-scheduler}
+      - equal: {path: 'spec.ingress[1].from[2].podSelector.matchLabels["app.kubernetes.io/component"]', value: cloud-controller-manager}
+      - equal: {path: 'spec.ingress[1].from[3].podSelector.matchLabels["app.kubernetes.io/component"]', value: konnectivity}
+      - equal: {path: 'spec.ingress[1].from[4].podSelector.matchLabels["app.kubernetes.io/component"]', value: cluster-bootstrap}
+      - equal: {path: "spec.ingress[1].ports", value: *api}
+      - equal: {path: "spec.ingress[2]", value: {from: *clients, ports: *api}}
+      - equal: {path: 'spec.ingress[3].from[0].podSelector.matchLabels["app.kubernetes.io/component"]', value: kube-controller-manager}
+      - equal: {path: 'spec.ingress[3].from[1].podSelector.matchLabels["app.kubernetes.io/component"]', value: kube-scheduler}
+      - equal: {path: 'spec.ingress[3].from[2].podSelector.matchLabels["app.kubernetes.io/component"]', value: cloud-controller-manager}
+      - equal: {path: 'spec.ingress[3].from[3].podSelector.matchLabels["app.kubernetes.io/component"]', value: konnectivity}
+      - equal: {path: 'spec.ingress[3].from[4].podSelector.matchLabels["app.kubernetes.io/component"]', value: cluster-bootstrap}
       - equal: {path: "spec.ingress[3].ports", value: [{protocol: TCP, port: 8686}]}
       - lengthEqual: {path: "spec.ingress[3].from", count: 5}

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::io::Write as _;
 
-use net_health::{HIBERNATION_DETAIL, IDLE, RESTART_DETAIL, SLOW_DETAIL};
+use net_health::{HIBERNATION_DETAIL, IDLE, RESTART_DETAIL, SLOW_DETAIL, State};
 use tabwriter::TabWriter;
 use time::OffsetDateTime;
 
@@ -70,7 +70,9 @@ fn reason(status: &InstanceStatus, now: OffsetDateTime) -> String {
     if let Some(crash) = status.unexplained_crash() {
         let _ = write!(reason, "; last crash: {crash}");
     }
-    if let Some(need) = status.details.get(HIBERNATION_DETAIL).filter(|it| status.ready && *it != IDLE) {
+    // A waking instance is ready too, and its reason already says what it does.
+    let is_awake = status.ready && status.state == State::Running.to_string();
+    if let Some(need) = status.details.get(HIBERNATION_DETAIL).filter(|it| is_awake && *it != IDLE) {
         let _ = write!(reason, "; awake: {need}");
     }
     if let Some(slow) = status.details.get(SLOW_DETAIL).filter(|_| status.ready) {

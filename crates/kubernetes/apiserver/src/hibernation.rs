@@ -16,7 +16,7 @@ use supervisor_probes::preflight::local_address;
 use supervisor_runtime::{
     Activity, HIBERNATION_POLL_INTERVAL, Hibernation, HibernationArguments, RuntimeError,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use self::idleness::Idleness;
 use crate::upgrade::Recording;
@@ -40,6 +40,8 @@ pub(crate) struct Hibernator {
     registry: StatusRegistry,
     began: Instant,
     idleness: RefCell<Idleness>,
+    /// The time since `began` at which the API server was last seen not to serve.
+    last_unready: Cell<Duration>,
     version_is_recorded: Cell<bool>,
 }
 
@@ -69,6 +71,7 @@ impl Hibernator {
             registry: registry.clone(),
             began: Instant::now(),
             idleness: RefCell::new(Idleness::new(settings.after)),
+            last_unready: Cell::default(),
             version_is_recorded: Cell::new(false),
         })
     }
@@ -84,7 +87,7 @@ impl Hibernator {
                 self.gate.close();
                 return "there are no clients; the next connection wakes the control plane".to_owned();
             }
-            sleep(HIBERNATION_POLL_INTERVAL).await;
+            base_wait::next_tick(HIBERNATION_POLL_INTERVAL).await;
         }
     }
 
@@ -101,24 +104,26 @@ impl Hibernator {
     /// Publishes whether this replica is idle, or why it is not. Returns whether it is idle.
     fn report(&self) -> bool {
         let (now, clients) = (self.began.elapsed(), self.gate.clients());
-        let need = if !self.registry.document().is_responsive() {
-            Some("the API server is not ready".to_owned())
-        } else if clients.connections > 0 {
-            Some(format!("{} open connections; {}", clients.connections, self.last_client()))
+        // Sleep counts as ready, and would hide a failure.
+        if !self.registry.document().is_serving() {
+            self.last_unready.set(now);
+        }
+        let last_unready = self.last_unready.get();
+        let last_used = clients.last.map_or(Duration::ZERO, |(_, at)| at.duration_since(self.began));
+        let (needed_at, need) = if clients.connections > 0 {
+            (now, format!("open connections: {}; {}", clients.connections, self.last_client()))
         } else if !self.version_is_recorded.get() {
-            Some("not all API servers have run this version yet".to_owned())
+            (now, "not all API servers have run this version yet".to_owned())
+        } else if last_used > last_unready {
+            (last_used, self.last_client())
         } else {
-            None
+            let seconds = now.saturating_sub(last_unready).as_secs();
+            (last_unready, format!("the last start or failed probe was {seconds}s ago"))
         };
         let mut idleness = self.idleness.borrow_mut();
-        if need.is_some() {
-            idleness.busy(now);
-        } else if let Some((_, at)) = clients.last {
-            idleness.busy(at.duration_since(self.began));
-        }
+        idleness.busy(needed_at);
         let is_idle = idleness.is_idle(now);
-        let detail = if is_idle { IDLE.to_owned() } else { need.unwrap_or_else(|| self.last_client()) };
-        self.registry.detail(HIBERNATION_DETAIL, &detail);
+        self.registry.detail(HIBERNATION_DETAIL, if is_idle { IDLE } else { &need });
         is_idle
     }
 

@@ -124,7 +124,7 @@ mod tests {
     fn the_supervisor_answers_for_a_blocked_probe() {
         let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
         let of = |response| backend_state(&response, false, Some(&registry.document()));
-        registry.enter(State::Running, "the child is ready");
+        registry.enter(State::Running, "ready");
         registry.readiness(Ok(()));
         assert_eq!(of(HealthResponse::Other(403)), BackendState::Serving);
         assert_eq!(of(HealthResponse::TimedOut), BackendState::Serving);

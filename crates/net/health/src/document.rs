@@ -237,11 +237,16 @@ pub struct StatusDocument {
 }
 
 impl StatusDocument {
-    /// Returns whether the instance is ready, is not asleep or waking, and has not been slow recently.
+    /// Returns whether the instance is ready, and is not asleep or waking.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        self.ready && !matches!(self.state, State::Asleep | State::Waiting | State::Starting)
+    }
+
+    /// Returns whether the instance is serving and has not been slow recently.
     #[must_use]
     pub fn is_responsive(&self) -> bool {
-        let is_awake = !matches!(self.state, State::Asleep | State::Waiting | State::Starting);
-        self.ready && is_awake && !self.details.contains_key(SLOW_DETAIL)
+        self.is_serving() && !self.details.contains_key(SLOW_DETAIL)
     }
 
     /// Returns the number of agents of a konnectivity server.

@@ -263,7 +263,7 @@ mod tests {
         registry.enter(State::Waiting, "its port");
         assert_eq!(seen(&registry), None, "the observation belonged to the previous wait");
 
-        registry.enter(State::Running, "the child is ready");
+        registry.enter(State::Running, "ready");
         registry.observed("failed check: etcd");
         registry.readiness(Err("failed check: etcd".to_owned()));
         assert_eq!(seen(&registry).unwrap(), "failed check: etcd");

@@ -192,7 +192,7 @@ impl Machine {
     /// Starts preparing the first child, unless a stop was already requested.
     pub(crate) fn begin(&mut self) -> Vec<Action> {
         if self.phase == Phase::Fresh {
-            self.prepare("checking the child's dependencies");
+            self.prepare("checking dependencies");
         }
         std::mem::take(&mut self.actions)
     }
@@ -337,7 +337,7 @@ impl Machine {
             return self.act(Action::BeginDelay);
         }
         self.phase = Phase::Starting { spawned: now, last_alive: now };
-        self.enter(State::Starting, "the child has started and is not ready yet");
+        self.enter(State::Starting, "started; waiting for the readiness probe to pass");
         if self.stop_requested {
             self.enter(State::Draining, "stop requested while the child was being spawned");
             self.delay_shutdown(now);
@@ -369,7 +369,7 @@ impl Machine {
                 if health.ready.is_ok() {
                     let failing = health.alive.is_err().then_some(Failing { since: now, times: 1 });
                     self.phase = Phase::Running { spawned: *spawned, failing };
-                    self.enter(State::Running, "the child is ready");
+                    self.enter(State::Running, "ready");
                 }
             }
             // A stop proceeds at the end of its delay, whatever the child's health.
@@ -443,7 +443,7 @@ impl Machine {
         match self.replacement.clone() {
             Some(Replacement::Sleep(_)) => self.phase = Phase::Asleep,
             Some(Replacement::Wake(why)) => self.prepare(&format!("waking: {why}")),
-            _ => self.prepare("checking the child's dependencies"),
+            _ => self.prepare("checking dependencies"),
         }
     }
 
@@ -612,7 +612,7 @@ impl Machine {
                 self.act(Action::CancelCleanup);
                 self.cleaned_up(now);
             }
-            Phase::BackingOff { .. } => self.prepare("checking the child's dependencies"),
+            Phase::BackingOff { .. } => self.prepare("checking dependencies"),
             Phase::Preparing => {
                 self.act(Action::CancelPrepare);
                 self.exit(0, "stop requested; the shutdown delay ended before the child could restart");

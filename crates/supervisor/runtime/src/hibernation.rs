@@ -13,7 +13,7 @@ use net_health::{
     HIBERNATION_DETAIL, HealthClient, IDLE, State, StatusDocument, StatusRegistry, WAKE_PORT_DETAIL,
 };
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::{ReplicaService, RuntimeError};
 
@@ -109,7 +109,7 @@ impl Hibernation {
             } else if Activity::of(&responses) == Activity::Idle {
                 return ASLEEP.to_owned();
             }
-            sleep(HIBERNATION_POLL_INTERVAL).await;
+            base_wait::next_tick(HIBERNATION_POLL_INTERVAL).await;
         }
     }
 
@@ -117,13 +117,12 @@ impl Hibernation {
     /// then, the API server needs the CPU. Wakes the control plane if `has_work`.
     pub async fn until_wake(&self, has_work: impl Fn() -> bool) -> String {
         loop {
-            sleep(HIBERNATION_POLL_INTERVAL).await;
+            base_wait::next_tick(HIBERNATION_POLL_INTERVAL).await;
             let responses = self.ask().await;
             if has_work() {
                 wake(&responses).await;
             }
-            let serves =
-                responses.iter().any(|(_, it)| it.as_ref().is_some_and(StatusDocument::is_responsive));
+            let serves = responses.iter().any(|(_, it)| it.as_ref().is_some_and(StatusDocument::is_serving));
             if let (Activity::Busy(name), true) = (Activity::of(&responses), serves) {
                 return format!("{name} is awake");
             }

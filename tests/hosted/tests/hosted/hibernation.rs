@@ -1,12 +1,14 @@
-//! Upgrades a sleeping control plane, rotates its encryption key and drains one of its nodes.
+//! Upgrades a sleeping control plane, rotates its encryption key and drains one of its nodes. Also
+//! checks that a real kubelet keeps a control plane awake.
 
 use std::time::Duration;
 
 use base_names::{Component, ports};
 use hosted_tests::{
     HostedControlPlane, NetworkNamespace, Status, Tenant, TestNodes, create_secrets, kubernetes_version,
-    node_of, read_secrets, rotation_value, until_rotated, with_release_on,
+    node_of, read_secrets, rotation_value, until_rotated, with_release_on, with_workers,
 };
+use net_health::{HIBERNATION_DETAIL, IDLE, State};
 use pki_certificates::RotationTarget;
 use test_harness::{eventually, with_slow_polling};
 use tokio::net::TcpStream;
@@ -57,6 +59,38 @@ async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
     with_slow_polling(Box::pin(with_release_on(nodes, &values, PODS, steps))).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: about 3 minutes"]
+async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
+    const DELAY: Duration = Duration::from_secs(10);
+    let nodes = TestNodes::with_nodes("awake", 1).await;
+    let delay = format!("hibernation.after={}s", DELAY.as_secs());
+    // Without these add-ons, the kubelet is the only client.
+    let alone = "addons.kubeProxy.enabled=false,addons.coreDNS.enabled=false";
+    let small = "apiServer.replicas=1,apiServer.shutdown.delay=3s,konnectivity.replicas=1";
+    with_workers(&nodes, &[&delay, alone, small], async |workers| {
+        let (plane, worker) = (&workers.plane, &workers.machines[0]);
+        // From here on, only a client can keep it awake.
+        until_asleep(plane, "the install").await;
+        worker.join(&workers.join_command().await).await.unwrap();
+
+        let (joined, server) = (Instant::now(), plane.pods_of(Component::KubeApiserver).await.remove(0));
+        eventually("three delays have passed", TIMEOUT, async || {
+            let status = plane.document(&server).await?;
+            assert!(
+                status.state == State::Running && status.details[HIBERNATION_DETAIL] != IDLE,
+                "{status:#?}"
+            );
+            if joined.elapsed() > DELAY * 3 { Ok(()) } else { Err(status.reason) }
+        })
+        .await;
+
+        worker.reset().await.unwrap();
+        until_asleep(plane, "the reset").await;
+    })
+    .await;
+}
+
 /// Sends one write, which kubectl does not repeat.
 async fn wake(plane: &HostedControlPlane<'_>) {
     let file = plane.hosted.kubeconfig().with_file_name("object.json");
@@ -76,13 +110,13 @@ async fn until_asleep(plane: &HostedControlPlane<'_>, after: &str) {
 /// Checks that all Pods are Ready, and that only etcd has a child.
 async fn is_asleep(plane: &HostedControlPlane<'_>) -> Result<(), String> {
     let pods = plane.release.pods().await;
-    if pods.len() != PODS || !pods.iter().all(|pod| pod.ready && !pod.terminating) {
+    if pods.len() != plane.pods || !pods.iter().all(|pod| pod.ready && !pod.terminating) {
         return Err(format!("{pods:?}"));
     }
     for pod in pods.iter().filter(|pod| !["etcd", "certificate-authority"].contains(&pod.component.as_str()))
     {
         let document = plane.document(pod).await?;
-        if document.state != net_health::State::Asleep || document.pid.is_some() {
+        if document.state != State::Asleep || document.pid.is_some() {
             return Err(format!(
                 "{}: {}: {}: {:?}",
                 pod.name, document.state, document.reason, document.details

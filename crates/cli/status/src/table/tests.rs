@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base_names::Component;
-use net_health::{CertificateStatus, ReloadBehavior, State, StatusDocument};
+use net_health::{CertificateStatus, ReloadBehavior, StatusDocument};
 
 use super::*;
 
@@ -109,6 +109,21 @@ fn a_pending_restart_is_shown() {
     let row = InstanceStatus::new("etcd-0", Component::Etcd, "Absent", "").reported_by(etcd);
     let table = table(&[row], now());
     assert!(table.trim_end().ends_with(&format!("; restart pending {waits}")), "{table}");
+}
+
+#[test]
+fn what_prevents_sleep_is_shown_only_while_the_api_server_runs() {
+    let reason_in = |state, detail: &str| {
+        let details = [(HIBERNATION_DETAIL.to_owned(), detail.to_owned())].into();
+        let document = StatusDocument { state, details, ..leading_etcd() };
+        reason(
+            &InstanceStatus::new("api", Component::KubeApiserver, "Absent", "").reported_by(document),
+            now(),
+        )
+    };
+    assert_eq!(reason_in(State::Running, "a client"), "serving; awake: a client");
+    assert_eq!(reason_in(State::Running, IDLE), "serving");
+    assert_eq!(reason_in(State::Starting, "a client"), "serving");
 }
 
 #[test]
