@@ -29,11 +29,10 @@ kubernetesVersion: 1.37.2
 # can lose first, because you cannot return to an older minor version.
 allowUntestedKubernetes: false
 
-# -- Keep the cluster's state on uninstall, so that a reinstall under the same name restores the
-# cluster. The state is etcd's volumes, the CA and key Secrets, and the ConfigMaps
-# `<release>-etcd-record` and `<release>-version-record`. Reinstall with at least as many
-# `etcd.replicas` as before, or etcd has no quorum. Must be false if `etcd.storage.emptyDir` is
-# true.
+# -- Keep the cluster's state on uninstall, so that a reinstall under the same name reuses it.
+# The state is etcd's volumes, the CA and key Secrets, and the ConfigMaps `<release>-etcd-record`
+# and `<release>-version-record`. Reinstall with at least as many `etcd.replicas` as before, or etcd
+# has no quorum. Must be false if `etcd.storage.emptyDir` is true.
 keepStateOnUninstall: true
 
 # Image settings for all components. Each component's `image` can override the repository and tag.
@@ -538,7 +537,9 @@ konnectivity:
     # -- Port of the Service and of its load balancer.
     # @schema {minimum: 1, maximum: 65535}
     port: 8132
-    # -- Node port of the Service. For type NodePort, it defaults to `apiServer.service.nodePort` + 1.
+    # -- Node port of the Service. For type NodePort, 0 selects the port after
+    # `apiServer.service.nodePort`, such as 30444 after 30443. For type LoadBalancer, 0 lets
+    # Kubernetes choose a port.
     # @schema {minimum: 0, maximum: 65535}
     nodePort: 0
     # -- Additional labels for the Service.
@@ -746,8 +747,8 @@ addons:
 
 # Stop the API servers and controllers while there are no clients. See docs/how-to/hibernate.md.
 hibernation:
-  # -- Time without clients after which the control plane sleeps, for example `30m`. The next
-  # connection wakes it. Pods and requests stay reserved. Empty turns hibernation off.
+  # -- Time without clients after which the control plane sleeps, with a unit, such as `30m`.
+  # The next connection wakes it. Pods and requests stay reserved. Empty turns hibernation off.
   # @schema {pattern: '^([0-9]{1,6}[smhd]){0,4}$'}
   after: ""
 

@@ -264,7 +264,10 @@ async fn revoke_kubeconfigs(selection: &Selection) -> Result<u8> {
     let paths = selection.paths()?;
     let number = cli_local::revoke_admin_kubeconfigs(&paths, &selection.name).await?;
     let path = paths.kubeconfig();
-    print_line(&format!("Revoked all earlier admin kubeconfigs. Number {number} is in {}.", path.display()))
+    print_line(&format!(
+        "Revoked all earlier admin kubeconfigs, and wrote a new one (sequence number {number}) to {}.",
+        path.display()
+    ))
 }
 
 async fn issue_kubeconfig(administrator: &Administrator, ttl: Duration) -> Result<String> {

@@ -102,6 +102,17 @@ fn an_existing_control_plane_downloads_only_on_request() {
 }
 
 #[test]
+fn a_detached_start_prints_its_warnings() {
+    let home = TempDir::new().unwrap();
+    let state = home.path().join("state");
+    let up = ["up", "--detach", "--state-dir", text(&state), "--components=/nowhere"];
+    for (delay, warns) in [("--hibernate-after=10m", true), ("--hibernate-after=15m", false)] {
+        let errors = rejection(&[&up[..], &[delay]].concat(), 1);
+        assert_eq!(errors.contains("compact etcd"), warns, "{errors}");
+    }
+}
+
+#[test]
 fn joining_needs_an_advertised_address() {
     let home = TempDir::new().unwrap();
     let state = home.path().join("state");

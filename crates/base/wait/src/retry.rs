@@ -45,8 +45,7 @@ impl Backoff {
 /// Lengthens `interval` by up to 20%, so that instances that started together drift apart.
 #[must_use]
 pub fn jitter(interval: Duration) -> Duration {
-    let fifth = interval / 5;
-    interval + Backoff::new(fifth, fifth).next_delay().saturating_sub(fifth)
+    interval.mul_f64(rand::random_range(1.0..1.2))
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use cli_status::{HostedError, describe_kube_error};
-use humantime::format_duration;
 use tokio::time::timeout;
 
 /// The hosted cluster cannot be reached, or does not issue a certificate.
@@ -52,9 +51,17 @@ pub enum AccessError {
     #[error(
         "the cluster signs certificates for at most {}; reduce --ttl, or raise --cluster-signing-duration of \
          kube-controller-manager",
-        format_duration(*.0)
+        as_flag_value(*.0)
     )]
     Shortened(Duration),
+}
+
+/// Formats whole minutes in units of fixed length, such as `365d` or `1h30m`.
+fn as_flag_value(duration: Duration) -> String {
+    let minutes = duration.as_secs() / 60;
+    let parts = [(minutes / (24 * 60), "d"), (minutes / 60 % 24, "h"), (minutes % 60, "m")];
+    let parts = parts.iter().filter(|(count, _)| *count > 0).map(|(count, unit)| format!("{count}{unit}"));
+    parts.reduce(|text, part| text + &part).unwrap_or_else(|| "0m".to_owned())
 }
 
 /// Awaits a request for at most `limit`. `action` completes the phrase "cannot".
@@ -69,4 +76,16 @@ pub(crate) async fn request<T>(
         Err(_elapsed) => format!("no response within {limit:?}"),
     };
     Err(AccessError::Request { action: action.to_owned(), cause })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_lifetime_has_no_months() {
+        let texts =
+            [365 * 86_400, 5400, 86_459, 0].map(|seconds| as_flag_value(Duration::from_secs(seconds)));
+        assert_eq!(texts, ["365d", "1h30m", "1d", "0m"]);
+    }
 }

@@ -24,6 +24,8 @@ use crate::error::{AccessError, request};
 pub const MIN_TTL: Duration = Duration::from_secs(10 * 60);
 /// Signing takes milliseconds, but a controller manager may have to win its election first.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
+/// The shortest timeout of the first request. A sleeping control plane holds it for up to 9 s.
+const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Administrator {
@@ -40,7 +42,8 @@ impl Administrator {
         let (unsigned, parameters) =
             (signing_request(&key, &self.identity.group, ttl)?, PostParams::default());
         let action = "create a CertificateSigningRequest in the hosted cluster";
-        let name = request(action, self.timeout, requests.create(&parameters, &unsigned)).await?.name_any();
+        let limit = self.timeout.max(WAKE_TIMEOUT);
+        let name = request(action, limit, requests.create(&parameters, &unsigned)).await?.name_any();
         let condition = json!({ "type": "Approved", "status": "True", "reason": "PilothouseKubeconfig" });
         let approval = Patch::Merge(json!({ "status": { "conditions": [condition] } }));
         let (action, parameters) =

@@ -107,9 +107,27 @@ pub struct Prepared {
 
 /// Validates the flags and downloads the binaries if necessary, without touching the state directory.
 ///
-/// `up --detach` calls this first, so that errors and download progress reach the terminal.
+/// `up --detach` calls this first, so that errors, warnings and download progress reach the terminal.
 pub async fn validate_and_download(request: &UpRequest) -> Result<(), PrepareError> {
-    resolve_settings(request, recorded(request)?.as_ref()).await.map(drop)
+    let settings = resolve_settings(request, recorded(request)?.as_ref()).await?;
+    Box::pin(print_warnings(&settings, &request.options)).await;
+    Ok(())
+}
+
+/// Warns about settings that are allowed but risky.
+async fn print_warnings(settings: &Settings, options: &RunOptions) {
+    if settings.hibernate_after_seconds.is_some_and(|after| after <= FIRST_COMPACTION.as_secs()) {
+        base_telemetry::print_stderr(&format!("Warning: {COMPACTION_WARNING}."));
+    }
+    // `checked_settings` reports unusable binaries.
+    if options.allow_untested_kubernetes
+        && let Ok(version) = check_components(settings).await
+        && !version.is_tested()
+    {
+        base_telemetry::print_stderr(&format!(
+            "Warning: Pilothouse has not been tested with Kubernetes {version}."
+        ));
+    }
 }
 
 /// Prepares a control plane for [`up`](crate::up). Reports leftover processes on `display`.
@@ -123,6 +141,7 @@ pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepar
         // Another command changed the manifest before this one took the lock.
         settings = checked_settings(&request, directory.manifest()).await?;
     }
+    Box::pin(print_warnings(&settings, &request.options)).await;
     let paths = request.paths;
     create_directories(&paths)?;
     write_own_pid_file(&paths, false);
@@ -227,16 +246,8 @@ async fn checked_settings(
     }
     let version = check_components(&settings).await?;
     Box::pin(request.requested.backup.check(settings.backup.as_ref(), request.paths.root())).await?;
-    if !version.is_tested() {
-        if !request.options.allow_untested_kubernetes {
-            return Err(SettingsError::Untested(version).into());
-        }
-        base_telemetry::print_stderr(&format!(
-            "Warning: Pilothouse has not been tested with Kubernetes {version}."
-        ));
-    }
-    if settings.hibernate_after_seconds.is_some_and(|after| after <= FIRST_COMPACTION.as_secs()) {
-        base_telemetry::print_stderr(&format!("Warning: {COMPACTION_WARNING}."));
+    if !version.is_tested() && !request.options.allow_untested_kubernetes {
+        return Err(SettingsError::Untested(version).into());
     }
     let previous = match recorded {
         Some(_) => VersionRecord::file(request.paths.version_record()).read().await?,

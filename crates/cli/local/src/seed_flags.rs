@@ -45,8 +45,9 @@ pub struct RestoreArguments {
     /// front-proxy-ca.key and sa.key if they exist, as in kubeadm's /etc/kubernetes/pki
     #[arg(long, value_name = "DIR", conflicts_with = "restore_from")]
     import_pki: Option<PathBuf>,
-    /// Start from this etcd snapshot of the imported cluster. Tokens of kubeadm's default issuer stay
-    /// valid unless you set --service-account-issuer. The cluster keeps its CoreDNS and kube-proxy
+    /// Start from this etcd snapshot of the imported cluster. The cluster keeps its CoreDNS, its
+    /// kube-proxy and its service account tokens. If you changed kubeadm's token issuer or DNS domain,
+    /// pass the old issuer to --service-account-issuer
     #[arg(long, value_name = "FILE", requires = "import_pki")]
     import_snapshot: Option<PathBuf>,
 }

@@ -29,7 +29,7 @@ async fn kubeconfigs_can_be_revoked_and_diagnose_leaks_nothing() {
     assert_eq!([status(&leaked).await, status(&short).await], [200, 200]);
 
     let (code, output, errors) = plane.command(&["rotate", "admin-kubeconfig"]).await;
-    assert!(code == 0 && output.contains("Number 2"), "{output}{errors}");
+    assert!(code == 0 && output.contains("sequence number 2"), "{output}{errors}");
     until_only_the_current_kubeconfig_works(&plane, [&leaked, &short]).await;
     assert_eq!(status(&short_lived(&plane, &directory.path().join("later")).await).await, 200);
 
