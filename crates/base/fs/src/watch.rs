@@ -36,7 +36,7 @@ impl ContentWatch {
             if self.has_changed() {
                 return;
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            base_wait::next_tick(POLL_INTERVAL).await;
         }
     }
 

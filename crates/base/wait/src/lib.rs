@@ -4,7 +4,9 @@
 //! without a deadline. Wrap the call in `tokio::time::timeout` to add one.
 
 mod retry;
+mod tick;
 mod wait;
 
 pub use retry::{Backoff, jitter};
+pub use tick::next_tick;
 pub use wait::{CheckResult, Condition, Pace, Progress, Silent, wait_for};

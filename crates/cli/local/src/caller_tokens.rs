@@ -42,7 +42,7 @@ pub(crate) fn enroll_all(plan: &Plan, paths: &StatePaths) -> Result<(), Registry
 pub(crate) async fn rotate_periodically(plan: &Plan, paths: &StatePaths, clock: impl Fn() -> OffsetDateTime) {
     let mut failures: BTreeMap<&str, Failure> = BTreeMap::new();
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        base_wait::next_tick(POLL_INTERVAL).await;
         for (instance, _) in callers(plan) {
             if failures.get(instance).is_some_and(|failure| Instant::now() < failure.not_before) {
                 continue;

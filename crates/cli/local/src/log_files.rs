@@ -33,7 +33,7 @@ pub(crate) async fn rotate_periodically(plan: &Plan, paths: &StatePaths) {
                 tracing::warn!(instance = name, %error, "cannot rotate the log");
             }
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        base_wait::next_tick(POLL_INTERVAL).await;
     }
 }
 

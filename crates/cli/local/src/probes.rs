@@ -43,7 +43,7 @@ pub(crate) async fn probe_until_hung(instance: &Instance, client: &HealthClient,
         if liveness.is_hung_after(alive, began.elapsed()) {
             return format!("{base}/livez has failed for {FAILING_FOR:?}");
         }
-        tokio::time::sleep(pause(instance.component, ready)).await;
+        base_wait::next_tick(pause(instance.component, ready)).await;
     }
 }
 

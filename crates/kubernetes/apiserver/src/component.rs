@@ -199,7 +199,7 @@ impl Supervised for Apiserver {
         // The old child has no clients, but its controllers write with the old keys until it exits.
         let follow_keys = async {
             while self.context.registry.document().pid.is_some() {
-                tokio::time::sleep(HIBERNATION_POLL_INTERVAL).await;
+                base_wait::next_tick(HIBERNATION_POLL_INTERVAL).await;
             }
             self.loaded.follow(&self.config_files).await;
             pending().await

@@ -89,7 +89,7 @@ impl ReloadTracker {
         loop {
             config_files.refresh_or_warn();
             self.child_starts(&config_files.files());
-            tokio::time::sleep(REFRESH_INTERVAL).await;
+            base_wait::next_tick(REFRESH_INTERVAL).await;
         }
     }
 

@@ -9,7 +9,7 @@ use base_telemetry::error_chain;
 use base_wait::Backoff;
 use net_health::{State, StatusRegistry};
 use pki_certificates::PublishedGenerations;
-use tokio::time::{Instant, interval, sleep};
+use tokio::time::{Instant, sleep};
 
 use crate::node_support::warnings;
 use crate::{EndpointSource, HostedObjects, Outcome, Reconciler};
@@ -98,10 +98,9 @@ pub async fn reconcile_forever(
         }
     };
     let reporting = async {
-        let mut ticks = interval(READINESS_INTERVAL);
         loop {
-            ticks.tick().await;
             registry.readiness(last.borrow().readiness());
+            base_wait::next_tick(READINESS_INTERVAL).await;
         }
     };
     tokio::join!(rounds, reporting, source.watch());

@@ -105,7 +105,7 @@ impl Reencryptor {
                     }
                 }
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            base_wait::next_tick(POLL_INTERVAL).await;
         }
     }
 

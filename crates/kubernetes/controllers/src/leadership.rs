@@ -48,10 +48,10 @@ impl Leadership {
             loop {
                 self.registry.until_awake().await;
                 self.poll().await;
-                tokio::time::sleep(POLL_INTERVAL).await;
+                base_wait::next_tick(POLL_INTERVAL).await;
                 for _ in 0..SKIPPED_WHILE_LEADING {
                     if self.is_settled_leader() {
-                        tokio::time::sleep(POLL_INTERVAL).await;
+                        base_wait::next_tick(POLL_INTERVAL).await;
                     }
                 }
             }

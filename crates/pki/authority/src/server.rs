@@ -182,7 +182,7 @@ async fn serve_directories(
                 tracing::warn!(directory = %publish.display(), "restored modified trust bundles");
             }
             registry.readiness(published.map(drop).map_err(|error| base_telemetry::error_chain(&error)));
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            base_wait::next_tick(CHECK_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -212,7 +212,7 @@ pub(crate) async fn sign<I: Authenticator + 'static>(
     let renewing = async {
         loop {
             cert.renew_if_due(OffsetDateTime::now_utc());
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            base_wait::next_tick(CHECK_INTERVAL).await;
         }
     };
     tokio::select! {

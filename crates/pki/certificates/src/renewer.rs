@@ -259,7 +259,7 @@ impl CertificateRenewer {
                 }
             }
             changes.deliver();
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            base_wait::next_tick(CHECK_INTERVAL).await;
         }
     }
 

@@ -59,7 +59,7 @@ impl Loaded {
                 self.keys.poll();
                 self.authorities.poll();
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            base_wait::next_tick(POLL_INTERVAL).await;
         }
     }
 }
