@@ -456,7 +456,7 @@ scheduler:
   # the memory limit.
   # @schema {like: etcd.resources}
   resources:
-    requests: {cpu: 50m, memory: 96Mi}
+    requests: {cpu: 50m, memory: 192Mi}
     limits: {memory: 512Mi}
   # -- Additional arguments for kube-scheduler, each written as `--flag=value`. If you pass
   # `--config`, the file must set `clientConnection.kubeconfig` to
