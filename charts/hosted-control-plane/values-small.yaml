@@ -3,6 +3,8 @@
 # To keep data across Pod deletions, set `etcd.storage.emptyDir: false`. This needs a storage class.
 # To also keep data after an uninstall, set `keepStateOnUninstall: true`.
 keepStateOnUninstall: false
+# No other replica can take the traffic of an unready Pod, so frequent probes would only cost CPU.
+readinessProbePeriodSeconds: 3
 etcd:
   replicas: 1
   quota: 256Mi

@@ -146,6 +146,12 @@ serviceAccountAnnotations: {}
 # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
 nodeFailureToleration: 30s
 
+# -- Period of the readiness probes of all Pods except the API servers, which are probed every
+# second. A longer period saves CPU time on the nodes, but Services, rollouts and disruption budgets
+# learn of a change later. Use 1 if a component has several replicas.
+# @schema {minimum: 1, maximum: 10}
+readinessProbePeriodSeconds: 1
+
 # -- IP family policy of the chart's Services. Defaults to the management cluster's default.
 # @schema {enum: ["", SingleStack, PreferDualStack, RequireDualStack]}
 ipFamilyPolicy: ""

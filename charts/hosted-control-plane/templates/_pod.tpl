@@ -224,10 +224,11 @@ livenessProbe:
   terminationGracePeriodSeconds: 15
 {{- /* /readyz answers from memory within 1 s, even if the child hangs. With a 1 s
        period, the kubelet notices a change within 1 to 2 s. Requiring two failures keeps one lost
-       request on a busy node from removing the replica from its Service. */}}
+       request on a busy node from removing the replica from its Service. API servers rely on the
+       1 s period when they decide which slow replica leaves the Service (ADR 39). */}}
 readinessProbe:
   httpGet: {path: /readyz, port: health}
-  periodSeconds: 1
+  periodSeconds: {{ eq .name "kube-apiserver" | ternary 1 .root.Values.readinessProbePeriodSeconds }}
   timeoutSeconds: 2
   failureThreshold: 2
 {{- end }}

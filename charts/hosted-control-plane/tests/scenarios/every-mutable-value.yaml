@@ -29,6 +29,7 @@ pods:
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
 serviceAccountAnnotations: {example.com/role: none}
 nodeFailureToleration: 10s
+readinessProbePeriodSeconds: 2
 ipFamilyPolicy: PreferDualStack
 listenAddress: "::"
 etcd:

@@ -42,7 +42,8 @@ fn open(path: &Path) -> Result<File, FileError> {
 }
 
 fn read_opened(file: &File, path: &Path, limit: u64) -> Result<Vec<u8>, FileError> {
-    let mut content = Vec::new();
+    // An empty buffer would grow from 32 bytes, with one system call per step.
+    let mut content = Vec::with_capacity(4096);
     file.take(limit.saturating_add(1))
         .read_to_end(&mut content)
         .map_err(|error| FileError::io("read", path, error))?;

@@ -29,10 +29,10 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause while no backend is serving, as (divisor of the outage's duration, minimum). The child
 /// is waiting, so probes start fast. They slow down over time to save CPU when many instances start
 /// at once and take minutes.
-const OUTAGE_INTERVAL: (u32, Duration) = (32, Duration::from_millis(250));
+const OUTAGE_INTERVAL: (u32, Duration) = (16, Duration::from_millis(250));
 /// The same for a backend with an open connection. It is about to serve, and a probe without a
 /// handshake is cheap.
-const OUTAGE_INTERVAL_CONNECTED: (u32, Duration) = (128, FAST_INTERVAL);
+const OUTAGE_INTERVAL_CONNECTED: (u32, Duration) = (32, FAST_INTERVAL);
 /// The pause while waiting for a leader.
 const FAST_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout for a probe, and for resolving all backends.

@@ -19,7 +19,7 @@ use crate::{CleanExits, Health, Timings};
 
 /// During startup, the probe interval is the elapsed time divided by this. A slow start usually
 /// means a busy CPU, and frequent probes would make it worse.
-const STARTUP_PROBE_DIVISOR: u32 = 64;
+const STARTUP_PROBE_DIVISOR: u32 = 32;
 
 /// An event that the driver observed. An event that does not fit the current phase is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]

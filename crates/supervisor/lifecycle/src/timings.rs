@@ -32,7 +32,7 @@ pub struct Timings {
     /// kubeadm's startup probe.
     pub startup_timeout: Duration,
     /// The shortest probe interval during startup. The default is 100ms. After about 6s, the
-    /// interval grows to 1/64 of the elapsed time, which bounds the delay that it adds to a start.
+    /// interval grows to 1/32 of the elapsed time, which bounds the delay that it adds to a start.
     pub startup_probe_interval: Duration,
     /// The probe interval after startup. The default is 500ms. Together with the probe timeout, it
     /// keeps the readiness result less than 2s old.

@@ -19,7 +19,7 @@ use crate::sample::Sample;
 
 /// The number of control planes that are installed at once.
 const BATCH: usize = 5;
-const HIBERNATE: &str = "--set=hibernation.after=5s";
+const HIBERNATE: &str = "--set=hibernation.after=2s";
 /// With the preset's requests, the six CPUs of the nodes do not hold 30 control planes.
 const LOWER_REQUEST: &str = "--set=etcd.resources.requests.cpu=50m";
 /// A new control plane stays awake until it has recorded its version.
@@ -75,6 +75,7 @@ pub(super) async fn measure(control_planes: u32) -> Result<Results> {
             Ok(_) => wakes.0.push(started.elapsed().as_secs_f64()),
             Err(error) => failures.push(format!("{}: {error}", plane.tenant.namespace())),
         }
+        until_asleep().await;
     }
     let restarts = planes::restarts(cluster).await?;
     nodes.cluster.down().await?;

@@ -11,7 +11,7 @@ const MANY: f64 = 1000.0;
 
 const METHOD: &str = "## Method
 
-- Each control plane has `values-small.yaml` and `hibernation.after: 5s`. They are installed five at a
+- Each control plane has `values-small.yaml` and `hibernation.after: 2s`. They are installed five at a
   time. After the first five, etcd requests 50m instead of 100m of CPU, because the three nodes have
   only six CPUs to reserve. The tables show the preset's requests.
 - Asleep means that no API server, controller or konnectivity process of a control plane exists.
@@ -20,7 +20,7 @@ const METHOD: &str = "## Method
 - The database size includes the Events and the uncompacted history of the installs. The management
   cluster's memory is still raised by the installs too.
 - A wake is `kubectl create configmap` on a node, through the Service, including kubectl's own start.
-  Each wake begins when the previous one ends, while that control plane is starting its controllers.
+  Each wake begins when the previous control plane sleeps again.
 - The limits on Services, namespaces and Pods are the thresholds that Kubernetes is tested to, from
   [SIG Scalability](https://github.com/kubernetes/community/blob/master/sig-scalability/configs-and-limits/thresholds.md).
 ";

@@ -92,7 +92,8 @@ fn probes_have_no_fixed_delays() -> Result<()> {
                 assert!(main[probe]["initialDelaySeconds"].is_null(), "{scenario}: {name}");
                 assert_eq!(main[probe]["httpGet"]["port"], "health", "{scenario}: {name}");
             }
-            assert!(main["readinessProbe"]["periodSeconds"].as_u64() <= Some(2), "{scenario}: {name}");
+            let period = if scenario == "small" && !name.ends_with("-kube-apiserver") { 3 } else { 1 };
+            assert_eq!(main["readinessProbe"]["periodSeconds"], period, "{scenario}: {name}");
             let grace = &main["livenessProbe"]["terminationGracePeriodSeconds"];
             assert_eq!(grace, 15, "{scenario}: {name}");
             let limit = &main["resources"]["limits"]["memory"];

@@ -142,7 +142,7 @@ fn probes_are_faster_during_an_outage_and_fastest_without_a_leader() {
     let milliseconds = Duration::from_millis;
     assert_eq!([false, true].map(|open| pause(false, None, open)), [PROBE_INTERVAL; 2]);
     for (outage, new, open) in
-        [(0, 250, 100), (8_000, 250, 100), (16_000, 500, 125), (32_000, 1000, 250), (600_000, 1000, 1000)]
+        [(0, 250, 100), (3_200, 250, 100), (8_000, 500, 250), (16_000, 1000, 500), (600_000, 1000, 1000)]
     {
         let pauses = [false, true].map(|open| pause(false, Some(milliseconds(outage)), open));
         assert_eq!(pauses, [new, open].map(milliseconds), "{outage} ms");

@@ -376,7 +376,7 @@ fn a_successful_probe_resets_the_failures_and_two_are_not_enough() {
 #[test]
 fn the_probe_interval_grows_during_a_slow_start() {
     let mut machine = starting();
-    let pauses = [0, 6, 16, 64].map(|seconds| machine.probe_interval(seconds * SECOND).unwrap());
+    let pauses = [0, 3, 8, 64].map(|seconds| machine.probe_interval(seconds * SECOND).unwrap());
     assert_eq!(pauses, [100, 100, 250, 500].map(Duration::from_millis));
     machine.observe(64 * SECOND, healthy());
     assert_eq!(machine.probe_interval(64 * SECOND), Some(Duration::from_millis(500)));
