@@ -752,6 +752,7 @@ addons:
       limits: {memory: 256Mi}
 
 # Stop the API servers and controllers while there are no clients. See docs/how-to/hibernate.md.
+# With hibernation, the audit log does not show the addresses of clients.
 hibernation:
   # -- Time without clients after which the control plane sleeps, with a unit, such as `30m`.
   # The next connection wakes it. Pods and requests stay reserved. Empty turns hibernation off.

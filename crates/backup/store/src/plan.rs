@@ -8,7 +8,7 @@ use crate::catalog::{Base, Catalog, Gap, Point, Segment, Timeline};
 use crate::layout::rfc3339;
 
 /// A running API server renews its Leases every 10 s. A longer pause in the log means that
-/// etcd-backup or the control plane was not running.
+/// etcd-backup or the API servers were not running.
 const LONGEST_PAUSE: Duration = Duration::seconds(30);
 
 /// The state to restore.

@@ -11,9 +11,10 @@ const MANY: f64 = 1000.0;
 
 const METHOD: &str = "## Method
 
-- Each control plane has `values-small.yaml` and `hibernation.after: 2s`. They are installed five at a
-  time. After the first five, etcd requests 50m instead of 100m of CPU, because the three nodes have
-  only six CPUs to reserve. The tables show the preset's requests.
+- Each control plane has `values-small.yaml` and `hibernation.after: 2s`. Its API server runs without
+  the preset's `GOGC=25`, as [Hibernate](../how-to/hibernate.md) recommends.
+- They are installed five at a time. After the first five, etcd requests 50m instead of 100m of CPU,
+  because the three nodes have only six CPUs to reserve. The tables show the preset's requests.
 - Asleep means that no API server, controller or konnectivity process of a control plane exists.
 - Costs are the difference from the same management cluster before the installs, divided by the
   number of control planes. Memory is resident anonymous and shared memory.
@@ -92,7 +93,7 @@ fn needs(results: &Results) -> String {
          For the use of a control plane that is awake, see [Idle](idle.md).\n\n\
          | Resource | One | 1,000 |\n|---|---|---|\n{}\n\
          | Scope | Limit | Control planes that fit |\n|---|---|---|\n{}{}\n\
-         On a node, the first limit is **{}**.\nIt makes {} such nodes for 1,000 control planes.\n\
+         On a node, the first limit is **{}**.\nSo 1,000 control planes need {} such nodes.\n\
          In the whole cluster, the first limit is **{}**.\n",
         rows.concat(),
         node.map(|it| limit("Node", it)).concat(),

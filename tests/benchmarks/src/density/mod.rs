@@ -55,8 +55,8 @@ pub(crate) async fn run(part: &Part, output: &Path) -> Result<Page> {
             Ok(installs_page::render(&with_timeout(typical, typical * 6, measure).await?))
         }
         Part::Hibernation { control_planes } => {
-            let typical = seconds(150 + 20 * control_planes);
-            let results = with_timeout(typical, typical * 5, hibernation::measure(*control_planes)).await?;
+            let typical = seconds(150 + 45 * control_planes);
+            let results = with_timeout(typical, typical * 3, hibernation::measure(*control_planes)).await?;
             let page = hibernation_page::render(&results);
             if !results.failures.is_empty() {
                 page.write(output)?;

@@ -18,6 +18,7 @@ pub(super) fn render(results: &Results) -> Page {
 This page compares idle control planes on one machine with *bare*: the same etcd and Kubernetes
 binaries without supervisors. Results are medians, with the minimum and maximum in parentheses. Ratios
 are ratios of medians. *Ours* is the share of the Pilothouse binaries, and *upstream* is the rest.
+The [overview](README.md#missed-targets) discusses the targets that are missed.
 
 | Measurement | Target, as a ratio to bare |
 |---|---|
@@ -50,18 +51,18 @@ One replica of each component, with supervisors. Ratios are to Go's default, `GO
 ## Method
 
 `cargo xtask bench idle` measures the parts `single`, `ha` and `wake`. `--parts` selects parts, and
-`--other-binaries DIR` adds another build of Pilothouse as a further side.
+`--other-binaries DIR` adds a row for another build of Pilothouse.
 
 - *Bare* reuses the flags and certificates of a Pilothouse start. Nothing probes it, its components
   connect to each other directly, and its leases have upstream's retry period of 2 s.
-- All sides of a table run at the same time. They have no nodes and no clients.
+- All control planes of a table run at the same time. They have no nodes and no clients.
 - Every process counts, including `pilothouse up`, which takes the place of the kubelet and the Service.
 - Memory is resident memory that no file backs, as the mean of one sample per second.
-- The *small preset* side sets `GOGC={SMALL_PRESET_GOGC}`, as `values-small.yaml` does.
+- The *small preset* row sets `GOGC={SMALL_PRESET_GOGC}`, as `values-small.yaml` does.
 - A *wake* is the time of one `GET` by the administrator on a new connection. The bare kube-apiserver
-  starts with a running etcd that has data, and is timed until `/readyz` passes. The sides take turns.
+  starts with a running etcd that has data, and is timed until `/readyz` passes. The two run alternately.
 - The *load* is {REQUESTS} requests from {CLIENTS} clients. Each client repeats a write of a 1 KiB ConfigMap, two reads
-  and a list of {PAGE_SIZE}. The sides take turns.
+  and a list of {PAGE_SIZE}. The control planes get the load one after the other.
 "
     );
     Page { name: "idle.md", markdown, plots: Vec::new() }
@@ -129,11 +130,11 @@ fn gc(run: &Run<Vec<Gc>>) -> String {
     let header = [
         "Setting",
         "Idle memory",
-        "Ratio",
+        "Memory ratio",
         "Idle CPU",
         "Memory under load",
         "CPU time per request",
-        "Ratio",
+        "CPU ratio",
         "CPU time of a start",
     ];
     format!("{}\n{}", table(header, run.measured.iter().map(row)), schedule(run))

@@ -24,7 +24,8 @@ highly available control plane with *bare*: the same binaries without supervisor
 Machine: {machine}.
 
 Results are the median (minimum to maximum) of {rounds} interleaved rounds. The targets are no readiness
-flap, no restart, and at least 0.95 times the throughput of bare.
+flap, no restart, and at least 0.95 times the throughput of bare. The
+[overview](README.md#missed-targets) discusses the targets that are missed.
 
 {comparison}
 {incidents}
@@ -44,8 +45,8 @@ To repeat this benchmark and regenerate this page, run `cargo xtask bench large-
   Under Pilothouse they use the proxy of `pilothouse up`, which is counted.
 - Once the nodes and a first Pod are ready, Deployments of {PODS_PER_DEPLOYMENT} Pods are created. Throughput is the
   number of Pods divided by the time from then until each has a node. It includes their creation.
-- The controller manager and the scheduler may send 1000 requests per second. With the defaults of 20
-  and 50, both sides would only wait.
+- The controller manager and the scheduler may send 1000 requests per second. Their default limits of 20
+  and 50 would decide the result.
 - The *steady state* is the {steady_seconds} s after all Pods are ready. Nodes renew their leases every 10 s.
 - Every instance's `/statusz` is read once per second, so a shorter flap can be missed.
 - KWOK is one client with a few watches, and API Priority and Fairness exempts it. Real kubelets have
@@ -70,7 +71,9 @@ fn comparison(results: &Results, pods: usize) -> String {
         row("Time until all Pods are ready", 1, "s", &|it| it.ready_seconds),
         row("CPU time per scheduled Pod", 1, "ms", &|it| it.scheduling.cpu_seconds() * 1e3 / pods),
         row("CPU in the steady state", 0, "millicores", &|it| it.steady.total(|it| it.millicores)),
-        row("Memory in the steady state, without files", 0, "MiB", &|it| it.steady.total(|it| it.memory)),
+        row("Memory in the steady state, without mapped files", 0, "MiB", &|it| {
+            it.steady.total(|it| it.memory)
+        }),
     ];
     table(["All processes", "Bare", "Pilothouse", "Ratio"], rows)
 }
