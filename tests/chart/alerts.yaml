@@ -57,6 +57,14 @@ tests:
     promql_expr_test:
       - {eval_time: 19m, expr: 'count(ALERTS{alertname="PilothouseChildRestarting", alertstate="firing"})', exp_samples: []}
       - {eval_time: 23m, expr: 'count(ALERTS{alertname="PilothouseChildRestarting", alertstate="firing"})', exp_samples: [{value: 1}]}
+  - name: A wake times out at minute 10
+    interval: 1m
+    input_series:
+      - {series: 'pilothouse_supervisor_wake_timeouts_total{job="tenants/demo", pod="a"}', values: '0x9 1x20'}
+    promql_expr_test:
+      - {eval_time: 9m, expr: 'count(ALERTS{alertname="PilothouseWakeTimedOut", alertstate="firing"})', exp_samples: []}
+      - {eval_time: 11m, expr: 'count(ALERTS{alertname="PilothouseWakeTimedOut", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 27m, expr: 'count(ALERTS{alertname="PilothouseWakeTimedOut", alertstate="firing"})', exp_samples: []}
   - name: A member's Pod disappears at minute 10
     interval: 1m
     input_series:

@@ -648,9 +648,12 @@ fn positive_duration(text: &str) -> Result<Duration> {
 }
 
 fn seconds_or_none(text: &str) -> Result<OrNone<Duration>> {
-    let duration = text.parse::<OrNone<String>>()?.0.as_deref().map(positive_duration).transpose()?;
-    anyhow::ensure!(duration.is_none_or(|it| it.subsec_nanos() == 0), "use whole seconds");
-    Ok(OrNone(duration))
+    let seconds = |text: &str| {
+        let duration = positive_duration(text).ok().filter(|it| it.subsec_nanos() == 0);
+        duration
+            .ok_or_else(|| anyhow::anyhow!("use whole seconds with a unit, such as 90s or 30m, or `none`"))
+    };
+    Ok(OrNone(text.parse::<OrNone<String>>()?.0.as_deref().map(seconds).transpose()?))
 }
 
 fn kubeconfig_ttl(text: &str) -> Result<Duration> {

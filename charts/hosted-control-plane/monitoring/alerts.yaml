@@ -47,6 +47,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.container }} in Pod {{ $labels.pod }} restarts repeatedly.'
+      - alert: PilothouseWakeTimedOut
+        expr: increase(pilothouse_supervisor_wake_timeouts_total{job="$job"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Requests failed because the API server in Pod {{ $labels.pod }} did not wake in time.
   - name: pilothouse.etcd
     rules:
       - alert: PilothouseEtcdMemberDown

@@ -56,8 +56,9 @@ impl Hibernator {
             tracing::warn!("{COMPACTION_WARNING}");
         }
         let address = SocketAddr::new(server.ip(), settings.wake_port);
+        let (local, counter) = (local_address(server.ip(), server.port()), registry.clone());
         let gate = TcpListener::bind(address)
-            .and_then(|listener| Gate::start(listener, local_address(server.ip(), server.port())))
+            .and_then(|listener| Gate::start(listener, local, move || counter.wake_timed_out()))
             .map_err(|error| {
                 RuntimeError::setting(
                     format!("cannot listen on {address}: {error}"),
@@ -112,6 +113,8 @@ impl Hibernator {
         let last_used = clients.last.map_or(Duration::ZERO, |(_, at)| at.duration_since(self.began));
         let (needed_at, need) = if clients.connections > 0 {
             (now, format!("open connections: {}; {}", clients.connections, self.last_client()))
+        } else if clients.any() {
+            (now, "another component needs it for a start or a rotation".to_owned())
         } else if !self.version_is_recorded.get() {
             (now, "not all API servers have run this version yet".to_owned())
         } else if last_used > last_unready {

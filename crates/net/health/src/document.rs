@@ -212,6 +212,10 @@ pub struct StatusDocument {
     pub supervisor_pid: u32,
     /// The number of child restarts since the supervisor started.
     pub restarts: u32,
+    /// With hibernation, the number of client connections that were closed because the API server
+    /// was not ready within 9 s.
+    #[serde(default)]
+    pub wake_timeouts: u32,
     /// The instance's certificates. The certificate authority also lists its CAs, such as
     /// `ca-cluster`.
     pub certificates: Vec<CertificateStatus>,

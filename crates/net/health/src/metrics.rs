@@ -88,6 +88,14 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
         restarts,
     );
 
+    let wake_timeouts = Counter::<u64, AtomicU64>::default();
+    wake_timeouts.inc_by(u64::from(document.wake_timeouts));
+    registry.register(
+        "wake_timeouts",
+        "Number of client connections that were closed because the API server did not wake in time",
+        wake_timeouts,
+    );
+
     let expiry = Family::<ProfileLabel, Gauge>::default();
     for certificate in &document.certificates {
         expiry

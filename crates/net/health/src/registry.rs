@@ -52,6 +52,7 @@ impl StatusRegistry {
             pid: None,
             supervisor_pid: std::process::id(),
             restarts: 0,
+            wake_timeouts: 0,
             certificates: Vec::new(),
             key_generations: std::collections::BTreeMap::new(),
             authorities: std::collections::BTreeMap::new(),
@@ -143,6 +144,12 @@ impl StatusRegistry {
     /// Counts a restart of the child.
     pub fn restarted(&self) {
         self.lock().document.restarts += 1;
+    }
+
+    /// Counts a connection that was closed because the API server did not wake in time.
+    pub fn wake_timed_out(&self) {
+        let timeouts = &mut self.lock().document.wake_timeouts;
+        *timeouts = timeouts.saturating_add(1);
     }
 
     /// Sets the status of the certificate with the same profile.
@@ -276,6 +283,16 @@ mod tests {
         assert_eq!(seen(&registry).unwrap(), "2 of 3 members", "the child is ready while the restart waits");
     }
 
+    #[test]
+    fn a_slow_instance_still_serves() {
+        let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
+        registry.enter(State::Running, "ready");
+        registry.readiness(Ok(()));
+        assert!(registry.document().is_responsive());
+        registry.detail(crate::SLOW_DETAIL, "true");
+        assert!(registry.document().is_serving() && !registry.document().is_responsive());
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_wake_counts_as_ready_until_it_fails_or_takes_too_long() {
         let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
@@ -283,7 +300,7 @@ mod tests {
             for state in states {
                 registry.enter(*state, "test");
             }
-            assert!(!registry.document().is_responsive());
+            assert!(!registry.document().is_serving());
             registry.document().ready
         };
         assert!(ready_in(&[State::Asleep]));

@@ -29,7 +29,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 const TLS_HANDSHAKE: u8 = 0x16;
 /// The only byte that [`wake`] sends.
 const WAKE: u8 = b'!';
-/// How long one call of [`wake`] counts as a connection.
+/// How long one call of [`wake`] counts.
 const WAKE_LASTS: Duration = Duration::from_secs(3);
 /// How long a client has to read the last response and close, after the server has closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,8 +40,18 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Clients {
     /// The number of held and forwarded connections.
     pub connections: usize,
+    /// The number of calls of [`wake`] that still count.
+    pub wake_requests: usize,
     /// The client that connected or disconnected last, and when.
     pub last: Option<(IpAddr, Instant)>,
+}
+
+impl Clients {
+    /// Returns whether there is a connection or a wake request.
+    #[must_use]
+    pub fn any(&self) -> bool {
+        self.connections + self.wake_requests > 0
+    }
 }
 
 /// A port that forwards to one server while it is open, and holds connections while it is closed.
@@ -61,13 +71,19 @@ struct Shared {
 
 impl Gate {
     /// Starts a closed gate to `server` on `listener`. Must be called in a `LocalSet`.
-    pub fn start(listener: std::net::TcpListener, server: SocketAddr) -> io::Result<Self> {
+    ///
+    /// Calls `on_timeout` for each connection that it closes after holding it for 9 s.
+    pub fn start(
+        listener: std::net::TcpListener,
+        server: SocketAddr,
+        on_timeout: impl Fn() + 'static,
+    ) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
         let shared =
             Rc::new(Shared { server, is_open: watch::Sender::new(false), clients: watch::Sender::default() });
         let mut accepting = JoinSet::new();
-        accepting.spawn_local(accept(listener, Rc::clone(&shared)));
+        accepting.spawn_local(accept(listener, Rc::clone(&shared), Rc::new(on_timeout)));
         Ok(Self { shared, _accepting: accepting })
     }
 
@@ -87,44 +103,46 @@ impl Gate {
         *self.shared.clients.borrow()
     }
 
-    /// Resolves once a connection is held or forwarded.
+    /// Resolves once there is a connection or a wake request.
     pub async fn until_used(&self) {
         // `self` owns the sender, so this wait cannot fail.
-        drop(self.shared.clients.subscribe().wait_for(|clients| clients.connections > 0).await);
+        drop(self.shared.clients.subscribe().wait_for(Clients::any).await);
     }
 }
 
-/// Makes the gate at `address` count a connection for three seconds, without troubling its server.
+/// Makes the gate at `address` count as used for three seconds. Nothing reaches its server.
 pub async fn wake(address: SocketAddr) -> io::Result<()> {
     TcpStream::connect(address).await?.write_all(&[WAKE]).await
 }
 
-async fn accept(listener: TcpListener, shared: Rc<Shared>) -> Infallible {
+async fn accept(listener: TcpListener, shared: Rc<Shared>, on_timeout: Rc<dyn Fn()>) -> Infallible {
     // Anyone can connect here. The other half is for the server's own connections to etcd.
     let permits = Semaphore::new(descriptors::permits().available_permits().div_ceil(2));
     let serve = |(client, peer): (TcpStream, SocketAddr)| {
-        let shared = Rc::clone(&shared);
-        async move { shared.serve(client, peer.ip().to_canonical()).await }
+        let (shared, on_timeout) = (Rc::clone(&shared), Rc::clone(&on_timeout));
+        async move { shared.serve(client, peer.ip().to_canonical(), &*on_timeout).await }
     };
     let remedy = "Add API server replicas, or turn hibernation off";
     accept_connections(Arc::new(permits), remedy, async || listener.accept().await, serve).await
 }
 
 impl Shared {
-    async fn serve(&self, mut client: TcpStream, peer: IpAddr) -> io::Result<()> {
+    async fn serve(&self, mut client: TcpStream, peer: IpAddr, on_timeout: &dyn Fn()) -> io::Result<()> {
         let mut first = [0];
         timeout(SILENCE_TIMEOUT, client.peek(&mut first)).await??;
         if !matches!(first, [TLS_HANDSHAKE | WAKE]) {
             return Ok(());
         }
-        let _counted = Counted::new(&self.clients, peer);
         if first == [WAKE] {
+            let _counted = Counted::new(&self.clients, peer, |it| &mut it.wake_requests);
             sleep(WAKE_LASTS).await;
             return Ok(());
         }
+        let _counted = Counted::new(&self.clients, peer, |it| &mut it.connections);
         let mut is_open = self.is_open.subscribe();
         if timeout(HOLD_TIMEOUT, is_open.wait_for(|is_open| *is_open)).await.is_err() {
             tracing::warn!(client = %peer, held = ?HOLD_TIMEOUT, "the server is not ready; closed a held connection");
+            on_timeout();
             return Ok(());
         }
         let mut server = TcpStream::connect(self.server).await?;
@@ -156,21 +174,33 @@ async fn relay(client: &mut TcpStream, server: &mut TcpStream) -> io::Result<()>
     }
 }
 
-/// Counts a connection until it is dropped.
-struct Counted<'a>(&'a watch::Sender<Clients>, IpAddr);
+/// Adds one to a count of [`Clients`] until it is dropped.
+struct Counted<'a> {
+    clients: &'a watch::Sender<Clients>,
+    peer: IpAddr,
+    count: Count,
+}
+
+type Count = fn(&mut Clients) -> &mut usize;
 
 impl<'a> Counted<'a> {
-    fn new(clients: &'a watch::Sender<Clients>, peer: IpAddr) -> Self {
-        let last = Some((peer, Instant::now()));
-        clients.send_modify(|now| *now = Clients { connections: now.connections + 1, last });
-        Self(clients, peer)
+    fn new(clients: &'a watch::Sender<Clients>, peer: IpAddr, count: Count) -> Self {
+        let counted = Self { clients, peer, count };
+        counted.change(|count| *count += 1);
+        counted
+    }
+
+    fn change(&self, change: fn(&mut usize)) {
+        self.clients.send_modify(|clients| {
+            change((self.count)(clients));
+            clients.last = Some((self.peer, Instant::now()));
+        });
     }
 }
 
 impl Drop for Counted<'_> {
     fn drop(&mut self) {
-        let last = Some((self.1, Instant::now()));
-        self.0.send_modify(|now| *now = Clients { connections: now.connections - 1, last });
+        self.change(|count| *count -= 1);
     }
 }
 
@@ -187,7 +217,7 @@ mod tests {
             let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
             let address = listener.local_addr().unwrap();
-            let gate = Gate::start(listener, server.local_addr().unwrap()).unwrap();
+            let gate = Gate::start(listener, server.local_addr().unwrap(), || panic!("a timeout")).unwrap();
 
             let mut health_check = TcpStream::connect(address).await.unwrap();
             health_check.shutdown().await.unwrap();
@@ -212,5 +242,27 @@ mod tests {
             gate.shared.clients.subscribe().wait_for(|it| it.connections == 0).await.unwrap();
         };
         LocalSet::new().run_until(timeout(CLOSE_TIMEOUT * 2, test)).await.expect("in time");
+    }
+
+    #[tokio::test]
+    async fn a_wake_request_is_not_a_connection_and_only_connections_time_out() {
+        let test = async {
+            let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+            let (address, timeouts) = (listener.local_addr().unwrap(), watch::Sender::new(0));
+            let counted = timeouts.subscribe();
+            let gate = Gate::start(listener, address, move || timeouts.send_modify(|it| *it += 1)).unwrap();
+            wake(address).await.unwrap();
+            gate.until_used().await;
+            assert_eq!((gate.clients().wake_requests, gate.clients().connections), (1, 0));
+
+            let mut client = TcpStream::connect(address).await.unwrap();
+            client.write_u8(TLS_HANDSHAKE).await.unwrap();
+            let mut clients = gate.shared.clients.subscribe();
+            clients.wait_for(|it| it.connections == 1).await.unwrap();
+            tokio::time::pause();
+            clients.wait_for(|it| !it.any()).await.unwrap();
+            assert_eq!(*counted.borrow(), 1);
+        };
+        LocalSet::new().run_until(timeout(HOLD_TIMEOUT * 2, test)).await.expect("in time");
     }
 }

@@ -12,14 +12,15 @@ const MANY: f64 = 1000.0;
 const METHOD: &str = "## Method
 
 - Each control plane has `values-small.yaml` and `hibernation.after: 2s`. Its API server runs without
-  the preset's `GOGC=25`, as [Hibernate](../how-to/hibernate.md) recommends.
+  the preset's `GOGC=25`, as [Hibernate](../how-to/hibernate.md) recommends. With that
+  setting, [some wakes failed](README.md#missed-targets).
 - They are installed five at a time. After the first five, etcd requests 50m instead of 100m of CPU,
   because the three nodes have only six CPUs to reserve. The tables show the preset's requests.
 - Asleep means that no API server, controller or konnectivity process of a control plane exists.
 - Costs are the difference from the same management cluster before the installs, divided by the
   number of control planes. Memory is resident anonymous and shared memory.
 - The database size includes the Events and the uncompacted history of the installs. The management
-  cluster's memory is still raised by the installs too.
+  cluster's memory also includes leftovers of the installs.
 - A wake is `kubectl create configmap` on a node, through the Service, including kubectl's own start.
   Each wake begins when the previous control plane sleeps again.
 - The limits on Services, namespaces and Pods are the thresholds that Kubernetes is tested to, from
@@ -89,7 +90,7 @@ fn needs(results: &Results) -> String {
         |scope: &str, limit: Limit| format!("| {scope} | {} | {} |\n", limit.name, limit.control_planes);
     format!(
         "## What 1,000 control planes need\n\n\
-         The last column is multiplied, not measured. Pods and resource requests stay reserved during sleep.\n\
+         The figures for 1,000 are extrapolated. Pods and resource requests stay reserved during sleep.\n\
          For the use of a control plane that is awake, see [Idle](idle.md).\n\n\
          | Resource | One | 1,000 |\n|---|---|---|\n{}\n\
          | Scope | Limit | Control planes that fit |\n|---|---|---|\n{}{}\n\

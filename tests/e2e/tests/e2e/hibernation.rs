@@ -10,6 +10,7 @@ use test_harness::{
     has_secret, median, rounds,
 };
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -43,10 +44,22 @@ async fn every_request_wakes_it_and_succeeds() {
     }
     println!("wake: median {:.2?}, longest {:.2?}", median(&times), times.iter().max().unwrap());
 
+    // Each client has its own connection.
+    until_asleep(&plane).await;
+    let mut writes = JoinSet::new();
+    for number in 0..50 {
+        let admin = client(&plane.kubeconfig()).await;
+        writes.spawn(async move { create_secret(&admin, "default", &format!("held-{number}")).await });
+    }
+    writes.join_all().await;
+
     // The controllers wake too.
     user.kubectl(ADMIN, &["create", "namespace", "late"]).await.unwrap();
     let wait = ["wait", "--for=create", "--namespace=late", "serviceaccount/default", "--timeout=60s"];
     user.kubectl(ADMIN, &wait).await.unwrap();
+    until_asleep(&plane).await;
+    let (code, _, errors) = plane.command(&["kubeconfig", "--ttl=1h"]).await;
+    assert_eq!(code, 0, "{errors}");
     let all = until_asleep(&plane).await;
     assert!(all.iter().all(|it| it.restarts == 0), "a wake is not a restart: {all:#?}");
 }
@@ -66,6 +79,9 @@ async fn a_failed_wake_closes_the_connection_and_loses_nothing() {
     until_asleep(&plane).await;
     std::fs::remove_file(user.tokens()).unwrap();
     assert_fails("tokens.csv").await;
+    let endpoint = plane.instance(API_SERVER).await.endpoint;
+    let status = net_health::HealthClient::new(TIMEOUT).unwrap().status(&endpoint).await.unwrap();
+    assert!(status.wake_timeouts > 0, "{status:?}");
     user.write_tokens();
     recovers().await;
 

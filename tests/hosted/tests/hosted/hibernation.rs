@@ -1,5 +1,5 @@
 //! Upgrades a sleeping control plane, rotates its encryption key and drains one of its nodes. Also
-//! checks that a real kubelet keeps a control plane awake.
+//! checks that a real kubelet keeps a control plane awake, and that network policies do not.
 
 use std::time::Duration;
 
@@ -14,7 +14,15 @@ use test_harness::{eventually, with_slow_polling};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
+use crate::network_policies::{egress_to_the_management_api, first_endpoint};
+
+/// Two API servers, and one Pod of every other component.
+const SMALL: [&str; 2] = [
+    "--set=apiServer.shutdown.delay=3s,etcd.replicas=1,konnectivity.replicas=1",
+    "--set=controllerManager.replicas=1,scheduler.replicas=1,certificateAuthority.replicas=1",
+];
 const PODS: usize = 8;
+const HIBERNATE: &str = "--set=hibernation.after=5s";
 const TIMEOUT: Duration = Duration::from_secs(240);
 /// Longer than a wake needs to show in every instance.
 const QUIET_PERIOD: Duration = Duration::from_secs(10);
@@ -24,11 +32,7 @@ const QUIET_PERIOD: Duration = Duration::from_secs(10);
 async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
     let (nodes, versions) = TestNodes::for_upgrade("hibernation").await;
     let [.., older, newer] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };
-    let values = [
-        "--set=hibernation.after=5s,apiServer.shutdown.delay=3s,etcd.replicas=1,konnectivity.replicas=1",
-        "--set=controllerManager.replicas=1,scheduler.replicas=1,certificateAuthority.replicas=1",
-        &kubernetes_version(older),
-    ];
+    let values = [SMALL[0], SMALL[1], HIBERNATE, &kubernetes_version(older)];
     let steps = async |plane: &HostedControlPlane<'_>, tenant: &Tenant| {
         create_secrets(plane.hosted).await;
         until_asleep(plane, "the install").await;
@@ -89,6 +93,46 @@ async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
         until_asleep(plane, "the reset").await;
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: about 5 minutes"]
+async fn it_is_turned_on_used_and_turned_off_under_enforced_network_policies() {
+    let nodes = TestNodes::with_policies_enforced("asleep").await;
+    let steps = async |plane: &HostedControlPlane<'_>, tenant: &Tenant| {
+        let (_, dns_port) = first_endpoint(tenant, "kube-system", "kube-dns").await;
+        let dns = format!("--set-json=networkPolicies.egress.dnsPorts=[{dns_port}]");
+        let management_api = egress_to_the_management_api(tenant).await;
+        plane.release.change(&["--set=networkPolicies.egress.enabled=true", &dns, &management_api]).await;
+        let turn_on = async || drop(plane.release.change(&[HIBERNATE]).await);
+        plane.replaced(Component::KubeApiserver, TIMEOUT, turn_on).await;
+        until_asleep(plane, "turning it on").await;
+        wake(plane).await;
+        until_asleep(plane, "a wake").await;
+
+        // No client is allowed now. A new scheduler becomes ready only if it can wake an API server.
+        let nobody = r#"--set-json=networkPolicies.apiServerFrom=[{"ipBlock":{"cidr":"192.0.2.0/24"}}]"#;
+        plane.release.change(&[nobody]).await;
+        let roll = async || drop(plane.release.change(&["--set=scheduler.extraArgs={--v=1}"]).await);
+        plane.replaced(Component::KubeScheduler, TIMEOUT, roll).await;
+        until_asleep(plane, "the rollout").await;
+
+        let off = ["--set=hibernation.after=", "--set-json=networkPolicies.apiServerFrom=[]"];
+        let turn_off = async || drop(plane.release.change(&off).await);
+        plane.replaced(Component::KubeApiserver, TIMEOUT, turn_off).await;
+        eventually("every instance runs", TIMEOUT, async || {
+            for pod in plane.release.pods().await {
+                let status = plane.document(&pod).await?;
+                if !status.is_serving() {
+                    return Err(format!("{status:?}"));
+                }
+            }
+            Ok(())
+        })
+        .await;
+        wake(plane).await;
+    };
+    with_slow_polling(Box::pin(with_release_on(nodes, &SMALL, PODS, steps))).await;
 }
 
 /// Sends one write, which kubectl does not repeat.

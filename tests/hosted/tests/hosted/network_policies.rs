@@ -119,11 +119,6 @@ async fn check_all_policies(plane: &HostedControlPlane<'_>, tenant: &Tenant, cli
     let (dns, dns_port) = first_endpoint(tenant, "kube-system", "kube-dns").await;
     inside.until_reaches(&clients.unrelated.address(), PROBE_PORT).await;
     inside.until_reaches(&dns, dns_port).await;
-    let (address, port) = first_endpoint(tenant, "default", "kubernetes").await;
-    let management_api = json!([{
-        "to": [{"ipBlock": {"cidr": format!("{address}/32")}}],
-        "ports": [{"protocol": "TCP", "port": port}],
-    }]);
     let mut values = vec![
         format!(
             "--set-json=networkPolicies.apiServerFrom={}",
@@ -132,7 +127,7 @@ async fn check_all_policies(plane: &HostedControlPlane<'_>, tenant: &Tenant, cli
             }}}])
         ),
         "--set=networkPolicies.egress.enabled=true".to_owned(),
-        format!("--set-json=networkPolicies.egress.to={management_api}"),
+        egress_to_the_management_api(tenant).await,
     ];
     upgrade(plane, &values).await;
     inside.until_blocked(&clients.unrelated.address(), PROBE_PORT).await;
@@ -174,6 +169,16 @@ async fn check_second_release(plane: &HostedControlPlane<'_>, tenant: &Tenant, v
     }
 }
 
+/// Returns the Helm argument that allows egress to the management cluster's API server.
+pub(crate) async fn egress_to_the_management_api(tenant: &Tenant) -> String {
+    let (address, port) = first_endpoint(tenant, "default", "kubernetes").await;
+    let rules = json!([{
+        "to": [{"ipBlock": {"cidr": format!("{address}/32")}}],
+        "ports": [{"protocol": "TCP", "port": port}],
+    }]);
+    format!("--set-json=networkPolicies.egress.to={rules}")
+}
+
 async fn upgrade(plane: &HostedControlPlane<'_>, values: &[String]) {
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
     plane.release.upgrade(&chart(), &values).await;
@@ -210,7 +215,7 @@ async fn replace_one_pod_per_component(plane: &HostedControlPlane<'_>) {
 }
 
 /// Returns the address and port of a Service's first endpoint.
-async fn first_endpoint(tenant: &Tenant, namespace: &str, service: &str) -> (String, u16) {
+pub(crate) async fn first_endpoint(tenant: &Tenant, namespace: &str, service: &str) -> (String, u16) {
     let slices: Api<EndpointSlice> = Api::namespaced(tenant.administrator().clone(), namespace);
     let of_service = ListParams::default().labels(&format!("kubernetes.io/service-name={service}"));
     let slice = slices.list(&of_service).await.unwrap().items.remove(0);

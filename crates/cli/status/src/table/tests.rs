@@ -23,6 +23,7 @@ fn leading_etcd() -> StatusDocument {
         backup: None,
         peer: None,
         restarts: 0,
+        wake_timeouts: 0,
         certificates: vec![CertificateStatus {
             profile: "etcd-server".into(),
             not_before: OffsetDateTime::UNIX_EPOCH,

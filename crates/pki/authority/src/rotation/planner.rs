@@ -8,6 +8,7 @@ use base_names::Component;
 use pki_certificates::{RotationTarget, SharedKeySet, may_request_keys};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// How many instances a status message names before it only counts the rest.
 const MAX_NAMED: usize = 3;
@@ -214,7 +215,8 @@ fn retire(
 
 /// Formats a deadline in whole seconds, so that the message is stable and logged only once.
 fn until(end: OffsetDateTime) -> String {
-    format!("until {}", end.replace_nanosecond(0).unwrap_or(end))
+    let end = end.replace_nanosecond(0).unwrap_or(end);
+    format!("until {}", end.format(&Rfc3339).unwrap_or_else(|_| end.to_string()))
 }
 
 /// Returns a wait for the instances that have not confirmed the current generation, if any.

@@ -381,7 +381,7 @@ fn wait_reasons_name_the_instances() {
     world.enter(0, Stage::Introduced);
     assert_eq!(
         world.next(0, 2),
-        Step::Wait("other replicas to read the new stage, until 2026-11-22 12:00:30.0 +00:00:00".to_owned())
+        Step::Wait("other replicas to read the new stage, until 2026-11-22T12:00:30Z".to_owned())
     );
     world.seconds += 31;
     world.instances[1].unresponsive = true;

@@ -171,6 +171,7 @@ pub(super) fn document(name: &str, component: Component) -> StatusDocument {
         backup: None,
         peer: None,
         restarts: 0,
+        wake_timeouts: 0,
         certificates: Vec::new(),
         key_generations: BTreeMap::new(),
         authorities: BTreeMap::new(),
