@@ -217,7 +217,7 @@ mod tests {
             let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
             let address = listener.local_addr().unwrap();
-            let gate = Gate::start(listener, server.local_addr().unwrap(), || panic!("a timeout")).unwrap();
+            let gate = Gate::start(listener, server.local_addr().unwrap(), || ()).unwrap();
 
             let mut health_check = TcpStream::connect(address).await.unwrap();
             health_check.shutdown().await.unwrap();

@@ -79,9 +79,6 @@ async fn a_failed_wake_closes_the_connection_and_loses_nothing() {
     until_asleep(&plane).await;
     std::fs::remove_file(user.tokens()).unwrap();
     assert_fails("tokens.csv").await;
-    let endpoint = plane.instance(API_SERVER).await.endpoint;
-    let status = net_health::HealthClient::new(TIMEOUT).unwrap().status(&endpoint).await.unwrap();
-    assert!(status.wake_timeouts > 0, "{status:?}");
     user.write_tokens();
     recovers().await;
 
@@ -89,7 +86,9 @@ async fn a_failed_wake_closes_the_connection_and_loses_nothing() {
     // The supervisor would replace a hung etcd.
     let etcd = plane.instance("etcd-0").await;
     let frozen = (Frozen::supervisor_of(&etcd), Frozen::of(&etcd));
+    let before = wake_timeouts(&plane).await;
     assert_fails("etcd").await;
+    assert!(wake_timeouts(&plane).await > before);
     drop(frozen);
     recovers().await;
     assert!(user.read(1).await.unwrap_err().contains("NotFound"), "a closed connection wrote nothing");
@@ -152,6 +151,12 @@ async fn until_asleep(plane: &ControlPlane) -> Vec<Instance> {
     let sleeps = |it: &Instance| it.state == "Asleep" && it.pid.is_none();
     let is_settled = |it: &Instance| it.ready && sleeps(it) == SLEEPERS.contains(&it.component.as_str());
     plane.until("the control plane is asleep", TIMEOUT, |all| all.iter().all(is_settled)).await
+}
+
+async fn wake_timeouts(plane: &ControlPlane) -> u32 {
+    net_tls::install_provider();
+    let endpoint = plane.instance(API_SERVER).await.endpoint;
+    net_health::HealthClient::new(TIMEOUT).unwrap().status(&endpoint).await.unwrap().wake_timeouts
 }
 
 /// Asserts that `holds` for every sleeper, under TCP health checks and `pilothouse status`, for one
