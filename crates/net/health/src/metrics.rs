@@ -80,20 +80,16 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
     ready.set(i64::from(document.ready));
     registry.register("ready", "Readiness: 1 if the instance is ready and 0 if not", ready);
 
-    let restarts = Counter::<u64, AtomicU64>::default();
-    restarts.inc_by(u64::from(document.restarts));
     registry.register(
         "child_restarts",
         "Number of child process restarts since the supervisor started",
-        restarts,
+        counter(document.restarts),
     );
 
-    let wake_timeouts = Counter::<u64, AtomicU64>::default();
-    wake_timeouts.inc_by(u64::from(document.wake_timeouts));
     registry.register(
         "wake_timeouts",
         "Number of client connections that were closed because the API server did not wake in time",
-        wake_timeouts,
+        counter(document.wake_timeouts),
     );
 
     let expiry = Family::<ProfileLabel, Gauge>::default();
@@ -171,10 +167,18 @@ fn backup_metrics(backup: &BackupStatus) -> Registry {
         gauge.set(value);
         registry.register(name, help, gauge);
     }
-    let uploads = Counter::<u64, AtomicU64>::default();
-    uploads.inc_by(backup.uploads);
-    registry.register("uploads", "Number of objects uploaded since etcd-backup started", uploads);
+    registry.register(
+        "uploads",
+        "Number of objects uploaded since etcd-backup started",
+        counter(backup.uploads),
+    );
     registry
+}
+
+fn counter(value: impl Into<u64>) -> Counter {
+    let counter = Counter::default();
+    counter.inc_by(value.into());
+    counter
 }
 
 #[cfg(test)]
