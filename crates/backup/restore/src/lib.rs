@@ -92,6 +92,18 @@ pub struct Restore {
 }
 
 impl Restore {
+    /// The restored state.
+    #[must_use]
+    pub fn point(&self) -> Point {
+        self.point
+    }
+
+    /// The ID of the timeline that holds the restored state.
+    #[must_use]
+    pub fn timeline(&self) -> &str {
+        &self.plan.timeline.id
+    }
+
     /// Finds the target in the store and opens its key bundles. Writes nothing.
     pub async fn plan(source: &Source) -> Result<Self, RestoreError> {
         let path = &source.identity_file;
@@ -99,7 +111,11 @@ impl Restore {
         let identity: Identity = String::from_utf8_lossy(&text)
             .parse()
             .map_err(|source| RestoreError::Identity { path: path.clone(), source })?;
-        let store = Store::open(&source.store)?;
+        Self::plan_in(Store::open(&source.store)?, identity, source).await
+    }
+
+    /// Like [`Self::plan`], with the store and the identity of `source` already opened.
+    pub async fn plan_in(store: Store, identity: Identity, source: &Source) -> Result<Self, RestoreError> {
         let catalog = store.catalog().await?;
         let plan = catalog.plan(source.cluster.as_deref(), source.target)?;
         let timeline = &plan.timeline;

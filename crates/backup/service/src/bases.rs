@@ -5,15 +5,13 @@ use std::time::Duration;
 
 use backup_store::{Base, BaseName, Point, whole_milliseconds};
 use base_wait::Backoff;
-use time::OffsetDateTime;
+use futures_util::TryStreamExt as _;
 
 use crate::error::Error;
 use crate::schedule::base_is_due;
 use crate::service::{Service, Task, signed};
 use crate::session::Session;
 
-/// etcd sends 32 KiB per message, so only a hung disk or network takes this long.
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// A failed attempt can cost a transfer of the whole database.
 const LONGEST_RETRY: Duration = Duration::from_secs(60);
 /// The precision of the base interval while etcd has no writes.
@@ -28,7 +26,7 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
             let (timeline, log) = (session.timeline.borrow(), session.log.borrow());
             // A base is useless without its keys, and without the log that follows it.
             let can_start = timeline.newest_bundle().is_some() && log.received().is_some();
-            base_is_due(&timeline, log.restarted_at(), signed(interval), OffsetDateTime::now_utc())
+            base_is_due(&timeline, log.restarted_at(), signed(interval), service.environment.wall_clock())
                 .filter(|_| can_start)
         };
         timeline.mark_unchanged();
@@ -47,24 +45,21 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
 
 /// Streams a snapshot to the store, and reads it back.
 pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str) -> Result<Base, Error> {
-    const ACTION: &str = "take a snapshot";
     let _exclusive = session.bases.lock().await;
-    let now = || whole_milliseconds(OffsetDateTime::now_utc());
+    let now = || whole_milliseconds(service.environment.wall_clock());
     // After a linearizable read, the member has applied at least this revision.
     let member = session.connect(service).await?;
-    let name = BaseName { start: member.revision, began: now() };
+    let name = BaseName { start: member.revision(), began: now() };
     let mut writer = service.store()?.write_base(&session.id, name, &service.identity).await?;
     tracing::info!(reason, revision = name.start, "taking a base");
-    let mut client = member.client.maintenance_client();
-    let version = member.request(ACTION, client.status()).await?.version().to_owned();
-    let mut stream = member.request_within(CHUNK_TIMEOUT, ACTION, client.snapshot()).await?;
-    let mut chunk = member.request_within(CHUNK_TIMEOUT, ACTION, stream.message()).await?;
+    let (version, mut chunks) = member.snapshot().await?;
+    let mut chunk = chunks.try_next().await?;
     // The first chunk fixes the snapshot, so it has at most this revision.
     let point = Point { revision: member.current_revision().await?, time: now() };
-    while let Some(response) = chunk {
-        writer.write(response.blob()).await?;
+    while let Some(bytes) = chunk {
+        writer.write(&bytes).await?;
         tokio::task::yield_now().await;
-        chunk = member.request_within(CHUNK_TIMEOUT, ACTION, stream.message()).await?;
+        chunk = chunks.try_next().await?;
     }
     session.change_log(|log| log.flush_to(point.revision));
     let base = writer.finish(point, &version).await?;

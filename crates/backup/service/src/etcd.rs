@@ -1,28 +1,40 @@
 //! A connection to one etcd member.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
-use backup_store::Change;
-use etcd_client::{Client, GetOptions, ResponseHeader};
+use async_trait::async_trait;
+use backup_store::{Change, Lease};
+use bytes::Bytes;
+use etcd_client::{Client, EventType, GetOptions, KeyValue, ResponseHeader, WatchOptions, WatchStream};
+use futures_util::{StreamExt as _, stream};
 use net_tls::TlsFiles;
 
+use crate::environment::{Member, Responses, Transaction, Watched};
 use crate::error::Error;
+use crate::log::is_heartbeat;
 
 /// Longer than an election, which delays linearizable reads.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// etcd splits watch responses at its request size, which is 1.5 MiB unless an operator raises it.
-pub(crate) const MAX_RESPONSE_SIZE: usize = 256 << 20;
+const MAX_RESPONSE_SIZE: usize = 256 << 20;
+/// etcd sends 32 KiB per message, so only a hung disk or network takes this long.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+/// The lifetime in seconds of a lease that expired before it was looked up. The log has its
+/// deletes, so this matters only for a target just before them.
+const EXPIRED_LEASE_TTL: i64 = 60;
+/// An API server uses each lease for at most a minute, so few are in use at a time.
+const CACHED_LEASES: usize = 1024;
 
-pub(crate) struct Member {
-    pub(crate) client: Client,
+pub(crate) struct Connection {
+    client: Client,
     endpoint: String,
     id: u64,
-    pub(crate) cluster_id: u64,
-    /// The cluster's revision when the connection was made.
-    pub(crate) revision: i64,
+    cluster_id: u64,
+    revision: i64,
 }
 
-impl Member {
+impl Connection {
     /// Connects, and checks that the member has a quorum.
     pub(crate) async fn connect(endpoint: &str, files: &TlsFiles) -> Result<Self, Error> {
         let endpoint = endpoint.to_owned();
@@ -37,35 +49,13 @@ impl Member {
         })
     }
 
-    /// Returns the cluster's revision. Fails if a Service has moved the connection to another member.
-    pub(crate) async fn current_revision(&self) -> Result<i64, Error> {
-        let header = self.read().await?;
-        if (header.member_id(), header.cluster_id()) == (self.id, self.cluster_id) {
-            Ok(header.revision())
-        } else {
-            Err(self.error("read from etcd", "another member responded"))
-        }
-    }
-
-    /// Whether etcd's history has no `change` at `revision`. False if that revision is compacted.
-    pub(crate) async fn contradicts(&self, revision: i64, change: &Change) -> Result<bool, Error> {
-        let mut client = self.client.kv_client().max_decoding_message_size(MAX_RESPONSE_SIZE);
-        let read = client.get(change.key.to_vec(), Some(GetOptions::new().with_revision(revision)));
-        let response = match self.request("read from etcd", Box::pin(read)).await {
-            Err(Error::Etcd { reason, .. }) if reason.contains("has been compacted") => return Ok(false),
-            response => response?,
-        };
-        let found = response.kvs().first().map(|found| (found.mod_revision(), found.value()));
-        Ok(found != change.value.as_deref().map(|value| (revision, value)))
-    }
-
     async fn read(&self) -> Result<ResponseHeader, Error> {
         let (mut client, options) = (self.client.kv_client(), GetOptions::new().with_count_only());
         let mut response = self.request("read from etcd", client.get("health", Some(options))).await?;
         response.take_header().ok_or_else(|| self.error("read from etcd", "the response has no header"))
     }
 
-    pub(crate) async fn request<T>(
+    async fn request<T>(
         &self,
         action: &'static str,
         response: impl Future<Output = Result<T, etcd_client::Error>>,
@@ -73,7 +63,7 @@ impl Member {
         self.request_within(REQUEST_TIMEOUT, action, response).await
     }
 
-    pub(crate) async fn request_within<T>(
+    async fn request_within<T>(
         &self,
         timeout: Duration,
         action: &'static str,
@@ -86,8 +76,123 @@ impl Member {
             Err(_elapsed) => Err(self.error(action, &format!("no response within {timeout:?}"))),
         }
     }
+}
 
-    pub(crate) fn error(&self, action: &'static str, reason: &str) -> Error {
+#[async_trait(?Send)]
+impl Member for Connection {
+    fn cluster_id(&self) -> u64 {
+        self.cluster_id
+    }
+
+    fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    /// Fails if a Service has moved the connection to another member.
+    async fn current_revision(&self) -> Result<i64, Error> {
+        let header = self.read().await?;
+        if (header.member_id(), header.cluster_id()) == (self.id, self.cluster_id) {
+            Ok(header.revision())
+        } else {
+            Err(self.error("read from etcd", "another member responded"))
+        }
+    }
+
+    /// Whether etcd's history has no `change` at `revision`. False if that revision is compacted.
+    async fn contradicts(&self, revision: i64, change: &Change) -> Result<bool, Error> {
+        let mut client = self.client.kv_client().max_decoding_message_size(MAX_RESPONSE_SIZE);
+        let read = client.get(change.key.to_vec(), Some(GetOptions::new().with_revision(revision)));
+        let response = match self.request("read from etcd", Box::pin(read)).await {
+            Err(Error::Etcd { reason, .. }) if reason.contains("has been compacted") => return Ok(false),
+            response => response?,
+        };
+        let found = response.kvs().first().map(|found| (found.mod_revision(), found.value()));
+        Ok(found != change.value.as_deref().map(|value| (revision, value)))
+    }
+
+    async fn watch(&self, first: i64) -> Result<Responses<'_, Watched>, Error> {
+        // Without fragments, a watch that catches up gets 1000 revisions of any size in one response.
+        let options = WatchOptions::new().with_all_keys().with_start_revision(first).with_fragment();
+        let mut client = self.client.watch_client().max_decoding_message_size(MAX_RESPONSE_SIZE);
+        let stream = self.request("watch etcd", client.watch("", Some(options))).await?;
+        let watch = Watch { member: self, stream, leases: HashMap::new(), incomplete: None };
+        Ok(stream::try_unfold(watch, |mut watch| async { Ok(watch.next().await?.map(|it| (it, watch))) })
+            .boxed_local())
+    }
+
+    async fn snapshot(&self) -> Result<(String, Responses<'_, Bytes>), Error> {
+        const ACTION: &str = "take a snapshot";
+        let mut client = self.client.maintenance_client();
+        let version = self.request(ACTION, client.status()).await?.version().to_owned();
+        let chunks = self.request_within(CHUNK_TIMEOUT, ACTION, client.snapshot()).await?;
+        let chunks = stream::try_unfold(chunks, move |mut chunks| async move {
+            let chunk = self.request_within(CHUNK_TIMEOUT, ACTION, chunks.message()).await?;
+            Ok(chunk.map(|chunk| (Bytes::from(chunk.0.blob), chunks)))
+        });
+        Ok((version, chunks.boxed_local()))
+    }
+
+    fn error(&self, action: &'static str, reason: &str) -> Error {
         Error::Etcd { action, endpoint: self.endpoint.clone(), reason: reason.to_owned() }
     }
+}
+
+/// Groups the events of a watch by revision.
+struct Watch<'a> {
+    member: &'a Connection,
+    stream: WatchStream,
+    /// The granted lifetime of each recently used lease.
+    leases: HashMap<i64, i64>,
+    /// The last revision of a fragment, which the next response may continue.
+    incomplete: Option<Transaction>,
+}
+
+impl Watch<'_> {
+    async fn next(&mut self) -> Result<Option<Watched>, Error> {
+        let member = self.member;
+        let response = member.request_within(Duration::MAX, "watch etcd", self.stream.message()).await?;
+        let Some(response) = response else { return Ok(None) };
+        if response.compact_revision() > 0 {
+            return Ok(Some(Watched::Compacted(response.compact_revision())));
+        }
+        if response.canceled() {
+            return Err(member.error("watch etcd", response.cancel_reason()));
+        }
+        let mut transactions = Vec::from_iter(self.incomplete.take());
+        // The header has etcd's newest revision, not the one that the watch has reached.
+        for event in response.events() {
+            let pair = event.kv().ok_or_else(|| member.error("watch etcd", "an event has no key"))?;
+            let revision = pair.mod_revision();
+            let same = transactions.pop_if(|last| last.revision == revision);
+            let mut transaction =
+                same.unwrap_or(Transaction { revision, changes: Vec::new(), is_urgent: false });
+            // A delete has the version 0.
+            transaction.is_urgent |= !is_heartbeat(pair.key(), pair.version());
+            transaction.changes.push(change(member, event.event_type(), pair, &mut self.leases).await?);
+            transactions.push(transaction);
+        }
+        self.incomplete = transactions.pop_if(|_| response.0.fragment);
+        Ok(Some(Watched::Transactions(transactions)))
+    }
+}
+
+/// Converts an event. An event names its lease, but not the lease's lifetime.
+async fn change(
+    member: &Connection,
+    kind: EventType,
+    pair: &KeyValue,
+    leases: &mut HashMap<i64, i64>,
+) -> Result<Change, Error> {
+    let value = (kind == EventType::Put).then(|| Bytes::copy_from_slice(pair.value()));
+    let id = pair.lease();
+    if id != 0 && !leases.contains_key(&id) {
+        let mut client = member.client.lease_client();
+        let granted = member.request("look up a lease", client.time_to_live(id, None)).await?.granted_ttl();
+        if leases.len() >= CACHED_LEASES {
+            leases.clear();
+        }
+        leases.insert(id, if granted > 0 { granted } else { EXPIRED_LEASE_TTL });
+    }
+    let lease = leases.get(&id).map(|ttl| Lease { id, ttl: *ttl });
+    Ok(Change { key: Bytes::copy_from_slice(pair.key()), value, lease })
 }

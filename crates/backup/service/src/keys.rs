@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use backup_store::{BundleName, whole_milliseconds};
 use base64::Engine as _;
-use pki_certificates::{PublishedGenerations, RuntimeDirectory};
-use time::OffsetDateTime;
+use pki_certificates::PublishedGenerations;
 use tokio::time::Instant;
 
 use crate::error::Error;
@@ -51,7 +50,7 @@ impl Revocation {
 
 /// Reads the published generations, named as in a bundle, and records the admin kubeconfig number.
 fn read_published(service: &Service) -> BTreeMap<String, u64> {
-    let published = RuntimeDirectory::published_generations(&service.context.published);
+    let published = service.environment.published();
     let mut generations = published.key_sets;
     if let Some(number) = published.admin_kubeconfig {
         service.revocation.set(Revocation { published: number, ..service.revocation.get() });
@@ -92,10 +91,10 @@ async fn store_bundle(
     session: &Session,
     published: BTreeMap<String, u64>,
 ) -> Result<BTreeMap<String, u64>, Error> {
-    let keys = service.context.authority.backup_keys().await?;
+    let keys = service.environment.backup_keys().await?;
     // A restore takes CAs and revocations from the newest bundle, so an older one must not follow it.
     if published.iter().any(|(set, known)| keys.generations.get(set).is_some_and(|offered| offered < known)) {
-        service.context.authority.reconnect();
+        service.environment.reconnect_authority();
         return Err(Error::InvalidKeys("keys that are older than the published ones"));
     }
     if keys.identity.parse::<pki_age::Identity>()?.recipient() != service.identity.recipient() {
@@ -105,8 +104,8 @@ async fn store_bundle(
         let bundle = base64::engine::general_purpose::STANDARD.decode(&keys.bundle).ok();
         let bundle = bundle.filter(|_| keys.bundle_id.bytes().all(|byte| byte.is_ascii_hexdigit()));
         let bundle = bytes::Bytes::from(bundle.ok_or(Error::InvalidKeys("a malformed key bundle"))?);
-        let revision = session.connect(service).await?.revision;
-        let now = whole_milliseconds(OffsetDateTime::now_utc());
+        let revision = session.connect(service).await?.revision();
+        let now = whole_milliseconds(service.environment.wall_clock());
         let name =
             BundleName { revision, time: now, id: keys.bundle_id, sha256: BundleName::checksum(&bundle) };
         let name = session.timeline.borrow().place_bundle(name);
@@ -116,7 +115,7 @@ async fn store_bundle(
         session.change_timeline(|timeline| timeline.add_bundle(name));
     }
     for (set, generation) in &keys.generations {
-        service.context.registry.key_generation(set, *generation);
+        service.registry.key_generation(set, *generation);
     }
     if let Some(&stored) = keys.generations.get(PublishedGenerations::ADMIN_KUBECONFIG) {
         service.revocation.set(Revocation { stored, ..service.revocation.get() });

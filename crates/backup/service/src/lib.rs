@@ -12,16 +12,22 @@
 
 mod bases;
 pub mod control;
+mod environment;
 mod error;
 mod etcd;
 mod follow;
 mod keys;
 mod log;
 mod maintenance;
+mod process;
 mod report;
 mod schedule;
 mod service;
 mod session;
+#[cfg(test)]
+mod simulation;
+mod tasks;
 mod upload;
 
-pub use service::{Settings, run};
+pub use process::run;
+pub use service::Settings;

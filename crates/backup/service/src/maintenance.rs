@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 
 use backup_store::{Base, Segment, SegmentBuilder, Store, StoreError, Timeline, retention};
-use time::OffsetDateTime;
 
 use crate::error::Error;
 use crate::service::{Service, Task, signed};
@@ -20,7 +19,7 @@ pub(crate) async fn maintain(service: &Service, session: &Session) -> Infallible
             pass.verify().await
         };
         let verified = service.retry(Task::Verification, verify).await;
-        session.verified(found.first().cloned());
+        session.verified(service, found.first().cloned());
         // Not retried early: a bucket may forbid deletes, and each attempt reads a whole base.
         let prune = async {
             let mut pass = Pass { service, session, store: service.store()?, found: &mut found };
@@ -31,7 +30,7 @@ pub(crate) async fn maintain(service: &Service, session: &Session) -> Infallible
             Err(error) => service.failed(Task::Retention, &error),
         }
         if let Some(damage) = found.pop() {
-            session.verified(Some(damage));
+            session.verified(service, Some(damage));
         }
         tokio::time::sleep(service.settings.verify_interval).await;
     }
@@ -52,7 +51,7 @@ pub(crate) async fn verify_all(service: &Service, session: &Session) -> Result<(
     let is_intact = verification.is_intact() && found.is_empty();
     let lost = found.iter().filter(|damage| damage.starts_with(LOST)).map(|damage| format!("{damage}\n"));
     let report = lost.chain([verification.to_string()]).collect();
-    session.verified(found.pop());
+    session.verified(service, found.pop());
     Ok((report, is_intact))
 }
 
@@ -130,7 +129,8 @@ impl Pass<'_> {
                 self.delete(&covered.iter().map(|segment| segment.name.path()).collect::<Vec<_>>()).await?;
             }
         }
-        let cutoff = OffsetDateTime::now_utc().saturating_sub(signed(self.service.settings.retention));
+        let cutoff =
+            self.service.environment.wall_clock().saturating_sub(signed(self.service.settings.retention));
         if let Some(expired) = retention::expired(&self.timeline(), cutoff) {
             let mut is_intact = self.base_is_intact(&expired.base).await?;
             for segment in &expired.segments {

@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const TOLERATED_LAG: Duration = Duration::from_secs(60);
 
 pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infallible {
-    let registry = &service.context.registry;
+    let registry = &service.registry;
     let (mut complete_at, mut is_running) = (service.now(), false);
     loop {
         let session = service.session.borrow().clone();
@@ -70,7 +70,8 @@ fn status_of(service: &Service, session: &Session) -> BackupStatus {
     // A stored change counts only if it can be restored.
     let is_cut_off = base_is_missing(&timeline, log.restarted_at()).is_some();
     if is_cut_off {
-        rpo = rpo.max(OffsetDateTime::now_utc() - latest.map_or(timeline.info.created, |point| point.time));
+        rpo = rpo
+            .max(service.environment.wall_clock() - latest.map_or(timeline.info.created, |point| point.time));
     }
     let gaps = (ranges.len() + usize::from(is_cut_off)).saturating_sub(1);
     BackupStatus {

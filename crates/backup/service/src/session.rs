@@ -7,8 +7,8 @@ use time::OffsetDateTime;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::environment::Member;
 use crate::error::Error;
-use crate::etcd::Member;
 use crate::log::Log;
 use crate::service::Service;
 
@@ -44,10 +44,10 @@ impl Session {
         let store = service.store()?;
         let mut timelines = store.timelines().await?;
         timelines.retain(|info| info.cluster == service.settings.cluster);
-        let etcd_cluster_id = service.connect().await?.cluster_id;
+        let etcd_cluster_id = service.environment.connect().await?.cluster_id();
         let own =
             timelines.iter().rfind(|it| (it.etcd_cluster_id, it.owner) == (etcd_cluster_id, service.owner));
-        let now = whole_milliseconds(OffsetDateTime::now_utc());
+        let now = whole_milliseconds(service.environment.wall_clock());
         let timeline = if let Some(info) = own.filter(|info| Some(info.to_string().as_str()) != diverged) {
             store.timeline(info.clone()).await?
         } else {
@@ -82,7 +82,7 @@ impl Session {
     }
 
     /// Connects to etcd. Fails if it is another cluster, or if its volumes were set back.
-    pub(crate) async fn connect(&self, service: &Service) -> Result<Member, Error> {
+    pub(crate) async fn connect(&self, service: &Service) -> Result<Box<dyn Member>, Error> {
         let (cluster_id, stored) = {
             let timeline = self.timeline.borrow();
             (timeline.info.etcd_cluster_id, timeline.highest_revision())
@@ -91,8 +91,8 @@ impl Session {
             let log = self.log.borrow();
             (log.received().unwrap_or_default(), log.witness().cloned())
         };
-        let member = service.connect().await?;
-        if member.cluster_id != cluster_id || member.revision < stored.max(received) {
+        let member = service.environment.connect().await?;
+        if member.cluster_id() != cluster_id || member.revision() < stored.max(received) {
             return Err(Error::Diverged);
         }
         // After being set back, etcd may have passed the revision again with other content.
@@ -119,10 +119,10 @@ impl Session {
     }
 
     /// Records the end of a verification.
-    pub(crate) fn verified(&self, failure: Option<String>) {
+    pub(crate) fn verified(&self, service: &Service, failure: Option<String>) {
         let mut verified = self.verified.borrow_mut();
         if failure.is_none() {
-            verified.at = Some(OffsetDateTime::now_utc());
+            verified.at = Some(service.environment.wall_clock());
         }
         verified.failure = failure;
     }

@@ -40,7 +40,7 @@ async fn upload_next(service: &Service, session: &Session) -> Result<(), Error> 
 pub(crate) async fn flush(service: &Service, session: &Session) {
     let catch_up = async {
         if let Ok(member) = session.connect(service).await {
-            session.until_log(|log| log.received() >= Some(member.revision)).await;
+            session.until_log(|log| log.received() >= Some(member.revision())).await;
         }
     };
     let _in_time = tokio::time::timeout(CATCH_UP_TIMEOUT, catch_up).await;

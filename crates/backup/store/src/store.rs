@@ -78,6 +78,12 @@ impl Store {
         }
     }
 
+    /// Uses an existing client. `url` names the store in messages.
+    #[must_use]
+    pub fn with_client(url: StoreUrl, objects: Arc<dyn ObjectStore>) -> Self {
+        Self { url, objects }
+    }
+
     #[cfg(test)]
     pub(crate) fn in_memory() -> Self {
         Self { url: "memory".parse().unwrap(), objects: Arc::new(object_store::memory::InMemory::new()) }

@@ -1,0 +1,49 @@
+//! A seeded simulation of backup and restore.
+//!
+//! The real service and the real restore run on a paused clock, with a fake etcd, a fake store and a
+//! fake certificate-authority. The property: what is reported as restorable can be restored, and a
+//! restore gives the state that was asked for or fails.
+//!
+//! `PILOTHOUSE_SEED` is the first seed, and `PILOTHOUSE_ROUNDS` the number of seeds. A seed fixes the
+//! steps. The jitter of retries still varies.
+
+mod check;
+mod fake_cluster;
+mod fake_store;
+mod steps;
+mod world;
+
+use self::check::Findings;
+use self::steps::Step;
+use self::world::World;
+
+/// Runs the steps, lets the service recover, and checks the result.
+fn simulate(seed: u64, steps: &[Step]) -> Findings {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    tokio::task::LocalSet::new().block_on(&runtime.unwrap(), async {
+        let (mut world, mut findings) = (World::new(seed), Findings::default());
+        for step in [&[Step::Work(3)], steps, &[Step::Check, Step::Recover, Step::Check]].concat() {
+            Box::pin(step.apply(&mut world, &mut findings)).await;
+        }
+        findings
+    })
+}
+
+#[test]
+fn a_restore_gives_the_requested_state_or_fails() {
+    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
+    let (first, rounds) = (number("PILOTHOUSE_SEED").unwrap_or(0), number("PILOTHOUSE_ROUNDS").unwrap_or(20));
+    let (mut failed, mut restored, mut rejected) = (Vec::new(), 0, 0);
+    for seed in first..first + rounds {
+        let steps = Step::random(seed);
+        let findings = simulate(seed, &steps);
+        (restored, rejected) = (restored + findings.restored, rejected + findings.rejected);
+        if !findings.violations.is_empty() {
+            println!("seed {seed}: {steps:?}\n{:#?}", findings.violations);
+            failed.push(seed);
+        }
+    }
+    println!("{rounds} seeds: {restored} restores compared, {rejected} rejected");
+    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+    assert!(restored > rejected, "too few restores succeed to show anything");
+}
