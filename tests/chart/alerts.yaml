@@ -159,6 +159,13 @@ tests:
     promql_expr_test:
       - {eval_time: 209m, expr: 'count(ALERTS{alertname="PilothouseBackupNotVerified", alertstate="firing"})', exp_samples: []}
       - {eval_time: 212m, expr: 'count(ALERTS{alertname="PilothouseBackupNotVerified", alertstate="firing"})', exp_samples: [{value: 1}]}
+  - name: The store denies deletes from minute 10
+    interval: 1m
+    input_series:
+      - {series: 'pilothouse_backup_task_failing{job="tenants/demo"}', values: '0x9 1x100'}
+    promql_expr_test:
+      - {eval_time: 99m, expr: 'count(ALERTS{alertname="PilothouseBackupTaskFailing", alertstate="firing"})', exp_samples: []}
+      - {eval_time: 101m, expr: 'count(ALERTS{alertname="PilothouseBackupTaskFailing", alertstate="firing"})', exp_samples: [{value: 1}]}
   - name: A second gap appears at minute 70
     interval: 1m
     input_series:

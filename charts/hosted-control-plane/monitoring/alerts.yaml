@@ -131,6 +131,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The backup failed its verification, or was not verified for three hours.
+      # Retention is tried again after an hour, so one failed attempt does not fire.
+      - alert: PilothouseBackupTaskFailing
+        expr: max(pilothouse_backup_task_failing{job="$job"}) == 1
+        for: 90m
+        labels: {severity: warning}
+        annotations:
+          summary: A task of the backup keeps failing, such as snapshots, retention or the clock check.
       - alert: PilothouseBackupGap
         expr: max(pilothouse_backup_gaps{job="$job"}) > max(pilothouse_backup_gaps{job="$job"} offset 1h)
         labels: {severity: warning}

@@ -62,6 +62,12 @@
     {{- with $restore.cluster }}
     - {{ printf "--cluster=%s" . | quote }}
     {{- end }}
+    {{- with $restore.ignoreTimeline }}
+    - {{ printf "--ignore-timeline=%s" . | quote }}
+    {{- end }}
+    {{- if and .Values.backup.url (ne .Values.backup.url $restore.url) }}
+    - {{ printf "--backup-url=%s" .Values.backup.url | quote }}
+    {{- end }}
     {{- with $restore.time }}
     - --time={{ . }}
     {{- end }}

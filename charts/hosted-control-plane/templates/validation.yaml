@@ -209,7 +209,7 @@
 {{- if and $restore.url (not $restore.identitySecret) }}
 {{- $errors = append $errors "A restore needs the age identity of the backup. Set restore.identitySecret to the name of a Secret with the key `identity`." }}
 {{- end }}
-{{- if and (not $restore.url) (or $restore.time $restore.revision $restore.cluster $restore.identitySecret) }}
+{{- if and (not $restore.url) (or $restore.time $restore.revision $restore.cluster $restore.ignoreTimeline $restore.identitySecret) }}
 {{- $errors = append $errors "A restore needs the location of the backups. Set restore.url, or remove the other restore values." }}
 {{- end }}
 {{- if and (regexMatch "^(file:|/)" $restore.url) (not (or (.Values.etcd.pod).volumeMounts .Values.pods.volumeMounts)) }}

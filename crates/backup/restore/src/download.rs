@@ -15,9 +15,8 @@ use crate::{Restore, RestoreError};
 const QUEUE: usize = 8;
 
 impl Restore {
-    /// Stages the data on `volume`, which is the `--data-directory` of an etcd supervisor. After an
-    /// error or an interruption, nothing is staged.
-    pub async fn download(&self, volume: &Path) -> Result<(), RestoreError> {
+    /// Makes one attempt with the current plan.
+    pub(crate) async fn stage(&self, volume: &Path) -> Result<(), RestoreError> {
         let (staging, base) = (Staging::on_volume(volume), &self.plan.base);
         create_private_directory(staging.directory())?;
         remove_file(&staging.snapshot())?;
@@ -29,7 +28,11 @@ impl Restore {
         // Numbers and strings cannot fail to serialize.
         write_private(&staging.summary(), &serde_json::to_vec(&summary).unwrap_or_default())?;
         let mut fold = self.store.fold(&self.plan, &self.data_identity);
-        write_stream(staging.changes(), async || Ok(fold.next().await?.map(encode))).await?;
+        let mut ancestor = Some(vec![self.ancestor()]);
+        write_stream(staging.changes(), async || {
+            Ok(fold.next().await?.or_else(|| ancestor.take()).map(encode))
+        })
+        .await?;
         let mut reader = self.store.read_base(&self.plan.timeline.id, base, &self.data_identity);
         write_stream(staging.snapshot(), async || reader.next().await).await
     }

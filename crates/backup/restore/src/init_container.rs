@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use backup_staging::Staging;
-use backup_store::StoreArguments;
+use backup_store::{StoreArguments, StoreConfig, StoreUrl};
 use base_names::{ReleaseObjects, restore};
 use base_telemetry::{LogArguments, error_chain};
 use base_wait::Backoff;
@@ -47,6 +47,12 @@ pub struct RestoreCommand {
     /// Restore the state at this etcd revision
     #[arg(long, value_name = "NUMBER", conflicts_with = "time")]
     revision: Option<i64>,
+    /// ID of the newest timeline. Required to restore an earlier timeline
+    #[arg(long, value_name = "ID")]
+    ignore_timeline: Option<String>,
+    /// Location of this release's own backups, which is checked for a later timeline
+    #[arg(long, value_name = "URL", value_parser = base_telemetry::Unquoted(str::parse::<StoreUrl>))]
+    backup_url: Option<StoreUrl>,
     #[command(flatten)]
     store: StoreArguments,
     #[command(flatten)]
@@ -107,13 +113,20 @@ impl RestoreCommand {
             identity_file: self.identity_file.clone(),
             cluster: self.cluster.clone(),
             target: target(self.time, self.revision),
+            ignored_timeline: self.ignore_timeline.clone(),
         };
-        let planned = Restore::plan(&source).await?;
+        let mut planned = Restore::plan(&source).await?;
+        let backup = self.backup_url.clone().map(|url| StoreConfig { url, ..self.store.config() });
+        planned.check_destination(&format!("{}.{}", api.namespace(), self.release), backup.as_ref()).await?;
         tracing::info!(state = %planned, "downloading the backup");
         self.report(api, objects, &format!("downloading {planned}"), BTreeMap::new()).await?;
         planned.download(&self.data_directory).await?;
         let status = format!("downloaded {planned}");
-        let keys = [(restore::NEWEST_KEYS, planned.newest_keys), (restore::TARGET_KEYS, planned.target_keys)];
+        let keys = [
+            (restore::NEWEST_KEYS, planned.newest_keys),
+            (restore::TARGET_KEYS, planned.target_keys),
+            (restore::ADMIN_KUBECONFIG, planned.admin_kubeconfig.to_string().into_bytes()),
+        ];
         self.report(
             api,
             objects,

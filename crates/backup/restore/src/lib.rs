@@ -7,9 +7,13 @@ mod download;
 mod init_container;
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use backup_store::{BundleName, Plan, PlanError, Point, Store, StoreConfig, StoreError, Target};
+use backup_store::{
+    ANCESTOR_PREFIX, BundleName, Catalog, Change, Plan, PlanError, Point, Resolved, Store, StoreConfig,
+    StoreError, Target, Timeline, rfc3339,
+};
 use base_fs::FileError;
 use pki_age::{AgeError, Identity, KeyBundle};
 use time::OffsetDateTime;
@@ -19,6 +23,8 @@ pub use crate::init_container::RestoreCommand;
 
 /// An identity file with many post-quantum keys and their comments is still far smaller.
 const MAX_IDENTITY_BYTES: u64 = 256 * 1024;
+/// A network policy may drop the packets to a store that the restore does not read from.
+const OTHER_STORE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What to restore.
 #[derive(Debug, Clone)]
@@ -31,6 +37,8 @@ pub struct Source {
     pub cluster: Option<String>,
     /// The state to restore.
     pub target: Target,
+    /// The ID of the newest timeline, if the restore may drop its work.
+    pub ignored_timeline: Option<String>,
 }
 
 /// A backup cannot be restored.
@@ -79,23 +87,29 @@ pub enum RestoreError {
 /// A planned restore. `Display` describes the state that it restores.
 pub struct Restore {
     store: Store,
+    source: Source,
+    catalog: Catalog,
     plan: Plan,
-    point: Point,
+    /// The paths of the objects that turned out to be missing or damaged.
+    lost: Vec<String>,
+    state: Resolved,
     highest_revision: i64,
     data_identity: Identity,
     /// The operator's identity.
     pub identity: Identity,
-    /// The encrypted keys of the timeline's newest bundle.
+    /// The encrypted keys of the timeline's newest intact bundle.
     pub newest_keys: Vec<u8>,
     /// The encrypted keys of the bundle at the restored state.
     pub target_keys: Vec<u8>,
+    /// The lowest admin kubeconfig number that undoes no revocation.
+    pub admin_kubeconfig: u64,
 }
 
 impl Restore {
     /// The restored state.
     #[must_use]
     pub fn point(&self) -> Point {
-        self.point
+        self.state.point
     }
 
     /// The ID of the timeline that holds the restored state.
@@ -117,33 +131,137 @@ impl Restore {
     /// Like [`Self::plan`], with the store and the identity of `source` already opened.
     pub async fn plan_in(store: Store, identity: Identity, source: &Source) -> Result<Self, RestoreError> {
         let catalog = store.catalog().await?;
-        let plan = catalog.plan(source.cluster.as_deref(), source.target)?;
-        let timeline = &plan.timeline;
-        let open = async |name: Option<&BundleName>| {
-            let name = name.ok_or_else(|| RestoreError::NoBundle(timeline.id.clone()))?;
-            let failed = |source| {
-                let object = format!("{}/{}", timeline.id, name.path());
-                match source {
-                    AgeError::WrongIdentity => RestoreError::WrongIdentity { object },
-                    source => RestoreError::Bundle { object, source },
-                }
-            };
-            let bundle = KeyBundle::open(&store.read_bundle(&timeline.id, name).await?, &identity);
-            let bundle = bundle.map_err(failed)?;
-            Ok::<_, RestoreError>((bundle.data_identity.parse::<Identity>().map_err(failed)?, bundle.keys))
+        let (mut plan, mut lost) = (catalog.plan(source.cluster.as_deref(), source.target)?, Vec::new());
+        let (state, data_identity, [newest_keys, target_keys]) = loop {
+            match open(&store, &plan, &identity).await {
+                Ok(opened) => break opened,
+                Err(error) => plan = without_lost(&store, &plan, &mut lost, error).await?,
+            }
         };
-        let (data_identity, newest_keys) = open(timeline.newest_bundle()).await?;
-        let point = store.resolve(&plan, &data_identity).await?;
-        plan.check_resolved(point)?;
-        let (_, target_keys) = open(timeline.bundle_at(point.revision)).await?;
-        let highest_revision = catalog.highest_revision();
-        Ok(Self { store, plan, point, highest_revision, data_identity, identity, newest_keys, target_keys })
+        // A fallback during the download must restore the same state.
+        let plan = plan.timeline.plan(Target::Revision(state.point.revision))?;
+        Ok(Self {
+            highest_revision: catalog.highest_revision(),
+            admin_kubeconfig: plan.timeline.admin_kubeconfig(),
+            source: source.clone(),
+            store,
+            catalog,
+            plan,
+            lost,
+            state,
+            data_identity,
+            identity,
+            newest_keys,
+            target_keys,
+        })
     }
+
+    /// Checks that this restore drops no later work of its source or of the control plane `name`, and
+    /// keeps their revocations. `backup` is the store to which that control plane backs up.
+    pub async fn check_destination(
+        &mut self,
+        name: &str,
+        backup: Option<&StoreConfig>,
+    ) -> Result<(), RestoreError> {
+        if let Some(backup) = backup.filter(|it| it.url != self.source.store.url) {
+            let listing = async { Store::open(backup)?.catalog().await };
+            let listed =
+                tokio::time::timeout(OTHER_STORE_TIMEOUT, listing).await.map_err(|it| it.to_string());
+            match listed.and_then(|listed| listed.map_err(|it| it.to_string())) {
+                Ok(other) => self.catalog.timelines.extend(other.timelines),
+                // The disaster may be the loss of that store.
+                Err(error) => tracing::warn!(error, store = %backup.url, "cannot check for a later backup"),
+            }
+        }
+        let selected = &self.plan.timeline;
+        self.catalog.check_newest(selected, name, self.source.ignored_timeline.as_deref())?;
+        let numbers = self.catalog.related(selected, name).map(Timeline::admin_kubeconfig);
+        self.admin_kubeconfig = numbers.fold(self.admin_kubeconfig, u64::max);
+        self.highest_revision = self.catalog.highest_revision();
+        Ok(())
+    }
+
+    /// Stages the data on `volume`, which is the `--data-directory` of an etcd supervisor. After an
+    /// error or an interruption, nothing is staged.
+    ///
+    /// If an object is missing or damaged, other objects restore the same state where they can.
+    pub async fn download(&mut self, volume: &Path) -> Result<(), RestoreError> {
+        while let Err(error) = self.stage(volume).await {
+            self.plan = without_lost(&self.store, &self.plan, &mut self.lost, error).await?;
+        }
+        Ok(())
+    }
+
+    /// The etcd key that lets the new cluster's retention delete the restored timeline.
+    fn ancestor(&self) -> Change {
+        let key = format!("{ANCESTOR_PREFIX}{}", self.timeline()).into();
+        Change { key, value: Some(self.point().to_string().into()), lease: None }
+    }
+}
+
+/// Returns the state of `plan`, the data identity, the newest keys and the keys at that state.
+async fn open(
+    store: &Store,
+    plan: &Plan,
+    identity: &Identity,
+) -> Result<(Resolved, Identity, [Vec<u8>; 2]), RestoreError> {
+    let timeline = &plan.timeline;
+    let open = async |name: Option<&BundleName>| {
+        let name = name.ok_or_else(|| RestoreError::NoBundle(timeline.id.clone()))?;
+        let failed = |source| {
+            let object = format!("{}/{}", timeline.id, name.path());
+            match source {
+                AgeError::WrongIdentity => RestoreError::WrongIdentity { object },
+                source => RestoreError::Bundle { object, source },
+            }
+        };
+        let bundle = KeyBundle::open(&store.read_bundle(&timeline.id, name).await?, identity);
+        let bundle = bundle.map_err(failed)?;
+        Ok::<_, RestoreError>((bundle.data_identity.parse::<Identity>().map_err(failed)?, bundle.keys))
+    };
+    let (data_identity, newest_keys) = open(timeline.bundles.last()).await?;
+    let state = store.resolve(plan, &data_identity).await?;
+    state.check(plan.target)?;
+    let (_, target_keys) = open(timeline.bundle_at(state.point.revision)).await?;
+    Ok((state, data_identity, [newest_keys, target_keys]))
+}
+
+/// Plans the same target without the object that `error` names. Returns `error` if that is impossible.
+async fn without_lost(
+    store: &Store,
+    plan: &Plan,
+    lost: &mut Vec<String>,
+    error: RestoreError,
+) -> Result<Plan, RestoreError> {
+    let RestoreError::Store(cause) = &error else { return Err(error) };
+    let Some(path) = cause.lost_path().filter(|path| !lost.iter().any(|known| known == path)) else {
+        return Err(error);
+    };
+    lost.push(path.to_owned());
+    // A running etcd-backup may have replaced the object since the first listing.
+    let mut timeline = store.timeline(plan.timeline.info.clone()).await?;
+    for path in lost.iter() {
+        timeline.add_damaged(path);
+    }
+    let Ok(plan) = timeline.plan(plan.target) else { return Err(error) };
+    tracing::warn!(object = path, "an object is missing or damaged; restoring the same state from others");
+    Ok(plan)
 }
 
 impl fmt::Display for Restore {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} of timeline {}", self.point, self.plan.timeline.id)
+        write!(formatter, "{} of timeline {}", self.point(), self.timeline())?;
+        if self.state.is_late() {
+            let since = rfc3339(self.state.current_at);
+            write!(formatter, " (the backup was behind, so changes after {since} may be missing)")?;
+        }
+        if self.plan.timeline.newest_bundle().is_none() {
+            formatter.write_str(" (the newest key bundle is damaged, so the CAs may be outdated)")?;
+        }
+        if !self.lost.is_empty() {
+            write!(formatter, " (read without the missing or damaged {})", self.lost.join(", "))?;
+        }
+        Ok(())
     }
 }
 

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use backup_store::{Base, BaseName, Point, whole_milliseconds};
+use backup_store::{Base, BaseContext, BaseName, BundleName, Point, whole_milliseconds};
 use base_wait::Backoff;
 use futures_util::TryStreamExt as _;
 
@@ -16,6 +16,8 @@ use crate::session::Session;
 const LONGEST_RETRY: Duration = Duration::from_secs(60);
 /// The precision of the base interval while etcd has no writes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The log is normally less than a second behind a snapshot.
+const LOG_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallible {
     let interval = service.settings.base_interval;
@@ -24,11 +26,11 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
     loop {
         let due = || {
             let (timeline, log) = (session.timeline.borrow(), session.log.borrow());
-            // A base is useless without its keys, and without the log that follows it.
-            let can_start = timeline.newest_bundle().is_some() && log.received().is_some();
-            base_is_due(&timeline, log.restarted_at(), signed(interval), service.environment.wall_clock())
-                .filter(|_| can_start)
+            // A base is useless without its keys.
+            let can_start = timeline.newest_bundle().is_some();
+            base_is_due(&timeline, log.passed(), signed(interval), service.time().time).filter(|_| can_start)
         };
+        session.until_log(|log| log.watch().is_some()).await;
         timeline.mark_unchanged();
         if let Some(reason) = due() {
             if let Err(error) = Box::pin(take_base(service, session, reason)).await {
@@ -46,29 +48,49 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
 /// Streams a snapshot to the store, and reads it back.
 pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str) -> Result<Base, Error> {
     let _exclusive = session.bases.lock().await;
-    let now = || whole_milliseconds(service.environment.wall_clock());
+    let _checked_below =
+        tokio::time::timeout(LOG_TIMEOUT, session.until_log(|log| log.watch().is_some())).await;
+    let watch = session.log.borrow().watch().ok_or(Error::Interrupted)?;
     // After a linearizable read, the member has applied at least this revision.
     let member = session.connect(service).await?;
-    let name = BaseName { start: member.revision(), began: now() };
+    let name = BaseName { start: member.revision(), began: whole_milliseconds(service.time().time) };
     let mut writer = service.store()?.write_base(&session.id, name, &service.identity).await?;
     tracing::info!(reason, revision = name.start, "taking a base");
     let (version, mut chunks) = member.snapshot().await?;
     let mut chunk = chunks.try_next().await?;
     // The first chunk fixes the snapshot, so it has at most this revision.
-    let point = Point { revision: member.current_revision().await?, time: now() };
+    let (before, revision, after) = (service.time(), member.current_revision().await?, service.time());
+    let point = Point { revision, time: whole_milliseconds(after.time) };
+    tokio::time::timeout(LOG_TIMEOUT, store_log(session, watch, revision))
+        .await
+        .map_err(|_| Error::LogBehind(LOG_TIMEOUT))??;
     while let Some(bytes) = chunk {
         writer.write(&bytes).await?;
         tokio::task::yield_now().await;
         chunk = chunks.try_next().await?;
     }
-    session.change_log(|log| log.flush_to(point.revision));
-    let base = writer.finish(point, &version).await?;
+    let context = BaseContext {
+        not_after: Some(whole_milliseconds(after.latest)),
+        current_at: Some(whole_milliseconds(before.earliest)),
+        key_bundle: session.timeline.borrow().bundle_at(revision).map(BundleName::path),
+    };
+    let base = writer.finish(point, &version, context).await?;
     // The snapshot and its manifest.
     service.uploaded();
     service.uploaded();
     let (size, stored_size) = (base.manifest.size, base.manifest.stored_size);
     tracing::info!(revision = point.revision, size, stored_size, "base stored and verified");
-    session.verified.borrow_mut().base = Some(name);
     session.change_timeline(|timeline| timeline.add_base(base.clone()));
     Ok(base)
+}
+
+/// Waits until the log is stored up to `revision`. It must come from the `watch` that was open before
+/// the snapshot, because a later one could have another history than the snapshot.
+async fn store_log(session: &Session, watch: u64, revision: i64) -> Result<(), Error> {
+    session.until_log(|log| log.watch() != Some(watch) || log.has_received(revision)).await;
+    if session.log.borrow().watch() != Some(watch) {
+        return Err(Error::Interrupted);
+    }
+    crate::upload::drain(session).await;
+    Ok(())
 }

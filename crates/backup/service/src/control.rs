@@ -101,7 +101,7 @@ async fn respond(service: &Service, request: Request) -> Response {
     let result = match (request, session) {
         (Request::List { json }, _) => list(service, json).await,
         (Request::Verify, Some(session)) => {
-            let verify = session.ended.run_until_cancelled(crate::maintenance::verify_all(service, &session));
+            let verify = session.ended.run_until_cancelled(crate::verify::verify_all(service, &session));
             verify.await.unwrap_or(Err(Error::Diverged))
         }
         (Request::Create, Some(session)) => {
@@ -121,6 +121,8 @@ async fn list(service: &Service, json: bool) -> Result<(String, bool), Error> {
 }
 
 async fn create(service: &Service, session: &Session) -> Result<(String, bool), Error> {
+    // A base is useless without its keys.
+    crate::verify::Verifier::new(service, session)?.refresh(|_, _| ()).await?;
     let base = Box::pin(crate::bases::take_base(service, session, "requested")).await?;
     let mut timeline = session.timeline.subscribe();
     let restorable = timeline.wait_for(|timeline| timeline.reach(&base).is_some());

@@ -1,5 +1,7 @@
 //! What the service needs from outside. The simulation replaces all of it with fakes.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use backup_store::{Change, Store, StoreError};
 use bytes::Bytes;
@@ -36,8 +38,8 @@ pub(crate) trait Member {
     fn revision(&self) -> i64;
     /// Returns the cluster's revision from a linearizable read.
     async fn current_revision(&self) -> Result<i64, Error>;
-    /// Whether etcd's history has no `change` at `revision`. False if that revision is compacted.
-    async fn contradicts(&self, revision: i64, change: &Change) -> Result<bool, Error>;
+    /// Returns the keys that begin with `prefix`, without the prefix.
+    async fn names(&self, prefix: &str) -> Result<BTreeSet<String>, Error>;
     /// Watches all keys, beginning with the revision `first`.
     async fn watch(&self, first: i64) -> Result<Responses<'_, Watched>, Error>;
     /// Returns etcd's version and the chunks of a snapshot.

@@ -26,4 +26,11 @@ pub(crate) enum Error {
     Diverged,
     #[error("the log did not reach the new base within {0:?}")]
     LogBehind(Duration),
+    #[error("cannot take a base, because the watch of etcd was interrupted")]
+    Interrupted,
+    #[error(
+        "the clocks of the node and the store differ by {0}s, or the node's clock has jumped; this period \
+         can be restored only by revision; synchronize both clocks"
+    )]
+    Clocks(i64),
 }

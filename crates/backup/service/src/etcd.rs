@@ -1,6 +1,6 @@
 //! A connection to one etcd member.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -98,16 +98,15 @@ impl Member for Connection {
         }
     }
 
-    /// Whether etcd's history has no `change` at `revision`. False if that revision is compacted.
-    async fn contradicts(&self, revision: i64, change: &Change) -> Result<bool, Error> {
-        let mut client = self.client.kv_client().max_decoding_message_size(MAX_RESPONSE_SIZE);
-        let read = client.get(change.key.to_vec(), Some(GetOptions::new().with_revision(revision)));
-        let response = match self.request("read from etcd", Box::pin(read)).await {
-            Err(Error::Etcd { reason, .. }) if reason.contains("has been compacted") => return Ok(false),
-            response => response?,
-        };
-        let found = response.kvs().first().map(|found| (found.mod_revision(), found.value()));
-        Ok(found != change.value.as_deref().map(|value| (revision, value)))
+    async fn names(&self, prefix: &str) -> Result<BTreeSet<String>, Error> {
+        let (mut client, options) =
+            (self.client.kv_client(), GetOptions::new().with_prefix().with_keys_only());
+        let response = self.request("read from etcd", client.get(prefix, Some(options))).await?;
+        Ok(response
+            .kvs()
+            .iter()
+            .filter_map(|it| Some(it.key_str().ok()?.strip_prefix(prefix)?.to_owned()))
+            .collect())
     }
 
     async fn watch(&self, first: i64) -> Result<Responses<'_, Watched>, Error> {

@@ -1,13 +1,15 @@
 //! Watches all keys of etcd and adds each revision to the log.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use backup_store::Revision;
 use futures_util::TryStreamExt as _;
 use tokio::time::Instant;
 
-use crate::environment::{Member, Watched};
+use crate::environment::{Member, Transaction, Watched};
 use crate::error::Error;
+use crate::log::Log;
 use crate::service::{Service, Task};
 use crate::session::Session;
 
@@ -27,7 +29,7 @@ pub(crate) async fn follow(service: &Service, session: &Session) {
         session.until_log(|log| log.backlog() < MAX_BACKLOG).await;
         let began = Instant::now();
         let result = Box::pin(follow_member(service, session)).await;
-        session.change_log(crate::log::Log::disconnected);
+        session.change_log(Log::disconnected);
         if began.elapsed() > READ_INTERVAL {
             backoff.reset();
         }
@@ -42,77 +44,109 @@ pub(crate) async fn follow(service: &Service, session: &Session) {
     }
 }
 
-/// Returns `Ok` if the watch must be started again.
+/// Returns `Ok` if the backlog is full.
 async fn follow_member(service: &Service, session: &Session) -> Result<(), Error> {
     let connected = service.now();
     let member = session.connect(service).await?;
-    let received = session.log.borrow().received();
-    let Some(received) = received else { return restart_log(service, session, member.revision()) };
     session.change_log(|log| log.etcd_has(member.revision(), connected));
+    let follower = Follower { service, session, member: &*member, position: Cell::new(0) };
     tokio::select! {
-        result = watch(service, session, &*member, received) => result,
-        result = compare_with_reads(service, session, &*member) => result,
+        result = follower.follow() => result,
+        result = follower.compare_with_reads() => result,
     }
 }
 
-fn restart_log(service: &Service, session: &Session, revision: i64) -> Result<(), Error> {
-    session.change_log(|log| log.restart_at(revision, &service.identity))?;
-    // Wakes the task that takes bases.
-    session.change_timeline(|_| ());
-    Ok(())
+struct Follower<'a> {
+    service: &'a Service,
+    session: &'a Session,
+    member: &'a dyn Member,
+    /// The revision before the one that the watch delivers next.
+    position: Cell<i64>,
 }
 
-async fn compare_with_reads(service: &Service, session: &Session, member: &dyn Member) -> Result<(), Error> {
-    let mut progress = (None, Instant::now());
-    loop {
-        tokio::time::sleep(READ_INTERVAL).await;
-        let sent = service.now();
-        let revision = member.current_revision().await?;
-        session.change_log(|log| log.etcd_has(revision, sent));
-        let received = session.log.borrow().received();
-        if received != progress.0 || received >= Some(revision) {
-            progress = (received, Instant::now());
-        } else if progress.1.elapsed() > STALL_TIMEOUT {
-            return Err(member.error("watch etcd", "the watch has stalled"));
+impl Follower<'_> {
+    /// The watch first repeats the end of the log, which shows whether etcd has the same history.
+    async fn follow(&self) -> Result<(), Error> {
+        let mut compacted = Some(0);
+        while let Some(oldest) = compacted {
+            let start = self.session.log.borrow().witness().start(oldest);
+            self.position.set(match start {
+                Some(start) => start - 1,
+                None => self.restart_log().await?,
+            });
+            compacted = self.watch().await?;
         }
+        Ok(())
     }
-}
 
-async fn watch(
-    service: &Service,
-    session: &Session,
-    member: &dyn Member,
-    received: i64,
-) -> Result<(), Error> {
-    let mut responses = member.watch(received + 1).await?;
-    let next = || session.log.borrow().received().unwrap_or(received) + 1;
-    while let Some(response) = responses.try_next().await? {
-        let transactions = match response {
-            Watched::Transactions(transactions) => transactions,
-            Watched::Compacted(to) => {
-                tracing::warn!(
-                    from = next(),
-                    to,
-                    "etcd has compacted changes that are not backed up; the backup has a gap"
-                );
-                return restart_log(service, session, member.current_revision().await?);
+    /// Leaves a gap, so that no restore combines earlier objects with later ones.
+    async fn restart_log(&self) -> Result<i64, Error> {
+        let to = self.member.current_revision().await?;
+        match self.session.log.borrow().received() {
+            // There is no revision to leave out.
+            Some(after) if after >= to => return Err(Error::Diverged),
+            Some(after) => {
+                tracing::warn!(after, to, "cannot continue the log from etcd's history; the backup has a gap")
             }
-        };
-        service.succeeded(Task::Watch);
-        let time = service.environment.wall_clock();
-        for it in transactions {
-            if it.revision != next() {
-                tracing::warn!(got = it.revision, "etcd skipped a revision; the backup has a gap");
-                return restart_log(service, session, member.current_revision().await?);
-            }
-            let revision = Revision { number: it.revision, time, changes: it.changes };
-            session.change_log(|log| log.push(revision, it.is_urgent, service.now(), &service.identity))?;
+            None => {}
         }
-        if session.log.borrow().backlog() >= MAX_BACKLOG {
-            return Ok(());
-        }
-        // A long catch-up must not starve the uploads and the health endpoints.
-        tokio::task::yield_now().await;
+        self.session.change_log(|log| log.restart_at(to, &self.service.identity))?;
+        // Wakes the tasks that depend on what can be restored.
+        self.session.change_timeline(|_| ());
+        Ok(to)
     }
-    Err(member.error("watch etcd", "the member closed the watch"))
+
+    async fn compare_with_reads(&self) -> Result<(), Error> {
+        let mut progress = (0, Instant::now());
+        loop {
+            tokio::time::sleep(READ_INTERVAL).await;
+            let sent = self.service.now();
+            let revision = self.member.current_revision().await?;
+            self.session.change_log(|log| log.etcd_has(revision, sent));
+            let position = self.position.get();
+            if position != progress.0 || position >= revision {
+                progress = (position, Instant::now());
+            } else if progress.1.elapsed() > STALL_TIMEOUT {
+                return Err(self.member.error("watch etcd", "the watch has stalled"));
+            }
+        }
+    }
+
+    /// Returns etcd's oldest revision if it lacks the next one, or `None` if the backlog is full.
+    async fn watch(&self) -> Result<Option<i64>, Error> {
+        let mut responses = self.member.watch(self.position.get() + 1).await?;
+        while let Some(response) = responses.try_next().await? {
+            let transactions = match response {
+                Watched::Transactions(transactions) => transactions,
+                Watched::Compacted(oldest) => return Ok(Some(oldest)),
+            };
+            self.service.succeeded(Task::Watch);
+            for transaction in transactions {
+                if transaction.revision != self.position.replace(transaction.revision) + 1 {
+                    return Ok(Some(transaction.revision));
+                }
+                self.session.change_log(|log| self.receive(log, transaction))?;
+            }
+            if self.session.log.borrow().backlog() >= MAX_BACKLOG {
+                return Ok(None);
+            }
+            // A long catch-up must not starve the uploads and the health endpoints.
+            tokio::task::yield_now().await;
+        }
+        Err(self.member.error("watch etcd", "the member closed the watch"))
+    }
+
+    fn receive(&self, log: &mut Log, transaction: Transaction) -> Result<(), Error> {
+        let Transaction { revision: number, changes, is_urgent } = transaction;
+        if Some(number) > log.received() {
+            let (now, not_before) = (self.service.time(), self.service.earliest_time_at(log.complete_at()));
+            let revision = Revision { number, time: now.time, not_before, not_after: now.latest, changes };
+            log.push(&revision, is_urgent, self.service.now(), &self.service.identity)?;
+        } else if !log.witness().matches(number, &changes) {
+            return Err(Error::Diverged);
+        } else if Some(number) == log.received() {
+            log.confirm();
+        }
+        Ok(())
+    }
 }

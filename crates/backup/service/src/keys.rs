@@ -13,7 +13,7 @@ use pki_certificates::PublishedGenerations;
 use tokio::time::Instant;
 
 use crate::error::Error;
-use crate::service::{Service, Task};
+use crate::service::{Service, Task, signed};
 use crate::session::Session;
 
 /// How often the published generations are read from the local volume, as in every supervisor.
@@ -100,16 +100,31 @@ async fn store_bundle(
     if keys.identity.parse::<pki_age::Identity>()?.recipient() != service.identity.recipient() {
         return Err(Error::InvalidKeys("another data identity; delete this Pod to begin a new timeline"));
     }
-    if session.timeline.borrow().newest_bundle().is_none_or(|newest| newest.id != keys.bundle_id) {
+    // A daily copy keeps the bundle as young as the newest base, so that no expiry rule takes it first.
+    let (now, interval) = (whole_milliseconds(service.time().time), signed(service.settings.base_interval));
+    if session
+        .timeline
+        .borrow()
+        .newest_bundle()
+        .is_none_or(|it| it.id != keys.bundle_id || now - it.time >= interval)
+    {
         let bundle = base64::engine::general_purpose::STANDARD.decode(&keys.bundle).ok();
         let bundle = bundle.filter(|_| keys.bundle_id.bytes().all(|byte| byte.is_ascii_hexdigit()));
         let bundle = bytes::Bytes::from(bundle.ok_or(Error::InvalidKeys("a malformed key bundle"))?);
         let revision = session.connect(service).await?.revision();
-        let now = whole_milliseconds(service.environment.wall_clock());
-        let name =
-            BundleName { revision, time: now, id: keys.bundle_id, sha256: BundleName::checksum(&bundle) };
+        let admin_kubeconfig =
+            keys.generations.get(PublishedGenerations::ADMIN_KUBECONFIG).map_or(1, |it| *it.max(&1));
+        let name = BundleName {
+            revision,
+            time: now,
+            id: keys.bundle_id,
+            sha256: BundleName::checksum(&bundle),
+            admin_kubeconfig,
+        };
         let name = session.timeline.borrow().place_bundle(name);
         service.store()?.write_bundle(&session.id, &name, bundle).await?;
+        // Both copies.
+        service.uploaded();
         service.uploaded();
         tracing::info!(revision = name.revision, id = name.id, "key bundle stored");
         session.change_timeline(|timeline| timeline.add_bundle(name));

@@ -8,9 +8,10 @@
 //! | `upload` | Stores the `log` in segments |
 //! | `keys` | Stores each key bundle, then lets rotations continue |
 //! | `bases` | Takes snapshots |
-//! | `maintenance` | Reads objects back, joins small segments and applies retention |
+//! | `maintenance` | Runs `verify`, applies retention, merges small segments and checks the `clock` |
 
 mod bases;
+mod clock;
 pub mod control;
 mod environment;
 mod error;
@@ -28,6 +29,8 @@ mod session;
 mod simulation;
 mod tasks;
 mod upload;
+mod verify;
+mod witness;
 
 pub use process::run;
 pub use service::Settings;

@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
-use backup_store::{Change, Revision, SealedSegment, SegmentBuilder};
+use backup_store::{Revision, SealedSegment, SegmentBuilder};
 use pki_age::{AgeError, Identity};
 use time::Duration;
 
-/// A reading of the monotonic clock: the time since the process started. Negative before that.
-pub(crate) type Moment = Duration;
+use crate::clock::Moment;
+use crate::witness::Witness;
 
 /// How long renewals of Leases may wait. An idle control plane renews some every second, and
 /// storing each batch would cost over a million uploads a month.
@@ -33,10 +33,13 @@ struct Oldest {
 pub(crate) struct Log {
     /// The last revision that was received. `None` if there is no log to continue.
     received: Option<i64>,
-    /// The last change, with which a new connection checks that etcd has the same history.
-    witness: Option<Change>,
-    /// The revision at which this process began a log that does not continue the stored one.
-    restarted_at: Option<i64>,
+    witness: Witness,
+    /// The last revision that was stored or skipped. The store must be able to restore it.
+    passed: i64,
+    /// Whether a watch is open that is known to continue this log.
+    is_following: bool,
+    /// The number of such watches so far.
+    watches: u64,
     /// Revisions up to this one are stored without a delay.
     flush_to: i64,
     open: SegmentBuilder,
@@ -51,11 +54,13 @@ pub(crate) struct Log {
 
 impl Log {
     /// Continues after the stored revision `last`, which was the newest at `complete_at`.
-    pub(crate) fn new(last: Option<i64>, witness: Option<Change>, complete_at: Moment) -> Self {
+    pub(crate) fn new(last: Option<i64>, witness: Witness, complete_at: Moment) -> Self {
         Self {
             received: last,
             witness,
-            restarted_at: None,
+            passed: last.unwrap_or_default(),
+            is_following: false,
+            watches: 0,
             flush_to: 0,
             open: SegmentBuilder::default(),
             open_oldest: None,
@@ -70,18 +75,39 @@ impl Log {
         self.received
     }
 
-    pub(crate) fn witness(&self) -> Option<&Change> {
-        self.witness.as_ref()
+    pub(crate) fn witness(&self) -> &Witness {
+        &self.witness
     }
 
-    pub(crate) fn restarted_at(&self) -> Option<i64> {
-        self.restarted_at
+    pub(crate) fn passed(&self) -> i64 {
+        self.passed
+    }
+
+    /// Every change before this moment has been received.
+    pub(crate) fn complete_at(&self) -> Moment {
+        self.complete_at
+    }
+
+    /// Identifies the watch that continues the log. While it stays the same, so does etcd's history.
+    pub(crate) fn watch(&self) -> Option<u64> {
+        self.is_following.then_some(self.watches)
+    }
+
+    /// Whether the log has etcd's current history up to `revision`.
+    pub(crate) fn has_received(&self, revision: i64) -> bool {
+        self.is_following && self.received >= Some(revision)
+    }
+
+    /// Records that a new watch continues the log.
+    pub(crate) fn confirm(&mut self) {
+        (self.is_following, self.watches) = (true, self.watches + 1);
+        self.check_expected();
     }
 
     /// Adds the revision after the last one.
     pub(crate) fn push(
         &mut self,
-        mut revision: Revision,
+        revision: &Revision,
         is_urgent: bool,
         now: Moment,
         identity: &Identity,
@@ -92,16 +118,18 @@ impl Log {
         if is_urgent {
             oldest.urgent.get_or_insert(happened);
         }
-        self.open.push(&revision);
-        (self.received, self.witness) = (Some(revision.number), revision.changes.pop());
+        self.open.push(revision);
+        self.witness.push(revision.number, &revision.changes);
+        self.received = Some(revision.number);
         self.check_expected();
         if self.open.is_full() { self.seal(identity) } else { Ok(()) }
     }
 
-    /// Skips to `revision`, because there is no log yet or etcd has compacted the next revision.
+    /// Skips to `revision`, because there is no log yet or it cannot be continued.
     pub(crate) fn restart_at(&mut self, revision: i64, identity: &Identity) -> Result<(), AgeError> {
         self.seal(identity)?;
-        (self.received, self.restarted_at, self.witness) = (Some(revision), Some(revision), None);
+        (self.received, self.passed, self.witness) = (Some(revision), revision, Witness::default());
+        self.confirm();
         Ok(())
     }
 
@@ -114,12 +142,14 @@ impl Log {
     }
 
     pub(crate) fn disconnected(&mut self) {
-        self.is_behind = true;
+        (self.is_behind, self.is_following) = (true, false);
         self.expected.clear();
     }
 
     fn check_expected(&mut self) {
-        while let Some((_, sent)) = self.expected.pop_front_if(|(it, _)| Some(*it) <= self.received) {
+        while self.is_following
+            && let Some((_, sent)) = self.expected.pop_front_if(|(it, _)| Some(*it) <= self.received)
+        {
             self.complete_at = sent;
             self.is_behind &= !self.expected.is_empty();
         }
@@ -151,7 +181,9 @@ impl Log {
     }
 
     pub(crate) fn stored(&mut self) {
-        self.sealed.pop_front();
+        if let Some((segment, _)) = self.sealed.pop_front() {
+            self.passed = self.passed.max(segment.name.last);
+        }
     }
 
     fn seal(&mut self, identity: &Identity) -> Result<(), AgeError> {
@@ -160,9 +192,13 @@ impl Log {
         Ok(())
     }
 
-    /// Whether nothing waits for an upload.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.sealed.is_empty() && self.open_oldest.is_none()
+    /// Whether nothing up to `revision` waits for an upload.
+    pub(crate) fn has_uploaded(&self, revision: i64) -> bool {
+        self.sealed
+            .front()
+            .map(|(segment, _)| segment.name)
+            .or(self.open.name())
+            .is_none_or(|it| it.first > revision)
     }
 
     /// The bytes of the compressed segments that wait for an upload.
@@ -182,6 +218,7 @@ impl Log {
 mod tests {
     use std::sync::LazyLock;
 
+    use backup_store::Change;
     use proptest::prelude::*;
     use time::OffsetDateTime;
 
@@ -193,15 +230,17 @@ mod tests {
     fn push(log: &mut Log, is_urgent: bool, now: Moment) {
         let changes = vec![Change { key: "key".into(), value: None, lease: None }];
         let number = log.received().unwrap() + 1;
-        let revision = Revision { number, time: OffsetDateTime::UNIX_EPOCH, changes };
-        log.push(revision, is_urgent, now, &IDENTITY).unwrap();
+        let time = OffsetDateTime::UNIX_EPOCH;
+        let revision = Revision { number, time, not_before: time, not_after: time, changes };
+        log.push(&revision, is_urgent, now, &IDENTITY).unwrap();
     }
 
     #[test]
     fn heartbeats_wait_a_minute_unless_another_change_follows() {
         assert!(is_heartbeat(b"/registry/leases/kube-system/kube-scheduler", 2));
         assert!(!is_heartbeat(b"/registry/leases/default/new", 1) && !is_heartbeat(b"/registry/pods/a/b", 2));
-        let (second, mut log) = (Duration::seconds, Log::new(Some(1), None, Duration::ZERO));
+        let (second, mut log) = (Duration::seconds, Log::new(Some(1), Witness::default(), Duration::ZERO));
+        log.confirm();
         log.etcd_has(1, second(0));
         push(&mut log, false, second(1));
         assert_eq!((log.due(DELAY), log.rpo(second(9))), (Some(second(61)), second(0)));
@@ -219,12 +258,13 @@ mod tests {
         fn segments_are_consecutive_and_the_rpo_hides_no_old_change(
             steps in prop::collection::vec((0..3usize, 0..4usize, any::<bool>(), 0..8u8), 0..40),
         ) {
-            let mut log = Log::new(Some(0), None, Duration::ZERO);
+            let mut log = Log::new(Some(0), Witness::default(), Duration::ZERO);
             let (mut written, mut stored) = (Vec::new(), 0);
             for (now, (writes, deliveries, is_connected, upload)) in (0..).map(Duration::seconds).zip(steps) {
                 written.extend(std::iter::repeat_n(now, writes));
                 let newest = i64::try_from(written.len()).unwrap();
                 if now.whole_seconds() % 2 == 0 {
+                    log.confirm();
                     if is_connected { log.etcd_has(newest, now) } else { log.disconnected() }
                 }
                 for _ in 0..deliveries {
@@ -240,7 +280,7 @@ mod tests {
                         stored = segment.name.last;
                     }
                 }
-                prop_assert_eq!(log.is_empty(), log.received() == Some(stored));
+                prop_assert_eq!(log.has_uploaded(newest), log.received() == Some(stored));
                 if let Some(oldest) = written.get(stored as usize) {
                     // A slow watch is noticed by the second read after the change.
                     prop_assert!(log.rpo(now) >= now - *oldest - Duration::seconds(4));

@@ -1,209 +1,181 @@
-//! Reads new objects back, joins small segments, and deletes what retention no longer needs.
+//! The periodic work on the store: verification, retention, merging of segments and the clock check.
+//!
+//! A store may deny only some kinds of requests, so one failing step does not stop the others.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
-use backup_store::{Base, Segment, SegmentBuilder, Store, StoreError, Timeline, retention};
+use backup_store::{ANCESTOR_PREFIX, Segment, SegmentBuilder, retention};
+use base_wait::Backoff;
+use time::OffsetDateTime;
+use tokio::time::{Instant, sleep};
 
+use crate::clock::TOLERATED_SKEW;
 use crate::error::Error;
 use crate::service::{Service, Task, signed};
 use crate::session::Session;
+use crate::verify::Verifier;
+
+/// How often the clocks are compared, and how often the store's is read while they disagree.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) async fn maintain(service: &Service, session: &Session) -> Infallible {
-    // The sender is in the session, so the wait cannot fail.
-    drop(session.timeline.subscribe().wait_for(|timeline| !timeline.ranges().is_empty()).await);
+    let interval = service.settings.verify_interval;
+    let newest = session.timeline.borrow().bases.last().map(|base| base.name);
+    let mut since = newest.map_or(OffsetDateTime::UNIX_EPOCH, |name| name.began);
+    let mut merged = newest.map_or(0, |name| name.start);
+    // Frequent restarts must not always read the same share of the objects.
+    let mut round = service.time().time.unix_timestamp().unsigned_abs() / interval.as_secs().max(1);
+    let (mut previous, mut timeline) = (None, session.timeline.subscribe());
+    // The log needs merging even if no base can be stored.
+    drop(tokio::time::timeout(interval, timeline.wait_for(|it| !it.ranges().is_empty())).await);
     loop {
-        let mut found = Vec::new();
-        let verify = async || {
-            let mut pass = Pass { service, session, store: service.store()?, found: &mut found };
-            pass.list().await?;
-            pass.verify().await
-        };
-        let verified = service.retry(Task::Verification, verify).await;
-        session.verified(service, found.first().cloned());
+        let now = service.time().earliest;
+        let is_verified = verify(service, session, round, since - TOLERATED_SKEW * 2).await;
+        if is_verified {
+            (round, since) = (round + 1, now);
+        }
+        // A clock that is wrong during only one round expires nothing.
+        let agreed = previous.replace(now).filter(|_| is_verified).map(|previous| now.min(previous));
+        let cutoff = agreed.map(|time| time.saturating_sub(signed(service.settings.retention)));
         // Not retried early: a bucket may forbid deletes, and each attempt reads a whole base.
-        let prune = async {
-            let mut pass = Pass { service, session, store: service.store()?, found: &mut found };
-            pass.prune(&verified).await
-        };
-        match prune.await {
-            Ok(()) => service.succeeded(Task::Retention),
-            Err(error) => service.failed(Task::Retention, &error),
-        }
-        if let Some(damage) = found.pop() {
-            session.verified(service, Some(damage));
-        }
-        tokio::time::sleep(service.settings.verify_interval).await;
+        service.record(Task::Retention, Box::pin(prune(service, session, cutoff)).await);
+        service.record(Task::Merge, merge(service, session, &mut merged).await);
+        sleep(interval).await;
     }
 }
 
-/// Reads every object of the timeline, and excludes the damaged ones. Returns the report and
-/// whether all objects are intact.
-pub(crate) async fn verify_all(service: &Service, session: &Session) -> Result<(String, bool), Error> {
-    let mut found = Vec::new();
-    let mut pass = Pass { service, session, store: service.store()?, found: &mut found };
-    pass.list().await?;
+pub(crate) async fn check_clocks(service: &Service) -> Infallible {
+    let (interval, mut measured) = (service.settings.verify_interval, Instant::now());
+    let difference = || {
+        let reading = service.time();
+        (reading.latest - reading.earliest).whole_seconds()
+    };
+    loop {
+        service
+            .record(Task::Clock, if difference() == 0 { Ok(()) } else { Err(Error::Clocks(difference())) });
+        sleep(CLOCK_INTERVAL.min(interval)).await;
+        if difference() > 0 || measured.elapsed() >= interval {
+            measured = Instant::now();
+            // Other tasks report an unavailable store, and the last measurement stays valid.
+            drop(service.read_store_clock().await);
+        }
+    }
+}
+
+/// Retries for one interval. Returns whether the round was completed.
+async fn verify(service: &Service, session: &Session, round: u64, since: OffsetDateTime) -> bool {
+    let (interval, began) = (service.settings.verify_interval, Instant::now());
+    let mut backoff = Backoff::new(Duration::from_millis(500), interval / 10);
+    let attempt = async || Verifier::new(service, session)?.round(round, since).await;
+    while !service.record(Task::Verification, Box::pin(attempt()).await) {
+        if began.elapsed() >= interval {
+            return false;
+        }
+        sleep(backoff.next_delay()).await;
+    }
+    true
+}
+
+/// Deletes what has been replaced, and what no state from `cutoff` on needs.
+async fn prune(service: &Service, session: &Session, cutoff: Option<OffsetDateTime>) -> Result<(), Error> {
     let _exclusive = session.deletions.lock().await;
-    let timeline = session.timeline.borrow().clone();
-    let verification = pass.store.verify(&timeline, &service.identity).await?;
-    for (path, error) in &verification.failures {
-        pass.is_intact(path, Err(error.clone())).await?;
-    }
-    let is_intact = verification.is_intact() && found.is_empty();
-    let lost = found.iter().filter(|damage| damage.starts_with(LOST)).map(|damage| format!("{damage}\n"));
-    let report = lost.chain([verification.to_string()]).collect();
-    session.verified(service, found.pop());
-    Ok((report, is_intact))
+    let verifier = &mut Verifier::new(service, session)?;
+    let replaced = delete_replaced(verifier).await;
+    let Some(cutoff) = cutoff else { return replaced };
+    replaced.and(delete_expired(verifier, cutoff).await).and(delete_predecessors(verifier, cutoff).await)
 }
 
-const LOST: &str = "objects have disappeared from the store";
-
-/// One round of maintenance.
-struct Pass<'a> {
-    service: &'a Service,
-    session: &'a Session,
-    store: Store,
-    /// The damage that was found.
-    found: &'a mut Vec<String>,
+async fn delete_replaced(verifier: &mut Verifier<'_>) -> Result<(), Error> {
+    let timeline = &verifier.session.timeline;
+    let covers: Vec<_> = timeline.borrow().covers().filter(|(_, covered)| !covered.is_empty()).collect();
+    // These were merged one round ago, so a restore that had planned with them has finished.
+    for (cover, covered) in covers {
+        if verifier.segment_is_intact(&cover).await? {
+            delete(verifier, &covered.iter().map(|segment| segment.name.path()).collect::<Vec<_>>()).await?;
+        }
+    }
+    let abandoned = retention::abandoned(&timeline.borrow());
+    delete(verifier, &abandoned).await
 }
 
-impl Pass<'_> {
-    fn timeline(&self) -> Timeline {
-        self.session.timeline.borrow().clone()
+async fn delete_expired(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime) -> Result<(), Error> {
+    let expired = retention::expired(&verifier.session.timeline.borrow(), cutoff);
+    let Some(expired) = expired else { return Ok(()) };
+    let mut is_intact = verifier.base_is_intact(&expired.base).await?;
+    for segment in &expired.segments {
+        is_intact &= verifier.segment_is_intact(segment).await?;
     }
-
-    /// Replaces what the session knows with what the store has.
-    async fn list(&mut self) -> Result<(), Error> {
-        let _exclusive = (self.session.bases.lock().await, self.session.deletions.lock().await);
-        let before = self.timeline();
-        let mut listed = self.store.timeline(before.info.clone()).await?;
-        // Uploads go on during the listing, which may or may not show them.
-        let current = self.timeline();
-        for segment in current.segments.iter().filter(|it| before.segments.binary_search(it).is_err()) {
-            listed.add_segment(*segment);
-        }
-        for bundle in current.bundles.iter().filter(|it| !before.bundles.contains(it)) {
-            listed.add_bundle(bundle.clone());
-        }
-        let latest = |timeline: &Timeline| timeline.ranges().last().map(|range| range.to.revision);
-        if latest(&listed) < latest(&current)
-            || listed.gaps().len() > current.gaps().len()
-            || listed.bundles.len() < current.bundles.len()
-            || listed.damaged.iter().any(|it| !current.damaged.contains(it))
-        {
-            self.report(format!(
-                "{LOST} or have changed; check its lifecycle rules and `pilothouse backup list`"
-            ));
-        }
-        self.session.change_timeline(|timeline| *timeline = listed);
-        Ok(())
+    if is_intact {
+        delete(verifier, &expired.paths).await?;
+        tracing::info!(objects = expired.paths.len(), earliest = %expired.base.manifest.point, "expired objects deleted");
     }
+    Ok(())
+}
 
-    /// Reads the key bundles. Also reads the newest base and the log after it, unless this process
-    /// has read them before. Returns the intact segments that it has read.
-    async fn verify(&mut self) -> Result<Vec<Segment>, Error> {
-        let timeline = self.timeline();
-        for name in &timeline.bundles {
-            let read = self.store.read_bundle(&self.session.id, name).await;
-            self.is_intact(&name.path(), read.map(drop)).await?;
+/// Deletes earlier timelines once the current one covers the whole retention period.
+async fn delete_predecessors(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime) -> Result<(), Error> {
+    let (session, store) = (verifier.session, verifier.store.clone());
+    let current = session.timeline.borrow().info.clone();
+    let base = retention::oldest_needed(&session.timeline.borrow(), cutoff).cloned();
+    let Some(base) = base else { return Ok(()) };
+    let ancestors = session.connect(verifier.service).await?.names(ANCESTOR_PREFIX).await?;
+    for info in retention::predecessors(&current, &store.timelines().await?, &ancestors) {
+        let mut modified = None;
+        let old = store.scan(info, |_, time| modified = modified.max(Some(time))).await?;
+        let paths = retention::ended(&old, &current);
+        if modified <= Some(cutoff) && !paths.is_empty() && verifier.base_is_intact(&base).await? {
+            store.delete(&old.id, &paths).await?;
+            tracing::info!(timeline = old.id, objects = paths.len(), "expired timeline deleted");
         }
-        let Some(base) = timeline.bases.last() else { return Ok(Vec::new()) };
-        if self.session.verified.borrow().base != Some(base.name) && self.base_is_intact(base).await? {
-            self.session.verified.borrow_mut().base = Some(base.name);
-        }
-        let after = self.session.verified.borrow().log.unwrap_or(base.name.start);
-        let mut intact = Vec::new();
-        for segment in timeline.segments.iter().filter(|segment| segment.name.last > after) {
-            if self.segment_is_intact(segment).await? {
-                intact.push(*segment);
-            }
-        }
-        self.session.verified.borrow_mut().log = Some(after.max(timeline.last_logged()));
-        Ok(intact)
     }
+    Ok(())
+}
 
-    async fn prune(&mut self, verified: &[Segment]) -> Result<(), Error> {
-        let _exclusive = self.session.deletions.lock().await;
-        // These were joined one pass ago, so a restore that had planned with them has finished.
-        for (cover, covered) in retention::superseded(&self.timeline()) {
-            if self.segment_is_intact(&cover).await? {
-                self.delete(&covered.iter().map(|segment| segment.name.path()).collect::<Vec<_>>()).await?;
-            }
-        }
-        let cutoff =
-            self.service.environment.wall_clock().saturating_sub(signed(self.service.settings.retention));
-        if let Some(expired) = retention::expired(&self.timeline(), cutoff) {
-            let mut is_intact = self.base_is_intact(&expired.base).await?;
-            for segment in &expired.segments {
-                is_intact &= self.segment_is_intact(segment).await?;
-            }
-            if is_intact {
-                self.delete(&expired.paths).await?;
-                tracing::info!(objects = expired.paths.len(), earliest = %expired.base.manifest.point, "expired objects deleted");
-            }
-        }
-        self.delete(&retention::abandoned(&self.timeline())).await?;
-        let remaining = self.timeline().segments;
-        self.join(verified.iter().filter(|segment| remaining.binary_search(segment).is_ok())).await
+async fn delete(verifier: &Verifier<'_>, paths: &[String]) -> Result<(), Error> {
+    if paths.is_empty() {
+        return Ok(());
     }
+    // Forgotten first: if a delete fails, the next listing finds the object again.
+    verifier.session.change_timeline(|timeline| timeline.remove(paths));
+    Ok(verifier.store.delete(&verifier.session.id, paths).await?)
+}
 
-    /// Writes runs of small segments again as large ones, which shortens listings and restores.
-    async fn join(&self, segments: impl Iterator<Item = &Segment>) -> Result<(), Error> {
-        let (mut joined, mut parts) = (SegmentBuilder::default(), 0);
-        for segment in segments {
-            if joined.is_full() || joined.name().is_some_and(|name| segment.name.first > name.last + 1) {
-                self.store_joined(std::mem::take(&mut joined), std::mem::take(&mut parts)).await?;
-            }
-            let last = joined.name().map(|name| name.last);
-            let revisions =
-                self.store.read_segment(&self.session.id, segment.name, &self.service.identity).await?;
-            for revision in revisions.iter().filter(|revision| Some(revision.number) > last) {
-                joined.push(revision);
-            }
-            parts += usize::from(Some(segment.name.last) > last);
+/// Writes the small segments after the revision `merged` again as large ones, which shortens
+/// listings and restores.
+async fn merge(service: &Service, session: &Session, merged: &mut i64) -> Result<(), Error> {
+    let _exclusive = session.deletions.lock().await;
+    let mut verifier = Verifier::new(service, session)?;
+    let segments: Vec<Segment> =
+        session.timeline.borrow().covers().map(|it| it.0).filter(|it| it.name.last > *merged).collect();
+    let mut segments = segments.iter().map(|segment| segment.name).peekable();
+    let (mut builder, mut parts) = (SegmentBuilder::default(), 0);
+    while let Some(name) = segments.next() {
+        let last = builder.name().map(|name| name.last);
+        let read = verifier.store.read_segment(&session.id, name, &service.identity).await;
+        for revision in read.iter().flatten().filter(|revision| Some(revision.number) > last) {
+            builder.push(revision);
         }
-        self.store_joined(joined, parts).await
-    }
-
-    async fn store_joined(&self, mut joined: SegmentBuilder, parts: usize) -> Result<(), Error> {
-        let is_stored = |name| self.session.timeline.borrow().segments.iter().any(|it| it.name == name);
+        let is_intact = verifier.is_intact(&name.path(), read.map(drop)).await?;
+        parts += usize::from(is_intact);
+        // Times never fall within a segment, so merging would spread a time that was too high.
+        let continues =
+            segments.peek().is_some_and(|next| next.first <= name.last + 1 && next.until >= name.until);
+        if is_intact && continues && !builder.is_full() {
+            continue;
+        }
+        // A marker would also exclude a new object with the name of a damaged one.
+        let path = builder.name().map(|name| name.path());
+        let is_marked = session.timeline.borrow().damaged.iter().any(|it| Some(&it.0) == path.as_ref());
         if parts > 1
-            && !joined.name().is_some_and(is_stored)
-            && let Some(sealed) = joined.seal(&self.service.identity)?
+            && !is_marked
+            && let Some(sealed) = builder.seal(&service.identity)?
         {
-            let segment = self.store.write_segment(&self.session.id, &sealed).await?;
-            self.service.uploaded();
-            self.session.change_timeline(|timeline| timeline.add_segment(segment));
+            let segment = verifier.store.write_segment(&session.id, &sealed).await?;
+            service.uploaded();
+            session.change_timeline(|timeline| timeline.add_segment(segment));
         }
-        Ok(())
+        (builder, parts, *merged) = (SegmentBuilder::default(), 0, name.last);
     }
-
-    async fn delete(&self, paths: &[String]) -> Result<(), Error> {
-        // Forgotten first: if a delete fails, the next listing finds the object again.
-        self.session.change_timeline(|timeline| timeline.remove(paths));
-        Ok(self.store.delete(&self.session.id, paths).await?)
-    }
-
-    async fn base_is_intact(&mut self, base: &Base) -> Result<bool, Error> {
-        let read = self.store.verify_base(&self.session.id, base, &self.service.identity).await;
-        self.is_intact(&base.name.data_path(), read).await
-    }
-
-    async fn segment_is_intact(&mut self, segment: &Segment) -> Result<bool, Error> {
-        let read = self.store.read_segment(&self.session.id, segment.name, &self.service.identity).await;
-        self.is_intact(&segment.name.path(), read.map(drop)).await
-    }
-
-    /// Marks a damaged object, so that listings show the gap and a new base closes it.
-    async fn is_intact(&mut self, path: &str, read: Result<(), StoreError>) -> Result<bool, Error> {
-        let Err(error @ StoreError::Damaged { .. }) = &read else { return Ok(read.map(|()| true)?) };
-        self.report(error.to_string());
-        self.store.mark_damaged(&self.session.id, path, error).await?;
-        self.session.change_timeline(|timeline| timeline.add_damaged(path));
-        Ok(false)
-    }
-
-    fn report(&mut self, damage: String) {
-        tracing::error!(damage, "verification failed");
-        self.found.push(damage);
-    }
+    Ok(())
 }

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::keys::Revocation;
 use crate::schedule::base_is_missing;
 use crate::service::{Service, signed};
-use crate::session::Session;
+use crate::session::{Coverage, Session};
 
 /// Half of the age at which a readiness result expires.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
         };
         status.rpo_seconds = (status.rpo_seconds * 1000.0).round() / 1000.0;
         status.uploads = service.uploads.get();
-        let failure = service.failure();
+        status.failure = service.failure();
         if stop.is_cancelled() {
             // The runtime has set the state.
         } else if status.latest.is_none() {
@@ -42,12 +42,12 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
                 State::Waiting,
                 if session.is_some() { "the first base" } else { "the store and etcd" },
             );
-            failure.inspect(|failure| registry.observed(failure));
+            status.failure.as_ref().inspect(|failure| registry.observed(failure));
         } else {
             if !std::mem::replace(&mut is_running, true) {
                 registry.enter(State::Running, "the backup can be restored");
             }
-            let summary = summary(&status, service.revocation.get(), failure);
+            let summary = summary(&status, service.revocation.get());
             let limit = signed(service.settings.max_upload_delay) + TOLERATED_LAG;
             registry.reason(&summary);
             registry.readiness(if status.rpo_seconds > limit.as_seconds_f64() {
@@ -64,16 +64,21 @@ pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infal
 fn status_of(service: &Service, session: &Session) -> BackupStatus {
     let (timeline, log, verified) =
         (session.timeline.borrow(), session.log.borrow(), session.verified.borrow());
-    let ranges = timeline.ranges();
-    let latest = ranges.last().map(|range| range.to);
-    let mut rpo = log.rpo(service.now());
+    let mut cached = session.coverage.borrow_mut();
+    let Coverage { ranges, is_cut_off } = cached.get_or_insert_with(|| Coverage {
+        ranges: timeline.ranges(),
+        is_cut_off: base_is_missing(&timeline, log.passed()).is_some(),
+    });
+    let (latest, now) = (ranges.last().map(|range| range.to), service.now());
+    let mut rpo = log.rpo(now);
     // A stored change counts only if it can be restored.
-    let is_cut_off = base_is_missing(&timeline, log.restarted_at()).is_some();
-    if is_cut_off {
-        rpo = rpo
-            .max(service.environment.wall_clock() - latest.map_or(timeline.info.created, |point| point.time));
+    if *is_cut_off {
+        let age = service.time().latest - latest.map_or(timeline.info.created, |point| point.time);
+        rpo = rpo.max(age).max(now - session.restorable_at.get());
+    } else {
+        session.restorable_at.set(now - rpo);
     }
-    let gaps = (ranges.len() + usize::from(is_cut_off)).saturating_sub(1);
+    let gaps = (ranges.len() + usize::from(*is_cut_off)).saturating_sub(1);
     BackupStatus {
         timeline: Some(session.id.clone()),
         rpo_seconds: rpo.as_seconds_f64(),
@@ -83,13 +88,14 @@ fn status_of(service: &Service, session: &Session) -> BackupStatus {
         gaps: gaps as u32,
         last_base: timeline.bases.last().map(|base| base.manifest.point.time),
         last_verification: verified.at,
-        verification_failure: verified.failure.clone(),
-        uploads: 0,
+        verification_failure: verified.failure.clone().map(|(damage, _)| damage),
+        damaged_objects: timeline.damaged.len() as u32,
+        ..Default::default()
     }
 }
 
 /// The reason that `pilothouse status` shows.
-fn summary(status: &BackupStatus, revocation: Revocation, failure: Option<String>) -> String {
+fn summary(status: &BackupStatus, revocation: Revocation) -> String {
     let time = |time: Option<OffsetDateTime>| {
         time.map_or_else(|| "never".to_owned(), |time| rfc3339(time.replace_nanosecond(0).unwrap_or(time)))
     };
@@ -105,5 +111,13 @@ fn summary(status: &BackupStatus, revocation: Revocation, failure: Option<String
     };
     let rpo = status.rpo_seconds;
     let parts = [format!("RPO {rpo:.0}s"), format!("restorable {earliest} to {latest}{gaps}"), verified];
-    parts.into_iter().chain(revocation.status()).chain(failure).collect::<Vec<_>>().join("; ")
+    let damaged =
+        (status.damaged_objects > 0).then(|| format!("damaged objects: {}", status.damaged_objects));
+    parts
+        .into_iter()
+        .chain(damaged)
+        .chain(revocation.status())
+        .chain(status.failure.clone())
+        .collect::<Vec<_>>()
+        .join("; ")
 }

@@ -8,25 +8,26 @@ const SMALL_LOG: u64 = 64 << 20;
 
 /// Why the changes that are logged now cannot be restored from any base.
 ///
-/// `restarted_at` is the revision at which the log began after an interruption.
-pub(crate) fn base_is_missing(timeline: &Timeline, restarted_at: Option<i64>) -> Option<&'static str> {
+/// `passed` is the last revision that the log has stored or skipped.
+pub(crate) fn base_is_missing(timeline: &Timeline, passed: i64) -> Option<&'static str> {
     let Some(base) = timeline.bases.last() else { return Some("the timeline has no base") };
     if timeline.first_without_keys(base.manifest.point.revision).is_some() {
         return Some("a key bundle is missing or damaged");
     }
     let start = base.name.start;
     let end = timeline.chain(start).last().map_or(start, |segment| segment.name.last);
-    (Some(start) < restarted_at || end < timeline.last_logged()).then_some("the log has a gap")
+    (end < passed.max(timeline.last_logged()).max(base.manifest.point.revision))
+        .then_some("the log has a gap")
 }
 
 /// Why a base should be taken now.
 pub(crate) fn base_is_due(
     timeline: &Timeline,
-    restarted_at: Option<i64>,
+    passed: i64,
     interval: Duration,
     now: OffsetDateTime,
 ) -> Option<&'static str> {
-    base_is_missing(timeline, restarted_at).or_else(|| {
+    base_is_missing(timeline, passed).or_else(|| {
         let base = timeline.bases.last()?;
         let logged: u64 = timeline.chain(base.name.start).iter().map(|segment| segment.size).sum();
         if (now - base.manifest.point.time).abs() >= interval {
@@ -46,8 +47,8 @@ mod tests {
     #[test]
     fn a_base_is_due_after_a_gap_an_interval_or_a_long_log() {
         let time = OffsetDateTime::UNIX_EPOCH;
-        let due = |timeline: &Timeline, restarted_at, hours| {
-            base_is_due(timeline, restarted_at, Duration::DAY, time + Duration::hours(hours))
+        let due = |timeline: &Timeline, passed, hours| {
+            base_is_due(timeline, passed, Duration::DAY, time + Duration::hours(hours))
         };
         let with = |timeline: &Timeline, first, size| {
             let mut timeline = timeline.clone();
@@ -55,19 +56,26 @@ mod tests {
                 name: SegmentName { first, last: 20, from: time, until: time },
                 size,
             });
-            due(&timeline, None, 0)
+            due(&timeline, 0, 0)
         };
         let info = TimelineInfo { cluster: "demo".into(), created: time, etcd_cluster_id: 1, owner: 1 };
         let mut timeline = Timeline::new(info);
-        assert_eq!(due(&timeline, None, 0), Some("the timeline has no base"));
-        let (point, (etcd_version, sha256)) = (Point { revision: 12, time }, Default::default());
-        let manifest = BaseManifest { format: 1, point, etcd_version, size: 9, stored_size: 9, sha256 };
+        assert_eq!(due(&timeline, 0, 0), Some("the timeline has no base"));
+        let (point, (etcd_version, sha256, context)) = (Point { revision: 10, time }, Default::default());
+        let manifest =
+            BaseManifest { format: 1, point, etcd_version, size: 9, stored_size: 9, sha256, context };
         timeline.add_base(Base { name: BaseName { start: 10, began: time }, manifest });
-        assert_eq!(due(&timeline, None, 0), Some("a key bundle is missing or damaged"));
-        timeline.add_bundle(BundleName { revision: 10, time, id: String::new(), sha256: String::new() });
-        assert_eq!([due(&timeline, Some(10), 23), with(&timeline, 11, SMALL_LOG)], [None; 2]);
-        assert_eq!([due(&timeline, Some(11), 0), with(&timeline, 12, 1)], [Some("the log has a gap"); 2]);
-        assert_eq!(due(&timeline, None, 24), Some("the base interval has passed"));
+        assert_eq!(due(&timeline, 0, 0), Some("a key bundle is missing or damaged"));
+        timeline.add_bundle(BundleName {
+            revision: 10,
+            time,
+            id: String::new(),
+            sha256: String::new(),
+            admin_kubeconfig: 1,
+        });
+        assert_eq!([due(&timeline, 10, 23), with(&timeline, 11, SMALL_LOG)], [None; 2]);
+        assert_eq!([due(&timeline, 11, 0), with(&timeline, 12, 1)], [Some("the log has a gap"); 2]);
+        assert_eq!(due(&timeline, 0, 24), Some("the base interval has passed"));
         assert_eq!(with(&timeline, 11, SMALL_LOG + 1), Some("the log has outgrown the base"));
     }
 }

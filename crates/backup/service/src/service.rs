@@ -10,12 +10,13 @@ use base_telemetry::error_chain;
 use base_wait::Backoff;
 use net_health::StatusRegistry;
 use pki_age::Identity;
+use time::OffsetDateTime;
 use tokio::time::Instant;
 
+use crate::clock::{Clock, Moment, Reading};
 use crate::environment::Environment;
 use crate::error::Error;
 use crate::keys::Revocation;
-use crate::log::Moment;
 use crate::session::Session;
 
 /// With jitter, the store is tried again at most 4 s after it has returned.
@@ -54,6 +55,8 @@ pub(crate) enum Task {
     Watch,
     Base,
     Verification,
+    Clock,
+    Merge,
     Retention,
 }
 
@@ -69,6 +72,7 @@ pub(crate) struct Service {
     /// The current failure of each task, and when it was last logged.
     pub(crate) failures: RefCell<BTreeMap<Task, (String, Instant)>>,
     store: RefCell<Option<Store>>,
+    pub(crate) clock: RefCell<Clock>,
     started: Instant,
 }
 
@@ -91,12 +95,29 @@ impl Service {
             revocation: Cell::default(),
             failures: RefCell::default(),
             store: RefCell::default(),
+            clock: RefCell::default(),
             started: Instant::now(),
         }
     }
 
     pub(crate) fn now(&self) -> Moment {
         signed(self.started.elapsed())
+    }
+
+    pub(crate) fn time(&self) -> Reading {
+        self.clock.borrow_mut().read(self.environment.wall_clock(), self.now())
+    }
+
+    /// The earliest time that it can have been at a past `moment`.
+    pub(crate) fn earliest_time_at(&self, moment: Moment) -> OffsetDateTime {
+        self.time().earliest - (self.now() - moment)
+    }
+
+    pub(crate) async fn read_store_clock(&self) -> Result<(), Error> {
+        let sent = self.now();
+        let time = self.store()?.clock(rand::random()).await?;
+        self.clock.borrow_mut().store_had(time, sent, self.now());
+        Ok(())
     }
 
     pub(crate) fn store(&self) -> Result<Store, StoreError> {
@@ -113,9 +134,7 @@ impl Service {
 
     /// Repeats `attempt` until it succeeds, and reports its failures.
     pub(crate) async fn retry<T>(&self, task: Task, mut attempt: impl AsyncFnMut() -> Result<T, Error>) -> T {
-        // A verification reads a whole base again.
-        let longest = if task == Task::Verification { LOG_INTERVAL } else { LONGEST_RETRY };
-        let mut backoff = Backoff::new(Duration::from_millis(200), longest);
+        let mut backoff = Backoff::new(Duration::from_millis(200), LONGEST_RETRY);
         loop {
             match attempt().await {
                 Ok(result) => {
@@ -126,6 +145,11 @@ impl Service {
             }
             tokio::time::sleep(backoff.next_delay()).await;
         }
+    }
+
+    /// Reports the result of one attempt, and returns whether it succeeded.
+    pub(crate) fn record(&self, task: Task, result: Result<(), Error>) -> bool {
+        result.map(|()| self.succeeded(task)).map_err(|error| self.failed(task, &error)).is_ok()
     }
 
     pub(crate) fn failed(&self, task: Task, error: &Error) {

@@ -1,24 +1,30 @@
 //! The state that the tasks share while they write one timeline.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
-use backup_store::{BaseName, StoreError, Timeline, TimelineInfo, whole_milliseconds};
+use backup_store::{Range, StoreError, Timeline, TimelineInfo, whole_milliseconds};
 use time::OffsetDateTime;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::clock::Moment;
 use crate::environment::Member;
 use crate::error::Error;
 use crate::log::Log;
 use crate::service::Service;
+use crate::witness::Witness;
 
 pub(crate) struct Session {
     /// The ID of the timeline.
     pub(crate) id: String,
     /// What the store has, as of the last listing and the writes since.
     pub(crate) timeline: watch::Sender<Timeline>,
+    /// Cached until the timeline changes.
+    pub(crate) coverage: RefCell<Option<Coverage>>,
     pub(crate) log: RefCell<Log>,
     pub(crate) log_changed: Notify,
+    /// Every change before this moment could be restored when the status was last reported.
+    pub(crate) restorable_at: Cell<Moment>,
     pub(crate) verified: RefCell<Verified>,
     /// Held while a base is written.
     pub(crate) bases: Mutex<()>,
@@ -27,15 +33,21 @@ pub(crate) struct Session {
     pub(crate) ended: CancellationToken,
 }
 
-/// What this process has read back.
+/// What a timeline can restore. Computing it reads the names of all segments.
+#[derive(Debug)]
+pub(crate) struct Coverage {
+    pub(crate) ranges: Vec<Range>,
+    /// Whether the changes that are logged now have no base.
+    pub(crate) is_cut_off: bool,
+}
+
+/// The results of verifications.
 #[derive(Debug, Default)]
 pub(crate) struct Verified {
-    pub(crate) base: Option<BaseName>,
-    /// The last revision of the log.
-    pub(crate) log: Option<i64>,
     /// When a verification last found no damage.
     pub(crate) at: Option<OffsetDateTime>,
-    pub(crate) failure: Option<String>,
+    /// The damage that was found last, and when.
+    pub(crate) failure: Option<(String, Moment)>,
 }
 
 impl Session {
@@ -47,31 +59,28 @@ impl Session {
         let etcd_cluster_id = service.environment.connect().await?.cluster_id();
         let own =
             timelines.iter().rfind(|it| (it.etcd_cluster_id, it.owner) == (etcd_cluster_id, service.owner));
-        let now = whole_milliseconds(service.environment.wall_clock());
+        service.read_store_clock().await?;
         let timeline = if let Some(info) = own.filter(|info| Some(info.to_string().as_str()) != diverged) {
             store.timeline(info.clone()).await?
         } else {
             // The newest timeline must sort last even if the clock is behind.
+            let now = whole_milliseconds(service.time().time);
             let created =
                 timelines.last().map_or(now, |it| now.max(it.created + time::Duration::MILLISECOND));
             let cluster = service.settings.cluster.clone();
             Timeline::new(TimelineInfo { cluster, created, etcd_cluster_id, owner: service.owner })
         };
-        let log = if let Some(last) = timeline.segments.iter().map(|it| it.name).max_by_key(|it| it.last) {
-            let witness = match store.read_segment(&timeline.id, last, &service.identity).await {
-                Ok(mut revisions) => revisions.pop().and_then(|mut revision| revision.changes.pop()),
-                // The first verification reports it.
-                Err(StoreError::Damaged { .. }) => None,
-                Err(error) => return Err(error.into()),
-            };
-            Log::new(Some(last.last), witness, service.now() - (now - last.until).max(time::Duration::ZERO))
-        } else {
-            Log::new(timeline.bases.last().map(|base| base.name.start), None, service.now())
-        };
+        service
+            .clock
+            .borrow_mut()
+            .has_passed(timeline.last_active().unwrap_or(timeline.info.created), service.now());
+        let log = stored_log(service, &timeline).await?;
         tracing::info!(timeline = timeline.id, after = log.received(), "backing up");
         Ok(Self {
             id: timeline.id.clone(),
             timeline: watch::Sender::new(timeline),
+            restorable_at: Cell::new(log.complete_at()),
+            coverage: RefCell::default(),
             log: RefCell::new(log),
             log_changed: Notify::new(),
             verified: RefCell::default(),
@@ -81,29 +90,23 @@ impl Session {
         })
     }
 
-    /// Connects to etcd. Fails if it is another cluster, or if its volumes were set back.
+    /// Connects to etcd. Fails if it is another cluster, or has a lower revision than the backup.
     pub(crate) async fn connect(&self, service: &Service) -> Result<Box<dyn Member>, Error> {
         let (cluster_id, stored) = {
             let timeline = self.timeline.borrow();
             (timeline.info.etcd_cluster_id, timeline.highest_revision())
         };
-        let (received, witness) = {
-            let log = self.log.borrow();
-            (log.received().unwrap_or_default(), log.witness().cloned())
-        };
+        let received = self.log.borrow().received().unwrap_or_default();
         let member = service.environment.connect().await?;
         if member.cluster_id() != cluster_id || member.revision() < stored.max(received) {
             return Err(Error::Diverged);
         }
-        // After being set back, etcd may have passed the revision again with other content.
-        match witness {
-            Some(change) if member.contradicts(received, &change).await? => Err(Error::Diverged),
-            _ => Ok(member),
-        }
+        Ok(member)
     }
 
     pub(crate) fn change_timeline(&self, change: impl FnOnce(&mut Timeline)) {
         self.timeline.send_modify(change);
+        self.coverage.take();
     }
 
     pub(crate) fn change_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> T {
@@ -117,13 +120,31 @@ impl Session {
             self.log_changed.notified().await;
         }
     }
+}
 
-    /// Records the end of a verification.
-    pub(crate) fn verified(&self, service: &Service, failure: Option<String>) {
-        let mut verified = self.verified.borrow_mut();
-        if failure.is_none() {
-            verified.at = Some(service.environment.wall_clock());
+/// Returns a log that continues after the last stored revision.
+async fn stored_log(service: &Service, timeline: &Timeline) -> Result<Log, Error> {
+    let bases = timeline.bases.iter().map(|base| base.manifest.point.revision);
+    let last = bases.fold(timeline.last_logged(), i64::max);
+    let base = timeline.bases.last().and_then(|base| base.manifest.context.current_at);
+    let mut complete_at = base.max(timeline.checkpoints.last().map(|it| it.time));
+    let (mut witness, mut wanted) = (Witness::default(), last);
+    while !witness.is_complete()
+        && let Some(segment) =
+            timeline.segments.iter().rfind(|it| (it.name.first..=it.name.last).contains(&wanted))
+    {
+        let revisions =
+            match service.store()?.read_segment(&timeline.id, segment.name, &service.identity).await {
+                // A verification reports it.
+                Err(StoreError::Damaged { .. }) => break,
+                read => read?,
+            };
+        for revision in revisions.iter().rev() {
+            witness.prepend(revision.number, &revision.changes);
+            complete_at = complete_at.max(Some(revision.not_before));
         }
-        verified.failure = failure;
+        wanted = segment.name.first - 1;
     }
+    let age = service.time().latest - complete_at.unwrap_or(timeline.info.created);
+    Ok(Log::new((last > 0).then_some(last), witness, service.now() - age.max(time::Duration::ZERO)))
 }

@@ -8,6 +8,7 @@
 //! steps. The jitter of retries still varies.
 
 mod check;
+mod examples;
 mod fake_cluster;
 mod fake_store;
 mod steps;
@@ -17,15 +18,15 @@ use self::check::Findings;
 use self::steps::Step;
 use self::world::World;
 
-/// Runs the steps, lets the service recover, and checks the result.
-fn simulate(seed: u64, steps: &[Step]) -> Findings {
+/// Runs the steps, and then `inspect`.
+fn simulate<T>(seed: u64, steps: &[Step], inspect: impl AsyncFnOnce(&World) -> T) -> (Findings, T) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     tokio::task::LocalSet::new().block_on(&runtime.unwrap(), async {
         let (mut world, mut findings) = (World::new(seed), Findings::default());
-        for step in [&[Step::Work(3)], steps, &[Step::Check, Step::Recover, Step::Check]].concat() {
+        for step in steps {
             Box::pin(step.apply(&mut world, &mut findings)).await;
         }
-        findings
+        (findings, inspect(&world).await)
     })
 }
 
@@ -35,8 +36,9 @@ fn a_restore_gives_the_requested_state_or_fails() {
     let (first, rounds) = (number("PILOTHOUSE_SEED").unwrap_or(0), number("PILOTHOUSE_ROUNDS").unwrap_or(20));
     let (mut failed, mut restored, mut rejected) = (Vec::new(), 0, 0);
     for seed in first..first + rounds {
-        let steps = Step::random(seed);
-        let findings = simulate(seed, &steps);
+        let steps =
+            [&[Step::Work(3)], &Step::random(seed)[..], &[Step::Check, Step::Recover, Step::Check]].concat();
+        let (findings, ()) = simulate(seed, &steps, async |_| ());
         (restored, rejected) = (restored + findings.restored, rejected + findings.rejected);
         if !findings.violations.is_empty() {
             println!("seed {seed}: {steps:?}\n{:#?}", findings.violations);

@@ -1,6 +1,7 @@
 //! Runs the tasks of one session after the other, and stores the last changes at shutdown.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use base_names::timings::BACKUP_FLUSH_TIMEOUT;
 use tokio_util::sync::CancellationToken;
@@ -32,10 +33,14 @@ async fn run_sessions(service: &Service) -> std::convert::Infallible {
                 () = follow::follow(service, &session) => {}
                 never = keys::store_bundles(service, &session) => match never {},
                 never = bases::take_bases(service, &session) => match never {},
+                never = maintenance::check_clocks(service) => match never {},
                 never = maintenance::maintain(service, &session) => match never {},
             }
             session.ended.cancel();
-            tracing::warn!(timeline = session.id, "etcd was restored or set back; beginning a new timeline");
+            tracing::warn!(
+                timeline = session.id,
+                "etcd may have been restored or rolled back; beginning a new timeline"
+            );
             // These changes exist nowhere else now, and a new timeline needs the store too.
             upload::drain(&session).await;
         };
@@ -54,6 +59,8 @@ async fn flush(service: &Service) {
     let changes = async {
         let Some(session) = service.session.borrow().clone() else { return };
         upload::flush(service, &session).await;
+        // It holds no data, so it must not delay the shutdown for long.
+        drop(tokio::time::timeout(Duration::from_secs(1), upload::checkpoint(service, &session)).await);
     };
     let (changes, revocation) = tokio::join!(
         tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, changes),

@@ -3,6 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use backup_store::{Checkpoint, whole_milliseconds};
+
 use crate::error::Error;
 use crate::log::Log;
 use crate::service::{Service, Task};
@@ -10,14 +12,22 @@ use crate::session::Session;
 
 /// The part of the shutdown in which etcd-backup waits for etcd.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a quiet cluster gets a checkpoint. An idle one stores a segment as often.
+const CHECKPOINT_INTERVAL: time::Duration = time::Duration::MINUTE;
 
 pub(crate) async fn upload(service: &Service, session: &Session) -> Infallible {
     let max_delay = crate::service::signed(service.settings.max_upload_delay);
+    let mut uploaded = service.now();
     loop {
         let due = session.log.borrow().due(max_delay);
         match due.map(|due| due - service.now()) {
             Some(wait) if wait <= time::Duration::ZERO => {
                 service.retry(Task::Upload, async || upload_next(service, session).await).await;
+                uploaded = service.now();
+            }
+            None if session.log.borrow().complete_at() - uploaded >= CHECKPOINT_INTERVAL => {
+                service.record(Task::Upload, checkpoint(service, session).await);
+                uploaded = service.now();
             }
             wait => {
                 let wait = wait.map_or(Duration::MAX, time::Duration::unsigned_abs);
@@ -36,11 +46,27 @@ async fn upload_next(service: &Service, session: &Session) -> Result<(), Error> 
     Ok(())
 }
 
+/// Records until when the last stored revision was etcd's current one.
+pub(crate) async fn checkpoint(service: &Service, session: &Session) -> Result<(), Error> {
+    let checkpoint = {
+        let log = session.log.borrow();
+        let Some(revision) = log.received().filter(|it| log.watch().is_some() && log.has_uploaded(*it))
+        else {
+            return Ok(());
+        };
+        Checkpoint { revision, time: whole_milliseconds(service.earliest_time_at(log.complete_at())) }
+    };
+    service.store()?.write_checkpoint(&session.id, checkpoint).await?;
+    service.uploaded();
+    session.change_timeline(|timeline| timeline.add_checkpoint(checkpoint));
+    Ok(())
+}
+
 /// Waits until the running tasks have stored everything that etcd has now.
 pub(crate) async fn flush(service: &Service, session: &Session) {
     let catch_up = async {
         if let Ok(member) = session.connect(service).await {
-            session.until_log(|log| log.received() >= Some(member.revision())).await;
+            session.until_log(|log| log.has_received(member.revision())).await;
         }
     };
     let _in_time = tokio::time::timeout(CATCH_UP_TIMEOUT, catch_up).await;
@@ -51,5 +77,5 @@ pub(crate) async fn flush(service: &Service, session: &Session) {
 pub(crate) async fn drain(session: &Session) {
     let received = session.log.borrow().received().unwrap_or_default();
     session.change_log(|log| log.flush_to(received));
-    session.until_log(|log| log.is_empty() || session.timeline.borrow().last_logged() >= received).await;
+    session.until_log(|log| log.has_uploaded(received)).await;
 }

@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
 use crate::segment::COMPRESSION_LEVEL;
-use crate::{Base, BaseManifest, BaseName, Point, Store, StoreError};
+use crate::{Base, BaseContext, BaseManifest, BaseName, Point, Store, StoreError};
 
 /// S3's smallest part. With its limit of 10,000 parts, an object can have 48 GiB.
 const PART_SIZE: usize = 5 << 20;
@@ -129,15 +129,21 @@ impl BaseWriter {
     }
 
     /// Checks the snapshot's hash, completes the upload, reads it back and writes the manifest.
-    pub async fn finish(self, point: Point, etcd_version: &str) -> Result<Base, StoreError> {
+    pub async fn finish(
+        self,
+        point: Point,
+        etcd_version: &str,
+        context: BaseContext,
+    ) -> Result<Base, StoreError> {
         let Self { store, timeline, name, identity, hash, encoder, mut parts } = self;
         let (size, sha256) =
             hash.finish().ok_or_else(|| cannot_encode(&parts.object, &"etcd's snapshot has a wrong hash"))?;
         encoder.finish().and_then(StreamWriter::finish).map_err(|it| cannot_encode(&parts.object, &it))?;
         parts.send(true).await?;
         let (format, etcd_version) = (BaseManifest::FORMAT, etcd_version.to_owned());
-        let manifest = BaseManifest { format, point, etcd_version, size, stored_size: parts.size, sha256 };
-        let json = serde_json::to_vec_pretty(&manifest).map_err(|it| cannot_encode(&parts.object, &it))?;
+        let manifest =
+            BaseManifest { format, point, etcd_version, size, stored_size: parts.size, sha256, context };
+        let json = manifest.to_json().map_err(|it| cannot_encode(&parts.object, &it))?;
         let base = Base { name, manifest };
         store.verify_base(&timeline, &base, &identity).await?;
         store.put(&timeline, &name.manifest_path(), json.into()).await?;

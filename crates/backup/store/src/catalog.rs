@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
-use crate::layout::{BaseName, BundleName, ObjectName, SegmentName, TimelineInfo, rfc3339};
+use crate::layout::{BaseName, BundleName, Checkpoint, ObjectName, SegmentName, TimelineInfo, rfc3339};
 
 /// All timelines under the prefix of a store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub struct Timeline {
     pub segments: Vec<Segment>,
     /// The key bundles, oldest first.
     pub bundles: Vec<BundleName>,
+    /// The checkpoints, oldest first.
+    pub checkpoints: Vec<Checkpoint>,
     /// Snapshots without a manifest. They are being written, or their writer was interrupted.
     pub unfinished: Vec<BaseName>,
     /// The paths of objects that cannot be used, with the highest revision in their names.
@@ -61,11 +63,58 @@ pub struct BaseManifest {
     pub stored_size: u64,
     /// The hash with which the snapshot ends, in hexadecimal.
     pub sha256: String,
+    /// What else the writer knew.
+    #[serde(flatten)]
+    pub context: BaseContext,
+}
+
+/// The optional fields of a manifest.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BaseContext {
+    /// The latest time at which the snapshot can have begun, if any of the clocks was right.
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub not_after: Option<OffsetDateTime>,
+    /// The last time at which etcd is known to have had nothing after the manifest's revision.
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub current_at: Option<OffsetDateTime>,
+    /// The path of the key bundle that was in use, so that a listing shows its loss.
+    pub key_bundle: Option<String>,
 }
 
 impl BaseManifest {
     /// The format that this version reads and writes.
     pub const FORMAT: u32 = 1;
+
+    /// The content of the object, with a checksum. Unlike other objects, a manifest is not encrypted.
+    pub(crate) fn to_json(&self) -> serde_json::Result<Vec<u8>> {
+        let mut fields = serde_json::to_value(self)?;
+        fields[CHECKSUM] = checksum(&mut fields).into();
+        serde_json::to_vec_pretty(&fields)
+    }
+
+    /// Returns `None` if the manifest is damaged, or has another format.
+    pub(crate) fn parse(json: &[u8], name: BaseName) -> Option<Self> {
+        let mut fields: serde_json::Value = serde_json::from_slice(json).ok()?;
+        let is_intact = fields.as_object_mut()?.remove(CHECKSUM).is_none_or(|it| it == checksum(&mut fields));
+        let manifest: Self = serde_json::from_value(fields).ok()?;
+        (is_intact && manifest.format == Self::FORMAT && manifest.point.revision >= name.start)
+            .then_some(manifest)
+    }
+
+    /// The latest time at which the snapshot can have begun.
+    #[must_use]
+    pub fn not_after(&self) -> OffsetDateTime {
+        self.context.not_after.unwrap_or(self.point.time)
+    }
+}
+
+const CHECKSUM: &str = "checksum";
+
+/// The SHA-256 of the fields as compact JSON with sorted keys.
+fn checksum(fields: &mut serde_json::Value) -> String {
+    fields.sort_all_objects();
+    BundleName::checksum(fields.to_string().as_bytes())
 }
 
 /// A stored part of the log.
@@ -82,7 +131,7 @@ pub struct Segment {
 pub struct Point {
     /// The revision.
     pub revision: i64,
-    /// When etcd-backup saw the revision, by its own clock.
+    /// When etcd-backup saw the revision.
     #[serde(with = "time::serde::rfc3339")]
     pub time: OffsetDateTime,
 }
@@ -129,6 +178,7 @@ impl Timeline {
             bases: Vec::new(),
             segments: Vec::new(),
             bundles: Vec::new(),
+            checkpoints: Vec::new(),
             unfinished: Vec::new(),
             damaged: Vec::new(),
         }
@@ -141,10 +191,18 @@ impl Timeline {
         }
     }
 
-    /// Adds a base.
+    /// Adds a base unless it is known.
     pub fn add_base(&mut self, base: Base) {
-        let place = self.bases.partition_point(|known| known.name < base.name);
-        self.bases.insert(place, base);
+        if let Err(place) = self.bases.binary_search_by_key(&base.name, |known| known.name) {
+            self.bases.insert(place, base);
+        }
+    }
+
+    /// Adds a checkpoint unless it is known.
+    pub fn add_checkpoint(&mut self, checkpoint: Checkpoint) {
+        if let Err(place) = self.checkpoints.binary_search(&checkpoint) {
+            self.checkpoints.insert(place, checkpoint);
+        }
     }
 
     /// Adds a key bundle unless it is known.
@@ -164,6 +222,7 @@ impl Timeline {
             }
             ObjectName::Segment(segment) => self.segments.retain(|known| known.name != *segment),
             ObjectName::Bundle(bundle) => self.bundles.retain(|known| known != bundle),
+            ObjectName::Checkpoint(_) => return,
         }
         if !self.damaged.iter().any(|(known, _)| known == path) {
             self.damaged.push((path.to_owned(), name.revision()));
@@ -175,6 +234,8 @@ impl Timeline {
         let paths: BTreeSet<_> = paths.iter().collect();
         self.bases.retain(|base| !paths.contains(&base.name.manifest_path()));
         self.segments.retain(|segment| !paths.contains(&segment.name.path()));
+        self.bundles.retain(|name| !paths.contains(&name.path()));
+        self.checkpoints.retain(|name| !paths.contains(&name.path()));
         self.unfinished.retain(|name| !paths.contains(&name.data_path()));
         self.damaged.retain(|(path, _)| !paths.contains(path));
     }
@@ -191,7 +252,18 @@ impl Timeline {
     #[must_use]
     pub fn bundle_at(&self, revision: i64) -> Option<&BundleName> {
         let found = self.bundles.iter().rfind(|bundle| bundle.revision <= revision)?;
-        self.damaged_bundles().all(|it| it < *found || it.revision > revision).then_some(found)
+        self.damaged_bundles()
+            .all(|it| it < *found || it.revision > revision || it.id == found.id)
+            .then_some(found)
+    }
+
+    /// The highest admin kubeconfig number of any key bundle, or 1.
+    #[must_use]
+    pub fn admin_kubeconfig(&self) -> u64 {
+        self.damaged_bundles()
+            .chain(self.bundles.iter().cloned())
+            .map(|it| it.admin_kubeconfig)
+            .fold(1, u64::max)
     }
 
     /// Adjusts the name of a new bundle so that it sorts last even if the clock went back. A copy of
@@ -200,14 +272,13 @@ impl Timeline {
     pub fn place_bundle(&self, mut name: BundleName) -> BundleName {
         if let Some(last) = self.damaged_bundles().chain(self.bundles.last().cloned()).max() {
             name.time = name.time.max(last.time + time::Duration::MILLISECOND);
-            if name.id == last.id {
-                name.revision = last.revision;
-            }
+            name.revision = if name.id == last.id { last.revision } else { name.revision.max(last.revision) };
         }
         name
     }
 
-    fn damaged_bundles(&self) -> impl Iterator<Item = BundleName> {
+    /// The key bundles of which no copy is intact.
+    pub fn damaged_bundles(&self) -> impl Iterator<Item = BundleName> {
         self.damaged.iter().filter_map(|(path, _)| match ObjectName::parse(path)? {
             ObjectName::Bundle(name) => Some(name),
             _ => None,
@@ -225,7 +296,42 @@ impl Timeline {
     #[must_use]
     pub fn last_logged(&self) -> i64 {
         let damaged = self.damaged.iter().filter(|(path, _)| path.starts_with("log/")).map(|it| it.1);
-        self.segments.iter().map(|segment| segment.name.last).chain(damaged).max().unwrap_or_default()
+        let others = damaged.chain(self.checkpoints.last().map(|it| it.revision));
+        self.segments.iter().map(|segment| segment.name.last).chain(others).max().unwrap_or_default()
+    }
+
+    /// The last time at which etcd-backup is known to have followed etcd.
+    #[must_use]
+    pub fn last_active(&self) -> Option<OffsetDateTime> {
+        let bases = self.bases.iter().map(|base| base.manifest.point.time);
+        bases
+            .chain(self.segments.iter().map(|it| it.name.until))
+            .chain(self.checkpoints.iter().map(|it| it.time))
+            .max()
+    }
+
+    /// The time of the last checkpoint at `revision`.
+    pub(crate) fn checkpoint_at(&self, revision: i64) -> Option<OffsetDateTime> {
+        self.checkpoints.iter().rfind(|it| it.revision == revision).map(|it| it.time)
+    }
+
+    /// False if the timeline has at most key bundles, as after a control plane that ran for seconds.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        self.last_active().is_some() || !self.damaged.is_empty()
+    }
+
+    /// Returns each segment that no other one contains, with the segments that it contains.
+    pub fn covers(&self) -> impl Iterator<Item = (Segment, Vec<Segment>)> {
+        let mut rest = self.segments.as_slice();
+        std::iter::from_fn(move || {
+            let first = rest.first()?.name.first;
+            let (same_start, later) = rest.split_at(rest.partition_point(|it| it.name.first == first));
+            let (cover, shorter) = same_start.split_last()?;
+            let inside = later.iter().take_while(|it| it.name.last <= cover.name.last).count();
+            rest = &later[inside..];
+            Some((*cover, [shorter, &later[..inside]].concat()))
+        })
     }
 
     /// The highest revision that etcd is known to have reached, or 0.
@@ -265,20 +371,28 @@ impl Timeline {
             return None;
         }
         let last = self.chain(base.name.start).iter().map(|segment| segment.name).rfind(|it| it.last < end);
-        let to = match last {
+        let mut to = match last {
             Some(last) if last.last > from.revision => {
                 Point { revision: last.last, time: last.until.max(from.time) }
             }
             _ if last.map_or(base.name.start, |last| last.last) == from.revision => from,
             _ => return None,
         };
+        to.time = self.checkpoint_at(to.revision).map_or(to.time, |time| time.max(to.time));
         Some(Range { from, to })
     }
 
     /// The restorable periods, oldest first. A gap lies between each two.
     #[must_use]
     pub fn ranges(&self) -> Vec<Range> {
-        let mut reaches: Vec<_> = self.bases.iter().filter_map(|base| self.reach(base)).collect();
+        let mut reaches: Vec<Range> = Vec::new();
+        for base in &self.bases {
+            // A base inside the previous reach has the same end. Skipping it keeps this linear.
+            let revision = base.manifest.point.revision;
+            if !reaches.last().is_some_and(|it| (it.from.revision..it.to.revision).contains(&revision)) {
+                reaches.extend(self.reach(base));
+            }
+        }
         reaches.sort_by_key(|range| range.from);
         let mut ranges: Vec<Range> = Vec::new();
         for reach in reaches {

@@ -21,7 +21,20 @@ pub enum StoreError {
     Encode { object: String, reason: String },
 }
 
+const DENIED: &str = "access was denied; check the credentials and their permissions";
+
 impl StoreError {
+    /// The path in its timeline of the object that is missing or damaged.
+    #[must_use]
+    pub fn lost_path(&self) -> Option<&str> {
+        let (Self::Missing { object } | Self::Damaged { object, .. }) = self else { return None };
+        object.rmatch_indices('/').nth(1).map(|(index, _)| &object[index + 1..])
+    }
+
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self, Self::Request { remedy: DENIED, .. })
+    }
+
     pub(crate) fn request(action: &'static str, object: String, error: &object_store::Error) -> Self {
         // Error responses are XML or JSON documents with line breaks.
         let reason = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
@@ -31,8 +44,8 @@ impl StoreError {
             "the bucket does not exist; create it or correct the URL"
         } else if matches!(error, object_store::Error::NotFound { .. }) && action == "read" {
             return Self::Missing { object };
-        } else if mentions(&["401 Unauthorized", "403 Forbidden", "Permission denied"]) {
-            "access was denied; check the credentials and their permissions"
+        } else if mentions(&["401 Unauthorized", "403 Forbidden", "BlobImmutable", "Permission denied"]) {
+            DENIED
         } else if mentions(&["invalid peer certificate"]) {
             "the server's certificate is not trusted; provide its CA"
         } else {

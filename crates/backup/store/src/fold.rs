@@ -66,13 +66,4 @@ impl Store {
         let segments = stream::iter(plan.segments.clone().into_iter().rev()).map(read).buffered(PREFETCH);
         Fold { segments: segments.boxed(), plan: plan.clone(), next: None, seen: HashSet::new() }
     }
-
-    /// Returns the state that `plan` restores. Reads at most one segment.
-    pub async fn resolve(&self, plan: &Plan, identity: &Identity) -> Result<Point, StoreError> {
-        let base = plan.base.manifest.point;
-        let Some(last) = plan.segments.last() else { return Ok(base) };
-        let revisions = self.read_segment(&plan.timeline.id, last.name, identity).await?;
-        let mut points = revisions.iter().map(|it| Point { revision: it.number, time: it.time });
-        Ok(points.rfind(|it| plan.includes(*it)).filter(|it| it.revision > base.revision).unwrap_or(base))
-    }
 }

@@ -14,8 +14,14 @@ const STREAM: &str = ".zst.age";
 const BASE_DATA: &str = ".db.zst.age";
 const MANIFEST: &str = ".json";
 const BUNDLE: &str = ".age";
+/// The prefix of the second copy of a key bundle.
+const SPARE: &str = "spare-";
 /// Appended to an object's name, it names the marker that excludes the object from restores.
 pub(crate) const DAMAGED: &str = ".damaged";
+
+/// The prefix of the etcd keys that name the timelines from which a cluster was restored. Each
+/// restore adds one key, whose value describes the restored state.
+pub const ANCESTOR_PREFIX: &str = "/pilothouse/restored-from/";
 
 /// Rounds down to the precision of names and segments.
 #[must_use]
@@ -130,6 +136,9 @@ pub struct BundleName {
     pub id: String,
     /// The result of [`Self::checksum`]. etcd-backup cannot decrypt a bundle to verify it.
     pub sha256: String,
+    /// The number of the valid admin kubeconfigs (ADR 35). A restore needs it even from a bundle
+    /// that it cannot open.
+    pub admin_kubeconfig: u64,
 }
 
 impl BundleName {
@@ -146,8 +155,33 @@ impl BundleName {
     /// The path in its timeline.
     #[must_use]
     pub fn path(&self) -> String {
-        let Self { revision, time, id, sha256 } = self;
-        format!("keys/{revision:019}-{:013}-{id}-{sha256}{BUNDLE}", milliseconds(*time))
+        let Self { revision, time, id, sha256, admin_kubeconfig } = self;
+        let revoked = if *admin_kubeconfig > 1 { format!(".{admin_kubeconfig}") } else { String::new() };
+        format!("keys/{revision:019}-{:013}-{id}-{sha256}{revoked}{BUNDLE}", milliseconds(*time))
+    }
+
+    /// The paths of both copies. With one copy, the loss of the newest bundle would look like keys
+    /// that never changed.
+    #[must_use]
+    pub fn copies(&self) -> [String; 2] {
+        [self.path(), format!("{SPARE}{}", self.path())]
+    }
+}
+
+/// The name of an empty object. It says that etcd had nothing after `revision` at `time`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Checkpoint {
+    /// The last revision, which was stored before the checkpoint.
+    pub revision: i64,
+    /// When a linearizable read returned that revision.
+    pub time: OffsetDateTime,
+}
+
+impl Checkpoint {
+    /// The path in its timeline.
+    #[must_use]
+    pub fn path(&self) -> String {
+        format!("checkpoints/{:019}-{:013}", self.revision, milliseconds(self.time))
     }
 }
 
@@ -158,6 +192,7 @@ pub(crate) enum ObjectName {
     BaseManifest(BaseName),
     Segment(SegmentName),
     Bundle(BundleName),
+    Checkpoint(Checkpoint),
 }
 
 impl ObjectName {
@@ -170,6 +205,7 @@ impl ObjectName {
             let [start, began] = fields(stem, '-')?;
             Some(BaseName { start: revision(start)?, began: time(began)? })
         };
+        let path = path.strip_prefix(SPARE).filter(|rest| rest.starts_with("keys/")).unwrap_or(path);
         let name = match path.split_once('/')? {
             ("bases", file) => match file.strip_suffix(BASE_DATA) {
                 Some(stem) => Self::BaseData(base(stem)?),
@@ -183,8 +219,19 @@ impl ObjectName {
             }
             ("keys", file) => {
                 let [at, stored, id, sha256] = fields(file.strip_suffix(BUNDLE)?, '-')?;
-                let (id, sha256) = (id.to_owned(), sha256.to_owned());
-                Self::Bundle(BundleName { revision: revision(at)?, time: time(stored)?, id, sha256 })
+                let (sha256, number) = sha256.split_once('.').unwrap_or((sha256, "1"));
+                let (id, sha256, admin_kubeconfig) = (id.to_owned(), sha256.to_owned(), number.parse().ok()?);
+                Self::Bundle(BundleName {
+                    revision: revision(at)?,
+                    time: time(stored)?,
+                    id,
+                    sha256,
+                    admin_kubeconfig,
+                })
+            }
+            ("checkpoints", file) => {
+                let [at, read] = fields(file, '-')?;
+                Self::Checkpoint(Checkpoint { revision: revision(at)?, time: time(read)? })
             }
             _ => return None,
         };
@@ -197,6 +244,7 @@ impl ObjectName {
             Self::BaseManifest(name) => name.manifest_path(),
             Self::Segment(name) => name.path(),
             Self::Bundle(name) => name.path(),
+            Self::Checkpoint(name) => name.path(),
         }
     }
 
@@ -206,6 +254,7 @@ impl ObjectName {
             Self::BaseData(name) | Self::BaseManifest(name) => name.start,
             Self::Segment(name) => name.last,
             Self::Bundle(name) => name.revision,
+            Self::Checkpoint(name) => name.revision,
         }
     }
 }

@@ -15,7 +15,9 @@ mod http_client;
 mod layout;
 mod listing;
 mod plan;
+mod resolve;
 pub mod retention;
+mod scan;
 mod segment;
 mod store;
 mod store_url;
@@ -23,13 +25,16 @@ mod store_url;
 mod tests;
 
 pub use base::{BaseReader, BaseWriter};
-pub use catalog::{Base, BaseManifest, Catalog, Gap, Point, Range, Segment, Timeline};
+pub use catalog::{Base, BaseContext, BaseManifest, Catalog, Gap, Point, Range, Segment, Timeline};
 pub use connect::{StoreArguments, StoreConfig};
 pub use error::StoreError;
 pub use fold::Fold;
-pub use layout::{BaseName, BundleName, SegmentName, TimelineInfo, rfc3339, whole_milliseconds};
+pub use layout::{
+    ANCESTOR_PREFIX, BaseName, BundleName, Checkpoint, SegmentName, TimelineInfo, rfc3339, whole_milliseconds,
+};
 pub use listing::Listing;
 pub use plan::{Plan, PlanError, Target};
+pub use resolve::Resolved;
 pub use segment::{Change, Lease, MAX_SEGMENT_SIZE, Revision, SealedSegment, SegmentBuilder};
 pub use store::{Store, Verification};
 pub use store_url::{InvalidStoreUrl, StoreUrl};

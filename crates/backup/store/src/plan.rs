@@ -2,21 +2,17 @@
 
 use std::fmt;
 
-use time::{Duration, OffsetDateTime};
+use time::OffsetDateTime;
 
 use crate::catalog::{Base, Catalog, Gap, Point, Segment, Timeline};
 use crate::layout::rfc3339;
-
-/// A running API server renews its Leases every 10 s. A longer pause in the log means that
-/// etcd-backup or the API servers were not running.
-const LONGEST_PAUSE: Duration = Duration::seconds(30);
 
 /// The state to restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
     /// The last stored revision.
     Latest,
-    /// The last revision that etcd-backup had received at this time.
+    /// The state at this time. See [`crate::Resolved::check`] for the precision.
     Time(OffsetDateTime),
     /// Exactly this revision.
     Revision(i64),
@@ -66,19 +62,6 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Rejects a time that resolved to a much earlier `point`.
-    ///
-    /// Changes that etcd-backup reads after an outage get the time at which it reads them. A time
-    /// inside the outage would therefore restore the state from before it.
-    pub fn check_resolved(&self, point: Point) -> Result<(), PlanError> {
-        match self.target {
-            Target::Time(time) if time - point.time > LONGEST_PAUSE => {
-                Err(PlanError::InPause { target: self.target, before: point })
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Whether the state at the target contains the revision at `point`.
     pub(crate) fn includes(&self, point: Point) -> bool {
         point.revision <= self.base.manifest.point.revision || !self.target.is_before(point)
@@ -101,13 +84,26 @@ pub enum PlanError {
     /// The timelines of one name are not a single history.
     #[error("several histories of this cluster could be meant; give one timeline as the cluster: {known}")]
     AmbiguousTimeline { known: String },
-    /// The target is a time at which etcd-backup received no changes.
+    /// etcd-backup received the changes around the target late.
     #[error(
-        "the backup received no changes between {before} and {target}, so the state at that time is \
-         unknown; to restore the earlier state, give revision {} instead of the time",
-        before.revision
+        "the state at {target} is unknown, because the backup was behind; revision {revision} is an \
+         earlier state, so restore that revision or choose another time"
     )]
-    InPause { target: Target, before: Point },
+    Behind { target: Target, revision: i64 },
+    /// The times around the target are unreliable.
+    #[error(
+        "the state at {target} is unknown, because the clocks of the node and the store disagreed; \
+         choose another time, or give a revision (revision {revision} is near, but may be later)"
+    )]
+    WrongClock { target: Target, revision: i64 },
+    /// The restore would drop the work of a later timeline.
+    #[error(
+        "this restore reads timeline {selected}, and would drop all work in the later timeline {newest}; \
+         if the restore settings are left from an earlier restore, remove the time, revision and timeline \
+         and read the current backup; to go back on purpose, set restore.ignoreTimeline or \
+         --restore-ignore-timeline to the later timeline"
+    )]
+    LaterTimeline { selected: String, newest: String },
     /// The timeline has no base that can be restored.
     #[error(
         "timeline {timeline} has no usable base with a key bundle; select another one from \
@@ -135,10 +131,7 @@ pub enum PlanError {
 impl Catalog {
     /// The timelines of one cluster, oldest first. `source` is a cluster name or a timeline ID.
     pub fn select(&self, source: Option<&str>) -> Result<Vec<&Timeline>, PlanError> {
-        // A control plane that was lost within seconds leaves only a key bundle.
-        let has_data =
-            |it: &&Timeline| !(it.bases.is_empty() && it.segments.is_empty() && it.damaged.is_empty());
-        let all = self.timelines.iter().filter(has_data);
+        let all = self.timelines.iter().filter(|timeline| timeline.has_data());
         let mut clusters: Vec<_> = all.clone().map(|timeline| timeline.info.cluster.as_str()).collect();
         clusters.sort_unstable();
         clusters.dedup();
@@ -181,6 +174,35 @@ impl Catalog {
         }
         Err(error)
     }
+
+    /// The timelines with the name of `selected` or of the control plane `destination`.
+    pub fn related(&self, selected: &Timeline, destination: &str) -> impl Iterator<Item = &Timeline> {
+        self.timelines
+            .iter()
+            .filter(move |it| [&selected.info.cluster, destination].contains(&it.info.cluster.as_str()))
+    }
+
+    /// Rejects a restore of `selected` into `destination` that would drop a later timeline.
+    ///
+    /// `ignored` must name the newest timeline. The restore begins a newer one, so a setting that
+    /// stays in the values does not apply to the next restore.
+    pub fn check_newest(
+        &self,
+        selected: &Timeline,
+        destination: &str,
+        ignored: Option<&str>,
+    ) -> Result<(), PlanError> {
+        let related = self.related(selected, destination).filter(|it| it.has_data());
+        match related.max_by_key(|it| it.info.created) {
+            Some(newest) if newest.id != selected.id && Some(newest.id.as_str()) != ignored => {
+                Err(PlanError::LaterTimeline {
+                    selected: selected.id.clone(),
+                    newest: newest.id.escape_debug().to_string(),
+                })
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Timeline {
@@ -192,9 +214,7 @@ impl Timeline {
         if matches!(target, Target::Revision(_)) {
             return self.plan(target).is_ok();
         }
-        let bases = self.bases.iter().map(|base| base.manifest.point.time);
-        bases.chain(self.segments.iter().map(|it| it.name.until)).any(|time| time > newer.info.created)
-            || self.highest_revision() > newer.highest_revision()
+        self.last_active() > Some(newer.info.created) || self.highest_revision() > newer.highest_revision()
     }
 
     fn describe(&self) -> String {

@@ -1,15 +1,19 @@
 //! Decides which objects of a timeline are no longer needed. No I/O.
 //!
 //! Each decision names the objects that replace the deleted ones. The caller reads those back
-//! first, so that damage never removes the last usable copy. Intact key bundles are never deleted.
+//! first, so that damage never removes the last usable copy.
+
+use std::collections::BTreeSet;
 
 use time::{Duration, OffsetDateTime};
 
 use crate::catalog::{Base, Segment, Timeline};
-use crate::layout::{DAMAGED, ObjectName};
+use crate::layout::{BundleName, Checkpoint, DAMAGED, ObjectName, TimelineInfo};
 
 /// A snapshot without a manifest may still be in progress in a terminating Pod for this long.
 const UNFINISHED_AGE: Duration = Duration::HOUR;
+/// The most segments in one result, which bounds its memory. The next round deletes more.
+const MAX_DELETES: usize = 20_000;
 
 /// The objects before the retention period.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,54 +26,92 @@ pub struct Expired {
     pub paths: Vec<String>,
 }
 
+/// The newest restorable base that is certainly not later than `cutoff`.
+#[must_use]
+pub fn oldest_needed(timeline: &Timeline, cutoff: OffsetDateTime) -> Option<&Base> {
+    timeline.bases.iter().rfind(|base| base.manifest.not_after() <= cutoff && timeline.reach(base).is_some())
+}
+
 /// Returns what can be deleted while every state from `cutoff` on stays restorable.
 #[must_use]
 pub fn expired(timeline: &Timeline, cutoff: OffsetDateTime) -> Option<Expired> {
-    let is_usable = |base: &&Base| base.manifest.point.time <= cutoff && timeline.reach(base).is_some();
-    let base = timeline.bases.iter().rfind(is_usable)?;
+    let base = oldest_needed(timeline, cutoff)?;
     let older = timeline.bases.iter().map(|it| it.name).filter(|name| *name < base.name);
     let mut paths: Vec<_> = older.flat_map(|name| [name.manifest_path(), name.data_path()]).collect();
     let logged = timeline.segments.iter().filter(|segment| segment.name.last <= base.name.start);
-    paths.extend(logged.map(|segment| segment.name.path()));
+    paths.extend(logged.take(MAX_DELETES).map(|segment| segment.name.path()));
+    let checkpoints = timeline.checkpoints.iter().filter(|it| it.revision < base.name.start);
+    paths.extend(checkpoints.map(Checkpoint::path));
+    let keys = timeline.bundle_at(base.name.start);
+    paths.extend(timeline.bundles.iter().filter(|it| Some(*it) < keys).flat_map(BundleName::copies));
     for (path, _) in timeline.damaged.iter().filter(|(_, revision)| *revision <= base.name.start) {
-        match ObjectName::parse(path) {
-            Some(ObjectName::BaseData(name) | ObjectName::BaseManifest(name)) => {
-                paths.extend([name.manifest_path(), name.data_path()]);
-            }
-            Some(ObjectName::Segment(_)) => paths.push(path.clone()),
-            // Until a later bundle covers the base, the marker keeps restores from using older keys.
-            Some(ObjectName::Bundle(_)) if timeline.bundle_at(base.name.start).is_some() => {
-                paths.push(path.clone());
-            }
-            _ => continue,
+        // Until a later bundle covers the base, a marker keeps restores from using older keys.
+        if keys.is_some() || !matches!(ObjectName::parse(path), Some(ObjectName::Bundle(_))) {
+            paths.extend(with_marker(path));
         }
-        paths.push(format!("{path}{DAMAGED}"));
     }
     let mut segments = timeline.chain(base.name.start);
     segments.retain(|segment| segment.name.first <= base.manifest.point.revision);
     (!paths.is_empty()).then(|| Expired { base: base.clone(), segments, paths })
 }
 
-/// The paths of snapshots that were never completed, and that a later base has replaced.
+/// The paths of incomplete snapshots and of checkpoints that later ones have replaced.
 #[must_use]
 pub fn abandoned(timeline: &Timeline) -> Vec<String> {
-    let Some(newest) = timeline.bases.last() else { return Vec::new() };
-    let abandoned = timeline.unfinished.iter().filter(|name| newest.name.began - name.began > UNFINISHED_AGE);
-    abandoned.map(crate::BaseName::data_path).collect()
+    let is_replaced = |name: &&crate::BaseName| {
+        timeline.bases.last().is_some_and(|newest| newest.name.began - name.began > UNFINISHED_AGE)
+    };
+    let snapshots = timeline.unfinished.iter().filter(is_replaced).map(crate::BaseName::data_path);
+    let checkpoints = timeline.checkpoints.windows(2).filter(|pair| pair[0].revision == pair[1].revision);
+    snapshots.chain(checkpoints.map(|pair| pair[0].path())).collect()
 }
 
-/// Returns each segment that holds all revisions of other segments, together with those.
+/// The earlier timelines whose data `current` continues, oldest first. `ancestors` are the IDs of
+/// the timelines from which its cluster was restored.
+///
+/// The name alone is no proof: an empty reinstallation must not delete the only backup of the
+/// cluster that had its name.
 #[must_use]
-pub fn superseded(timeline: &Timeline) -> Vec<(Segment, Vec<Segment>)> {
-    let mut segments = timeline.segments.clone();
-    segments.sort_by_key(|segment| (segment.name.first, std::cmp::Reverse(segment.name.last)));
-    let mut groups: Vec<(Segment, Vec<Segment>)> = Vec::new();
-    for segment in segments {
-        match groups.last_mut() {
-            Some((cover, covered)) if segment.name.last <= cover.name.last => covered.push(segment),
-            _ => groups.push((segment, Vec::new())),
-        }
+pub fn predecessors(
+    current: &TimelineInfo,
+    all: &[TimelineInfo],
+    ancestors: &BTreeSet<String>,
+) -> Vec<TimelineInfo> {
+    let known: Vec<_> =
+        ancestors.iter().filter_map(|id| TimelineInfo::parse(id)).chain([current.clone()]).collect();
+    let is_predecessor = |info: &&TimelineInfo| {
+        info.cluster == current.cluster
+            && info.created < current.created
+            && known.iter().any(|it| it.owner == info.owner && it.created >= info.created)
+    };
+    all.iter().filter(is_predecessor).cloned().collect()
+}
+
+/// All paths of `old`, if it had ended when `current` began. A timeline that went on belongs to a
+/// control plane of which `current` is only a clone.
+#[must_use]
+pub fn ended(old: &Timeline, current: &TimelineInfo) -> Vec<String> {
+    if old.last_active() > Some(current.created) {
+        return Vec::new();
     }
-    groups.retain(|(_, covered)| !covered.is_empty());
-    groups
+    let bases = old.bases.iter().map(|base| base.name).chain(old.unfinished.iter().copied());
+    let mut paths: Vec<_> = bases.flat_map(|name| [name.manifest_path(), name.data_path()]).collect();
+    paths.extend(old.segments.iter().take(MAX_DELETES).map(|segment| segment.name.path()));
+    paths.extend(old.checkpoints.iter().map(Checkpoint::path));
+    paths.extend(old.damaged.iter().flat_map(|(path, _)| with_marker(path)));
+    paths.extend(old.bundles.iter().flat_map(BundleName::copies));
+    paths
+}
+
+/// The paths that belong to a damaged object. The marker comes last.
+fn with_marker(path: &str) -> Vec<String> {
+    let mut paths = match ObjectName::parse(path) {
+        Some(ObjectName::BaseData(name) | ObjectName::BaseManifest(name)) => {
+            vec![name.manifest_path(), name.data_path()]
+        }
+        Some(ObjectName::Bundle(name)) => name.copies().into(),
+        _ => vec![path.to_owned()],
+    };
+    paths.push(format!("{path}{DAMAGED}"));
+    paths
 }

@@ -14,7 +14,9 @@ pub const MAX_SEGMENT_SIZE: usize = 2 << 20;
 /// zstd's fastest regular level, which needs about 1 MiB of memory.
 pub(crate) const COMPRESSION_LEVEL: i32 = 1;
 
-const MAGIC: &[u8] = b"PHLOG001";
+const MAGIC: &[u8] = b"PHLOG002";
+/// The first format, which did not record when a revision can have been written.
+const MAGIC_WITHOUT_BOUNDS: &[u8] = b"PHLOG001";
 const DELETE: u8 = 0;
 const PUT: u8 = 1;
 const PUT_WITH_LEASE: u8 = 2;
@@ -26,6 +28,11 @@ pub struct Revision {
     pub number: i64,
     /// When etcd-backup received it. etcd does not record times.
     pub time: OffsetDateTime,
+    /// The earliest time at which it can have been written: that of the last read without it.
+    pub not_before: OffsetDateTime,
+    /// The latest time at which it can have been written. Differs from `time` only while the clocks
+    /// of the node and the store disagree.
+    pub not_after: OffsetDateTime,
     /// The changes, in etcd's order.
     pub changes: Vec<Change>,
 }
@@ -87,7 +94,9 @@ impl SegmentBuilder {
         (name.last, name.until) = (number, name.until.max(time));
         let out = &mut self.encoded;
         out.put_i64(number);
-        out.put_i64(milliseconds(name.until));
+        for time in [name.until, revision.not_before, revision.not_after] {
+            out.put_i64(milliseconds(time));
+        }
         out.put_u32(revision.changes.len() as u32);
         for change in &revision.changes {
             put_bytes(out, &change.key);
@@ -141,14 +150,18 @@ pub(crate) fn open(name: SegmentName, content: &[u8], identity: &Identity) -> Re
 }
 
 fn parse(mut input: Bytes) -> Option<Vec<Revision>> {
-    input.starts_with(MAGIC).then(|| input.advance(MAGIC.len()))?;
+    let has_bounds = input.starts_with(MAGIC);
+    (has_bounds || input.starts_with(MAGIC_WITHOUT_BOUNDS)).then(|| input.advance(MAGIC.len()))?;
     let mut revisions = Vec::new();
     while !input.is_empty() {
         let number = input.try_get_i64().ok()?;
-        let time = from_milliseconds(input.try_get_i64().ok()?)?;
+        let mut next_time = || from_milliseconds(input.try_get_i64().ok()?);
+        let time = next_time()?;
+        let (not_before, not_after) =
+            if has_bounds { (next_time()?, next_time()?) } else { (OffsetDateTime::UNIX_EPOCH, time) };
         let changes =
             (0..input.try_get_u32().ok()?).map(|_| parse_change(&mut input)).collect::<Option<_>>()?;
-        revisions.push(Revision { number, time, changes });
+        revisions.push(Revision { number, time, not_before, not_after, changes });
     }
     Some(revisions)
 }

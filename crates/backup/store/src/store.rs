@@ -1,8 +1,8 @@
-//! Lists, reads, writes and deletes the objects of timelines.
+//! Reads, writes and deletes the objects of timelines.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
@@ -10,18 +10,22 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt as _};
 use pki_age::Identity;
+use time::OffsetDateTime;
 
-use crate::layout::{DAMAGED, ObjectName};
+use crate::layout::DAMAGED;
 use crate::{
-    Base, BaseManifest, BundleName, Catalog, Listing, Revision, SealedSegment, Segment, SegmentName,
-    StoreConfig, StoreError, StoreUrl, Target, Timeline, TimelineInfo,
+    BundleName, Catalog, Checkpoint, Listing, Revision, SealedSegment, Segment, SegmentName, StoreConfig,
+    StoreError, StoreUrl, Target, Timeline,
 };
+
+/// The folder next to the timelines in which [`Store::clock`] writes.
+const CLOCK_FOLDER: &str = "clock";
 
 /// A client of a store. Cheap to clone.
 #[derive(Clone)]
 pub struct Store {
-    url: StoreUrl,
-    objects: Arc<dyn ObjectStore>,
+    pub(crate) url: StoreUrl,
+    pub(crate) objects: Arc<dyn ObjectStore>,
 }
 
 impl fmt::Debug for Store {
@@ -89,95 +93,83 @@ impl Store {
         Self { url: "memory".parse().unwrap(), objects: Arc::new(object_store::memory::InMemory::new()) }
     }
 
-    /// Lists all timelines with their objects. Needs no key.
-    pub async fn catalog(&self) -> Result<Catalog, StoreError> {
-        let mut timelines = Vec::new();
-        for info in self.timelines().await? {
-            timelines.push(self.timeline(info).await?);
-        }
-        Ok(Catalog { timelines })
+    /// Returns the time by the store's clock, which may be rounded down to a second.
+    ///
+    /// Writes an empty object and deletes it again. `unique` keeps its name apart from others.
+    pub async fn clock(&self, unique: u64) -> Result<OffsetDateTime, StoreError> {
+        let name = format!("{unique:016x}");
+        self.put(CLOCK_FOLDER, &name, Bytes::new()).await?;
+        let found = self.objects.head(&location(CLOCK_FOLDER, &name)).await;
+        let found = found.map_err(|error| self.failed("read", CLOCK_FOLDER, &name, &error));
+        // Retention reports a store that denies deletes.
+        drop(self.delete(CLOCK_FOLDER, &[name]).await);
+        Ok(SystemTime::from(found?.last_modified).into())
     }
 
-    /// Lists the timelines, oldest first. Other folders and objects are ignored.
-    pub async fn timelines(&self) -> Result<Vec<TimelineInfo>, StoreError> {
-        let listed = self.objects.list_with_delimiter(None).await;
-        let folders = listed.map_err(|error| StoreError::request("list", self.url.object(""), &error))?;
-        let mut timelines: Vec<_> = folders
-            .common_prefixes
-            .iter()
-            .filter_map(|folder| TimelineInfo::parse(folder.as_ref()))
-            .collect();
-        timelines.sort_by_key(|info| info.created);
-        Ok(timelines)
-    }
-
-    /// Lists the objects of one timeline, and reads its manifests.
-    pub async fn timeline(&self, info: TimelineInfo) -> Result<Timeline, StoreError> {
-        let mut timeline = Timeline::new(info);
-        let (id, folder) = (timeline.id.clone(), format!("{}/", timeline.id));
-        let (mut snapshots, mut manifests, mut damaged) = (BTreeMap::new(), Vec::new(), Vec::new());
-        // Servers differ in the order of a listing.
-        let mut listing = self.objects.list(Some(&Path::from(id.as_str())));
-        while let Some(object) = listing.try_next().await.map_err(|it| self.failed("list", &id, "", &it))? {
-            let path = object.location.as_ref().strip_prefix(&folder).unwrap_or_default();
-            match ObjectName::parse(path) {
-                Some(ObjectName::BaseData(name)) => drop(snapshots.insert(name, object.size)),
-                Some(ObjectName::BaseManifest(name)) => manifests.push(name),
-                Some(ObjectName::Segment(name)) => {
-                    timeline.segments.push(Segment { name, size: object.size });
-                }
-                Some(ObjectName::Bundle(name)) => timeline.add_bundle(name),
-                None => damaged.extend(path.strip_suffix(DAMAGED).map(str::to_owned)),
-            }
-        }
-        timeline.segments.sort_unstable();
-        for name in manifests {
-            let json = match self.read(&id, &name.manifest_path()).await {
-                // Retention has deleted the base since the listing.
-                Err(StoreError::Missing { .. }) => continue,
-                read => read?,
-            };
-            let is_valid =
-                |it: &BaseManifest| it.format == BaseManifest::FORMAT && it.point.revision >= name.start;
-            match (serde_json::from_slice(&json).ok().filter(is_valid), snapshots.remove(&name)) {
-                (None, _) => damaged.push(name.manifest_path()),
-                (Some(manifest), size) if size == Some(manifest.stored_size) => {
-                    timeline.add_base(Base { name, manifest });
-                }
-                _ => damaged.push(name.data_path()),
-            }
-        }
-        timeline.unfinished = snapshots.into_keys().collect();
-        for path in damaged {
-            timeline.add_damaged(&path);
-        }
-        Ok(timeline)
-    }
-
-    /// Returns a key bundle as the certificate authority encrypted it. Checks its SHA-256.
+    /// Returns a key bundle as the certificate authority encrypted it, from either intact copy.
     pub async fn read_bundle(&self, timeline: &str, name: &BundleName) -> Result<Vec<u8>, StoreError> {
-        let bundle = self.read(timeline, &name.path()).await?;
+        let [first, spare] = name.copies();
+        match self.read_copy(timeline, name, &first).await {
+            Err(error) => self
+                .read_copy(timeline, name, &spare)
+                .await
+                .map_err(|it| if it.lost_path().is_some() { error } else { it }),
+            read => read,
+        }
+    }
+
+    async fn read_copy(&self, timeline: &str, name: &BundleName, path: &str) -> Result<Vec<u8>, StoreError> {
+        let bundle = self.read(timeline, path).await?;
         if BundleName::checksum(&bundle) != name.sha256 {
             let reason = "its SHA-256 differs from the one in its name".to_owned();
-            return Err(StoreError::Damaged { object: self.object(timeline, &name.path()), reason });
+            return Err(StoreError::Damaged { object: self.object(timeline, path), reason });
         }
         Ok(bundle)
     }
 
-    /// Stores a key bundle, and reads it back.
+    /// Reads both copies of a key bundle. If only one is intact, returns the error of the other.
+    pub async fn verify_bundle(
+        &self,
+        timeline: &str,
+        name: &BundleName,
+    ) -> Result<Option<StoreError>, StoreError> {
+        for path in name.copies() {
+            match self.read_copy(timeline, name, &path).await {
+                Err(error) if error.lost_path().is_some() => {
+                    return self.read_bundle(timeline, name).await.map(|_| Some(error));
+                }
+                read => drop(read?),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Stores each copy of a key bundle that is not intact, and reads it back.
     pub async fn write_bundle(
         &self,
         timeline: &str,
         name: &BundleName,
         bundle: Bytes,
     ) -> Result<(), StoreError> {
-        self.put(timeline, &name.path(), bundle).await?;
-        let read = self.read_bundle(timeline, name).await;
-        if matches!(read, Err(StoreError::Damaged { .. })) {
-            // If the bucket forbids deletes, the next verification marks the object.
-            drop(self.delete(timeline, &[name.path()]).await);
+        for path in name.copies() {
+            // Some stores lose an object if a client leaves while it overwrites the object.
+            if self.read_copy(timeline, name, &path).await.is_ok() {
+                continue;
+            }
+            self.put(timeline, &path, bundle.clone()).await?;
+            let read = self.read_copy(timeline, name, &path).await;
+            if matches!(read, Err(StoreError::Damaged { .. })) {
+                // If the bucket forbids deletes, the next verification reports the object.
+                drop(self.delete(timeline, &[path]).await);
+            }
+            read?;
         }
-        read.map(drop)
+        Ok(())
+    }
+
+    /// Stores a checkpoint.
+    pub async fn write_checkpoint(&self, timeline: &str, checkpoint: Checkpoint) -> Result<(), StoreError> {
+        self.put(timeline, &checkpoint.path(), Bytes::new()).await
     }
 
     /// Returns the revisions of a segment, oldest first.
@@ -249,8 +241,16 @@ impl Store {
     }
 
     pub(crate) async fn put(&self, timeline: &str, path: &str, content: Bytes) -> Result<(), StoreError> {
-        let written = self.objects.put(&location(timeline, path), content.into()).await;
-        written.map(drop).map_err(|error| self.failed("write", timeline, path, &error))
+        let written = self.objects.put(&location(timeline, path), content.clone().into()).await;
+        match written.map_err(|error| self.failed("write", timeline, path, &error)) {
+            // After a lost response, a store that denies overwrites would reject every retry.
+            Err(error)
+                if error.is_denied() && self.read(timeline, path).await.is_ok_and(|it| it == content) =>
+            {
+                Ok(())
+            }
+            written => written.map(drop),
+        }
     }
 
     pub(crate) async fn put_multipart(
@@ -282,7 +282,7 @@ impl Store {
         self.url.object(&format!("{timeline}/{path}"))
     }
 
-    fn failed(
+    pub(crate) fn failed(
         &self,
         action: &'static str,
         timeline: &str,

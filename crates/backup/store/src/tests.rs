@@ -29,7 +29,13 @@ fn info(cluster: &str, created: i64) -> TimelineInfo {
 
 /// A key bundle whose content is `id`.
 fn bundle(revision: i64, id: &str) -> BundleName {
-    BundleName { revision, time: at(revision), id: id.into(), sha256: BundleName::checksum(id.as_bytes()) }
+    BundleName {
+        revision,
+        time: at(revision),
+        id: id.into(),
+        sha256: BundleName::checksum(id.as_bytes()),
+        admin_kubeconfig: 1,
+    }
 }
 
 /// A timeline with bases as (start, revision of the manifest) and segments as (first, last).
@@ -37,9 +43,16 @@ fn timeline(bases: &[(i64, i64)], segments: &[(i64, i64)]) -> Timeline {
     let mut timeline = Timeline::new(info("demo", 0));
     timeline.add_bundle(bundle(0, "0a"));
     for &(start, revision) in bases {
-        let (etcd_version, sha256) = Default::default();
-        let manifest =
-            BaseManifest { format: 1, point: point(revision), etcd_version, size: 0, stored_size: 0, sha256 };
+        let (etcd_version, sha256, context) = Default::default();
+        let manifest = BaseManifest {
+            format: 1,
+            point: point(revision),
+            etcd_version,
+            size: 0,
+            stored_size: 0,
+            sha256,
+            context,
+        };
         timeline.add_base(Base { name: BaseName { start, began: at(start) }, manifest });
     }
     for &(first, last) in segments {
@@ -108,7 +121,13 @@ fn any_change() -> impl Strategy<Value = Change> {
 async fn write_segment(store: &Store, name: SegmentName, history: &[Vec<Change>]) {
     let mut builder = SegmentBuilder::default();
     for number in name.first..=name.last {
-        builder.push(&Revision { number, time: at(number), changes: history[number as usize].clone() });
+        builder.push(&Revision {
+            number,
+            time: at(number),
+            not_before: at(number - 1),
+            not_after: at(number),
+            changes: history[number as usize].clone(),
+        });
     }
     let sealed = builder.seal(&IDENTITY).unwrap().unwrap();
     assert_eq!(sealed.name, name);
@@ -149,10 +168,10 @@ proptest! {
 
     #[test]
     fn deleting_superseded_segments_loses_nothing(timeline in any_timeline()) {
-        let covered = retention::superseded(&timeline).into_iter().flat_map(|(_, covered)| covered);
+        let covered = timeline.covers().flat_map(|(_, covered)| covered);
         let rest = without(&timeline, &covered.map(|segment| segment.name.path()).collect::<Vec<_>>());
         prop_assert_eq!(restorable(&rest), restorable(&timeline));
-        prop_assert_eq!(retention::superseded(&rest), []);
+        prop_assert!(rest.segments.windows(2).all(|it| it[0].name.first < it[1].name.first && it[0].name.last < it[1].name.last));
     }
 
     #[test]
@@ -162,7 +181,8 @@ proptest! {
             ObjectName::BaseData(base),
             ObjectName::BaseManifest(base),
             ObjectName::Segment(SegmentName { first, last: first + more, from: time, until: time }),
-            ObjectName::Bundle(BundleName { revision: first, ..bundle(second, "0a") }),
+            ObjectName::Bundle(BundleName { revision: first, admin_kubeconfig: 1 + more as u64 % 3, ..bundle(second, "0a") }),
+            ObjectName::Checkpoint(Checkpoint { revision: first, time }),
         ] {
             prop_assert_eq!(ObjectName::parse(&format!("{}.damaged", name.path())), None);
             prop_assert_eq!(ObjectName::parse(&name.path()), Some(name));
@@ -194,7 +214,7 @@ proptest! {
                 let revision = *pick.get(&targets);
                 let target = [Target::Revision(revision), Target::Time(at(revision))][index % 2];
                 let plan = timeline.plan(target).unwrap();
-                assert_eq!(store.resolve(&plan, &IDENTITY).await.unwrap(), point(revision));
+                assert_eq!(store.resolve(&plan, &IDENTITY).await.unwrap().point, point(revision));
                 let (mut fold, mut changes) = (store.fold(&plan, &IDENTITY), Vec::new());
                 while let Some(batch) = fold.next().await.unwrap() {
                     changes.extend(batch);
@@ -228,12 +248,66 @@ fn a_base_beyond_the_end_of_the_log_is_reported_as_a_loss() {
 }
 
 #[test]
-fn a_time_long_after_the_last_received_change_is_rejected() {
-    let timeline = timeline(&[(10, 10)], &[(11, 400)]);
-    let check = |target| timeline.plan(target).unwrap().check_resolved(point(20));
-    assert_eq!([check(Target::Time(at(50))), check(Target::Latest)], [Ok(()), Ok(())]);
-    let error = check(Target::Time(at(51))).unwrap_err().to_string();
-    assert!(error.contains("08:00:20Z") && error.contains("give revision 20 instead"), "{error}");
+fn a_time_must_be_inside_the_period_in_which_the_state_was_current() {
+    let resolved = Resolved { point: point(20), not_after: at(22), current_at: at(400) };
+    let check = |second| resolved.check(Target::Time(at(second)));
+    assert_eq!([check(22), check(405), resolved.check(Target::Latest)], [Ok(()), Ok(()), Ok(())]);
+    assert!(matches!(check(21), Err(PlanError::WrongClock { .. })));
+    assert!(matches!(check(406), Err(PlanError::Behind { revision: 20, .. })));
+}
+
+#[test]
+fn a_later_timeline_must_be_ignored_by_name_each_time() {
+    let timelines = vec![named("demo", 1, 10), named("demo", 30, 40), named("moved", 60, 70)];
+    let catalog = Catalog { timelines: timelines.clone() };
+    let allows = |selected: usize, destination, ignored: Option<usize>| {
+        catalog
+            .check_newest(&timelines[selected], destination, ignored.map(|it| timelines[it].id.as_str()))
+            .is_ok()
+    };
+    assert!(allows(1, "demo", None) && allows(0, "demo", Some(1)) && allows(1, "moved", Some(2)));
+    assert!(!allows(0, "demo", None) && !allows(0, "clone", None));
+    assert!(!allows(1, "moved", None) && !allows(0, "moved", Some(1)));
+}
+
+#[test]
+fn only_an_ancestor_that_has_ended_can_be_deleted() {
+    let owned = |cluster, created, owner| TimelineInfo { owner, ..info(cluster, created) };
+    let all = [
+        owned("demo", 1, 1),
+        owned("demo", 2, 1),
+        owned("demo", 3, 1),
+        owned("demo", 4, 2),
+        owned("other", 5, 3),
+        owned("demo", 6, 4),
+        owned("demo", 7, 4),
+        owned("demo", 8, 4),
+    ];
+    let ancestors = [all[1].to_string(), all[4].to_string()].into();
+    assert_eq!(retention::predecessors(&all[6], &all, &ancestors), [0, 1, 5].map(|it| all[it].clone()));
+    assert_eq!(retention::predecessors(&all[3], &all, &BTreeSet::new()), [], "a reinstallation");
+    let mut old = named("demo", 1, 10);
+    assert!(!without(&old, &retention::ended(&old, &info("demo", 30))).has_data());
+    old.add_checkpoint(Checkpoint { revision: 19, time: at(31) });
+    assert!(retention::ended(&old, &info("demo", 30)).is_empty(), "the sleeping source of a clone");
+}
+
+#[tokio::test]
+async fn a_listing_holds_few_replaced_objects_and_all_needed_ones() {
+    let (store, id) = (Store::in_memory(), info("demo", 0).to_string());
+    let path = |first, last| SegmentName { first, last, from: at(first), until: at(last) }.path();
+    let joined = (0..15).map(|it| path(it * 1000 + 1, it * 1000 + 1000));
+    let small =
+        (1..=15_000).flat_map(|it| [path(it, it), Checkpoint { revision: 15_000, time: at(it) }.path()]);
+    for path in small.chain(joined).chain([path(1, 1000) + ".damaged"]) {
+        store.put(&id, &path, Bytes::new()).await.unwrap();
+    }
+    let listed = store.timeline(info("demo", 0)).await.unwrap();
+    assert_eq!((listed.chain(0).len(), listed.segments.len()), (1014, 1014 + scan::MAX_REPLACED));
+    assert_eq!(
+        (listed.checkpoint_at(15_000), listed.checkpoints.len()),
+        (Some(at(15_000)), 1 + scan::MAX_REPLACED)
+    );
 }
 
 #[test]
@@ -301,7 +375,7 @@ async fn write_base(store: &Store, start: i64, snapshot: &[u8]) -> Result<Base, 
     for chunk in snapshot.chunks(20_001) {
         writer.write(chunk).await?;
     }
-    writer.finish(point(start), "3.7.3").await
+    writer.finish(point(start), "3.7.3", BaseContext::default()).await
 }
 
 #[tokio::test]
@@ -329,6 +403,9 @@ async fn damaged_objects_are_found_and_named() {
         read.extend(chunk);
     }
     assert!(read == snapshot);
+
+    store.delete(&id, &keys.copies()[1..]).await.unwrap();
+    assert!(matches!(store.verify_bundle(&id, &keys).await, Ok(Some(StoreError::Missing { .. }))));
 
     let other = store.read(&intact.id, &names[1].path()).await.unwrap();
     for path in [base.name.data_path(), names[0].path(), keys.path()] {

@@ -18,3 +18,5 @@ pub const STATUS: &str = "status";
 pub const NEWEST_KEYS: &str = "newest-keys.age";
 /// In the restore ConfigMap: the encrypted keys of the key bundle at the restored point.
 pub const TARGET_KEYS: &str = "target-keys.age";
+/// In the restore ConfigMap: the highest admin kubeconfig number of any timeline, in decimal.
+pub const ADMIN_KUBECONFIG: &str = "admin-kubeconfig";

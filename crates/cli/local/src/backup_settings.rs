@@ -35,6 +35,14 @@ pub struct BackupSettings {
     pub(crate) retention_seconds: Option<u64>,
 }
 
+impl BackupSettings {
+    /// `None` only if the stored URL was edited.
+    pub(crate) fn store(&self) -> Option<StoreConfig> {
+        let (credentials, ca_file) = (self.credentials.clone(), self.ca_file.clone());
+        Some(StoreConfig { url: self.url.parse().ok()?, credentials, ca_file })
+    }
+}
+
 impl RequestedBackup {
     /// Fills absent flags from the stored settings. `None` means that there is no backup.
     pub(crate) fn resolve(
@@ -75,7 +83,10 @@ impl RequestedBackup {
         settings: Option<&BackupSettings>,
         state: &Path,
     ) -> Result<(), SettingsError> {
-        let (Some(OrNone(Some(url))), Some(settings)) = (&self.url, settings) else { return Ok(()) };
+        let (Some(OrNone(Some(url))), Some(config)) = (&self.url, settings.and_then(BackupSettings::store))
+        else {
+            return Ok(());
+        };
         let failed =
             |error: &dyn std::error::Error| SettingsError::Backup(base_telemetry::error_chain(error));
         match url.directory() {
@@ -88,9 +99,7 @@ impl RequestedBackup {
             }
             _ => {}
         }
-        let (credentials, ca_file) = (settings.credentials.clone(), settings.ca_file.clone());
-        let store =
-            Store::open(&StoreConfig { url: url.clone(), credentials, ca_file }).map_err(|it| failed(&it))?;
+        let store = Store::open(&config).map_err(|it| failed(&it))?;
         store.timelines().await.map(drop).map_err(|error| failed(&error))
     }
 }

@@ -149,7 +149,7 @@ pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepar
 
     settings.restored |= request.seed.as_ref().is_some_and(Seed::has_data);
     settings.imported |= matches!(request.seed, Some(Seed::Import { snapshot: Some(_), .. }));
-    let (manifest, ports) = manifest(&directory, request.name, settings)?;
+    let (mut manifest, ports) = manifest(&directory, request.name, settings)?;
     let plan = Plan::new(&PlanInputs {
         name: &manifest.name,
         settings: &manifest.settings,
@@ -162,7 +162,8 @@ pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepar
     port_check::all_free(&plan)?;
     if let Some(seed) = &request.seed {
         let version = check_components(&manifest.settings).await?.into();
-        Box::pin(seed.write(&paths, &manifest.settings, version, display)).await?;
+        Box::pin(seed.write(&paths, &manifest.name.to_string(), &mut manifest.settings, version, display))
+            .await?;
     }
     directory.record(manifest.clone())?;
     if request.seed.is_some() {

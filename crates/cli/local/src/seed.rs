@@ -13,6 +13,7 @@ use supervisor_flags::Release;
 use supervisor_flags::skew::{self, SkewCheck};
 use time::OffsetDateTime;
 
+use crate::backup_settings::BackupSettings;
 use crate::display::Display;
 use crate::paths::StatePaths;
 use crate::settings::Settings;
@@ -85,7 +86,8 @@ impl Seed {
     pub(crate) async fn write(
         &self,
         paths: &StatePaths,
-        settings: &Settings,
+        name: &str,
+        settings: &mut Settings,
         version: Release,
         display: &mut Display,
     ) -> Result<(), SeedError> {
@@ -93,8 +95,14 @@ impl Seed {
         let volume = paths.data(&Component::Etcd.instance(0));
         let keys = match self {
             Self::Backup(source) => {
-                let restore = Restore::plan(source).await?;
-                let bundles = BundlePair { newest: &restore.newest_keys, at_target: &restore.target_keys };
+                let mut restore = Restore::plan(source).await?;
+                let backup = settings.backup.as_ref().and_then(BackupSettings::store);
+                restore.check_destination(name, backup.as_ref()).await?;
+                let bundles = BundlePair {
+                    newest: &restore.newest_keys,
+                    at_target: &restore.target_keys,
+                    admin_kubeconfig: restore.admin_kubeconfig,
+                };
                 let (origin, subnets) = (restore.to_string(), &settings.service_subnets);
                 let keys = ImportedKeys::from_backup(bundles, &restore.identity, &origin, subnets)?;
                 if let Some(recorded) = &keys.kubernetes_version {
@@ -103,6 +111,9 @@ impl Seed {
                 }
                 display.message(&format!("Restoring {restore}, with the cluster CA {}.", keys.fingerprint));
                 restore.download(&volume).await?;
+                let state = format!("{restore}, with the cluster CA {}", keys.fingerprint);
+                tracing::info!(state, "downloaded the backup");
+                settings.restored_from = Some(state);
                 keys
             }
             Self::Import { pki, snapshot } => {

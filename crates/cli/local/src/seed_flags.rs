@@ -34,6 +34,9 @@ pub struct RestoreArguments {
     /// clusters
     #[arg(long, value_name = "NAME", requires = "restore_from")]
     restore_cluster: Option<String>,
+    /// ID of the newest timeline. Required to restore an earlier timeline, which drops the work since
+    #[arg(long, value_name = "ID", requires = "restore_from")]
+    restore_ignore_timeline: Option<String>,
     /// Directory with one file per credential of the store, named like the provider's environment
     /// variable [default: read the environment variables]
     #[arg(long, value_name = "DIR", requires = "restore_from")]
@@ -68,6 +71,7 @@ impl RestoreArguments {
             identity_file,
             cluster: self.restore_cluster,
             target: target(self.restore_time, self.restore_revision),
+            ignored_timeline: self.restore_ignore_timeline,
         })))
     }
 }

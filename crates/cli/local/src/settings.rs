@@ -94,6 +94,9 @@ pub struct Settings {
     /// Whether etcd was set to start from a backup or a snapshot. It then never starts empty.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restored: bool,
+    /// Describes the state of the backup from which the control plane was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<String>,
     /// Whether the data came from another cluster's snapshot, which has add-ons of its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub imported: bool,
@@ -230,6 +233,7 @@ impl Requested {
                 recorded.and_then(|known| known.hibernate_after_seconds),
             ),
             restored: recorded.is_some_and(|known| known.restored),
+            restored_from: recorded.and_then(|known| known.restored_from.clone()),
             imported: recorded.is_some_and(|known| known.imported),
             api: self.api.resolve(recorded.map(|it| it.api.clone()).unwrap_or_default()),
             etcd_members: pick(self.etcd_members, |known| known.etcd_members, 3),

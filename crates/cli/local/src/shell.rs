@@ -28,8 +28,13 @@ pub(crate) fn ready_message(manifest: &Manifest, paths: &StatePaths) -> String {
         commands.push("kubectl get namespaces".to_owned());
     }
     commands.push(paths.command("status"));
+    let restored = manifest
+        .settings
+        .restored_from
+        .as_ref()
+        .map_or_else(String::new, |it| format!("\nIt was restored from {it}."));
     format!(
-        "\nThe control plane {name} is ready at {server}.\n\n\
+        "\nThe control plane {name} is ready at {server}.{restored}\n\n\
          To use it, paste these commands into a shell:\n\n  {commands}\n\n\
          To stop it and keep its data, run `{down}`.",
         name = manifest.name,

@@ -174,11 +174,17 @@ pub struct BackupStatus {
     /// When the newest base was taken.
     #[serde(with = "time::serde::rfc3339::option")]
     pub last_base: Option<OffsetDateTime>,
-    /// When a verification last found no damage. It lists the timeline and reads new objects back.
+    /// When a verification last found no damage. It lists the timeline, and reads back the new and
+    /// changed objects and a 24th of the others.
     #[serde(with = "time::serde::rfc3339::option")]
     pub last_verification: Option<OffsetDateTime>,
-    /// The damage that the last verification found. Null if it found none.
+    /// The damage that a verification found. It is cleared by a clean one at least an hour later.
     pub verification_failure: Option<String>,
+    /// The number of objects in the timeline that are excluded from restores.
+    #[serde(default)]
+    pub damaged_objects: u32,
+    /// The error of a task that keeps failing, such as a base, retention or the clock check.
+    pub failure: Option<String>,
     /// The number of objects that were uploaded since etcd-backup started.
     pub uploads: u64,
 }

@@ -162,6 +162,11 @@ fn backup_metrics(backup: &BackupStatus) -> Registry {
             "1 if the last verification found damage, and 0 if not",
             i64::from(backup.verification_failure.is_some()),
         ),
+        (
+            "task_failing",
+            "1 while a task such as a base, retention or the clock check fails",
+            i64::from(backup.failure.is_some()),
+        ),
     ] {
         let gauge = Gauge::<i64>::default();
         gauge.set(value);

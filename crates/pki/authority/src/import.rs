@@ -63,6 +63,8 @@ pub struct BundlePair<'a> {
     pub newest: &'a [u8],
     /// From the bundle at the restored point. It has the keys that encrypt the restored Secrets.
     pub at_target: &'a [u8],
+    /// The highest admin kubeconfig number of any timeline. It can exceed that of both bundles.
+    pub admin_kubeconfig: u64,
 }
 
 /// Keys cannot be restored or imported. Nothing was stored.
@@ -127,7 +129,8 @@ impl ImportedKeys {
             let keys = bundle.key_sets.remove(id.name());
             stored.insert(id, keys.ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?);
         }
-        let keys = Self::with_manifest(stored, origin, Some(newest.admin_kubeconfig))?;
+        let keys =
+            Self::with_manifest(stored, origin, Some(newest.admin_kubeconfig.max(bundles.admin_kubeconfig)))?;
         Ok(Self { kubernetes_version: at_target.kubernetes_version, ..keys })
     }
 

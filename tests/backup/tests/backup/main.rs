@@ -9,9 +9,11 @@
 
 mod bad_input;
 mod history;
+mod lost_objects;
 mod outages;
 mod revocation;
 mod state;
+mod times;
 mod two_writers;
 
 use std::time::Duration;

@@ -8,7 +8,8 @@ use rand::Rng as _;
 use test_harness::{BackupStatus, Backups, ControlPlane, Frozen, Minio, SMALLEST, eventually, memory_mib};
 use tokio::time::Instant;
 
-use crate::state::Checker;
+use crate::state::{Checker, read};
+use crate::times::{HIBERNATE, until_asleep};
 use crate::{BACKUP, TIMEOUT, kill_process, start};
 
 /// Writes a value that does not compress, and returns the revision.
@@ -163,19 +164,29 @@ async fn volumes_that_were_set_back_begin_a_new_timeline() {
     let data = plane.instance("etcd-0").await.data_directory.unwrap().display().to_string();
     plane.stop().await;
     test_harness::shell(&format!("cp -a {data} {data}.old")).await;
+    plane.set_arguments(&[HIBERNATE]);
     plane.start();
     plane.until_ready(TIMEOUT).await;
     let mut etcd = plane.etcd().await;
     for key in 0..50 {
         put(&mut etcd, key, 10).await;
     }
+    // The log ends with the delete of a key that the other history does not have either.
+    until_asleep(&plane).await;
+    let has_expired = async || {
+        Some(read(&etcd, "/registry/peerserverleases/", 0).await)
+            .filter(|it| !it.is_empty())
+            .map_or(Ok(()), Err)
+    };
+    eventually("the API server's lease has expired", TIMEOUT, has_expired).await;
+    etcd.delete("/outage/49", None).await.unwrap();
     plane.stop().await;
     let before = backups.catalog().await;
     assert_eq!(before.timelines.len(), 1, "a restart continues the timeline");
 
     // Without a backup, etcd passes the stored revision with other content.
     test_harness::shell(&format!("rm -r {data} && mv {data}.old {data}")).await;
-    plane.set_arguments(&["--backup-to=none"]);
+    plane.set_arguments(&["--backup-to=none", "--hibernate-after=none"]);
     plane.start();
     plane.until_ready(TIMEOUT).await;
     let mut etcd = plane.etcd().await;

@@ -42,7 +42,7 @@ impl<'a> Checker<'a> {
     pub(crate) async fn check(&mut self, source: &Client, target: Target) -> i64 {
         let plan = self.backups.catalog().await.plan(None, target).unwrap();
         let (store, identity) = (self.backups.store(), self.backups.data_identity(&plan.timeline).await);
-        let revision = store.resolve(&plan, &identity).await.unwrap().revision;
+        let revision = store.resolve(&plan, &identity).await.unwrap().point.revision;
         let (mut state, mut fold) = (self.base(&plan).await, store.fold(&plan, &identity));
         while let Some(changes) = fold.next().await.unwrap() {
             for change in changes {

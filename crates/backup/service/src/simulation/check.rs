@@ -13,7 +13,7 @@ use time::{Duration, OffsetDateTime};
 
 use super::fake_cluster::{Data, Entry, Keys, identity_text};
 use super::fake_store::TrueClock;
-use super::world::{RECIPIENTS, RETENTION, World, store_config};
+use super::world::{CLUSTER, RECIPIENTS, RETENTION, World, store_config};
 
 /// The documented precision of a restore by time and of the RPO.
 const PRECISION: Duration = Duration::seconds(5);
@@ -58,11 +58,16 @@ fn source(cluster: Option<&str>, target: Target) -> Source {
         identity_file: PathBuf::new(),
         cluster: cluster.map(str::to_owned),
         target,
+        ignored_timeline: None,
     }
 }
 
 async fn download(store: &Store, source: &Source) -> Result<Restored, RestoreError> {
-    let restore = Restore::plan_in(store.clone(), OPERATOR.clone(), source).await?;
+    let mut restore = Restore::plan_in(store.clone(), OPERATOR.clone(), source).await?;
+    // The other restores are drills.
+    if source.ignored_timeline.is_some() {
+        restore.check_destination(CLUSTER, None).await?;
+    }
     // A memory file system spares thousands of disk flushes.
     let volume = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     restore.download(volume.path()).await?;
@@ -78,7 +83,11 @@ async fn download(store: &Store, source: &Source) -> Result<Restored, RestoreErr
         };
     }
     let open = |keys| serde_json::from_slice::<Keys>(&OPERATOR.decrypt(keys).unwrap()).unwrap();
-    let keys = Keys { generation: open(&restore.target_keys).generation, ..open(&restore.newest_keys) };
+    let keys = Keys {
+        generation: open(&restore.target_keys).generation,
+        admin_kubeconfig: restore.admin_kubeconfig,
+        ..open(&restore.newest_keys)
+    };
     Ok(Restored { timeline: restore.timeline().to_owned(), revision: restore.point().revision, data, keys })
 }
 
@@ -209,15 +218,23 @@ pub(super) async fn is_complete(world: &World, findings: &mut Findings) {
 /// Restores in place of the running control plane. Only an operator who `is_deliberate` may lose
 /// the work of a later timeline.
 pub(super) async fn replacement(
-    world: &World,
+    world: &mut World,
     findings: &mut Findings,
     target: Target,
     is_deliberate: bool,
 ) -> Option<Restored> {
     let store = world.cluster.store.copy();
     let newest = store.catalog().await.unwrap().select(None).ok()?.pop()?.id.clone();
-    let restored = restore(world, findings, &store, &source(None, target)).await.ok()?;
-    findings.require(is_deliberate || restored.timeline == newest, "a restore drops later work", target);
+    if is_deliberate {
+        world.kept_timeline.clone_from(&newest);
+    }
+    let source = Source { ignored_timeline: Some(world.kept_timeline.clone()), ..source(None, target) };
+    let restored = restore(world, findings, &store, &source).await.ok()?;
+    findings.require(
+        world.kept_timeline == newest || restored.timeline == newest,
+        "a restore drops later work",
+        target,
+    );
     findings.require(
         restored.keys.admin_kubeconfig >= world.revoked,
         "a restore undoes a revocation",

@@ -1,10 +1,10 @@
 //! A fake etcd and a fake certificate-authority, which record every history that etcd has had.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use backup_store::{Change, Store, StoreError};
+use backup_store::{Store, StoreError};
 use base64::Engine as _;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
@@ -161,10 +161,14 @@ impl Member for FakeMember {
         Ok(self.state()?.revision())
     }
 
-    async fn contradicts(&self, revision: i64, change: &Change) -> Result<bool, Error> {
-        let state = self.state()?;
-        let found = state.at(revision).unwrap().data.get(str::from_utf8(&change.key).unwrap());
-        Ok(revision >= state.compacted && found.map(String::as_bytes) != change.value.as_deref())
+    async fn names(&self, prefix: &str) -> Result<BTreeSet<String>, Error> {
+        Ok(self
+            .state()?
+            .last()
+            .data
+            .keys()
+            .filter_map(|key| Some(key.strip_prefix(prefix)?.to_owned()))
+            .collect())
     }
 
     async fn watch(&self, first: i64) -> Result<Responses<'_, Watched>, Error> {

@@ -74,7 +74,8 @@ impl Step {
                 7 => vec![Self::WatchDelay(random.random_range(0..4))],
                 8 => vec![Self::Compact(random.random_range(0..10))],
                 9 => vec![Self::RollBack(random.random_range(1..12), random.random_range(0..20))],
-                10 => vec![if random.random() { Self::Skew(skew, 0) } else { Self::Skew(0, skew) }],
+                // One of the two clocks is right.
+                10 => vec![if seed.is_multiple_of(2) { Self::Skew(skew, 0) } else { Self::Skew(0, skew) }],
                 11 => vec![Self::Lose(part)],
                 12 => vec![Self::Damage(part)],
                 13 => vec![Self::RotateKey, Self::Work(3)],

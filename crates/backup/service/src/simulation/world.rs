@@ -49,6 +49,8 @@ pub(super) struct World {
     pub(super) revoked: u64,
     /// The target of the last restore, which the operator has left in the values.
     pub(super) kept_target: Target,
+    /// The timeline that the operator last chose to ignore, which is also left in the values.
+    pub(super) kept_timeline: String,
     /// The timeline, revision and true time of states that were listed as restorable.
     pub(super) promised: BTreeSet<(String, i64, OffsetDateTime)>,
 }
@@ -75,6 +77,7 @@ impl World {
             has_hidden_harm: false,
             revoked: 1,
             kept_target: Target::Latest,
+            kept_timeline: String::new(),
             promised: BTreeSet::new(),
         };
         world.start_writer();

@@ -47,7 +47,7 @@ fn restore(
 ) -> Result<ImportedKeys, ImportError> {
     let keys =
         |it: &BackupKeys| KeyBundle::open(&STANDARD.decode(&it.bundle).unwrap(), &identity(1)).unwrap().keys;
-    let bundles = BundlePair { newest: &keys(newest), at_target: &keys(at_target) };
+    let bundles = BundlePair { newest: &keys(newest), at_target: &keys(at_target), admin_kubeconfig: 1 };
     ImportedKeys::from_backup(bundles, &identity(seed), "a test", &subnets(subnet))
 }
 

@@ -158,7 +158,10 @@ impl SecretStore {
             let status = text.get(restore::STATUS).map_or("", String::as_str);
             return Err(awaited(format!("Pod {pod} has not restored the backup yet: {status}")));
         };
-        let bundles = BundlePair { newest: &newest.0, at_target: &at_target.0 };
+        let number =
+            bundles.get(restore::ADMIN_KUBECONFIG).and_then(|it| str::from_utf8(&it.0).ok()?.parse().ok());
+        let bundles =
+            BundlePair { newest: &newest.0, at_target: &at_target.0, admin_kubeconfig: number.unwrap_or(1) };
         Ok(ImportedKeys::from_backup(bundles, &identity, request, service_subnets)?)
     }
 
