@@ -845,8 +845,13 @@ import:
   # restore.
   # @schema {like: restore.credentialsSecret}
   secretName: ""
-  # -- Wait for an etcd snapshot from `etcd-supervisor recover` instead of starting empty.
+  # -- Wait for an etcd snapshot from `etcd-supervisor recover` instead of starting empty. The
+  # Secret must then have `sa.key`.
   awaitSnapshot: false
+  # -- Names of the old cluster's settings that the import may change, such as `network.podSubnets`.
+  # Any other change rejects the snapshot. `pilothouse import-values` prints values that keep them.
+  # @schema {items: {type: string}}
+  acceptedChanges: []
 
 # -- Create PodDisruptionBudgets that let a node drain evict one Pod per component at a time. A
 # single-member etcd gets no budget.

@@ -96,6 +96,12 @@ const PACKAGES: &[Package] = &[
         is_installed: || find("dig").is_some(),
     },
     Package {
+        name: "openssl",
+        purpose: "CAs and a TLS client in the import tests",
+        needs: &[Need::Faults],
+        is_installed: || find("openssl").is_some(),
+    },
+    Package {
         name: "curl",
         purpose: "curl in the test images",
         needs: &[Need::Workers],

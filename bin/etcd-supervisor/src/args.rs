@@ -127,6 +127,11 @@ pub(crate) struct EtcdArguments {
     /// other KMS provider is rejected
     #[arg(long, env = "PILOTHOUSE_RESTORE_KMS_NAME", value_name = "NAME", requires = "await_restore")]
     restore_kms_name: Option<String>,
+    /// Chart values as JSON. Reject the first snapshot unless it is from a cluster with the imported
+    /// CA, and these values keep its kubeadm settings
+    #[arg(long, env = "PILOTHOUSE_IMPORT_VALUES", value_name = "JSON", requires = "await_restore")]
+    #[arg(value_parser = str::parse::<serde_json::Value>)]
+    import_values: Option<serde_json::Value>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -159,6 +164,7 @@ impl SupervisedComponent for EtcdArguments {
             await_restore: self.await_restore,
             restore_service_subnet: self.restore_service_subnet.map(|subnet| subnet.trunc().to_string()),
             restore_kms_name: self.restore_kms_name,
+            import_values: self.import_values,
             quota_backend_bytes: self.quota_backend_bytes,
             update_settle_time: self.update_settle_time.into(),
             defragmentation: (self.defragment == Defragment::Auto).then(|| DefragmentationPolicy {

@@ -114,6 +114,15 @@ pub(crate) enum Action {
     /// to list pods, and to get and create pods/exec.
     #[command(subcommand)]
     Backup(BackupCommand),
+    /// Print the chart values that keep the settings of a kubeadm cluster
+    ///
+    /// Comments in the output name each setting that the values do not keep, and the flags for
+    /// `pilothouse up`. Review the output before you use it.
+    ImportValues {
+        /// Output of `kubectl -n kube-system get configmap kubeadm-config kubelet-config kube-proxy
+        /// --ignore-not-found -o yaml`
+        file: PathBuf,
+    },
     /// Stop a control plane and keep its data
     Down(DownArguments),
     /// Download the Kubernetes and etcd binaries and print their directory

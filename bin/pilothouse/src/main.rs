@@ -30,6 +30,8 @@ const NOT_READY: u8 = 3;
 const UNREACHABLE: u8 = 69;
 /// The timeout of each request to a local API server.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Three ConfigMaps of up to 1 MiB each, and their metadata.
+const MAX_CONFIG_MAPS_BYTES: u64 = 4 << 20;
 
 fn main() -> ExitCode {
     // This comes first so that a signal that arrives during argument parsing is not lost.
@@ -94,6 +96,10 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
                 print_line(&format!("Started the rotation to {key} {number}. Follow it with `{status}`."))
             };
             interruptible(signals, rotate, None).await
+        }
+        Action::ImportValues { file } => {
+            let list = base_fs::read_limited(&file, MAX_CONFIG_MAPS_BYTES)?;
+            print_line(backup_import::values_file(&String::from_utf8_lossy(&list))?.trim_end())
         }
         Action::Down(arguments) => {
             let paths = arguments.selection.paths()?;

@@ -45,6 +45,7 @@ fn help_texts() {
         "diagnose",
         "logs",
         "join-command",
+        "import-values",
         "node-credentials",
         "rotate",
         "down",

@@ -117,3 +117,28 @@
   configMap: {name: {{ include "pilothouse.name" (list . "restore-ca") }}, optional: true}
 {{- end }}
 {{- end }}
+
+{{/* The values that etcd compares with the settings in an imported snapshot, as JSON. Of extraArgs,
+     it gets only the names. */}}
+{{- define "pilothouse.importValues" -}}
+{{- $external := include "pilothouse.externalAddresses" . | fromYamlArray -}}
+{{- $names := .Values.apiServer.certSANs | default list -}}
+{{- range $external -}}
+{{- $names = append $names (include "pilothouse.externalHost" .) -}}
+{{- end -}}
+{{- $values := dict
+      "import" (pick .Values.import "acceptedChanges")
+      "network" (set (deepCopy .Values.network) "podSubnets" (.Values.network.podSubnets | default list))
+      "nodes" (dict
+        "joinAddress" (.Values.nodes.joinAddress | default (first $external))
+        "kubeletConfiguration" .Values.nodes.kubeletConfiguration)
+      "apiServer" (dict "certSANs" $names "serviceAccountIssuers" .Values.apiServer.serviceAccountIssuers) -}}
+{{- range $section := list "apiServer" "controllerManager" "scheduler" "etcd" -}}
+{{- $flags := list -}}
+{{- range (index $.Values $section).extraArgs -}}
+{{- $flags = append $flags (splitList "=" . | first) -}}
+{{- end -}}
+{{- $_ := set $values $section (set (get $values $section | default dict) "extraArgs" $flags) -}}
+{{- end -}}
+{{- toJson $values -}}
+{{- end }}

@@ -37,6 +37,13 @@ tests:
     set: {import: {secretName: pki, awaitSnapshot: true}}
     asserts:
       - contains: {path: "spec.template.spec.containers[0].args", content: --import-with-snapshot}
+  - it: gives etcd the values to compare with an imported snapshot
+    template: etcd/statefulset.yaml
+    set: {import.awaitSnapshot: true, nodes.kubeletConfiguration: {maxPods: 250}, scheduler.extraArgs: [--v=2]}
+    asserts:
+      - contains:
+          path: spec.template.spec.containers[0].args
+          content: '--import-values={"apiServer":{"certSANs":[],"extraArgs":[],"serviceAccountIssuers":["https://kubernetes.default.svc"]},"controllerManager":{"extraArgs":[]},"etcd":{"extraArgs":[]},"import":{"acceptedChanges":[]},"network":{"dnsDomain":"cluster.local","podSubnets":["10.244.0.0/16"],"serviceSubnets":["10.96.0.0/16"]},"nodes":{"joinAddress":null,"kubeletConfiguration":{"maxPods":250}},"scheduler":{"extraArgs":["--v"]}}'
   - it: names the KMS provider to etcd while it awaits a snapshot
     template: etcd/statefulset.yaml
     set: {import.awaitSnapshot: true, apiServer.encryption.kms: {mode: DecryptOnly, name: vault}}

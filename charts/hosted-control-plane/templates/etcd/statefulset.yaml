@@ -46,6 +46,9 @@ spec:
             - --http-port=2381
             {{- if or .Values.restore.url .Values.import.awaitSnapshot }}
             - --await-restore
+            {{- if not .Values.restore.url }}
+            - {{ printf "--import-values=%s" (include "pilothouse.importValues" .) | replace "$" "\\u0024" | quote }}
+            {{- end }}
             - {{ printf "--restore-service-subnet=%s" (first .Values.network.serviceSubnets) | quote }}
             {{- if ne .Values.apiServer.encryption.kms.mode "Disabled" }}
             - {{ printf "--restore-kms-name=%s" .Values.apiServer.encryption.kms.name | quote }}

@@ -104,7 +104,7 @@ impl Kubeconfig<'_> {
             self.name.as_str(),
             self.server,
             ADMINISTRATOR_USER,
-            &read(&directory.trust(Authority::Cluster))?,
+            &read(&directory.cluster_chain())?,
             &read(&leaf.certificate)?,
             &read(&leaf.key)?,
         );
@@ -147,7 +147,7 @@ mod tests {
         let renewer = renewer("https://127.0.0.1:1".into(), &paths);
         renewer.directory().create().unwrap();
         renewer.directory().write_certificate(Profile::Administrator, "certificate", "key").unwrap();
-        base_fs::write_public(&renewer.directory().trust(Authority::Cluster), b"bundle").unwrap();
+        base_fs::write_public(&renewer.directory().cluster_chain(), b"bundle").unwrap();
         fs::create_dir(paths.kubeconfig()).unwrap();
 
         let (written, seen) = watch::channel(false);

@@ -32,7 +32,7 @@ pub struct RequestedApi {
 #[serde(rename_all = "camelCase", default)]
 pub struct ApiSettings {
     jwt_authenticators: Option<PathBuf>,
-    service_account_issuers: Vec<String>,
+    pub(crate) service_account_issuers: Vec<String>,
     anonymous_issuer_discovery: bool,
     encrypted_resources: Vec<String>,
     kms_socket: Option<PathBuf>,

@@ -107,6 +107,9 @@ fn etcd(line: &mut Line<'_>) {
         );
         line.repeated("--restore-kms-name", inputs.settings.api.kms_name().as_slice());
     }
+    if inputs.settings.imported {
+        line.flag("--import-values", crate::import::values(inputs.settings, inputs.options));
+    }
     line.supervision(ETCD_SHUTDOWN_TIMEOUT);
     line.flag("--max-shutdown-delay", format!("{ETCD_MAX_SHUTDOWN_DELAY}s"));
 }

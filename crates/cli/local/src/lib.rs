@@ -13,6 +13,7 @@ mod command_lines;
 mod components;
 mod display;
 mod down;
+mod import;
 mod leftovers;
 mod log_files;
 mod node_credentials;

@@ -28,7 +28,7 @@ impl Settings {
         self.parsed_node_settings()["nodes"]["delayCARotation"] != false
     }
 
-    fn parsed_node_settings(&self) -> Value {
+    pub(crate) fn parsed_node_settings(&self) -> Value {
         self.node_settings.as_deref().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
     }
 }

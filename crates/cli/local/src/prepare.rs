@@ -111,6 +111,9 @@ pub struct Prepared {
 pub async fn validate_and_download(request: &UpRequest) -> Result<(), PrepareError> {
     let settings = resolve_settings(request, recorded(request)?.as_ref()).await?;
     Box::pin(print_warnings(&settings, &request.options)).await;
+    if let Some(Seed::Import { pki, snapshot, .. }) = &request.seed {
+        crate::seed::import_keys(pki, snapshot.is_some(), &settings)?;
+    }
     Ok(())
 }
 
@@ -148,7 +151,10 @@ pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepar
     leftovers::stop(&leftovers::find(&paths), &paths, |line| display.message(line)).await;
 
     settings.restored |= request.seed.as_ref().is_some_and(Seed::has_data);
-    settings.imported |= matches!(request.seed, Some(Seed::Import { snapshot: Some(_), .. }));
+    if let Some(Seed::Import { snapshot: Some(_), accepted_changes, .. }) = &request.seed {
+        settings.imported = true;
+        settings.accepted_changes.clone_from(accepted_changes);
+    }
     let (mut manifest, ports) = manifest(&directory, request.name, settings)?;
     let plan = Plan::new(&PlanInputs {
         name: &manifest.name,

@@ -31,6 +31,8 @@ pub enum Seed {
         pki: PathBuf,
         /// A file written by `etcdctl snapshot save`.
         snapshot: Option<PathBuf>,
+        /// The settings of the old cluster that may change.
+        accepted_changes: Vec<String>,
     },
 }
 
@@ -116,13 +118,8 @@ impl Seed {
                 settings.restored_from = Some(state);
                 keys
             }
-            Self::Import { pki, snapshot } => {
-                let keys = ImportedKeys::from_files(
-                    &read_pki(pki)?,
-                    snapshot.is_some(),
-                    None,
-                    OffsetDateTime::now_utc(),
-                )?;
+            Self::Import { pki, snapshot, .. } => {
+                let keys = import_keys(pki, snapshot.is_some(), settings)?;
                 if let Some(path) = snapshot {
                     let unreadable = |source| SeedError::Snapshot { path: path.clone(), source };
                     let staging = Staging::on_volume(&volume);
@@ -143,6 +140,20 @@ fn check_version(binary: Release, recorded: &str) -> Result<(), SeedError> {
         SkewCheck::Allowed => Ok(()),
         SkewCheck::Wait(reason) | SkewCheck::Rejected(reason) => Err(SeedError::Version { version, reason }),
     }
+}
+
+/// Reads and checks the keys in the directory `pki`, and prints their warnings.
+pub(crate) fn import_keys(
+    pki: &Path,
+    with_snapshot: bool,
+    settings: &Settings,
+) -> Result<ImportedKeys, SeedError> {
+    let (names, now) = (crate::import::served_names(settings), OffsetDateTime::now_utc());
+    let keys = ImportedKeys::from_files(&read_pki(pki)?, with_snapshot, &names, None, now)?;
+    for warning in &keys.warnings {
+        base_telemetry::print_stderr(&format!("Warning: {warning}."));
+    }
+    Ok(keys)
 }
 
 fn read_pki(directory: &Path) -> Result<BTreeMap<String, String>, FileError> {

@@ -49,10 +49,13 @@ pub struct RestoreArguments {
     #[arg(long, value_name = "DIR", conflicts_with = "restore_from")]
     import_pki: Option<PathBuf>,
     /// Start from this etcd snapshot of the imported cluster. The cluster keeps its CoreDNS, its
-    /// kube-proxy and its service account tokens. If you changed kubeadm's token issuer or DNS domain,
-    /// pass the old issuer to --service-account-issuer
+    /// kube-proxy and its service account tokens. Needs sa.key. `pilothouse import-values` prints the
+    /// flags that keep the cluster's settings
     #[arg(long, value_name = "FILE", requires = "import_pki")]
     import_snapshot: Option<PathBuf>,
+    /// Let the import change this setting of the old cluster, such as network.podSubnets (repeatable)
+    #[arg(long, value_name = "NAME", requires = "import_snapshot", value_delimiter = ',')]
+    import_accept_change: Vec<String>,
 }
 
 impl RestoreArguments {
@@ -64,7 +67,11 @@ impl RestoreArguments {
             base_telemetry::print_stderr(&issuer_notice());
         }
         let Some((url, identity_file)) = self.restore_from.zip(self.restore_identity) else {
-            return self.import_pki.map(|pki| Seed::Import { pki, snapshot: self.import_snapshot });
+            return self.import_pki.map(|pki| Seed::Import {
+                pki,
+                snapshot: self.import_snapshot,
+                accepted_changes: self.import_accept_change,
+            });
         };
         Some(Seed::Backup(Box::new(Source {
             store: StoreConfig { url, credentials: self.restore_credentials, ca_file: self.restore_ca_file },

@@ -100,6 +100,9 @@ pub struct Settings {
     /// Whether the data came from another cluster's snapshot, which has add-ons of its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub imported: bool,
+    /// The settings of the imported cluster that may change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accepted_changes: Vec<String>,
     /// Authentication and encryption.
     #[serde(default)]
     pub api: ApiSettings,
@@ -235,6 +238,7 @@ impl Requested {
             restored: recorded.is_some_and(|known| known.restored),
             restored_from: recorded.and_then(|known| known.restored_from.clone()),
             imported: recorded.is_some_and(|known| known.imported),
+            accepted_changes: recorded.map(|known| known.accepted_changes.clone()).unwrap_or_default(),
             api: self.api.resolve(recorded.map(|it| it.api.clone()).unwrap_or_default()),
             etcd_members: pick(self.etcd_members, |known| known.etcd_members, 3),
             api_servers: pick(self.api_servers, |known| known.api_servers, 2),

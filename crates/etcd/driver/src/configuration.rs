@@ -40,6 +40,8 @@ pub struct EtcdConfiguration {
     /// With `await_restore`, the name of the API servers' KMS provider, if they have one. Other
     /// control planes do not pass it, because a change would replace all members.
     pub restore_kms_name: Option<String>,
+    /// If the first snapshot is from an imported cluster, the chart values to compare it with.
+    pub import_values: Option<serde_json::Value>,
 }
 
 /// The certificates that etcd needs. It reloads certificates on each handshake, but reads trust

@@ -7,6 +7,7 @@ mod build;
 mod command;
 mod etcdutl;
 mod files;
+mod import;
 mod monitor;
 mod private_etcd;
 mod requests;

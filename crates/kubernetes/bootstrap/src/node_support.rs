@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use net_health::StatusRegistry;
 use net_management_api::{Followed, ManagementApi, follow};
 use net_tls::{TlsFiles, kubernetes_client};
-use pki_certificates::bundle_fingerprints;
+use pki_certificates::fingerprints_without_parents;
 use supervisor_flags::Release;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -282,9 +282,9 @@ fn record(text: Option<&String>) -> Record {
     text.and_then(|text| Release::parse(text).ok()).map_or(Record::Missing, Record::At)
 }
 
-/// Hashes the certificates, so that differences in PEM formatting do not count.
+/// Hashes the CAs, so that neither PEM formatting nor the parents that only Pods get count.
 fn bundle_hash(bundle: &str) -> String {
-    short_hash(&bundle_fingerprints(bundle.as_bytes()).unwrap_or_default().concat())
+    short_hash(&fingerprints_without_parents(bundle.as_bytes()).unwrap_or_default().concat())
 }
 
 #[cfg(test)]

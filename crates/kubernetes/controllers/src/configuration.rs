@@ -64,7 +64,7 @@ impl ControllerConfiguration {
             Kind::ControllerManager => {
                 let flags = ControllerManagerFlags {
                     common,
-                    root_authority: paths.trust(Authority::Cluster),
+                    root_authority: paths.cluster_chain(),
                     service_account_key: paths
                         .shared_key(SharedKeySet::ServiceAccount, SharedKeySet::SIGNING),
                     cluster_signing_certificate: paths

@@ -4,6 +4,7 @@
 //! it would after a rotation, so both stores read it without special cases.
 
 mod provided;
+mod provided_ca;
 #[cfg(test)]
 mod tests;
 
@@ -17,7 +18,8 @@ use pki_certificates::{Authority, SharedKeySet, sha256_hex};
 use time::OffsetDateTime;
 
 pub use self::provided::PROVIDED_FILES;
-pub(crate) use self::provided::cluster_authority;
+pub(crate) use self::provided::has_cluster_key;
+pub use self::provided_ca::ServedNames;
 use crate::GenerateError;
 use crate::backup::BundledKeys;
 use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json, stored_file};
@@ -45,6 +47,8 @@ pub struct ImportedKeys {
     pub kubernetes_version: Option<String>,
     /// The start of the SHA-256 of the cluster CA's certificate, by which operators recognize it.
     pub fingerprint: String,
+    /// What the operator should know about the provided files.
+    pub warnings: Vec<String>,
 }
 
 /// Bytes that `Debug` does not print.
@@ -138,14 +142,18 @@ impl ImportedKeys {
     /// and generates all other keys. Only the cluster CA is required.
     ///
     /// `with_snapshot` marks the keys as those of an existing cluster, so that etcd never starts empty.
+    /// The service account key is then required too.
     pub fn from_files(
         files: &BTreeMap<String, String>,
         with_snapshot: bool,
+        names: &ServedNames,
         tokens: Option<pki_certificates::TokenAlgorithm>,
         now: OffsetDateTime,
     ) -> Result<Self, ImportError> {
         let origin = if with_snapshot { IMPORTED_WITH_SNAPSHOT } else { IMPORTED };
-        Self::with_manifest(provided::key_sets(files, tokens, now)?, origin, None)
+        let mut warnings = Vec::new();
+        let stored = provided::key_sets(files, with_snapshot, names, tokens, now, &mut warnings)?;
+        Ok(Self { warnings, ..Self::with_manifest(stored, origin, None)? })
     }
 
     /// The manifest depends only on the cluster CA, so that concurrent replicas write the same one.
@@ -180,6 +188,7 @@ impl ImportedKeys {
             stored,
             kubernetes_version: None,
             fingerprint: signing.fingerprint,
+            warnings: Vec::new(),
         })
     }
 

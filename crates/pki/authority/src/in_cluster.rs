@@ -163,7 +163,7 @@ pub(crate) async fn serve_release(
         Rc::new(ServiceAccountCallers::new(release.api.clone(), release.objects.clone(), verification));
     let store = release.store();
     let (opened, discovered, for_agents) = tokio::select! {
-        found = release.wait(&store, &callers, &instance, &registry) => found,
+        found = release.wait(&store, &callers, &naming, &instance, &registry) => found,
         () = stop.cancelled() => return Ok(()),
     };
     let keys = Rc::new(opened.keys);
@@ -265,12 +265,25 @@ impl Release {
         &self,
         store: &SecretStore,
         callers: &ServiceAccountCallers,
+        naming: &pki_certificates::NamingSettings,
         own_pod: &str,
         registry: &StatusRegistry,
     ) -> (OpenedSecrets, Vec<SubjectAltName>, Vec<SubjectAltName>) {
         let progress = StatusProgress { registry };
+        let mut names = crate::ServedNames::default();
+        for component in [Component::KubeApiserver, Component::Konnectivity] {
+            // Stands for the random name of a Pod.
+            let instance = &format!("{component}-pod-name");
+            let own = pod_names(component, instance, self.api.namespace(), &self.objects).unwrap_or_default();
+            names.add(component, pki_certificates::Requester { instance, names: &own }, naming);
+        }
         let opened = wait_for(
-            &mut KeysOpened { store: store.clone(), source: self.key_source.clone(), last_error: None },
+            &mut KeysOpened {
+                store: store.clone(),
+                source: self.key_source.clone(),
+                names,
+                last_error: None,
+            },
             PACE,
             &progress,
         )

@@ -9,13 +9,14 @@ use std::time::Duration;
 use pki_certificates::{
     Authority, CertificateInfo, SharedKeySet, SharedKeys, bundle_certificates, bundle_fingerprints,
 };
-use rcgen::{Issuer, KeyPair};
+use rcgen::KeyPair;
 use time::OffsetDateTime;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::generate::{EncryptionKey, Manifest};
 use crate::import::IMPORTED;
+use crate::issuer::Issuer;
 use crate::key_set_id::KeySetId;
 use crate::rotation::StoredKeys;
 
@@ -55,7 +56,7 @@ pub(crate) struct SigningAuthority {
     pub(crate) trusted: Vec<String>,
     pub(crate) not_before: OffsetDateTime,
     pub(crate) not_after: OffsetDateTime,
-    pub(crate) issuer: Issuer<'static, KeyPair>,
+    pub(crate) issuer: Issuer,
 }
 
 /// A certificate and key do not form a usable CA.
@@ -202,7 +203,8 @@ impl SigningAuthority {
         }
         let fingerprints =
             |pem: &str| bundle_fingerprints(pem.as_bytes()).map_err(|error| certificate(&error));
-        let issuer = Issuer::from_ca_cert_pem(certificate_pem, key).map_err(|error| certificate(&error))?;
+        let issuer = Issuer::new(own.into_iter().next().unwrap_or_default(), key)
+            .map_err(|error| certificate(&error))?;
         Ok(Self {
             fingerprint: fingerprints(certificate_pem)?.concat(),
             trusted: fingerprints(&bundle_pem)?,

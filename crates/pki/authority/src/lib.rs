@@ -11,6 +11,7 @@ mod generate;
 mod import;
 mod in_cluster;
 pub mod inspect;
+mod issuer;
 mod key_set_id;
 mod keys;
 mod lifetimes;
@@ -24,7 +25,7 @@ mod trust_version;
 
 pub use directory_store::{PublishError, StateError, publish_bundles};
 pub use generate::GenerateError;
-pub use import::{BundlePair, ImportError, ImportedKeys, PROVIDED_FILES};
+pub use import::{BundlePair, ImportError, ImportedKeys, PROVIDED_FILES, ServedNames};
 pub use in_cluster::{AddressError, ExternalAddress, KeySource, ReleaseSettings};
 pub use keys::{AuthorityKeys, Origin};
 pub use lifetimes::{DurationError, LifetimeError, Lifetimes, whole_seconds};

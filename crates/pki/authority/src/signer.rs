@@ -13,6 +13,7 @@ use rcgen::{
 };
 use time::OffsetDateTime;
 
+use crate::issuer::to_pem;
 use crate::keys::AuthorityKeys;
 use crate::lifetimes::Lifetimes;
 
@@ -53,6 +54,9 @@ pub enum IssueError {
     /// The caller has a name that is not valid in a certificate.
     #[error("the caller's names are not valid in a certificate: {0}")]
     Contents(#[from] InvalidName),
+    /// A name was added that an imported CA may not sign.
+    #[error("the name constraints of the {0} CA forbid {1}; use other names")]
+    Forbidden(Authority, String),
     /// Signing failed.
     #[error("cannot sign the certificate: {0}")]
     Sign(#[from] rcgen::Error),
@@ -118,13 +122,18 @@ impl Signer {
         if now >= authority.not_after {
             return Err(IssueError::AuthorityExpired { now, expired: authority.not_after });
         }
+        // Clients would reject the whole certificate, so the instance is better off with its old one.
+        let issuer = &authority.issuer;
+        if let Some(names) = issuer.forbidden_names(&issuer.certificate, &contents.names) {
+            return Err(IssueError::Forbidden(profile.authority(), names));
+        }
         let mut parameters = parameters(contents)?;
         parameters.serial_number = Some(fresh_serial()?);
         parameters.not_before = whole_second(now - BACKDATED);
         parameters.not_after = whole_second(now + self.lifetimes.of(profile)).min(authority.not_after);
-        let certificate = parameters.signed_by(public_key, &authority.issuer)?;
+        let certificate = issuer.sign(&parameters, public_key)?;
         Ok(IssuedCertificate {
-            certificate: certificate.pem(),
+            certificate: to_pem("CERTIFICATE", &certificate),
             not_before: parameters.not_before,
             not_after: parameters.not_after,
         })

@@ -8,6 +8,7 @@
 mod api;
 mod authority;
 mod authorization;
+mod chain;
 mod client;
 mod generations;
 pub mod identities;
@@ -30,6 +31,7 @@ pub use api::{
 };
 pub use authority::Authority;
 pub use authorization::{may_request_certificate, may_request_keys};
+pub use chain::{PARENT_LABEL, fingerprints_without_parents, with_parents};
 pub use client::{AuthorityClient, NewCertificate, RequestError};
 pub use generations::PublishedGenerations;
 pub use names::{
@@ -45,5 +47,6 @@ pub use shared_keys::{RequiredKeys, SharedKeySet};
 pub use store::{CertificateFiles, RuntimeDirectory};
 pub use token_algorithm::TokenAlgorithm;
 pub use x509::{
-    CertificateInfo, ParseError, bundle_certificates, bundle_fingerprints, pem_blocks, sha256_hex,
+    CertificateInfo, ParseError, bundle_certificates, bundle_fingerprints, bundle_public_keys, pem_blocks,
+    sha256_hex,
 };

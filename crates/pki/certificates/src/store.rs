@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use base_fs::{FileError, read_limited, read_private, replace_directory, write_public};
 use base_names::files;
 
-use crate::x509::{CertificateInfo, ParseError, bundle_certificates};
-use crate::{Authority, Observed, Profile, PublishedGenerations, SharedKeySet, SharedKeys};
+use crate::x509::{CertificateInfo, ParseError, bundle_certificates, pem_blocks};
+use crate::{Authority, Observed, Profile, PublishedGenerations, SharedKeySet, SharedKeys, with_parents};
 
 /// Maximum size of a certificate, key or bundle file in bytes.
 pub(crate) const MAX_FILE_SIZE: u64 = 256 * 1024;
@@ -56,6 +56,12 @@ impl RuntimeDirectory {
     #[must_use]
     pub fn trust(&self, authority: Authority) -> PathBuf {
         self.root.join(files::TRUST).join(authority.bundle())
+    }
+
+    /// The path of the cluster CA's bundle with its parents, for clients of the API servers.
+    #[must_use]
+    pub fn cluster_chain(&self) -> PathBuf {
+        self.root.join(files::TRUST).join("cluster-chain.pem")
     }
 
     /// The path of a file in a shared key set.
@@ -139,12 +145,18 @@ impl RuntimeDirectory {
     pub(crate) fn copy_bundle(&self, authority: Authority, published: &Path) -> Result<bool, BundleError> {
         let published = published.join(authority.bundle());
         let bundle = read_limited(&published, MAX_FILE_SIZE)?;
-        let copy = self.trust(authority);
-        if read_limited(&copy, MAX_FILE_SIZE).is_ok_and(|known| known == bundle) {
+        let text = String::from_utf8_lossy(&bundle);
+        // The chain comes first, so that a child that starts with a new bundle has its chain too.
+        let mut copies = Vec::from_iter(
+            (authority == Authority::Cluster).then(|| (self.cluster_chain(), with_parents(&text))),
+        );
+        copies.push((self.trust(authority), pem_blocks(&text, "CERTIFICATE").concat()));
+        copies.retain(|(path, pem)| !read_limited(path, MAX_FILE_SIZE).is_ok_and(|it| it == pem.as_bytes()));
+        if copies.is_empty() {
             return Ok(false);
         }
         bundle_certificates(&bundle).map_err(|source| BundleError::Content { path: published, source })?;
-        write_public(&copy, &bundle)?;
+        copies.iter().try_for_each(|(path, pem)| write_public(path, pem.as_bytes()))?;
         Ok(true)
     }
 

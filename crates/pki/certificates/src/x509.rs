@@ -4,6 +4,7 @@
 
 use std::fmt::Write as _;
 
+use aws_lc_rs::signature::{ECDSA_P521_SHA512_ASN1, UnparsedPublicKey};
 use rcgen::PublicKeyData;
 use sha2::{Digest as _, Sha256};
 use time::OffsetDateTime;
@@ -95,6 +96,11 @@ pub fn bundle_fingerprints(bundle_pem: &[u8]) -> Result<Vec<String>, ParseError>
     Ok(bundle_certificates(bundle_pem)?.iter().map(|certificate| fingerprint(certificate)).collect())
 }
 
+/// Returns the public keys of the certificates in a PEM bundle. A renewed CA keeps its key.
+pub fn bundle_public_keys(bundle_pem: &[u8]) -> Result<Vec<Vec<u8>>, ParseError> {
+    pems(bundle_pem)?.iter().map(|pem| Ok(x509(pem)?.public_key().subject_public_key.data.to_vec())).collect()
+}
+
 /// Returns the SHA-256 of `content` as 64 hexadecimal digits.
 #[must_use]
 pub fn sha256_hex(content: &[u8]) -> String {
@@ -106,7 +112,7 @@ pub fn sha256_hex(content: &[u8]) -> String {
 }
 
 /// The first 128 bits of the SHA-256, which is enough to distinguish the CAs of a control plane.
-fn fingerprint(der: &[u8]) -> String {
+pub(crate) fn fingerprint(der: &[u8]) -> String {
     let mut text = sha256_hex(der);
     text.truncate(32);
     text
@@ -115,9 +121,9 @@ fn fingerprint(der: &[u8]) -> String {
 /// Splits `text` into its PEM blocks with the given label, such as `CERTIFICATE`.
 #[must_use]
 pub fn pem_blocks(text: &str, label: &str) -> Vec<String> {
-    let end = format!("-----END {label}-----");
+    let (begin, end) = (format!("-----BEGIN {label}-----"), format!("-----END {label}-----"));
     let blocks = text.split_inclusive(&end).filter(|block| block.ends_with(&end));
-    blocks.map(|block| format!("{}\n", block.trim_start())).collect()
+    blocks.filter_map(|block| Some(format!("{}\n", &block[block.rfind(&begin)?..]))).collect()
 }
 
 fn pems(bytes: &[u8]) -> Result<Vec<Pem>, ParseError> {
@@ -139,13 +145,20 @@ fn public_key(key_pem: &[u8]) -> Result<Vec<u8>, ParseError> {
 fn signer(certificate: &X509Certificate<'_>, bundle_pem: &[u8]) -> Result<Option<String>, ParseError> {
     for pem in &pems(bundle_pem)? {
         let authority = x509(pem)?;
-        if authority.subject() == certificate.issuer()
-            && certificate.verify_signature(Some(authority.public_key())).is_ok()
-        {
+        if authority.subject() == certificate.issuer() && is_signed_by(certificate, &authority) {
             return Ok(Some(fingerprint(&pem.contents)));
         }
     }
     Ok(None)
+}
+
+/// x509-parser does not verify signatures with P-521.
+fn is_signed_by(certificate: &X509Certificate<'_>, authority: &X509Certificate<'_>) -> bool {
+    let key = authority.public_key();
+    certificate.verify_signature(Some(key)).is_ok()
+        || UnparsedPublicKey::new(&ECDSA_P521_SHA512_ASN1, &key.subject_public_key.data)
+            .verify(certificate.tbs_certificate.as_ref(), &certificate.signature_value.data)
+            .is_ok()
 }
 
 fn contents(certificate: &X509Certificate<'_>) -> Result<CertificateContents, ParseError> {
@@ -156,6 +169,10 @@ fn contents(certificate: &X509Certificate<'_>) -> Result<CertificateContents, Pa
         usages.extend(extension.value.client_auth.then_some(Usage::Client));
     }
     let names = match certificate.subject_alternative_name().map_err(malformed)? {
+        // A CA may have other kinds of names, such as an email address. Nothing depends on them.
+        Some(extension) if certificate.is_ca() => {
+            extension.value.general_names.iter().flat_map(subject_alt_name).collect()
+        }
         Some(extension) => {
             extension.value.general_names.iter().map(subject_alt_name).collect::<Result<_, _>>()?
         }

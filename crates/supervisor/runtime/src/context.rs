@@ -125,6 +125,12 @@ impl Paths {
         self.runtime.trust(authority)
     }
 
+    /// The cluster CA's bundle with its parents. It must never authenticate clients.
+    #[must_use]
+    pub fn cluster_chain(&self) -> PathBuf {
+        self.runtime.cluster_chain()
+    }
+
     /// A file of a shared key set.
     #[must_use]
     pub fn shared_key(&self, set: SharedKeySet, file: &str) -> PathBuf {

@@ -31,6 +31,7 @@ const UNCHANGED: &[(&str, &str)] = &[
     ("restore.caBundle", "applies only to a new release"),
     ("restore.extraEnv", "applies only to a new release"),
     ("import.secretName", "applies only to a new release"),
+    ("import.acceptedChanges", "applies only to a new release"),
     ("import.awaitSnapshot", "applies only to a new release"),
     ("pods.runtimeClassName", "the test cluster has no runtime class"),
     ("networkPolicies.enabled", "would disable the other policy values; see scenarios/bare.yaml"),

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use base_process::{Spawn, capture};
+use k8s_openapi::api::core::v1::ConfigMap;
 use test_harness::{
-    ControlPlane, KubeadmControlPlane, OldCredentials, SMALLEST, client, create_secret, create_token,
+    ControlPlane, KubeadmControlPlane, OldCredentials, SMALLEST, binary, client, create_secret, create_token,
     eventually, has_secret, older_components,
 };
 
@@ -75,4 +77,77 @@ async fn a_kubeadm_cluster_keeps_its_credentials_and_its_secrets_get_encrypted()
     println!("a key that does not match");
     std::fs::copy(old.file("pki/sa.key"), old.file("pki/ca.key")).unwrap();
     importing(&old, &snapshot, &[SUBNET]).assert_start_fails(&["no certificate that matches ca.key"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_that_does_not_belong_to_the_keys_is_rejected() {
+    let mut old = KubeadmControlPlane::start().await;
+    old.stop_api_server();
+    let snapshot = old.snapshot("snapshot.db").await;
+    old.etcdctl(&["del", "--prefix", "/registry/"]).await;
+    old.etcdctl(&["put", "key", "value"]).await;
+    let empty = old.snapshot("empty.db").await;
+    assert_waits(importing(&old, &empty, &[SUBNET]), "the snapshot has no Kubernetes data").await;
+    for name in ["ca.crt", "ca.key"] {
+        std::fs::copy(old.file("pki/etcd").join(name), old.file("pki").join(name)).unwrap();
+    }
+    assert_waits(importing(&old, &snapshot, &[SUBNET]), "from a cluster with another CA").await;
+    std::fs::remove_file(old.file("pki/sa.key")).unwrap();
+    importing(&old, &snapshot, &[SUBNET]).assert_start_fails(&["sa.key: it is missing"]).await;
+}
+
+const SETTINGS: &str = "networking: {podSubnet: 10.32.0.0/12}
+clusterName: shop
+controllerManager: {extraArgs: [{name: node-cidr-mask-size, value: '23'}]}
+---
+apiVersion: kubelet.config.k8s.io/v1beta1
+kind: KubeletConfiguration
+clusterDNS: [169.254.25.10]
+maxPods: 250
+---
+apiVersion: kubeproxy.config.k8s.io/v1alpha1
+kind: KubeProxyConfiguration
+mode: nftables
+";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changed_settings_are_named_and_the_printed_flags_keep_them() {
+    let mut old = KubeadmControlPlane::start_with(SETTINGS).await;
+    let maps = |client| kube::Api::<ConfigMap>::namespaced(client, "kube-system");
+    let list =
+        maps(client(&old.file("super-admin.conf")).await).list(&kube::api::ListParams::default()).await;
+    base_fs::write_private(&old.file("list"), &serde_json::to_vec(&list.unwrap()).unwrap()).unwrap();
+    old.stop_api_server();
+    let snapshot = old.snapshot("snapshot.db").await;
+    let change = r#"clusterDNS would change from ["169.254.25.10"] to the default"#;
+    assert_waits(importing(&old, &snapshot, &[SUBNET]), change).await;
+
+    let command = Spawn::new(binary("pilothouse")).arguments(["import-values"]).arguments([old.file("list")]);
+    let values =
+        String::from_utf8(capture(&command.allow_any_thread(), TIMEOUT).await.unwrap().stdout).unwrap();
+    println!("{values}");
+    assert!(values.contains("# - kubeadm.clusterName"));
+    assert!(values.contains(r#"{"configuration":{"mode":"nftables"}}"#), "defaults are left out");
+    assert!(values.contains(r#"{"clusterDNS":["169.254.25.10"],"maxPods":250}"#), "defaults are left out");
+    // Without a join address, cluster-bootstrap would leave the ConfigMaps alone.
+    let flags = values.lines().find_map(|line| line.strip_prefix("# On one machine: ")).unwrap();
+    let flags =
+        flags.replace('\'', "").replace(r#""nodes":{"#, r#""nodes":{"joinAddress":"localhost:6443","#);
+    let flags: Vec<_> = flags.split(' ').chain(["--import-accept-change=kubeadm.clusterName"]).collect();
+    let mut plane = importing(&old, &snapshot, &flags);
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+
+    let admin = client(&plane.kubeconfig()).await;
+    let kubelet = eventually("kubelet-config is replaced", TIMEOUT, async || {
+        let text = format!("{:?}", maps(admin.clone()).get("kubelet-config").await);
+        if text.contains("serverTLSBootstrap") { Ok(text) } else { Err(text) }
+    })
+    .await;
+    assert!(kubelet.contains("169.254.25.10") && kubelet.contains("maxPods: 250"), "{kubelet}");
+    let nodes = kube::Api::<k8s_openapi::api::core::v1::Node>::all(admin);
+    let node = serde_json::from_value(serde_json::json!({"metadata": {"name": "new"}})).unwrap();
+    nodes.create(&kube::api::PostParams::default(), &node).await.unwrap();
+    let allocated = async || nodes.get("new").await.ok().and_then(|it| it.spec?.pod_cidr).ok_or("none");
+    assert_eq!(eventually("the Node has a Pod CIDR", TIMEOUT, allocated).await, "10.32.0.0/23");
 }

@@ -35,6 +35,7 @@ mod key_rotation;
 mod keys;
 mod leader_election;
 mod operator_errors;
+mod own_ca;
 mod preflight;
 mod probes;
 mod real_size;

@@ -26,9 +26,14 @@ pub struct KubeadmControlPlane {
 impl KubeadmControlPlane {
     /// Starts the control plane and waits until it serves.
     pub async fn start() -> Self {
+        Self::start_with("").await
+    }
+
+    /// The same with `settings`: more fields of the `ClusterConfiguration`, then more documents.
+    pub async fn start_with(settings: &str) -> Self {
         let directory = TempDir::with_prefix("pilothouse-kubeadm-").expect("a temporary directory");
         let (root, port) = (directory.path(), free_port());
-        generate(root, port).await;
+        generate(root, port, settings).await;
         let etcd_url = format!("https://127.0.0.1:{}", free_port());
         let etcd = run_manifest(
             root,
@@ -48,6 +53,15 @@ impl KubeadmControlPlane {
             admin.request_text(request.expect("a request")).await
         })
         .await;
+        for phase in [["upload-config", "all"], ["addon", "kube-proxy"]] {
+            let files = [("config", "kubeadm.yaml"), ("kubeconfig", "super-admin.conf")];
+            let files = files.map(|(flag, name)| format!("--{flag}={}", plane.file(name).display()));
+            run(Spawn::new(worker_tool("kubeadm"))
+                .arguments(["init", "phase"])
+                .arguments(phase)
+                .arguments(files))
+            .await;
+        }
         plane
     }
 
@@ -83,7 +97,7 @@ impl KubeadmControlPlane {
 }
 
 /// Runs the phases of `kubeadm init` that write certificates, kubeconfigs and manifests.
-async fn generate(root: &Path, port: u16) {
+async fn generate(root: &Path, port: u16, settings: &str) {
     let version = run(Spawn::new(worker_tool("kubeadm")).arguments(["version", "--output=short"])).await;
     let at = root.display().to_string();
     // kubeadm rejects a loopback address as the node's own, so the node has one from RFC 5737.
@@ -99,7 +113,7 @@ kubernetesVersion: {}
 controlPlaneEndpoint: 127.0.0.1:{port}
 certificatesDir: {at}/pki
 etcd: {{local: {{dataDir: {at}/etcd}}}}
-",
+{settings}",
         version.trim()
     );
     let file = root.join("kubeadm.yaml");

@@ -15,6 +15,7 @@ use etcd_planner::recovery::{
 
 use super::etcdutl::{EtcdutlError, NewCluster};
 use super::files::Checkpoint;
+use super::import::{ImportError, check_import};
 use super::private_etcd::{MAX_OPERATIONS, PrivateEtcd, PrivateEtcdError};
 use super::staged::published_generations;
 use super::state::Recovery;
@@ -40,6 +41,8 @@ pub(super) enum BuildError {
     Etcd(#[from] EtcdError),
     #[error(transparent)]
     Volume(#[from] VolumeError),
+    #[error(transparent)]
+    Import(#[from] ImportError),
     #[error("{0}")]
     Rejected(String),
 }
@@ -87,6 +90,7 @@ pub(super) async fn build(
             apply_changes(&member.volume, &etcd.client).await?;
         }
         check_content(member, recovery, &etcd.client).await?;
+        check_import(member, recovery, &etcd.client).await?;
         etcd.stop().await?;
     }
     Ok(first)

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use base_names::files::{LEAF_CERTIFICATE, LEAF_KEY};
 use base_names::timings::REQUEST_TIMEOUT;
-use pki_certificates::{Authority, CertificateInfo, SharedKeySet, SharedKeys, TokenAlgorithm, pem_blocks};
-use rcgen::{CertificateParams, KeyPair};
+use pki_certificates::{Authority, SharedKeySet, SharedKeys, TokenAlgorithm};
+use rcgen::PKCS_ED25519;
 use time::OffsetDateTime;
-use x509_parser::pem::parse_x509_pem;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::ImportError;
+use super::provided_ca::{ProvidedCa, ServedNames, private_key};
 use crate::generate::{generate_authority, generate_shared_keys, new_encryption_keys};
 use crate::key_set_id::KeySetId;
 use crate::keys::SigningAuthority;
@@ -38,16 +37,21 @@ type Files = BTreeMap<String, String>;
 /// trusts the old ones.
 pub(super) fn key_sets(
     files: &Files,
+    with_snapshot: bool,
+    names: &ServedNames,
     tokens: Option<TokenAlgorithm>,
     now: OffsetDateTime,
+    warnings: &mut Vec<String>,
 ) -> Result<BTreeMap<KeySetId, StoredKeys>, ImportError> {
     let has_front_proxy = files.contains_key(FRONT_PROXY.0) || files.contains_key(FRONT_PROXY.1);
     let mut stored = BTreeMap::new();
     for id in *KeySetId::ALL {
         let keys = match id {
-            KeySetId::Authority(Authority::Cluster) => cluster_authority(files, now)?,
+            KeySetId::Authority(Authority::Cluster) => {
+                authority(files, Authority::Cluster, names, now, warnings)?
+            }
             KeySetId::Authority(Authority::FrontProxy) if has_front_proxy => {
-                authority(files, FRONT_PROXY, now)?
+                authority(files, Authority::FrontProxy, names, now, warnings)?
             }
             KeySetId::Authority(authority) => {
                 let (certificate, key) = generate_authority(authority, now)?;
@@ -58,21 +62,30 @@ pub(super) fn key_sets(
             }
             KeySetId::Shared(set) => StoredKeys::initial(match files.get(SERVICE_ACCOUNT) {
                 Some(pem) => service_account(pem)?,
+                None if with_snapshot => {
+                    let problem = "it is missing, and the tokens of all Pods in the snapshot need it; copy it \
+                                   from the old cluster's PKI directory";
+                    return Err(invalid(SERVICE_ACCOUNT, problem));
+                }
                 None => generate_shared_keys(set, tokens)?,
             }),
         };
         stored.insert(id, keys);
     }
-    let key = |authority| &stored[&KeySetId::Authority(authority)].keys.files[SharedKeySet::CERTIFICATE_KEY];
-    if key(Authority::Cluster) == key(Authority::FrontProxy) {
+    if files.get(FRONT_PROXY.1).is_some_and(|key| has_cluster_key(files, key)) {
         return Err(invalid(FRONT_PROXY.1, "it is the key of the cluster CA; use a separate front-proxy CA"));
     }
     Ok(stored)
 }
 
-/// Returns the provided cluster CA.
-pub(crate) fn cluster_authority(files: &Files, now: OffsetDateTime) -> Result<StoredKeys, ImportError> {
-    authority(files, if files.contains_key(TLS_SECRET.1) { TLS_SECRET } else { CLUSTER }, now)
+fn cluster_pair(files: &Files) -> Pair {
+    if files.contains_key(TLS_SECRET.1) { TLS_SECRET } else { CLUSTER }
+}
+
+/// Whether `key` is the key of the provided cluster CA, in any format.
+pub(crate) fn has_cluster_key(files: &Files, key: &str) -> bool {
+    let public = |text: &str| private_key(text).map(|(key, _)| key.public_key_pem());
+    files.get(cluster_pair(files).1).is_some_and(|own| public(own).is_ok_and(|own| public(key) == Ok(own)))
 }
 
 /// Starts in the last stage of a rotation from "key 0", which stands for no encryption.
@@ -83,65 +96,47 @@ fn encrypt_existing_data(keys: SharedKeys, now: OffsetDateTime) -> StoredKeys {
     StoredKeys { rotation, ..StoredKeys::initial(keys) }
 }
 
-fn service_account(pem: &str) -> Result<SharedKeys, ImportError> {
-    let mut keys = token_key::key_set(&private_key(SERVICE_ACCOUNT, pem)?);
+fn service_account(text: &str) -> Result<SharedKeys, ImportError> {
+    let (key, pem) = private_key(text).map_err(|problem| invalid(SERVICE_ACCOUNT, problem))?;
+    if key.algorithm() == &PKCS_ED25519 {
+        return Err(invalid(SERVICE_ACCOUNT, "kube-apiserver needs an RSA or ECDSA key"));
+    }
+    let mut keys = token_key::key_set(&key);
     // rcgen would label a PKCS#1 key as PKCS#8.
-    keys.files.insert(SharedKeySet::SIGNING.to_owned(), pem.to_owned());
-    match token_key::algorithm(&keys) {
-        Some(_) => Ok(keys),
-        None => Err(invalid(SERVICE_ACCOUNT, "it is neither an RSA key nor a P-256 key")),
-    }
+    keys.files.insert(SharedKeySet::SIGNING.to_owned(), pem);
+    Ok(keys)
 }
 
-/// Of a chain, only the certificate of the key is trusted. Trusting its parents would let their
-/// other clients authenticate to the hosted cluster.
-fn authority(files: &Files, names: Pair, now: OffsetDateTime) -> Result<StoredKeys, ImportError> {
-    let (name, key_name) = names;
+fn authority(
+    files: &Files,
+    which: Authority,
+    names: &ServedNames,
+    now: OffsetDateTime,
+    warnings: &mut Vec<String>,
+) -> Result<StoredKeys, ImportError> {
+    let (name, key_name) = if which == Authority::Cluster { cluster_pair(files) } else { FRONT_PROXY };
     let file = |name| files.get(name).ok_or_else(|| invalid(name, "it is missing"));
-    let (chain, key) = (pem_blocks(file(name)?, "CERTIFICATE"), file(key_name)?);
-    private_key(key_name, key)?;
-    let mut own = None;
-    for pem in &chain {
-        let info = CertificateInfo::parse(pem.as_bytes(), Some(key.as_bytes()), None);
-        if info.map_err(|error| invalid(name, error))?.key_matches {
-            own.get_or_insert(pem);
-        }
+    let mut text = file(name)?.clone();
+    text.extend(files.get(CLUSTER.0).filter(|_| name == TLS_SECRET.0).cloned());
+    let (key, key_pem) = private_key(file(key_name)?).map_err(|problem| invalid(key_name, problem))?;
+    let ca = ProvidedCa::read(&text, key, &names.of(which), now)
+        .map_err(|problem| invalid(name, problem))?
+        .ok_or_else(|| invalid(name, format!("it has no certificate that matches {key_name}")))?;
+    let mut stored = StoredKeys::initial_authority(ca.certificate.clone(), key_pem);
+    SigningAuthority::of(&stored).map_err(|error| invalid(name, error))?;
+    if !ca.unrelated.is_empty() {
+        warnings.push(format!("{name} has other CAs, which will not be trusted: {:?}", ca.unrelated));
     }
-    let pem = own.ok_or_else(|| invalid(name, format!("it has no certificate that matches {key_name}")))?;
-    let stored = StoredKeys::initial_authority(pem.clone(), key.clone());
-    let signing = SigningAuthority::of(&stored).map_err(|error| invalid(name, error))?;
-    if now >= signing.not_after {
-        return Err(invalid(name, format!("it expired on {}; renew it first", signing.not_after.date())));
+    if which == Authority::Cluster {
+        stored.keys.files.insert(StoredKeys::BUNDLE.to_owned(), ca.certificate + &ca.parents);
+        warnings.extend(ca.missing_parent.map(|parent| {
+            format!(
+                "{name} lacks the parent CA {parent:?}, so clients based on OpenSSL may reject the API servers; \
+                 append the parent and import again"
+            )
+        }));
     }
-    if now < signing.not_before {
-        return Err(invalid(name, format!("it is not valid before {}; check the clock", signing.not_before)));
-    }
-    check_can_sign(pem, &signing).map_err(|problem| invalid(name, problem))?;
     Ok(stored)
-}
-
-/// Signs a test certificate. Clients compare issuer and subject byte for byte, and rcgen cannot
-/// reproduce every subject.
-fn check_can_sign(pem: &str, signing: &SigningAuthority) -> Result<(), String> {
-    let (_, pem) = parse_x509_pem(pem.as_bytes()).map_err(|error| error.to_string())?;
-    let own = pem.parse_x509().map_err(|error| error.to_string())?;
-    let may_sign = own.key_usage().ok().flatten().is_none_or(|usage| usage.value.key_cert_sign());
-    if !own.is_ca() || !may_sign {
-        return Err("it is not a CA certificate; it needs CA:TRUE and the key usage keyCertSign".to_owned());
-    }
-    let leaf = KeyPair::generate()
-        .and_then(|key| CertificateParams::default().signed_by(&key, &signing.issuer))
-        .map_err(|error| format!("it cannot sign a certificate: {error}"))?;
-    let (_, leaf) = X509Certificate::from_der(leaf.der()).map_err(|error| error.to_string())?;
-    if leaf.issuer().as_raw() == own.subject().as_raw() {
-        Ok(())
-    } else {
-        Err(format!("its subject {} is not supported; use each attribute only once", own.subject()))
-    }
-}
-
-fn private_key(name: &'static str, pem: &str) -> Result<KeyPair, ImportError> {
-    KeyPair::from_pem(pem).map_err(|_| invalid(name, "it is not an unencrypted private key in PEM format"))
 }
 
 fn invalid(file: &'static str, problem: impl std::fmt::Display) -> ImportError {

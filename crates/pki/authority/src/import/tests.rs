@@ -3,9 +3,14 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use pki_age::KeyBundle;
-use pki_certificates::{BackupKeys, CertificateInfo, TokenAlgorithm};
+use pki_certificates::{
+    BackupKeys, CertificateInfo, NamingSettings, Profile, Requester, TokenAlgorithm, bundle_fingerprints,
+    fingerprints_without_parents, pem_blocks, with_parents,
+};
 use proptest::prelude::*;
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair, NameConstraints,
+};
 use time::Duration;
 use time::macros::datetime;
 
@@ -155,9 +160,18 @@ fn self_signed(change: impl FnOnce(&mut CertificateParams)) -> (String, String) 
     (parameters.self_signed(&key).unwrap().pem(), key.serialize_pem())
 }
 
+const REQUESTER: Requester<'_> = Requester { instance: "kube-apiserver-0", names: &[] };
+
+fn naming() -> NamingSettings {
+    let (service_subnets, cluster_domain) = (subnets("10.96.0.0/12"), "cluster.local".to_owned());
+    NamingSettings { service_subnets, cluster_domain, ..NamingSettings::default() }
+}
+
 fn import(files: &[(&str, &str)]) -> Result<ImportedKeys, ImportError> {
     let files = files.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
-    ImportedKeys::from_files(&files, false, Some(TokenAlgorithm::Es256), NOW)
+    let mut names = ServedNames::default();
+    names.add(base_names::Component::KubeApiserver, REQUESTER, &naming());
+    ImportedKeys::from_files(&files, false, &names, Some(TokenAlgorithm::Es256), NOW)
 }
 
 #[test]
@@ -169,7 +183,22 @@ fn only_the_intermediate_of_a_tls_secret_is_trusted() {
     let (first, second) = (import(&files).unwrap(), import(&files).unwrap());
     assert_eq!(first.manifest.0, second.manifest.0, "replicas must agree on the manifest");
     let keys = read_back(&first);
-    assert_eq!(keys.bundle(Authority::Cluster), own);
+    assert!(first.warnings.is_empty());
+    assert!(import(&[("ca.crt", &own), ("ca.key", files[1].1)]).unwrap().warnings[0].contains("CN=root"));
+    assert_eq!(pem_blocks(&keys.bundle(Authority::Cluster), "CERTIFICATE"), [own.as_str()]);
+    // A backup from any stage of a rotation has the root exactly while it has the intermediate.
+    for has_own in [true, true, true, true, false, false] {
+        let backup = bundle(&keys, "1.37.2");
+        let restored =
+            read_back(&restore(&backup, &backup, 1, "10.96.0.0/12").unwrap()).bundle(Authority::Cluster);
+        let chain = with_parents(&restored);
+        assert_eq!(
+            [chain.contains(&own), chain.contains(&root), restored.contains(&root)],
+            [has_own, has_own, false]
+        );
+        assert_eq!(fingerprints_without_parents(chain.as_bytes()), bundle_fingerprints(restored.as_bytes()));
+        advance(&keys, KeySetId::Authority(Authority::Cluster));
+    }
     let etcd = CertificateInfo::parse(keys.bundle(Authority::Etcd).as_bytes(), None, None).unwrap();
     assert_eq!(etcd.issuer, Authority::Etcd.common_name(1));
     assert_eq!(keys.stored(ENCRYPTION).unwrap().position().stage, Stage::Retiring);
@@ -184,8 +213,11 @@ fn only_the_intermediate_of_a_tls_secret_is_trusted() {
 #[test]
 fn keys_that_were_imported_for_a_snapshot_keep_etcd_from_starting_empty() {
     let (certificate, key) = self_signed(|_| {});
-    let files = BTreeMap::from([("ca.crt".to_owned(), certificate), ("ca.key".to_owned(), key)]);
-    let imported = ImportedKeys::from_files(&files, true, Some(TokenAlgorithm::Es256), NOW).unwrap();
+    let mut files = BTreeMap::from([("ca.crt".to_owned(), certificate), ("ca.key".to_owned(), key)]);
+    let import = |files: &_| ImportedKeys::from_files(files, true, &ServedNames::default(), None, NOW);
+    assert!(import(&files).unwrap_err().to_string().contains("sa.key: it is missing"));
+    files.insert("sa.key".to_owned(), self_signed(|_| {}).1);
+    let imported = import(&files).unwrap();
     assert!(read_back(&imported).are_restored());
     let origin = serde_json::from_slice::<Manifest>(&imported.manifest.0).unwrap().origin.unwrap();
     assert!(is_same_origin(&origin, IMPORTED) && !is_same_origin(&origin, "s3://backups/demo"));
@@ -212,4 +244,45 @@ fn unusable_files_are_rejected_by_name() {
     ] {
         assert!(error.contains(expected) && !error.contains("BEGIN"), "{error}");
     }
+}
+
+fn excluding(subtree: GeneralSubtree) -> NameConstraints {
+    NameConstraints { permitted_subtrees: Vec::new(), excluded_subtrees: vec![subtree] }
+}
+
+#[test]
+fn the_name_constraints_of_a_parent_apply() {
+    let (mut root, root_key) = (parameters("root"), KeyPair::generate().unwrap());
+    root.name_constraints = Some(excluding(GeneralSubtree::IpAddress("10.0.0.0/8".parse().unwrap())));
+    let (parent, key) = (root.self_signed(&root_key).unwrap().pem(), KeyPair::generate().unwrap());
+    let own = parameters("own").signed_by(&key, &Issuer::new(root, root_key)).unwrap().pem();
+    let error = import(&[("ca.crt", &(parent + &own)), ("ca.key", &key.serialize_pem())]).unwrap_err();
+    assert!(
+        error.to_string().contains("\"CN=root\" forbid names of the control plane: 10.96.0.1;"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_forbidden_name_that_is_added_later_is_not_signed() {
+    let constraints = excluding(GeneralSubtree::DnsName("example.com".to_owned()));
+    let (certificate, key) = self_signed(|it| it.name_constraints = Some(constraints));
+    let keys = read_back(&import(&[("ca.crt", &certificate), ("ca.key", &key)]).unwrap());
+    let signer = crate::Signer::new(keys.into(), naming(), crate::Lifetimes::default());
+    let issue = || {
+        let contents = signer.preview(Profile::ApiserverServing, REQUESTER).unwrap().contents;
+        signer.issue(Profile::ApiserverServing, &contents, &KeyPair::generate().unwrap(), NOW)
+    };
+    issue().unwrap();
+    signer.set_discovered_names(vec!["api.example.com".parse().unwrap()]);
+    assert!(issue().unwrap_err().to_string().contains("forbid api.example.com;"));
+}
+
+#[test]
+fn nothing_else_in_the_certificate_file_is_published() {
+    let ((certificate, key), (other, _)) = (self_signed(|_| {}), self_signed(|_| {}));
+    let all = format!("Bag Attributes\n{key}{certificate}{other}").replace('\n', "\r\n");
+    let imported = import(&[("ca.crt", &all), ("ca.key", &all)]).unwrap();
+    assert_eq!(read_back(&imported).bundle(Authority::Cluster), certificate);
+    assert!(imported.warnings[0].contains("other CAs"));
 }

@@ -20,7 +20,7 @@ use super::secret_contents::stored_data;
 use super::secret_plan::ORDER;
 use super::secret_store::{SecretStore, SecretStoreError};
 use crate::generate::MANIFEST;
-use crate::import::{BundlePair, IMPORTED, ImportedKeys, cluster_authority, is_same_origin};
+use crate::import::{BundlePair, IMPORTED, ImportedKeys, ServedNames, has_cluster_key, is_same_origin};
 use crate::key_set_id::KeySetId;
 
 /// Where the keys of a new release come from, instead of being generated.
@@ -59,6 +59,7 @@ impl SecretStore {
     pub(super) async fn import(
         &self,
         source: &KeySource,
+        names: &ServedNames,
         now: OffsetDateTime,
     ) -> Result<(), SecretStoreError> {
         let secrets = self.read().await?;
@@ -68,13 +69,13 @@ impl SecretStore {
         };
         if let Some(manifest) = self.contents(&secrets, |contents| contents.manifest())? {
             let same = manifest.origin.is_some_and(|origin| is_same_origin(&origin, source.origin()));
-            return if same && self.is_still_provided(source, &secrets, now).await? {
+            return if same && self.is_still_provided(source, &secrets).await? {
                 Ok(())
             } else {
                 Err(foreign())
             };
         }
-        let keys = self.load(source, now).await?;
+        let keys = self.load(source, names, now).await?;
         let hash = sha256_hex(&keys.manifest.0);
         for (id, secret) in &secrets {
             let data = secret.data.clone().unwrap_or_default();
@@ -93,6 +94,9 @@ impl SecretStore {
             }
             self.write(id, data).await?;
         }
+        for warning in &keys.warnings {
+            tracing::warn!("{warning}");
+        }
         tracing::info!(
             origin = source.origin(),
             cluster_ca = keys.fingerprint,
@@ -107,24 +111,32 @@ impl SecretStore {
         &self,
         source: &KeySource,
         secrets: &BTreeMap<KeySetId, Secret>,
-        now: OffsetDateTime,
     ) -> Result<bool, SecretStoreError> {
         let KeySource::Provided { secret, .. } = source else { return Ok(true) };
         let Some(files) = self.files(secret).await? else { return Ok(true) };
-        let provided = cluster_authority(&files, now)?;
         let stored = secrets.get(&KeySetId::Authority(Authority::Cluster)).and_then(|it| it.data.as_ref());
-        let name = base_names::files::LEAF_KEY;
-        Ok(stored.and_then(|data| data.get(name)).map(|key| key.0.as_slice())
-            == provided.keys.files.get(name).map(String::as_bytes))
+        let key = stored.and_then(|data| data.get(base_names::files::LEAF_KEY));
+        Ok(key.is_some_and(|key| has_cluster_key(&files, &String::from_utf8_lossy(&key.0))))
     }
 
-    async fn load(&self, source: &KeySource, now: OffsetDateTime) -> Result<ImportedKeys, SecretStoreError> {
+    async fn load(
+        &self,
+        source: &KeySource,
+        names: &ServedNames,
+        now: OffsetDateTime,
+    ) -> Result<ImportedKeys, SecretStoreError> {
         let awaited = SecretStoreError::Awaited;
         let missing = |name: &str| awaited(format!("Secret {name} does not exist; create it"));
         let (request, identity_secret, service_subnets) = match source {
             KeySource::Provided { secret, with_snapshot } => {
                 let files = self.files(secret).await?.ok_or_else(|| missing(secret))?;
-                return Ok(ImportedKeys::from_files(&files, *with_snapshot, self.token_algorithm, now)?);
+                return Ok(ImportedKeys::from_files(
+                    &files,
+                    *with_snapshot,
+                    names,
+                    self.token_algorithm,
+                    now,
+                )?);
             }
             KeySource::Backup { request, identity_secret, service_subnets } => {
                 (request, identity_secret, service_subnets)

@@ -57,7 +57,8 @@ impl Release {
         let anchor = self.owner.reference().await?;
         let present = find::<Secret>(&self.api, &name).await?;
         let Some(authority) = keys.authority(Authority::Cluster) else { return Ok(Reconciled::Requeue) };
-        let (bundle, signer) = (authority.bundle_pem.as_str(), authority.fingerprint.as_str());
+        let chain = pki_certificates::with_parents(&authority.bundle_pem);
+        let (bundle, signer) = (chain.as_str(), authority.fingerprint.as_str());
         let now = OffsetDateTime::now_utc();
         let Some(server) = self.server(present.as_ref(), bundle).await? else {
             return Ok(Reconciled::Requeue);

@@ -17,6 +17,7 @@ use crate::Origin;
 pub(super) struct KeysOpened {
     pub(super) store: SecretStore,
     pub(super) source: Option<super::KeySource>,
+    pub(super) names: crate::ServedNames,
     /// The last logged error that needs an operator.
     pub(super) last_error: Option<String>,
 }
@@ -36,7 +37,7 @@ impl Condition for KeysOpened {
         let now = OffsetDateTime::now_utc();
         let open = async {
             if let Some(source) = &self.source {
-                Box::pin(self.store.import(source, now)).await?;
+                Box::pin(self.store.import(source, &self.names, now)).await?;
             }
             self.store.open_or_create(now).await
         };

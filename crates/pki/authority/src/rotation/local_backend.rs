@@ -11,7 +11,8 @@ use base_fs::{read_limited, write_public};
 use base_names::{Component, files};
 use net_health::{AuthorityInUse, HealthClient, HealthClientError, StatusRegistry};
 use pki_certificates::{
-    Authority, CertificateInfo, DesiredKeys, PublishedGenerations, RotationTarget, bundle_fingerprints,
+    Authority, CertificateInfo, DesiredKeys, PublishedGenerations, RotationTarget,
+    fingerprints_without_parents,
 };
 
 use super::driver::{RotationBackend, StoreError};
@@ -96,7 +97,7 @@ fn kubeconfig_in(path: &Path) -> InstanceStatus {
         let inside = pki_certificates::kubeconfig::embedded_certificates(&String::from_utf8_lossy(&content));
         let (bundle, cert) = (inside.authorities.first()?, inside.clients.first()?);
         let signer = CertificateInfo::parse(cert, None, Some(bundle)).ok()?.issued_by.unwrap_or_default();
-        Some(AuthorityInUse { trusted: bundle_fingerprints(bundle).ok()?, signed_by: vec![signer] })
+        Some(AuthorityInUse { trusted: fingerprints_without_parents(bundle).ok()?, signed_by: vec![signer] })
     };
     let name = path.display().to_string();
     let document = in_use().map(|in_use| {

@@ -1,0 +1,215 @@
+//! Reads the settings that kubeadm stores in a cluster, and leaves out its defaults. No I/O.
+
+use std::net::IpAddr;
+
+use base_names::Component;
+use serde_json::{Value, json};
+use supervisor_flags::{ArgumentError, Interface, check_extra_arguments};
+
+use crate::ConfigMaps;
+use crate::setting::{Setting, items, text};
+
+/// Real documents have a few KiB.
+const MAX_DOCUMENT_BYTES: usize = 64 * 1024;
+/// The fields of a `ClusterConfiguration` that are read separately, or that describe only the old
+/// machines, their certificates and the add-ons that stay.
+const HANDLED: [&str; 14] = [
+    "apiServer.certSANs",
+    "apiServer.timeoutForControlPlane",
+    "caCertificateValidityPeriod",
+    "certificateValidityPeriod",
+    "certificatesDir",
+    "controlPlaneEndpoint",
+    "dns.",
+    "encryptionAlgorithm",
+    "etcd.external.",
+    "etcd.local.dataDir",
+    "etcd.local.image",
+    "kubernetesVersion",
+    "networking.",
+    "proxy.",
+];
+/// The fields of a `KubeProxyConfiguration` in which zero or `false` differs from an absent value.
+const PROXY_POINTERS: [&str; 8] = [
+    "conntrack.maxPerCore",
+    "conntrack.min",
+    "conntrack.tcpCloseWaitTimeout",
+    "conntrack.tcpEstablishedTimeout",
+    "featureGates.",
+    "localhostNodePorts",
+    "masqueradeBit",
+    "oomScoreAdj",
+];
+
+/// Returns the settings, and the Kubernetes version if it is known.
+pub(crate) fn settings(maps: &ConfigMaps) -> (Vec<Setting>, Option<String>) {
+    let mut found = Vec::new();
+    let mut document = |name: &str, key: &str| {
+        let yaml = maps.get(name).and_then(|data| data.get(key)).filter(|it| it.len() <= MAX_DOCUMENT_BYTES);
+        let parsed = yaml.and_then(|it| serde_saphyr::from_str::<Value>(it).ok()).filter(Value::is_object);
+        // Some network plugins replace kube-proxy.
+        if parsed.is_none() && (name != "kube-proxy" || maps.contains_key(name)) {
+            found.push(Setting::lost(
+                name,
+                Value::Null,
+                "is missing or unreadable, so compare its settings yourself",
+            ));
+        }
+        parsed.unwrap_or_default()
+    };
+    let cluster = document("kubeadm-config", "ClusterConfiguration");
+    let (kubelet, proxy) = (document("kubelet-config", "kubelet"), document("kube-proxy", "config.conf"));
+    if cluster.is_object() {
+        found.extend(network(&cluster));
+        found.extend(addresses(&cluster));
+        found.extend(components(&cluster));
+    }
+    found.extend(kubelet_settings(&kubelet, &cluster));
+    found.extend(proxy_settings(&proxy, &cluster));
+    (found, text(&cluster["kubernetesVersion"]).strip_prefix('v').map(str::to_owned))
+}
+
+fn dns_domain(cluster: &Value) -> &str {
+    cluster["networking"]["dnsDomain"].as_str().unwrap_or("cluster.local")
+}
+
+fn network(cluster: &Value) -> [Setting; 3] {
+    let subnets = |key| text(&cluster["networking"][key]).split_terminator(',').map(str::trim).collect();
+    [
+        Setting::field("network.serviceSubnets", &[], subnets("serviceSubnet")),
+        Setting::field("network.podSubnets", &[], subnets("podSubnet")),
+        Setting::field("network.dnsDomain", &[], dns_domain(cluster).into()),
+    ]
+}
+
+/// The names by which clients reach the API servers. Loopback is in every certificate.
+fn addresses(cluster: &Value) -> Vec<Setting> {
+    let endpoint = text(&cluster["controlPlaneEndpoint"]);
+    let with_port = endpoint.rsplit_once(':').filter(|_| endpoint.parse::<IpAddr>().is_err());
+    let (host, port) = with_port.unwrap_or((endpoint, "6443"));
+    let host = host.trim_matches(['[', ']']);
+    let is_remote = |name: &&str| !["", "localhost", "127.0.0.1", "::1"].contains(name);
+    let others = items(&cluster["apiServer"]["certSANs"]).iter().map(text).filter(|it| *it != host);
+    let mut found: Vec<_> =
+        others.chain([host]).filter(is_remote).map(|it| Setting::item("apiServer.certSANs", it)).collect();
+    if is_remote(&host) {
+        let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        found.push(Setting::field("nodes.joinAddress", &[], address.into()));
+    }
+    found
+}
+
+/// The flags of the components, and every field that has no counterpart.
+fn components(cluster: &Value) -> Vec<Setting> {
+    let (mut found, mut issuers) = (Vec::new(), Vec::new());
+    for (component, list, old) in [
+        (Component::KubeApiserver, "apiServer.extraArgs", &cluster["apiServer"]),
+        (Component::KubeControllerManager, "controllerManager.extraArgs", &cluster["controllerManager"]),
+        (Component::KubeScheduler, "scheduler.extraArgs", &cluster["scheduler"]),
+        (Component::Etcd, "etcd.extraArgs", &cluster["etcd"]["local"]),
+    ] {
+        // v1beta4 has a list, and v1beta3 has a map.
+        let listed = items(&old["extraArgs"]).iter().map(|it| (text(&it["name"]), text(&it["value"])));
+        let mapped = old["extraArgs"].as_object().into_iter().flatten().map(|(key, it)| (&**key, text(it)));
+        for (flag, value) in listed.chain(mapped) {
+            match flag {
+                "service-account-issuer" => issuers.push(value.to_owned()),
+                _ => found.push(Setting::flag(list, flag, value, obstacle(component, flag, value))),
+            }
+        }
+    }
+    if issuers.is_empty() {
+        issuers.push(format!("https://kubernetes.default.svc.{}", dns_domain(cluster)));
+    }
+    found.extend(issuers.iter().map(|it| Setting::item("apiServer.serviceAccountIssuers", it)));
+    let defaults = json!({"clusterName": "kubernetes", "imageRepository": "registry.k8s.io"});
+    for (path, old) in changed_fields(cluster, &defaults) {
+        let name = path.join(".");
+        if !name.contains(".extraArgs") && !HANDLED.iter().any(|it| name.starts_with(it)) {
+            // Environment variables may hold credentials.
+            let old = if name.ends_with("extraEnvs") {
+                items(&old).iter().map(|it| text(&it["name"])).collect()
+            } else {
+                old
+            };
+            found.push(Setting::lost(&format!("kubeadm.{name}"), old, "it is not converted automatically"));
+        }
+    }
+    found
+}
+
+fn obstacle(component: Component, flag: &str, value: &str) -> Option<String> {
+    match check_extra_arguments(component, &[format!("--{flag}={value}")]) {
+        Err(ArgumentError::Reserved { reservation, .. }) => Some(reservation.explain(Interface::Chart)),
+        Err(error) => Some(error.to_string()),
+        Ok(()) => value.starts_with('/').then(|| "provide the file, and then set the flag".to_owned()),
+    }
+}
+
+fn kubelet_settings(kubelet: &Value, cluster: &Value) -> Vec<Setting> {
+    let certificates = cluster["certificatesDir"].as_str().unwrap_or("/etc/kubernetes/pki");
+    // What cluster-bootstrap writes, what `kubeadm join` adds, and Go's zero values.
+    let defaults = json!({
+        "authentication": {
+            "anonymous": {"enabled": false},
+            "webhook": {"enabled": true},
+            "x509": {"clientCAFile": format!("{certificates}/ca.crt")},
+        },
+        "authorization": {"mode": "Webhook"},
+        "cgroupDriver": "systemd",
+        "clusterDNS": [dns_address(text(&cluster["networking"]["serviceSubnet"]))],
+        "clusterDomain": dns_domain(cluster),
+        "containerRuntimeEndpoint": "",
+        "healthzBindAddress": "127.0.0.1",
+        "healthzPort": 10248,
+        "logging": logging_defaults(),
+        "rotateCertificates": true,
+        "serverTLSBootstrap": true,
+        "staticPodPath": "/etc/kubernetes/manifests",
+    });
+    let is_unset = |path: &[String], old: &Value| old == "0s" && path[0] != "evictionSoftGracePeriod";
+    let fields = changed_fields(kubelet, &defaults).into_iter().filter(|(path, old)| !is_unset(path, old));
+    fields.map(|(path, old)| Setting::field("nodes.kubeletConfiguration", &path, old)).collect()
+}
+
+fn proxy_settings(proxy: &Value, cluster: &Value) -> Vec<Setting> {
+    let defaults = json!({
+        "bindAddress": "0.0.0.0",
+        "clientConnection": {"kubeconfig": "/var/lib/kube-proxy/kubeconfig.conf"},
+        "clusterCIDR": cluster["networking"]["podSubnet"],
+        "logging": logging_defaults(),
+        "mode": "iptables",
+    });
+    let zeros = [json!(0), json!(false), json!(""), json!("0s")];
+    let fields = changed_fields(proxy, &defaults).into_iter().filter(|(path, old)| {
+        !zeros.contains(old) || PROXY_POINTERS.iter().any(|it| path.join(".").contains(it))
+    });
+    fields.map(|(path, old)| Setting::field("addons.kubeProxy.configuration", &path, old)).collect()
+}
+
+fn logging_defaults() -> Value {
+    let buffer = json!({"infoBufferSize": "0"});
+    json!({"flushFrequency": 0, "verbosity": 0, "options": {"json": buffer, "text": buffer}})
+}
+
+/// The tenth address of the first subnet.
+fn dns_address(subnets: &str) -> Option<IpAddr> {
+    Some(match subnets.split('/').next()?.parse().ok()? {
+        IpAddr::V4(first) => IpAddr::V4(first.to_bits().checked_add(10)?.into()),
+        IpAddr::V6(first) => IpAddr::V6(first.to_bits().checked_add(10)?.into()),
+    })
+}
+
+/// Returns the path and value of each scalar or list that differs from `defaults`.
+fn changed_fields(document: &Value, defaults: &Value) -> Vec<(Vec<String>, Value)> {
+    let mut found = Vec::new();
+    for (key, value) in document.as_object().into_iter().flatten() {
+        if value.is_object() {
+            let inner = changed_fields(value, &defaults[key]).into_iter();
+            found.extend(inner.map(|(path, old)| ([vec![key.clone()], path].concat(), old)));
+        } else if !value.is_null() && *value != defaults[key] && key != "apiVersion" && key != "kind" {
+            found.push((vec![key.clone()], value.clone()));
+        }
+    }
+    found
+}

@@ -1,0 +1,18 @@
+//! Decides whether the snapshot of another cluster may be imported, and finds the values that keep
+//! that cluster's settings (ADR 49). No I/O.
+//!
+//! [`values_file`] serves the operator before the migration. [`check_snapshot`] repeats the
+//! comparison before etcd serves the data.
+
+mod kubeadm;
+mod report;
+mod setting;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+
+pub use report::{InputError, values_file};
+pub use snapshot::{CONFIG_MAPS, Rejection, check_snapshot};
+
+/// The data of ConfigMaps in `kube-system`, by name and key.
+type ConfigMaps = std::collections::BTreeMap<String, std::collections::BTreeMap<String, String>>;

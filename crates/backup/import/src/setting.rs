@@ -1,0 +1,102 @@
+//! One setting of the old cluster, and its comparison with the new control plane's values. No I/O.
+
+use serde_json::{Value, json};
+
+/// A setting that an import would change unless a value keeps it.
+#[derive(Debug)]
+pub(crate) struct Setting {
+    /// The name in messages and in `import.acceptedChanges`.
+    pub(crate) name: String,
+    /// The location in the chart's values.
+    pub(crate) path: Vec<String>,
+    pub(crate) old: Value,
+    pub(crate) kind: Kind,
+    /// Why no value is proposed, and what the operator can do.
+    pub(crate) obstacle: Option<String>,
+}
+
+/// How a setting is compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The value must be equal.
+    Field,
+    /// The list must contain the setting.
+    Item,
+    /// The list must have a flag of this name. Flag values can be private, so etcd does not get them.
+    Flag,
+    /// No value corresponds to the setting.
+    Lost,
+}
+
+impl Setting {
+    /// `parent` has dots between its parts. The parts of `rest` may contain dots.
+    pub(crate) fn field(parent: &str, rest: &[String], old: Value) -> Self {
+        let path: Vec<_> = parent.split('.').map(str::to_owned).chain(rest.iter().cloned()).collect();
+        Self { name: printable(&path.join(".")), path, old, kind: Kind::Field, obstacle: None }
+    }
+
+    pub(crate) fn item(list: &str, old: &str) -> Self {
+        Self { kind: Kind::Item, ..Self::field(list, &[], old.into()) }
+    }
+
+    pub(crate) fn flag(list: &str, flag: &str, value: &str, obstacle: Option<String>) -> Self {
+        let name = printable(&format!("{list}.{flag}"));
+        Self { name, kind: Kind::Flag, obstacle, ..Self::item(list, &format!("--{flag}={value}")) }
+    }
+
+    pub(crate) fn lost(name: &str, old: Value, obstacle: &str) -> Self {
+        Self { kind: Kind::Lost, obstacle: Some(obstacle.to_owned()), ..Self::field(name, &[], old) }
+    }
+
+    /// Describes the change that `values` make, if any.
+    pub(crate) fn change(&self, values: &Value) -> Option<String> {
+        let new = self.path.iter().fold(values, |value, key| &value[key]);
+        let flag = |it: &Value| text(it).split('=').next().map(str::to_owned);
+        let is_kept = match self.kind {
+            Kind::Field => *new == self.old,
+            Kind::Item => items(new).contains(&self.old),
+            Kind::Flag => items(new).iter().any(|it| flag(it) == flag(&self.old)),
+            Kind::Lost => false,
+        };
+        // The old kube-proxy keeps running with its own configuration unless ours replaces it.
+        if is_kept || self.name.starts_with("addons.") && values["addons"]["kubeProxy"]["enabled"] != true {
+            return None;
+        }
+        let Self { name, old, .. } = self;
+        Some(printable(&match (&self.obstacle, self.kind) {
+            (Some(obstacle), _) if old.is_null() => format!("{name} {obstacle}"),
+            (Some(obstacle), _) => format!("{name} would lose {old} ({obstacle})"),
+            (None, Kind::Field) if new.is_null() => format!("{name} would change from {old} to the default"),
+            (None, Kind::Field) => format!("{name} would change from {old} to {new}"),
+            (None, _) => format!("{name} would lose {old}"),
+        }))
+    }
+}
+
+/// Returns the chart values that keep all settings without an obstacle.
+pub(crate) fn keeping_values(settings: &[Setting]) -> Value {
+    let mut values = json!({});
+    for setting in settings.iter().filter(|it| it.obstacle.is_none()) {
+        // No path is a prefix of another, so each level is an object or missing.
+        let place = setting.path.iter().fold(&mut values, |value, key| &mut value[key]);
+        match (setting.kind, place) {
+            (Kind::Field, place) => *place = setting.old.clone(),
+            (_, Value::Array(list)) => list.push(setting.old.clone()),
+            (_, place) => *place = json!([setting.old]),
+        }
+    }
+    values
+}
+
+pub(crate) fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Keeps text from the old cluster on one line, so that it cannot leave a YAML comment.
+pub(crate) fn printable(text: &str) -> String {
+    text.replace(|it: char| it.is_control() || it.is_whitespace(), " ")
+}

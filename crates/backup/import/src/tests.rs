@@ -1,0 +1,124 @@
+//! Tests of the snapshot check and the printed values. The e2e suite uses kubeadm's own output.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+use prost::Message as _;
+use rcgen::{CertificateParams, KeyPair};
+use serde_json::{Value, json};
+
+use crate::snapshot::{ConfigMap, Envelope};
+use crate::{Rejection, check_snapshot, values_file};
+
+const PLAIN: &str = "networking: {serviceSubnet: 10.96.0.0/12}";
+
+fn certificate(key: &KeyPair) -> String {
+    CertificateParams::default().self_signed(key).unwrap().pem()
+}
+
+struct Old {
+    key: KeyPair,
+    stored: BTreeMap<&'static str, Vec<u8>>,
+    file: String,
+}
+
+impl Old {
+    fn new(cluster: &str, kubelet: &str, proxy: &str) -> Self {
+        let key = KeyPair::generate().unwrap();
+        let maps = [
+            ("kubeadm-config", "ClusterConfiguration", cluster),
+            ("kubelet-config", "kubelet", kubelet),
+            ("kube-proxy", "config.conf", proxy),
+            ("kube-root-ca.crt", "ca.crt", &certificate(&key)),
+        ];
+        let stored = maps.map(|(name, key, text)| {
+            let object = ConfigMap { data: [(key.to_owned(), text.to_owned())].into() };
+            (name, [b"k8s\0".to_vec(), Envelope { object }.encode_to_vec()].concat())
+        });
+        let items = maps.map(|(name, key, text)| json!({"metadata": {"name": name}, "data": {key: text}}));
+        Self { key, stored: stored.into(), file: values_file(&json!({"items": items}).to_string()).unwrap() }
+    }
+
+    fn values(&self) -> Value {
+        serde_saphyr::from_str(&self.file).unwrap()
+    }
+
+    /// The CA is a renewed one: another certificate with the same key.
+    fn check(&self, values: &Value) -> Result<Vec<String>, Rejection> {
+        check_snapshot(&self.stored, certificate(&self.key).as_bytes(), values)
+    }
+}
+
+#[test]
+fn values_of_a_customized_cluster() {
+    let cluster = "
+kubernetesVersion: v1.37.2
+controlPlaneEndpoint: api.example.com
+imageRepository: mirror.example.com
+networking: {serviceSubnet: '10.96.0.0/12,fd00::/108', podSubnet: 10.32.0.0/12, dnsDomain: shop.local}
+apiServer:
+  certSANs: [127.0.0.1, 192.0.2.7]
+  extraArgs:
+    - {name: event-ttl, value: 2h}
+    - {name: oidc-client-id, value: shop}
+    - {name: audit-policy-file, value: /etc/audit.yaml}
+  extraEnvs: [{name: TOKEN, value: private}]
+controllerManager: {extraArgs: {node-cidr-mask-size: '23'}}";
+    let kubelet = "{clusterDNS: [169.254.25.10], maxPods: 250, syncFrequency: 0s, failSwapOn: false,
+ evictionHard: {memory.available: 1Gi}, kubeReserved: {cpu: '1'}}";
+    let old =
+        Old::new(cluster, kubelet, "{mode: nftables, portRange: '', conntrack: {maxPerCore: 0, min: null}}");
+    let Err(Rejection::Changes { changes, .. }) =
+        old.check(&json!({"addons": {"kubeProxy": {"enabled": true}}}))
+    else {
+        panic!("the changes were accepted");
+    };
+    insta::assert_snapshot!(format!("{}\n{}", old.file, changes.replace("; ", ";\n")));
+}
+
+#[test]
+fn a_snapshot_needs_kubernetes_data_under_the_imported_ca() {
+    let mut old = Old::new(PLAIN, "clusterDNS: [10.96.0.10]", "{}");
+    let values = old.values();
+    assert!(values["nodes"].is_null() && old.check(&values).is_ok());
+    old.key = KeyPair::generate().unwrap();
+    assert_eq!(old.check(&values), Err(Rejection::OtherAuthority("kube-root-ca.crt")));
+    old.stored.insert("kube-root-ca.crt", b"k8s:enc:aescbc:v1:key:data".to_vec());
+    assert!(matches!(old.check(&values), Err(Rejection::Unreadable(_))));
+    old.stored.insert("kube-root-ca.crt", b"k8s:enc:kms:v2:vault:data".to_vec());
+    assert!(old.check(&values).unwrap_err().to_string().contains("compare the CA yourself"));
+    old.stored.clear();
+    assert_eq!(old.check(&values), Err(Rejection::NoKubernetesData));
+}
+
+#[test]
+fn a_rejection_with_many_changes_fits_into_a_response() {
+    let fields: Value = (0..500).map(|number| (format!("field{number}"), "\"".repeat(30))).collect();
+    let error = Old::new(PLAIN, &fields.to_string(), "{}").check(&json!({})).unwrap_err().to_string();
+    assert!(error.contains("504 in total") && json!(error).to_string().len() < 15 * 1024, "{error}");
+}
+
+proptest! {
+    #[test]
+    fn every_kubelet_field_is_kept_or_named(
+        fields in prop::collection::btree_map(
+            "x[a-z.]{1,6}",
+            prop_oneof![
+                any::<i32>().prop_map(Value::from),
+                any::<bool>().prop_map(Value::from),
+                "[a-f0-9#:' \n]{0,8}".prop_map(Value::from),
+            ],
+            1..5,
+        ),
+    ) {
+        let old = Old::new(PLAIN, &json!(fields).to_string(), "{}");
+        prop_assert_eq!(old.check(&old.values()).map(|it| it.len()), Ok(1));
+        for field in fields.keys() {
+            let (mut values, name) = (old.values(), format!("nodes.kubeletConfiguration.{field}"));
+            values["nodes"]["kubeletConfiguration"][field].take();
+            prop_assert!(old.check(&values).unwrap_err().to_string().contains(&name));
+            values["import"]["acceptedChanges"] = json!([name]);
+            prop_assert!(old.check(&values).unwrap()[1].starts_with(&name));
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Checks the snapshot of an imported cluster before it becomes the first data of a control plane.
+
+use std::collections::BTreeMap;
+
+use backup_import::{CONFIG_MAPS, Rejection, check_snapshot};
+use etcd_api::{EtcdError, MemberClient};
+use pki_certificates::Authority;
+
+use super::staged::published_generations;
+use super::state::Recovery;
+use super::view::read_record;
+use crate::member::Member;
+
+const MAX_BUNDLE_BYTES: u64 = 256 * 1024;
+
+/// The snapshot was rejected, or cannot be checked.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ImportError {
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+    #[error(transparent)]
+    Etcd(#[from] EtcdError),
+    #[error(transparent)]
+    Bundle(#[from] base_fs::FileError),
+}
+
+/// Rejects a snapshot that does not belong to the imported CA, or whose settings would change.
+pub(super) async fn check_import(
+    member: &Member,
+    recovery: &Recovery,
+    client: &MemberClient,
+) -> Result<(), ImportError> {
+    let (published, values) = (&recovery.context.published, &member.configuration.import_values);
+    // The operator removed the values before the data arrived, but nodes still trust the keys.
+    let is_unfinished = !member.configuration.await_restore && published_generations(published).restored;
+    // Once a cluster has run, its own snapshots may have older CAs and settings.
+    if (values.is_none() && !is_unfinished) || read_record(member).await.is_ok() {
+        return Ok(());
+    }
+    let mut stored = BTreeMap::new();
+    for name in CONFIG_MAPS {
+        let key = format!("/registry/configmaps/kube-system/{name}");
+        client.scan(&key, &format!("{key}\0"), |value| drop(stored.insert(name, value.to_vec()))).await?;
+    }
+    let Some(values) = values else {
+        return if stored.is_empty() { Err(Rejection::NoKubernetesData.into()) } else { Ok(()) };
+    };
+    let bundle = base_fs::read_limited(&published.join(Authority::Cluster.bundle()), MAX_BUNDLE_BYTES)?;
+    for change in check_snapshot(&stored, &bundle, values)? {
+        tracing::warn!(change, "the import changes a setting");
+    }
+    Ok(())
+}

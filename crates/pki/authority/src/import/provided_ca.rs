@@ -1,0 +1,174 @@
+//! Reads a CA from the files that kubeadm accepts, and checks that a control plane can work with it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base_names::Component;
+use pki_certificates::{
+    Authority, NamingSettings, PARENT_LABEL, Profile, Requester, SubjectAltName, certificate_contents,
+    may_request_certificate,
+};
+use rcgen::{KeyPair, PublicKeyData as _};
+use rustls::pki_types::PrivateKeyDer;
+use time::OffsetDateTime;
+use x509_parser::parse_x509_certificate;
+use x509_parser::prelude::X509Certificate;
+
+use crate::issuer::{Issuer, to_pem};
+
+/// Real chains have two or three certificates. The chain is copied into every namespace.
+const MAX_CHAIN: usize = 10;
+
+/// The names in the serving certificates of a control plane. A provided CA must allow them.
+#[derive(Debug, Clone, Default)]
+pub struct ServedNames(BTreeMap<Authority, BTreeSet<SubjectAltName>>);
+
+impl ServedNames {
+    /// Adds the names of one instance. Invalid names are reported when it requests a certificate.
+    pub fn add(&mut self, component: Component, requester: Requester<'_>, naming: &NamingSettings) {
+        for profile in Profile::ALL.into_iter().filter(|it| may_request_certificate(component, *it)) {
+            let names = certificate_contents(profile, requester, naming).map(|it| it.names);
+            self.0.entry(profile.authority()).or_default().extend(names.unwrap_or_default());
+        }
+    }
+
+    pub(super) fn of(&self, authority: Authority) -> Vec<SubjectAltName> {
+        self.0.get(&authority).into_iter().flatten().cloned().collect()
+    }
+}
+
+/// A valid CA.
+pub(super) struct ProvidedCa {
+    /// The certificate of the key, as PEM.
+    pub(super) certificate: String,
+    /// Its parents, in the form that they have in a trust bundle.
+    pub(super) parents: String,
+    /// The issuer of the last certificate, unless that certificate is a root.
+    pub(super) missing_parent: Option<String>,
+    /// The subjects of the certificates that are not part of the chain.
+    pub(super) unrelated: Vec<String>,
+}
+
+/// Returns the first private key in `text`, and its PEM block. Like client-go, skips everything
+/// else, such as `EC PARAMETERS`.
+pub(super) fn private_key(text: &str) -> Result<(KeyPair, String), &'static str> {
+    let labeled = |block: pem::Pem| {
+        let label = match PrivateKeyDer::try_from(block.contents()).ok()? {
+            PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+            PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+            _ => "PRIVATE KEY",
+        };
+        Some(to_pem(label, block.contents()))
+    };
+    let pem = blocks(text).filter(|block| block.tag().ends_with("PRIVATE KEY")).find_map(labeled);
+    let pem = pem.ok_or("it is not an unencrypted private key in PEM format")?;
+    let key = KeyPair::from_pem(&pem).map_err(|_| {
+        "its type or size is not supported; use RSA with two primes and 2048 to 8192 bits, or ECDSA with \
+         P-256, P-384 or P-521"
+    })?;
+    Ok((key, pem))
+}
+
+impl ProvidedCa {
+    /// Finds the certificate of `key` and its parents in `text`, in any order. Returns `None` if
+    /// no certificate matches the key. The error is the defect and its remedy.
+    pub(super) fn read(
+        text: &str,
+        key: KeyPair,
+        names: &[SubjectAltName],
+        now: OffsetDateTime,
+    ) -> Result<Option<Self>, String> {
+        let blocks: Vec<_> = blocks(text).filter(|block| block.tag() == "CERTIFICATE").collect();
+        let parsed = blocks.iter().map(|block| parse_x509_certificate(block.contents()).map(|it| it.1));
+        let mut all = parsed
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|error| format!("it has an invalid certificate: {error}"))?;
+        // After a renewal, the file may still have the expired certificate.
+        all.sort_by_key(|it| check_validity(it, now).is_err());
+        let Some(own) = all.iter().find(|it| *it.public_key().subject_public_key.data == *key.der_bytes())
+        else {
+            return Ok(None);
+        };
+        check_validity(own, now)?;
+        check_usages(own)?;
+        let (mut chain, mut last) = (vec![own], own);
+        while let Some(parent) = all.iter().find(|it| is_parent(it, last) && !chain.contains(it)) {
+            if chain.len() == MAX_CHAIN {
+                return Err(format!("its chain has more than {MAX_CHAIN} certificates"));
+            }
+            chain.push(parent);
+            last = parent;
+        }
+        let issuer = Issuer::new(own.as_raw().to_vec(), key).map_err(|error| error.to_string())?;
+        chain.iter().try_for_each(|it| check_names(&issuer, it, names))?;
+        let unrelated =
+            all.iter().filter(|it| chain.iter().all(|known| known.public_key() != it.public_key()));
+        Ok(Some(Self {
+            certificate: to_pem("CERTIFICATE", own.as_raw()),
+            parents: chain[1..].iter().map(|it| to_pem(PARENT_LABEL, it.as_raw())).collect(),
+            missing_parent: parent_name(last),
+            unrelated: unrelated.map(|it| it.subject().to_string()).collect(),
+        }))
+    }
+}
+
+/// The well-formed PEM blocks of `text`.
+fn blocks(text: &str) -> impl Iterator<Item = pem::Pem> {
+    text.split("-----BEGIN ").skip(1).filter_map(|rest| pem::parse(format!("-----BEGIN {rest}")).ok())
+}
+
+/// Names are compared as text, because OpenSSL ignores their string types.
+fn parent_name(certificate: &X509Certificate<'_>) -> Option<String> {
+    Some(certificate.issuer().to_string()).filter(|issuer| *issuer != certificate.subject().to_string())
+}
+
+/// The signature tells two roots of the same name apart. Only clients need to support its algorithm.
+fn is_parent(candidate: &X509Certificate<'_>, child: &X509Certificate<'_>) -> bool {
+    parent_name(child) == Some(candidate.subject().to_string())
+        && child.verify_signature(Some(candidate.public_key()))
+            != Err(x509_parser::error::X509Error::SignatureVerificationError)
+}
+
+fn check_validity(certificate: &X509Certificate<'_>, now: OffsetDateTime) -> Result<(), String> {
+    let validity = certificate.validity();
+    let (start, end) = (validity.not_before.to_datetime(), validity.not_after.to_datetime());
+    if now >= end {
+        return Err(format!("it expired on {}; renew it first", end.date()));
+    }
+    if now < start {
+        return Err(format!("it is not valid before {start}; check the clock"));
+    }
+    Ok(())
+}
+
+/// Go applies a CA's extended key usages to every certificate that the CA signs.
+fn check_usages(own: &X509Certificate<'_>) -> Result<(), &'static str> {
+    let may_sign = own.key_usage().ok().flatten().is_none_or(|usage| usage.value.key_cert_sign());
+    if !own.is_ca() || !may_sign {
+        return Err("it is not a CA certificate; it needs CA:TRUE and the key usage keyCertSign");
+    }
+    let usages = own.extended_key_usage().ok().flatten().map(|it| it.value);
+    if usages.is_some_and(|it| !(it.any || it.server_auth && it.client_auth)) {
+        return Err("its extended key usages lack serverAuth or clientAuth; issue it again with both");
+    }
+    Ok(())
+}
+
+fn check_names(
+    issuer: &Issuer,
+    constraining: &X509Certificate<'_>,
+    names: &[SubjectAltName],
+) -> Result<(), String> {
+    let subject = constraining.subject().to_string();
+    issuer.verify(constraining.as_raw(), &[]).map_err(|error| {
+        format!(
+            "no certificate can be verified under {subject:?} ({error}); use a CA without name constraints on \
+             directory names and without explicit curve parameters"
+        )
+    })?;
+    issuer.forbidden_names(constraining.as_raw(), names).map_or(Ok(()), |forbidden| {
+        Err(format!(
+            "the name constraints of {subject:?} forbid names of the control plane: {forbidden}; issue the CA \
+             again with the same key and without these constraints"
+        ))
+    })
+}

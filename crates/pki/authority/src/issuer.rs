@@ -1,0 +1,108 @@
+//! Signs certificates with any CA, including one that other software created.
+
+use pki_certificates::SubjectAltName;
+use rcgen::{CertificateParams, KeyIdMethod, KeyPair, PublicKeyData, SigningKey as _};
+use rustls::RootCertStore;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::ParsedCertificate;
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::parse_x509_certificate;
+
+/// The position of the issuer in a `TBSCertificate` of version 3 (RFC 5280, section 4.1).
+const ISSUER_FIELD: usize = 3;
+
+/// A CA's certificate and key.
+pub(crate) struct Issuer {
+    /// The CA's certificate as DER.
+    pub(crate) certificate: Vec<u8>,
+    subject: Vec<u8>,
+    /// Has the CA's key and key identifier, and a placeholder as its name.
+    draft: rcgen::Issuer<'static, KeyPair>,
+}
+
+impl Issuer {
+    pub(crate) fn new(certificate: Vec<u8>, key: KeyPair) -> Result<Self, rcgen::Error> {
+        let (_, parsed) =
+            parse_x509_certificate(&certificate).map_err(|_| rcgen::Error::CouldNotParseCertificate)?;
+        let mut parameters = CertificateParams::default();
+        for extension in parsed.extensions() {
+            if let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() {
+                parameters.key_identifier_method = KeyIdMethod::PreSpecified(id.0.to_vec());
+            }
+        }
+        let subject = parsed.subject().as_raw().to_vec();
+        Ok(Self { certificate, subject, draft: rcgen::Issuer::new(parameters, key) })
+    }
+
+    /// Returns a certificate as DER.
+    ///
+    /// Clients compare issuer and subject byte for byte, and rcgen cannot write a name that repeats
+    /// an attribute. So the CA's own bytes replace the issuer in rcgen's draft.
+    pub(crate) fn sign(
+        &self,
+        parameters: &CertificateParams,
+        public_key: &impl PublicKeyData,
+    ) -> Result<Vec<u8>, rcgen::Error> {
+        let mut certificate = fields(parameters.signed_by(public_key, &self.draft)?.der())?;
+        let [signed, _algorithm, signature] = certificate.as_mut_slice() else {
+            return Err(rcgen::Error::CouldNotParseCertificate);
+        };
+        let mut content = fields(signed)?;
+        content
+            .get_mut(ISSUER_FIELD)
+            .ok_or(rcgen::Error::CouldNotParseCertificate)?
+            .clone_from(&self.subject);
+        *signed = sequence(&content);
+        let bytes = self.draft.key().sign(signed)?;
+        *signature = yasna::construct_der(|writer| writer.write_bitvec_bytes(&bytes, bytes.len() * 8));
+        Ok(sequence(&certificate))
+    }
+
+    /// Returns the names that the name constraints of `constraining` forbid, separated by commas.
+    /// `constraining` is the DER certificate of this CA or of a parent.
+    pub(crate) fn forbidden_names(&self, constraining: &[u8], names: &[SubjectAltName]) -> Option<String> {
+        let (_, parsed) = parse_x509_certificate(constraining).ok()?;
+        if matches!(parsed.name_constraints(), Ok(None)) || self.verify(constraining, names).is_ok() {
+            return None;
+        }
+        let forbidden = names.chunks(1).filter(|name| self.verify(constraining, name).is_err());
+        Some(forbidden.flatten().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+    }
+
+    /// Signs a test certificate for `names`, and verifies it as a supervisor would if this CA had
+    /// the name constraints of `constraining`.
+    pub(crate) fn verify(
+        &self,
+        constraining: &[u8],
+        names: &[SubjectAltName],
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        let mut store = RootCertStore::empty();
+        store.add(self.certificate.as_slice().into())?;
+        store.add(constraining.into())?;
+        store.roots[0].name_constraints = store.roots.pop().and_then(|it| it.name_constraints);
+        let parameters = CertificateParams::new(names.iter().map(ToString::to_string).collect::<Vec<_>>())?;
+        let leaf = CertificateDer::from(self.sign(&parameters, &KeyPair::generate()?)?);
+        let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms;
+        let leaf = ParsedCertificate::try_from(&leaf)?;
+        Ok(verify_server_cert_signed_by_trust_anchor(&leaf, &store, &[], UnixTime::now(), algorithms.all)?)
+    }
+}
+
+/// Returns one PEM block.
+pub(crate) fn to_pem(label: &str, der: &[u8]) -> String {
+    let format = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+    pem::encode_config(&pem::Pem::new(label, der), format)
+}
+
+fn fields(sequence: &[u8]) -> Result<Vec<Vec<u8>>, rcgen::Error> {
+    #[expect(clippy::redundant_closure_for_method_calls, reason = "the method is not generic over lifetimes")]
+    yasna::parse_der(sequence, |reader| reader.collect_sequence_of(|field| field.read_der()))
+        .map_err(|_| rcgen::Error::CouldNotParseCertificate)
+}
+
+fn sequence(fields: &[Vec<u8>]) -> Vec<u8> {
+    yasna::construct_der(|writer| {
+        writer.write_sequence(|writer| fields.iter().for_each(|field| writer.next().write_der(field)));
+    })
+}

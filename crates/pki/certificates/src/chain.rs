@@ -1,0 +1,34 @@
+//! Carries the parents of an intermediate CA in its trust bundle (ADR 49). No I/O.
+//!
+//! Clients based on OpenSSL need the parents to verify a server. A server must not trust them, or
+//! it would accept every client certificate of the organization. A stored or published bundle
+//! therefore has them under a PEM label that TLS libraries skip, directly after the CA.
+
+use x509_parser::parse_x509_certificate;
+
+use crate::x509::fingerprint;
+use crate::{ParseError, bundle_certificates};
+
+/// The PEM label of a parent.
+pub const PARENT_LABEL: &str = "PARENT CA";
+
+/// Returns the CAs of `bundle` and their parents as PEM certificates. Use the result only to verify
+/// servers.
+#[must_use]
+pub fn with_parents(bundle: &str) -> String {
+    bundle.replace(&format!(" {PARENT_LABEL}-----"), " CERTIFICATE-----")
+}
+
+/// Returns the fingerprints of the control plane's own CAs in a result of [`with_parents`].
+pub fn fingerprints_without_parents(chain_pem: &[u8]) -> Result<Vec<String>, ParseError> {
+    let (mut own, mut parent) = (Vec::new(), None);
+    for der in bundle_certificates(chain_pem)? {
+        let (_, certificate) = parse_x509_certificate(&der).map_err(|it| ParseError::new(it.to_string()))?;
+        let (subject, issuer) = (certificate.subject().to_string(), certificate.issuer().to_string());
+        if parent.as_ref() != Some(&subject) {
+            own.push(fingerprint(&der));
+        }
+        parent = (issuer != subject).then_some(issuer);
+    }
+    Ok(own)
+}
