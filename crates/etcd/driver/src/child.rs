@@ -40,6 +40,8 @@ pub(crate) struct Child {
     pub(crate) abandoned: Cell<bool>,
     /// Whether the shutdown is delayed because the member is leaving the cluster.
     pub(crate) leaving: Cell<bool>,
+    /// The exit status and the error, once the process has exited.
+    pub(crate) exit: RefCell<String>,
 }
 
 impl Child {

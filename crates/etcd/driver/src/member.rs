@@ -40,7 +40,7 @@ pub(crate) struct Member {
     /// The version of the etcd binary, once it is known.
     pub(crate) version: Cell<Option<supervisor_flags::Release>>,
     /// A copy of the file on the volume, which stays correct if the file cannot be written.
-    crashes: Cell<CrashHistory>,
+    crashes: RefCell<CrashHistory>,
 }
 
 impl Member {
@@ -62,26 +62,26 @@ impl Member {
             last_record: RefCell::default(),
             rejoin_lock: RefCell::default(),
             version: Cell::default(),
-            crashes: Cell::default(),
+            crashes: RefCell::default(),
             configuration,
         })
     }
 
     pub(crate) fn crashes(&self) -> CrashHistory {
-        self.crashes.get()
+        self.crashes.borrow().clone()
     }
 
     /// Reads the crash history of the previous supervisor. An unreadable file counts as empty.
     pub(crate) async fn load_crashes(&self) {
-        self.crashes.set(self.volume.blocking(VolumeFiles::crash_history).await.unwrap_or_default());
+        self.crashes.replace(self.volume.blocking(VolumeFiles::crash_history).await.unwrap_or_default());
     }
 
     /// Replaces the crash history and stores it for the next supervisor.
     pub(crate) async fn save_crashes(&self, history: CrashHistory) {
-        if self.crashes.replace(history) == history {
+        if self.crashes.replace(history.clone()) == history {
             return;
         }
-        if let Err(error) = self.volume.blocking(move |volume| volume.write_crash_history(history)).await {
+        if let Err(error) = self.volume.blocking(move |volume| volume.write_crash_history(&history)).await {
             tracing::warn!(error = error_chain(&error), "failed to write the crash history");
         }
     }

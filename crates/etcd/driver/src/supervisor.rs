@@ -180,6 +180,10 @@ impl Supervised for EtcdSupervisor {
         std::future::pending().await
     }
 
+    fn record_exit(&self, description: &str) {
+        self.child().exit.replace(description.to_owned());
+    }
+
     async fn on_exit(&self, exit: ChildExit, stopping: bool) {
         let (member, child) = (&self.member, self.child());
         drop(self.tasks.take());
@@ -197,7 +201,7 @@ impl Supervised for EtcdSupervisor {
         } else if is_crash(exit) || child.abandoned.get() {
             // A crash makes the planner query the peers before the next start. A member of an
             // abandoned cluster must do that too, whatever the record says by then.
-            member.save_crashes(member.crashes().with_crash(unix_time())).await;
+            member.save_crashes(member.crashes().with_crash(unix_time(), child.exit.take())).await;
         }
     }
 }

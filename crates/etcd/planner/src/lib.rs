@@ -39,4 +39,4 @@ pub use scale_down::{
 pub use shutdown::{
     ELECTION_GRACE_PERIOD, LocalState, PeerIntent, PeerState, ShutdownDecision, check_restart, plan_shutdown,
 };
-pub use startup::{QuarantineReason, SUSPECT_DATA_CRASHES, SUSPECT_DATA_RETRY_INTERVAL, Step, next_step};
+pub use startup::{CRASH_LOOP_RETRY_INTERVAL, CRASH_LOOP_THRESHOLD, QuarantineReason, Step, next_step};

@@ -170,6 +170,8 @@ pub struct Crashes {
     pub since_last: Duration,
     /// Whether the data was already quarantined because of these crashes.
     pub data_was_quarantined: bool,
+    /// The exit status and the error of the last crash.
+    pub last_exit: String,
 }
 
 impl ListedMember {

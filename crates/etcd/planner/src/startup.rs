@@ -2,6 +2,7 @@
 //!
 //! The planner keeps no state, and every step is idempotent.
 
+mod damage;
 mod rejoin;
 #[cfg(test)]
 mod tests;
@@ -11,11 +12,11 @@ use std::time::Duration;
 use crate::observation::{Data, ListedMember, Observation, PeerVolume, Quorum, Record, RecordEntry};
 use crate::{ClusterId, MemberId};
 
-/// After this many consecutive crashes, the data is suspected to be corrupt. By default, the
-/// supervisor exits after the same number of crashes.
-pub const SUSPECT_DATA_CRASHES: u32 = 5;
-/// The time between starts with suspect data, while the data cannot be replaced.
-pub const SUSPECT_DATA_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// After this many consecutive crashes, the member is in a crash loop. By default, the supervisor
+/// exits after the same number of crashes.
+pub const CRASH_LOOP_THRESHOLD: u32 = 5;
+/// The time between starts in a crash loop.
+pub const CRASH_LOOP_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The next startup step. After any step except `Start*`, `Wait` and `Fail`, observe and plan
 /// again.
@@ -75,7 +76,7 @@ pub enum Step {
 pub enum QuarantineReason {
     /// The cluster no longer lists the member that owns the data.
     Removed,
-    /// etcd keeps crashing on the data, and a healthy quorum can provide a new copy.
+    /// etcd keeps crashing and reports damaged data, and a healthy quorum can provide a new copy.
     Corrupt,
     /// A recovery has replaced the data's cluster. Serving the data would create a second cluster.
     Abandoned,
@@ -117,16 +118,19 @@ fn with_data(view: &Observation) -> Step {
         return Step::StartExisting;
     }
     let Some(live) = &view.live else { return Step::QueryPeers };
-    let suspect = view.crashes.count >= SUSPECT_DATA_CRASHES;
+    let looping = view.crashes.count >= CRASH_LOOP_THRESHOLD;
+    let damaged = damage::shows_damage(&view.crashes.last_exit);
     match &live.quorum {
         Some(quorum) => match (view.foreign_cluster(quorum), view.data_owner(quorum)) {
             (Some(mine), _) => wait_for_own_cluster(view, quorum, mine),
             (None, None) => Step::QuarantineData(QuarantineReason::Removed),
-            (None, Some(owner)) if !suspect || replacement_failed(view, owner) => Step::StartExisting,
+            (None, Some(owner)) if !looping || replacement_failed(view, owner) => Step::StartExisting,
             (None, Some(_)) if view.volume.full => retry_or(view, wait_for_disk_space(view)),
-            (None, Some(_)) => Step::QuarantineData(QuarantineReason::Corrupt),
+            (None, Some(_)) if damaged => Step::QuarantineData(QuarantineReason::Corrupt),
+            (None, Some(_)) => retry_or(view, wait_for_retry(view)),
         },
-        None if suspect => retry_or(view, wait_with_suspect_data(view)),
+        None if looping && damaged => retry_or(view, wait_with_damaged_data(view)),
+        None if looping => retry_or(view, wait_for_retry(view)),
         None => Step::StartExisting,
     }
 }
@@ -139,7 +143,7 @@ fn replacement_failed(view: &Observation, owner: &ListedMember) -> bool {
 
 /// Retries periodically: the cause of the crashes may be gone, and the peers may need this member.
 fn retry_or(view: &Observation, otherwise: Step) -> Step {
-    if view.crashes.since_last >= SUSPECT_DATA_RETRY_INTERVAL { Step::StartExisting } else { otherwise }
+    if view.crashes.since_last >= CRASH_LOOP_RETRY_INTERVAL { Step::StartExisting } else { otherwise }
 }
 
 fn without_data(view: &Observation) -> Step {
@@ -250,22 +254,38 @@ fn wait_for_disk_space(view: &Observation) -> Step {
     wait(
         "space on the data volume",
         format!(
-            "etcd exited {} times in a row and the volume is full. Expand the volume or free space on it. The \
+            "{}, and the volume is full. Expand the volume or free space on it. The \
              supervisor retries automatically",
-            view.crashes.count
+            crash_loop(view)
         ),
     )
 }
 
-fn wait_with_suspect_data(view: &Observation) -> Step {
+fn crash_loop(view: &Observation) -> String {
+    format!("etcd exited {} times in a row ({})", view.crashes.count, view.crashes.last_exit)
+}
+
+fn wait_for_retry(view: &Observation) -> Step {
+    wait(
+        "the next start of etcd",
+        format!(
+            "{}. This does not show that the data is damaged, so the data is kept. Correct the cause, or \
+             find it in etcd's log. The supervisor retries automatically",
+            crash_loop(view)
+        ),
+    )
+}
+
+fn wait_with_damaged_data(view: &Observation) -> Step {
     wait(
         "a quorum of the other members, or the next retry",
         format!(
-            "etcd exited {} times in a row. Its data may be corrupt, and there is no quorum to provide a new \
-             copy. Check etcd's log. If a majority of members is corrupt, run `etcd-supervisor recover \
+            "{}. Its data is damaged, and there is no quorum to provide a new \
+             copy. If a majority of members is damaged, run `etcd-supervisor recover \
              --discard-data {}` on a member with good data. It shows what may be lost, and changes nothing \
              without --yes",
-            view.crashes.count, view.me
+            crash_loop(view),
+            view.me
         ),
     )
 }

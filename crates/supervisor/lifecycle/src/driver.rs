@@ -360,8 +360,12 @@ impl<'a, S: Supervised> Driver<'a, S> {
         let has_failed = matches!(exit, ChildExit::Exited(_))
             && !(self.signaled && self.configuration.clean_exits.contain(exit));
         let error = self.last_error().await.filter(|_| has_failed);
-        if !self.signaled {
-            self.reporter.registry.detail(LAST_CRASH_DETAIL, &describe(exit, error.as_deref()));
+        let description = describe(exit, error.as_deref());
+        if self.signaled {
+            self.supervised.record_exit(&format!("stopped by the supervisor, {description}"));
+        } else {
+            self.supervised.record_exit(&description);
+            self.reporter.registry.detail(LAST_CRASH_DETAIL, &description);
         }
         self.machine.explain_exit(error);
         if was_delayed && self.supervised.restart_after_crash(exit) {

@@ -8,6 +8,8 @@ use serde_json::Value;
 const MAX_LINES_AFTER_ERROR: usize = 10;
 /// The longest message, in characters. It has to fit into a table row.
 const MAX_LENGTH: usize = 300;
+/// How the Go runtime reports an invalid memory access.
+const FAULTS: [&str; 2] = ["fatal error: fault", "panic: runtime error: "];
 
 /// How certain it is that a line explains the exit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +25,8 @@ enum Severity {
 pub(crate) struct LastError {
     best: Option<(Severity, String)>,
     lines_since: usize,
+    /// The function in which a fault occurred. The message of a fault says nothing about its cause.
+    faulting_function: Option<String>,
 }
 
 impl LastError {
@@ -32,7 +36,10 @@ impl LastError {
         self.lines_since = self.lines_since.saturating_add(1);
         let best = self.best.as_ref().map(|(severity, _)| *severity);
         // The first fatal line is the cause. Stack traces and further panics follow it.
-        if best == Some(Severity::Fatal) {
+        if let Some((Severity::Fatal, fatal)) = &self.best {
+            if self.faulting_function.is_none() && FAULTS.iter().any(|fault| fatal.starts_with(fault)) {
+                self.faulting_function = stack_frame(line).map(str::to_owned);
+            }
             return;
         }
         if self.lines_since > MAX_LINES_AFTER_ERROR {
@@ -46,7 +53,10 @@ impl LastError {
     /// Returns the error without log prefixes, on one line.
     pub(crate) fn message(&self) -> Option<String> {
         let (_, line) = self.best.as_ref()?;
-        let text = from_json(line).unwrap_or_else(|| from_text(line));
+        let mut text = from_json(line).unwrap_or_else(|| from_text(line));
+        if let Some(function) = &self.faulting_function {
+            text = format!("{text} in {function}");
+        }
         Some(text.replace(char::is_control, " ").chars().take(MAX_LENGTH).collect())
     }
 }
@@ -68,6 +78,13 @@ fn severity(line: &str) -> Option<Severity> {
         None => return line.starts_with(|first: char| !first.is_whitespace()).then_some(Severity::Unknown),
     };
     is_error.then(|| if line.contains(r#""command failed""#) { Severity::Fatal } else { Severity::Error })
+}
+
+/// Returns the function in a line of a Go stack trace, unless it is in the standard library.
+fn stack_frame(line: &str) -> Option<&str> {
+    let (function, _arguments) = line.rsplit_once('(')?;
+    let (host, _path) = function.split_once('/')?;
+    (host.contains('.') && !function.contains(char::is_whitespace)).then_some(function)
 }
 
 /// Returns the first letter of a line like `E1122 19:30:11.101268 19717 run.go:72] text`.
@@ -122,6 +139,12 @@ mod tests {
             ),
             (format!("F1122 19:30:11.1   19 hooks.go:2] hook failed\n{stack}"), "hook failed"),
             (format!("{INFO}panic: nil map\n\n{stack}panic: again\n"), "panic: nil map"),
+            (
+                "fatal error: fault\nruntime.throw({0x1})\n\t/go/panic.go:1\nexample.com/a.(*B).c(0x1)\n\
+                 example.com/d.e()\n"
+                    .to_owned(),
+                "fatal error: fault in example.com/a.(*B).c",
+            ),
             ("Error: invalid port\n".to_owned(), "invalid port"),
             (format!("{INFO}cannot open a file\n"), "cannot open a file"),
             (

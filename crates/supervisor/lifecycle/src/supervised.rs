@@ -98,6 +98,9 @@ pub trait Supervised {
         std::future::pending()
     }
 
+    /// Receives the exit status and the error of a child as one line, before [`Supervised::on_exit`].
+    fn record_exit(&self, _description: &str) {}
+
     /// Cleans up after the child was reaped, for example by releasing a leader lease. `stopping`
     /// means that a stop was requested and no child follows.
     fn on_exit(&self, exit: ChildExit, stopping: bool) -> impl Future<Output = ()>;

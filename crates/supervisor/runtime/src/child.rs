@@ -76,6 +76,10 @@ impl<S: Supervised> Supervised for ManagedChild<S> {
         self.component.until_wake().await
     }
 
+    fn record_exit(&self, description: &str) {
+        self.component.record_exit(description);
+    }
+
     async fn on_exit(&self, exit: ChildExit, stopping: bool) {
         self.component.on_exit(exit, stopping).await;
     }

@@ -394,6 +394,36 @@ async fn damaged_data_is_quarantined_and_replaced_when_the_peers_have_quorum() {
     assert_quarantined_then_deleted(&cluster, 1, "corrupt").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_port_clash_is_reported_and_leaves_the_data_alone() {
+    for size in [3, 1] {
+        let mut cluster = Cluster::new(size, &["--max-crashes", "20"]);
+        cluster.start_all();
+        cluster.until_healthy(SOON).await;
+        let id = cluster.member_id(0).await;
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let flag = format!("--listen-metrics-urls=http://{}", taken.local_addr().unwrap());
+        cluster.etcd_arguments = vec![flag.leak()];
+        // The second supervisor has only the crash history on the volume.
+        for _supervisor in 0..2 {
+            cluster.kill_supervisor(0);
+            cluster.start(0);
+            cluster
+                .until("the status to show the bind error", seconds(120), |all| {
+                    assert!(!cluster.full_log(0).contains("quarantined"), "healthy data was quarantined");
+                    all.iter().filter_map(|it| it.last_observation.as_ref()).any(|seen| {
+                        assert!(!seen.contains("--discard-data"), "{seen}");
+                        seen.contains("times in a row") && seen.contains("address already in use")
+                    })
+                })
+                .await;
+        }
+        drop(taken);
+        cluster.until_healthy(seconds(120)).await;
+        assert_eq!(cluster.member_id(0).await, id);
+    }
+}
+
 /// Injects faults at random times, including during a rejoin. At most one member lacks its data.
 #[tokio::test(flavor = "multi_thread")]
 async fn random_faults_on_one_member_at_a_time_lose_no_writes() {

@@ -8,7 +8,7 @@ use etcd_planner::Crashes;
 use serde::{Deserialize, Serialize};
 
 /// The contents of `crashes.json`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct CrashHistory {
     /// Crashes since the member last served.
@@ -17,6 +17,8 @@ pub(crate) struct CrashHistory {
     pub(crate) last: i64,
     /// Whether data was quarantined as corrupt since the member last served.
     pub(crate) data_was_quarantined: bool,
+    /// The exit status and the error of the last crash.
+    pub(crate) last_exit: String,
 }
 
 /// Whether an exit may indicate a problem with the data or the disk.
@@ -28,18 +30,23 @@ pub(crate) fn is_crash(exit: ChildExit) -> bool {
 }
 
 impl CrashHistory {
-    pub(crate) fn with_crash(self, now: i64) -> Self {
-        Self { count: self.count.saturating_add(1), last: now, ..self }
+    pub(crate) fn with_crash(self, now: i64, last_exit: String) -> Self {
+        Self { count: self.count.saturating_add(1), last: now, last_exit, ..self }
     }
 
     pub(crate) fn after_quarantine(self, corrupt: bool) -> Self {
-        Self { count: 0, last: self.last, data_was_quarantined: self.data_was_quarantined || corrupt }
+        Self { count: 0, data_was_quarantined: self.data_was_quarantined || corrupt, ..self }
     }
 
     /// The planner's view at `now`. If the clock was set back, the last crash counts as long ago.
-    pub(crate) fn at(self, now: i64) -> Crashes {
+    pub(crate) fn at(&self, now: i64) -> Crashes {
         let since = u64::try_from(now.saturating_sub(self.last)).map_or(Duration::MAX, Duration::from_secs);
-        Crashes { count: self.count, since_last: since, data_was_quarantined: self.data_was_quarantined }
+        Crashes {
+            count: self.count,
+            since_last: since,
+            data_was_quarantined: self.data_was_quarantined,
+            last_exit: self.last_exit.clone(),
+        }
     }
 }
 
@@ -57,15 +64,20 @@ mod tests {
 
     #[test]
     fn crashes_accumulate_until_data_is_quarantined() {
-        let history = CrashHistory::default().with_crash(100).with_crash(110);
+        let history = CrashHistory::default().with_crash(100, "first".into()).with_crash(110, "last".into());
         assert_eq!(
             history.at(115),
-            Crashes { count: 2, since_last: Duration::from_secs(5), data_was_quarantined: false }
+            Crashes {
+                count: 2,
+                since_last: Duration::from_secs(5),
+                data_was_quarantined: false,
+                last_exit: "last".into()
+            }
         );
         assert_eq!(history.at(50).since_last, Duration::MAX);
         let after = history.after_quarantine(true);
         assert_eq!((after.count, after.data_was_quarantined), (0, true));
-        assert!(after.with_crash(120).after_quarantine(false).data_was_quarantined);
+        assert!(after.with_crash(120, String::new()).after_quarantine(false).data_was_quarantined);
         let read: CrashHistory = serde_json::from_str("{}").unwrap();
         assert_eq!(read, CrashHistory::default());
     }

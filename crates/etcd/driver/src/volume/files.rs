@@ -188,11 +188,11 @@ impl VolumeFiles {
         self.json(CRASHES).map(Option::unwrap_or_default)
     }
 
-    pub(crate) fn write_crash_history(&self, history: CrashHistory) -> Result<(), VolumeError> {
-        if history == CrashHistory::default() {
+    pub(crate) fn write_crash_history(&self, history: &CrashHistory) -> Result<(), VolumeError> {
+        if *history == CrashHistory::default() {
             return self.remove_file(CRASHES);
         }
-        self.write_json(CRASHES, &history)
+        self.write_json(CRASHES, history)
     }
 
     /// The desired members as of the last start on this volume.
@@ -455,10 +455,10 @@ mod tests {
         };
         files.write_identity(&identity).unwrap();
         assert_eq!(files.read().unwrap().identity, Some(identity));
-        let history = CrashHistory::default().with_crash(7);
-        files.write_crash_history(history).unwrap();
+        let history = CrashHistory::default().with_crash(7, "signal 9".into());
+        files.write_crash_history(&history).unwrap();
         assert_eq!(files.crash_history().unwrap(), history);
-        files.write_crash_history(CrashHistory::default()).unwrap();
+        files.write_crash_history(&CrashHistory::default()).unwrap();
         assert_eq!(files.crash_history().unwrap(), CrashHistory::default());
         write_private(&files.root.join(IDENTITY), b"{").unwrap();
         assert!(files.read().unwrap_err().to_string().contains("identity.json is damaged"));

@@ -201,8 +201,8 @@ fn majority(request: &RecoveryRequest, view: &RecoveryView) -> Option<Rejection>
     (alive >= quorum(voters)).then(|| {
         rejection(
             format!("{alive} of {voters} members respond and have data, which is enough for a quorum"),
-            "wait for them to connect, and check the network if they do not. If a member's etcd crashes at every \
-             start, or the member was removed earlier, discard its data with --discard-data",
+            "wait for them to connect, and check the network if they do not. If a member's status says that its \
+             data is damaged, or the member was removed earlier, discard its data with --discard-data",
         )
     })
 }

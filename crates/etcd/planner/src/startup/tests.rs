@@ -79,9 +79,14 @@ fn member_with_data_starts_without_peers_or_a_record() {
 }
 
 #[test]
-fn data_is_quarantined_after_five_crashes_unless_it_is_a_replacement_that_never_voted() {
+fn damaged_data_is_quarantined_after_five_crashes_unless_it_is_a_replacement_that_never_voted() {
     let crashed = |count, quarantined| Observation {
-        crashes: Crashes { count, since_last: Duration::ZERO, data_was_quarantined: quarantined },
+        crashes: Crashes {
+            count,
+            since_last: Duration::ZERO,
+            data_was_quarantined: quarantined,
+            last_exit: "exit code 1: walpb: crc mismatch".into(),
+        },
         live: Some(live(all())),
         ..healthy()
     };
@@ -97,11 +102,25 @@ fn data_is_quarantined_after_five_crashes_unless_it_is_a_replacement_that_never_
     let mut full = crashed(5, false);
     full.volume.full = true;
     assert_eq!(waiting_for(&next_step(&full)), "space on the data volume");
-    full.crashes.since_last = SUSPECT_DATA_RETRY_INTERVAL;
+    full.crashes.since_last = CRASH_LOOP_RETRY_INTERVAL;
     assert_eq!(next_step(&full), Step::StartExisting);
     let mut removed = crashed(1, false);
     removed.live = Some(live(vec![listed(99, "etcd-0"), listed(11, "etcd-1"), listed(12, "etcd-2")]));
     assert_eq!(next_step(&removed), Step::QuarantineData(QuarantineReason::Removed));
+}
+
+#[test]
+fn a_crash_loop_without_damage_shows_the_error_and_keeps_the_data() {
+    for has_quorum in [true, false] {
+        let mut peers = live(all());
+        peers.quorum = peers.quorum.filter(|_| has_quorum);
+        let crashes = Crashes { count: 100, last_exit: "signal 9".into(), ..Crashes::default() };
+        let mut view = Observation { crashes, live: Some(peers), ..healthy() };
+        let Step::Wait { detail, .. } = next_step(&view) else { panic!("the member must wait") };
+        assert!(detail.contains("signal 9") && !detail.contains("discard"), "{detail}");
+        view.crashes.since_last = CRASH_LOOP_RETRY_INTERVAL;
+        assert_eq!(next_step(&view), Step::StartExisting);
+    }
 }
 
 #[test]

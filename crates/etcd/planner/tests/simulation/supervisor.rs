@@ -153,6 +153,7 @@ impl World {
                 count: volume.crashes,
                 since_last: if self.retry_due { Duration::from_secs(3600) } else { Duration::ZERO },
                 data_was_quarantined: volume.quarantined,
+                last_exit: if self.is_corrupt(slot) { "walpb: crc mismatch" } else { "signal 9" }.to_owned(),
             },
         }
     }
@@ -361,8 +362,12 @@ impl World {
         self.participated.insert((slot, id));
     }
 
+    fn is_corrupt(&self, slot: Slot) -> bool {
+        self.etcds.data[slot].as_ref().is_some_and(|data| data.corrupt)
+    }
+
     fn start_existing(&mut self, slot: Slot) {
-        if self.etcds.data[slot].as_ref().is_some_and(|data| data.corrupt) {
+        if self.is_corrupt(slot) {
             self.child_exited(slot);
         } else {
             self.etcds.processes[slot] = Some(Process::default());
