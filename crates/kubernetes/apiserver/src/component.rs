@@ -56,6 +56,7 @@ pub struct Apiserver {
     serving: Rc<Cell<Option<EtcdCluster>>>,
     _proxy: Option<Proxy>,
     _egress: Option<Egress>,
+    _key_scan: AbortOnDropHandle<()>,
     /// Updates `serving` if there is no proxy to do so.
     _cluster_id_poller: Option<AbortOnDropHandle<()>>,
 }
@@ -98,6 +99,12 @@ impl Apiserver {
         Ok(Self {
             hibernator: configuration.hibernation.as_ref().map(hibernate).transpose()?,
             _egress: Egress::start(&configuration.egress, peers, paths, &context.registry)?,
+            _key_scan: crate::key_scan::start(
+                etcd.clone(),
+                Rc::clone(&serving),
+                context.published.clone(),
+                context.registry.clone(),
+            ),
             upgrades: Rc::new(upgrades),
             recording: Recording::default(),
             binary: UpstreamBinary::new(context.child.program.clone()),

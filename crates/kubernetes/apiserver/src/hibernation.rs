@@ -12,6 +12,7 @@ use std::time::Duration;
 use base_names::timings::{COMPACTION_WARNING, FIRST_COMPACTION};
 use net_health::{HIBERNATION_DETAIL, IDLE, StatusRegistry, WAKE_PORT_DETAIL};
 use net_proxy::Gate;
+use pki_certificates::PublishedGenerations;
 use supervisor_probes::preflight::local_address;
 use supervisor_runtime::{
     Activity, HIBERNATION_POLL_INTERVAL, Hibernation, HibernationArguments, RuntimeError,
@@ -106,7 +107,8 @@ impl Hibernator {
     fn report(&self) -> bool {
         let (now, clients) = (self.began.elapsed(), self.gate.clients());
         // Sleep counts as ready, and would hide a failure.
-        if !self.registry.document().is_serving() {
+        let status = self.registry.document();
+        if !status.is_serving() {
             self.last_unready.set(now);
         }
         let last_unready = self.last_unready.get();
@@ -115,6 +117,8 @@ impl Hibernator {
             (now, format!("open connections: {}; {}", clients.connections, self.last_client()))
         } else if clients.any() {
             (now, "another component needs it for a start or a rotation".to_owned())
+        } else if status.details.contains_key(PublishedGenerations::SCAN_DETAIL) {
+            (now, "a rotation waits until no object needs the old encryption key".to_owned())
         } else if !self.version_is_recorded.get() {
             (now, "not all API servers have run this version yet".to_owned())
         } else if last_used > last_unready {

@@ -15,6 +15,7 @@ mod first_start;
 mod flags;
 mod health;
 mod hibernation;
+mod key_scan;
 mod liveness;
 mod readiness;
 mod reload;

@@ -1,7 +1,7 @@
 //! Finds the resources other than Secrets whose objects may be encrypted in etcd.
 //!
 //! A resource that the operator removes from the list still has encrypted objects. A key rotation
-//! that skipped them would make them unreadable. So a ConfigMap in the hosted cluster remembers
+//! that skipped them could never remove the old key. So a ConfigMap in the hosted cluster remembers
 //! every resource that was ever listed, as one key each.
 
 use std::collections::BTreeSet;
@@ -33,7 +33,8 @@ pub(crate) async fn record(client: &kube::Client, listed: &[ResourceName]) -> Re
     Ok(())
 }
 
-/// Returns the listed and recorded resources that the API server serves.
+/// Returns the listed and recorded resources that the API server serves. If another resource has
+/// encrypted objects, the API servers' supervisors find them in etcd, and the rotation waits.
 pub(crate) async fn served(
     client: &kube::Client,
     listed: &[ResourceName],
@@ -56,8 +57,6 @@ pub(crate) async fn served(
             versions.filter(|(_, capabilities)| capabilities.supports_operation(verbs::UPDATE));
         if let Some((resource, _)) = writable.find(|(resource, _)| resource.plural == plural) {
             resources.push(resource);
-        } else {
-            tracing::warn!(%name, "not re-encrypting a resource that the API server does not serve");
         }
     }
     Ok(resources)

@@ -23,6 +23,13 @@ use crate::{ReconcileError, encrypted_resources};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest pause after a failure, before jitter.
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// While a rotation waits after a pass: the time between checks for newly served resources.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+/// While a rotation waits after a pass: the time until the next one. A pass misses objects if their
+/// resource is briefly not served.
+const REPEAT_AFTER: Duration = Duration::from_mins(10);
+/// The longest failure in the status, in characters. A tenant's webhook chooses the text.
+const MAX_FAILURE_LENGTH: usize = 600;
 /// Objects per list request. A list of metadata includes annotations, of up to 256 KiB per object
 /// (`kubectl apply` copies the whole Secret there), and the process has 64 MiB.
 const PAGE: u32 = 10;
@@ -72,15 +79,13 @@ impl Reencryptor {
 
     /// Runs forever. The future can be dropped at any time, and the next process starts a new pass.
     pub async fn run(&self) {
-        let mut done = None;
         let mut in_progress = None;
         let mut backoff = Backoff::new(POLL_INTERVAL, MAX_BACKOFF);
         let mut recorded = self.resources.is_empty();
         loop {
             // The reconcile loop reports an API server that does not respond.
             recorded = recorded || self.record_resources().await.is_some();
-            let requested = self.requested();
-            if let Some(generation) = requested.filter(|_| requested != done) {
+            if let Some(generation) = self.requested() {
                 let pass = Pass::resume(&mut in_progress, generation);
                 let written_before = pass.written;
                 match self.reencrypt(pass).await {
@@ -89,12 +94,18 @@ impl Reencryptor {
                         tracing::info!(generation, count, "re-encrypted all Secrets");
                         self.registry.key_generation(PublishedGenerations::REWRITTEN, generation);
                         self.registry.detail(DETAIL, "");
-                        done = requested;
+                        self.registry.detail(PublishedGenerations::REWRITE_FAILURE_DETAIL, "");
+                        let _repeat = tokio::time::timeout(REPEAT_AFTER, self.until_outdated(pass)).await;
                         in_progress = None;
                         backoff.reset();
                     }
                     Err(error) => {
-                        let why = error_chain(&error);
+                        let why: String = error_chain(&error)
+                            .replace(char::is_control, " ")
+                            .chars()
+                            .take(MAX_FAILURE_LENGTH)
+                            .collect();
+                        self.registry.detail(PublishedGenerations::REWRITE_FAILURE_DETAIL, &why);
                         tracing::warn!(generation, why, "cannot re-encrypt all Secrets; retrying");
                         if pass.written > written_before {
                             backoff.reset();
@@ -104,8 +115,24 @@ impl Reencryptor {
                         tokio::time::sleep(backoff.next_delay()).await;
                     }
                 }
+            } else {
+                self.registry.detail(DETAIL, "");
+                self.registry.detail(PublishedGenerations::REWRITE_FAILURE_DETAIL, "");
             }
             base_wait::next_tick(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Resolves when the request has changed, or a resource is served that `pass` did not cover.
+    async fn until_outdated(&self, pass: &Pass) {
+        while self.requested() == Some(pass.generation) {
+            if let Ok(client) = kubernetes_client(&self.server, None, &self.identity)
+                && let Ok(served) = encrypted_resources::served(&client, &self.resources).await
+                && served.iter().any(|resource| !pass.resources.contains(resource))
+            {
+                return;
+            }
+            tokio::time::sleep(DISCOVERY_INTERVAL).await;
         }
     }
 

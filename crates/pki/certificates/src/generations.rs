@@ -23,7 +23,8 @@ pub struct PublishedGenerations {
     /// stored objects must be rewritten.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rewrite_stored: Option<u64>,
-    /// The names of the encryption keys. etcd's supervisor checks a snapshot against them.
+    /// The names of the encryption keys, of which the first encrypts. etcd's supervisor checks a
+    /// snapshot against them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub encryption_keys: Vec<String>,
     /// The sequence number of the valid admin kubeconfigs. It never decreases, so that
@@ -39,6 +40,12 @@ pub struct PublishedGenerations {
 impl PublishedGenerations {
     /// The name under which cluster-bootstrap reports the generation that it has re-encrypted to.
     pub const REWRITTEN: &str = "stored-secrets";
+    /// The status detail in which cluster-bootstrap reports why re-encryption fails.
+    pub const REWRITE_FAILURE_DETAIL: &str = "reencryptionFailure";
+    /// The name under which an API server reports the generation whose old keys no value in etcd needs.
+    pub const SCANNED: &str = "scanned-etcd";
+    /// The status detail that shows what that scan waits for. It completes the phrase "waiting for".
+    pub const SCAN_DETAIL: &str = "oldEncryptionKey";
     /// The name under which instances report the admin kubeconfig number that they have applied.
     pub const ADMIN_KUBECONFIG: &str = "admin-kubeconfig";
 

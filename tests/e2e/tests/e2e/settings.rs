@@ -228,3 +228,45 @@ async fn a_failed_kms_plugin_is_named_and_restarts_nothing() {
     let _replacement = kms_plugin(&directory);
     plane.until_ready_without_restarts(&before, TIMEOUT).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_old_key_stays_while_an_unserved_resource_needs_it() {
+    let arguments = [&SMALLEST[..], &["--encrypted-resource=widgets.example.com"]].concat();
+    let plane = ControlPlane::ready(&arguments).await;
+    let directory = TempDir::new().unwrap();
+    let apply = async |object: Value| {
+        let path = directory.path().join("object.json");
+        base_fs::write_private(&path, object.to_string().as_bytes()).unwrap();
+        kubectl(&plane, &format!("apply --validate=false -f {}", path.display())).await;
+    };
+    let definition = |served: bool| {
+        let schema = json!({"openAPIV3Schema": {"type": "object"}});
+        json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": "widgets.example.com"},
+            "spec": {
+                "group": "example.com", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
+                "versions": [{"name": "v1", "served": served, "storage": true, "schema": schema}],
+            },
+        })
+    };
+    apply(definition(true)).await;
+    apply(json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "old"}})).await;
+    apply(definition(false)).await;
+
+    assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
+    let is_complete =
+        async || plane.rotations().await.get("encryption").is_some_and(|it| it.stage == "key 2 is in use");
+    eventually("the rotation names the object", ROTATION_TIMEOUT, async || {
+        assert!(!is_complete().await, "the old key was removed");
+        let reason = plane.instance("certificate-authority-0").await.reason;
+        if reason.contains("/registry/example.com/widgets/old") { Ok(()) } else { Err(reason) }
+    })
+    .await;
+    apply(definition(true)).await;
+    eventually("the rotation completes", TIMEOUT, async || {
+        if is_complete().await { Ok(()) } else { Err(plane.rotations().await) }
+    })
+    .await;
+    assert_stored(&plane, "example.com/widgets", &format!("{SECRETBOX}key2:")).await;
+}

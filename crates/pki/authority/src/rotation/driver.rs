@@ -18,7 +18,7 @@ use pki_certificates::{
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use super::instance_status::{InstanceStatus, nodes};
+use super::instance_status::{InstanceStatus, nodes, wait_for_stored_objects};
 use super::nodes::wait_for_nodes;
 use super::planner::{Confirmation, Position, Stage, Step, WaitTimes, is_hidden, step, waits_for_timer};
 use super::poll_schedule::PollSchedule;
@@ -298,6 +298,9 @@ impl<P: RotationBackend> Rotations<P> {
             step(target, position, desired, &confirmations, rewritten, self.display_time(now), wait_times);
         if target == RotationTarget::CertificateAuthorities && self.settings.wait_for_nodes {
             next = wait_for_nodes(next, position.stage, &nodes(statuses, &self.keys));
+        }
+        if target == RotationTarget::Encryption {
+            next = wait_for_stored_objects(next, position.generation, statuses);
         }
         Plan {
             step: next,

@@ -7,6 +7,7 @@ use net_health::{AuthorityInUse, StatusDocument};
 use pki_certificates::{Authority, NodesOnOldAuthority, PublishedGenerations, SharedKeySet};
 
 use super::nodes::Nodes;
+use super::planner::{Stage, Step};
 use crate::AuthorityKeys;
 use crate::key_set_id::KeySetId;
 use crate::keys::SigningAuthority;
@@ -43,13 +44,25 @@ impl InstanceStatus {
         self.answer.is_ok()
     }
 
+    /// The admin kubeconfig number that is bound to cluster-admin, if this is cluster-bootstrap.
+    pub(crate) fn bound_admin_kubeconfig(&self) -> Option<u64> {
+        self.document_of(Component::ClusterBootstrap)?
+            .key_generations
+            .get(PublishedGenerations::ADMIN_KUBECONFIG)
+            .copied()
+    }
+
+    fn document_of(&self, component: Component) -> Option<&StatusDocument> {
+        self.answer.as_ref().ok().filter(|_| self.component == component)
+    }
+
     /// The generation with which all stored objects are re-encrypted. Only cluster-bootstrap
     /// reports it.
     pub(crate) fn rewritten(&self) -> Option<u64> {
-        if self.component != Component::ClusterBootstrap {
-            return None;
-        }
-        self.answer.as_ref().ok()?.key_generations.get(PublishedGenerations::REWRITTEN).copied()
+        self.document_of(Component::ClusterBootstrap)?
+            .key_generations
+            .get(PublishedGenerations::REWRITTEN)
+            .copied()
     }
 
     /// Checks that the instance uses at least this generation. The error says what it uses instead.
@@ -101,6 +114,26 @@ impl InstanceStatus {
     }
 }
 
+/// Holds back the removal of an encryption key until an API server has found no use of it in etcd.
+pub(crate) fn wait_for_stored_objects(step: Step, generation: u64, statuses: &[InstanceStatus]) -> Step {
+    let of = |component| statuses.iter().filter_map(move |status| status.document_of(component));
+    let detail = |component, name: &str| of(component).find_map(|it| it.details.get(name)).cloned();
+    let is_scanned = of(Component::KubeApiserver)
+        .any(|it| it.key_generations.get(PublishedGenerations::SCANNED) == Some(&generation));
+    let awaited = match step {
+        Step::Enter(Stage::Settled) if !is_scanned => {
+            detail(Component::KubeApiserver, PublishedGenerations::SCAN_DETAIL)
+                .unwrap_or_else(|| "an API server to scan etcd for objects that need the old key".to_owned())
+        }
+        Step::Wait(awaited) => awaited,
+        Step::Idle | Step::Enter(_) => return step,
+    };
+    Step::Wait(match detail(Component::ClusterBootstrap, PublishedGenerations::REWRITE_FAILURE_DETAIL) {
+        Some(failure) => format!("{awaited}; correct this failure: {failure}"),
+        None => awaited,
+    })
+}
+
 /// Combines the reports of all cluster-bootstrap replicas. Without any replica, nothing waits.
 pub(crate) fn nodes(statuses: &[InstanceStatus], keys: &AuthorityKeys) -> Nodes {
     let cluster = keys.authority(Authority::Cluster);
@@ -145,6 +178,20 @@ mod tests {
     use super::*;
     use crate::generate::generate_authority;
     use crate::rotation::{Stage, StoredKeys, next_stage};
+
+    #[test]
+    fn an_encryption_key_is_removed_only_after_an_api_server_has_scanned_this_generation() {
+        let next = |component, scanned| {
+            let registry = StatusRegistry::new("a", component, "0");
+            registry.key_generation(PublishedGenerations::SCANNED, scanned);
+            registry.detail(PublishedGenerations::SCAN_DETAIL, "an object");
+            let status = InstanceStatus::new("a".to_owned(), component, Some(registry.document()));
+            wait_for_stored_objects(Step::Enter(Stage::Settled), 6, &[status])
+        };
+        assert_eq!(next(Component::KubeApiserver, 6), Step::Enter(Stage::Settled));
+        assert_eq!(next(Component::KubeApiserver, 3), Step::Wait("an object".to_owned()));
+        assert!(matches!(next(Component::ClusterBootstrap, 6), Step::Wait(_)));
+    }
 
     #[test]
     fn an_instance_confirms_only_with_the_current_bundle_and_signer() {
