@@ -594,8 +594,8 @@ certificateAuthority:
   #     controller-manager-client, controller-manager-serving, scheduler-client, scheduler-serving,
   #     cloud-controller-manager-client, cloud-controller-manager-serving,
   #     konnectivity-client, konnectivity-agent-serving, konnectivity-tunnel-serving,
-  #     cluster-bootstrap-client, etcd-backup-client, administrator, certificate-authority-serving,
-  #     metrics-client, node-client, node-serving, kube-proxy-client]},
+  #     cluster-bootstrap-client, etcd-backup-client, administrator, emergency-administrator,
+  #     certificate-authority-serving, metrics-client, node-client, node-serving, kube-proxy-client]},
   #   open: string,
   #   additionalProperties: {type: string, pattern: '^([0-9]{1,6}[smhd]){1,4}$'}}
   lifetimes: {}

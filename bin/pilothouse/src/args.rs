@@ -73,7 +73,8 @@ pub(crate) enum Action {
     /// certificateAuthority.rotation.adminKubeconfig.
     ///
     /// With --release, you need permission to get the Secret RELEASE-kubeconfig. With --ttl, you
-    /// also need to list pods, and to get and create pods/portforward.
+    /// also need to list pods, and to get and create pods/portforward. --emergency needs all of these,
+    /// and permission to get the ConfigMap RELEASE-trust and to create serviceaccounts/token.
     Kubeconfig(KubeconfigArguments),
     /// Collect the status, Events and logs into an archive for a bug report
     ///
@@ -439,6 +440,10 @@ pub(crate) struct KubeconfigArguments {
     /// Issue a new kubeconfig that expires after this time, such as 8h. The minimum is 10m
     #[arg(long, value_name = "DURATION", value_parser = kubeconfig_ttl)]
     pub(crate) ttl: Option<Duration>,
+    /// Issue a kubeconfig that nothing in the hosted cluster can block. It cannot be revoked, and
+    /// expires after 1h by default
+    #[arg(long, conflicts_with_all = ["ttl", "path"])]
+    pub(crate) emergency: bool,
     #[command(flatten)]
     pub(crate) selection: Selection,
     #[command(flatten)]

@@ -247,6 +247,14 @@ fn render_status(arguments: &StatusArguments, statuses: &[InstanceStatus]) -> Re
 
 async fn kubeconfig(arguments: &KubeconfigArguments) -> Result<u8> {
     let text = match (arguments.hosted.access(), arguments.ttl) {
+        (Some(access), _) if arguments.emergency => {
+            report_expiry(AdminKubeconfig::emergency_of_release(&access).await?)
+        }
+        (None, _) if arguments.emergency => {
+            let (stored, paths) = (local_kubeconfig(&arguments.selection)?, arguments.selection.paths()?);
+            let plan = cli_local::Plan::load(&paths, &arguments.selection.name)?;
+            report_expiry(stored.emergency(&cli_local::authority_client(&plan, &paths)).await?)
+        }
         (Some(access), None) => AdminKubeconfig::of_release(&access).await?.text,
         (Some(access), Some(ttl)) => {
             issue_kubeconfig(&Administrator::of_release(&access).await?, ttl).await?
@@ -277,12 +285,15 @@ async fn revoke_kubeconfigs(selection: &Selection) -> Result<u8> {
 }
 
 async fn issue_kubeconfig(administrator: &Administrator, ttl: Duration) -> Result<String> {
-    let (text, expires) = administrator.short_lived_kubeconfig(ttl).await?;
+    Ok(report_expiry(administrator.short_lived_kubeconfig(ttl).await?))
+}
+
+fn report_expiry((text, expires): (String, OffsetDateTime)) -> String {
     print_error(format_args!(
         "the kubeconfig expires at {}",
         humantime::format_rfc3339_seconds(expires.into())
     ));
-    Ok(text)
+    text
 }
 
 /// Reads the admin kubeconfig of a local control plane. Its origin is its path.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use base_names::ReleaseObjects;
 use base_names::objects::KUBECONFIG_KEY;
+use base_names::{Component, ReleaseObjects, ports};
 use cli_status::{Access, describe_kube_error};
 use k8s_openapi::api::core::v1::Secret;
 use kube::config::{AuthInfo, Config, Kubeconfig};
@@ -59,7 +59,7 @@ impl AdminKubeconfig {
         }
     }
 
-    fn identity(&self) -> Result<Identity, AccessError> {
+    pub(crate) fn identity(&self) -> Result<Identity, AccessError> {
         let invalid = |reason| AccessError::Kubeconfig { origin: self.origin.clone(), reason };
         // The parser's message is dropped, because it may quote the private key.
         let parsed = Kubeconfig::from_yaml(&self.text).map_err(|_| invalid("it cannot be parsed"))?;
@@ -94,7 +94,11 @@ impl Administrator {
     /// works if the server in its kubeconfig is reachable only inside that cluster.
     pub async fn of_release(access: &Access) -> Result<Self, AccessError> {
         let identity = AdminKubeconfig::of_release(access).await?.identity()?;
-        Self::new(identity, access.timeout, Some(PortForward::to_api_server(access).await?))
+        Self::new(
+            identity,
+            access.timeout,
+            Some(PortForward::to(access, Component::KubeApiserver, ports::KUBE_APISERVER).await?),
+        )
     }
 
     /// The client. It stops working when this value is dropped.

@@ -27,12 +27,20 @@ pub enum AccessError {
         /// What is missing.
         reason: &'static str,
     },
-    /// The release has no ready API server.
-    #[error("no API server of {release} is ready; run `pilothouse status --release {release}`")]
-    NoApiServer {
+    /// The release has no ready Pod of a component.
+    #[error("no {component} of {release} is ready; run `pilothouse status --release {release}`")]
+    NotReady {
+        /// The component.
+        component: base_names::Component,
         /// The release.
         release: String,
     },
+    /// The certificate authority did not issue an emergency certificate.
+    #[error("cannot get an emergency certificate; check the certificate-authority with `pilothouse status`")]
+    Emergency(#[from] pki_certificates::RequestError),
+    /// A temporary file cannot be written.
+    #[error(transparent)]
+    File(#[from] base_fs::FileError),
     /// A key or a signing request cannot be created.
     #[error("cannot create a certificate signing request")]
     Key(#[from] rcgen::Error),

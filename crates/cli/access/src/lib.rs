@@ -1,6 +1,7 @@
 //! Connects to a hosted cluster as its administrator, and issues short-lived kubeconfigs.
 
 mod administrator;
+mod emergency;
 mod error;
 mod port_forward;
 mod short_lived;

@@ -1,8 +1,8 @@
-//! Forwards a loopback port to an API server Pod, through the management cluster.
+//! Forwards a loopback port to a Pod of a release, through the management cluster.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use base_names::{Component, ReleaseObjects, labels, ports};
+use base_names::{Component, ReleaseObjects, labels};
 use cli_status::Access;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
@@ -15,21 +15,28 @@ use crate::error::{AccessError, request};
 /// A forwarded port. It closes when dropped.
 pub(crate) struct PortForward {
     pub(crate) address: SocketAddr,
+    /// The name of the Pod.
+    pub(crate) pod: String,
     accepting: JoinHandle<()>,
 }
 
 impl PortForward {
-    pub(crate) async fn to_api_server(access: &Access) -> Result<Self, AccessError> {
+    /// Forwards to a ready Pod of `component`. `default_port` applies if the Pod has no port `https`.
+    pub(crate) async fn to(
+        access: &Access,
+        component: Component,
+        default_port: u16,
+    ) -> Result<Self, AccessError> {
         let management = access.connect().await?;
         let pods: Api<Pod> = Api::namespaced(management.client, &management.namespace);
         let objects = ReleaseObjects::of(access.release.as_str());
-        let selected = ListParams::default().labels(&labels::selector(&objects, &[Component::KubeApiserver]));
+        let selected = ListParams::default().labels(&labels::selector(&objects, &[component]));
         let action = format!("list pods in namespace {}", management.namespace);
         let listed = request(&action, access.timeout, pods.list(&selected)).await?;
         let Some(pod) = listed.items.iter().find(|pod| is_serving(pod)) else {
-            return Err(AccessError::NoApiServer { release: access.release.to_string() });
+            return Err(AccessError::NotReady { component, release: access.release.to_string() });
         };
-        let (name, port) = (pod.name_any(), client_port(pod));
+        let (name, port) = (pod.name_any(), client_port(pod).unwrap_or(default_port));
         // A later failure only closes the connection, so find a missing permission here.
         let action = format!("forward a port to Pod {name}");
         request(&action, access.timeout, pods.portforward(&name, &[port])).await?.abort();
@@ -45,7 +52,7 @@ impl PortForward {
                 connections.spawn(forward(pods.clone(), name.clone(), port, connection));
             }
         });
-        Ok(Self { address, accepting })
+        Ok(Self { address, pod: pod.name_any(), accepting })
     }
 }
 
@@ -64,11 +71,11 @@ async fn forward(pods: Api<Pod>, name: String, port: u16, mut connection: TcpStr
 }
 
 /// Returns the port that the Service targets. With hibernation, only that port wakes the API server.
-fn client_port(pod: &Pod) -> u16 {
+fn client_port(pod: &Pod) -> Option<u16> {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let mut declared = containers.flat_map(|container| container.ports.iter().flatten());
     let https = declared.find(|port| port.name.as_deref() == Some("https"));
-    https.and_then(|port| port.container_port.try_into().ok()).unwrap_or(ports::KUBE_APISERVER)
+    https.and_then(|port| port.container_port.try_into().ok())
 }
 
 fn is_serving(pod: &Pod) -> bool {

@@ -1,9 +1,9 @@
 //! Writes the admin kubeconfig, with embedded credentials.
 //!
 //! The certificate is renewed at half its lifetime and when a CA is rotated. Failed writes are
-//! retried.
+//! retried. During a revocation, the file stays until cluster-bootstrap has authorized the new one.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use base_fs::FileError;
@@ -11,13 +11,17 @@ use base_names::Component;
 use base_wait::{Backoff, Progress};
 use net_health::{ReloadBehavior, StatusRegistry};
 use pki_certificates::identities::ADMINISTRATOR_USER;
-use pki_certificates::{Authority, CertificateRenewer, Profile, RenewerConfig};
+use pki_certificates::kubeconfig::{admin_number, render_embedded};
+use pki_certificates::{
+    Authority, AuthorityClient, CertificateRenewer, Profile, PublishedGenerations, RenewerConfig,
+};
 use tokio::sync::{mpsc, watch};
 
 use crate::cluster_name::ClusterName;
+use crate::node_credentials::authority_url;
 use crate::paths::{SELF, StatePaths};
 use crate::plan::Plan;
-use crate::ports::PortUse;
+use crate::status::collect_status;
 
 /// Maintains the kubeconfig until the future is dropped. Sets `written` once the file exists.
 pub(crate) async fn maintain(
@@ -26,15 +30,9 @@ pub(crate) async fn maintain(
     name: &ClusterName,
     written: watch::Sender<bool>,
 ) {
-    let Some(authority) =
-        plan.instances.iter().find(|known| known.component == Component::CertificateAuthority)
-    else {
-        return;
-    };
-    let renewer = renewer(format!("https://{}", authority.listener(PortUse::Secure)), paths);
+    let renewer = renewer(authority_url(plan), paths);
     retry("cannot store the admin certificate", async || renewer.obtain(&LogProgress).await).await;
-    let kubeconfig =
-        Kubeconfig { renewer: &renewer, server: &plan.server, name, path: paths.kubeconfig(), written };
+    let kubeconfig = Kubeconfig { renewer: &renewer, plan, name, paths, written };
     kubeconfig.store().await;
     let (changes, mut renewals) = mpsc::channel(4);
     let follow = async {
@@ -46,6 +44,13 @@ pub(crate) async fn maintain(
         never = renewer.run(changes) => match never {},
         () = follow => {}
     }
+}
+
+/// A client of the running certificate authority, with the token of `pilothouse up`.
+#[must_use]
+pub fn authority_client(plan: &Plan, paths: &StatePaths) -> AuthorityClient {
+    let bundle = paths.trust().join(Authority::Internal.bundle());
+    AuthorityClient::new(&authority_url(plan), paths.caller_token(SELF), bundle)
 }
 
 fn renewer(authority_url: String, paths: &StatePaths) -> CertificateRenewer {
@@ -83,35 +88,62 @@ async fn retry<E: std::error::Error>(message: &str, mut attempt: impl AsyncFnMut
 
 struct Kubeconfig<'a> {
     renewer: &'a CertificateRenewer,
-    server: &'a str,
+    plan: &'a Plan,
     name: &'a ClusterName,
-    path: PathBuf,
+    paths: &'a StatePaths,
     written: watch::Sender<bool>,
 }
 
 impl Kubeconfig<'_> {
     /// Writes the current credentials, retrying until it succeeds.
     async fn store(&self) {
-        retry("cannot write the kubeconfig", async || self.write()).await;
+        retry("cannot write the kubeconfig", async || self.write().await).await;
         self.written.send_replace(true);
     }
 
-    fn write(&self) -> Result<(), FileError> {
+    async fn write(&self) -> Result<(), FileError> {
+        loop {
+            let rendered = self.render()?;
+            let (stored, new) = (stored_number(self.paths), admin_number(&rendered));
+            // Once a higher number is bound, the stored kubeconfig is useless.
+            if stored.is_none() || stored >= new || self.bound_number().await > stored {
+                return base_fs::write_private(&self.paths.kubeconfig(), rendered.as_bytes());
+            }
+            tokio::time::sleep(BINDING_POLL_INTERVAL).await;
+        }
+    }
+
+    /// The sequence number that cluster-bootstrap has bound to cluster-admin.
+    async fn bound_number(&self) -> Option<u64> {
+        let statuses = collect_status(self.plan, self.paths).await.ok()?;
+        let bootstrap = statuses.iter().filter(|status| status.component == Component::ClusterBootstrap);
+        bootstrap
+            .filter_map(|it| it.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG))
+            .max()
+            .copied()
+    }
+
+    fn render(&self) -> Result<String, FileError> {
         let directory = self.renewer.directory();
         let leaf = directory.certificate(Profile::Administrator);
         let read = |path: &Path| base_fs::read_limited(path, MAX_PEM_BYTES);
-        let rendered = pki_certificates::kubeconfig::render_embedded(
+        Ok(render_embedded(
             self.name.as_str(),
-            self.server,
+            &self.plan.server,
             ADMINISTRATOR_USER,
             &read(&directory.cluster_chain())?,
             &read(&leaf.certificate)?,
             &read(&leaf.key)?,
-        );
-        base_fs::write_private(&self.path, rendered.as_bytes())
+        ))
     }
 }
 
+/// The sequence number of the stored kubeconfig, if it is readable.
+pub(crate) fn stored_number(paths: &StatePaths) -> Option<u64> {
+    admin_number(&String::from_utf8_lossy(&base_fs::read_limited(&paths.kubeconfig(), MAX_PEM_BYTES).ok()?))
+}
+
+const BINDING_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A bundle with two CAs has about 2 KiB.
 const MAX_PEM_BYTES: u64 = 256 * 1024;
 
@@ -153,9 +185,9 @@ mod tests {
         let (written, seen) = watch::channel(false);
         let kubeconfig = Kubeconfig {
             renewer: &renewer,
-            server: "https://127.0.0.1:6443",
+            plan: &Plan::recorded(&crate::Manifest::example(), &paths),
             name: &"local".parse().unwrap(),
-            path: paths.kubeconfig(),
+            paths: &paths,
             written,
         };
         let mut store = std::pin::pin!(kubeconfig.store());

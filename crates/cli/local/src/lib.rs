@@ -38,6 +38,7 @@ mod status;
 mod up;
 mod views;
 
+pub use admin_kubeconfig::authority_client;
 pub use api_settings::{ApiSettings, RequestedApi};
 pub use background::{Daemon, DaemonError, start_in_background};
 pub use backup_settings::{BackupSettings, RequestedBackup};

@@ -210,7 +210,7 @@ fn check_output(output: &Path) -> Result<(), NodeError> {
     }
 }
 
-fn authority_url(plan: &Plan) -> String {
+pub(crate) fn authority_url(plan: &Plan) -> String {
     let authority = plan
         .instances
         .iter()

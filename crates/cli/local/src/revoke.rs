@@ -6,11 +6,10 @@ use base_fs::{FileError, read_limited};
 use base_names::{Component, files};
 use cli_status::InstanceStatus;
 use net_health::HealthClientError;
-use pki_certificates::identities::administrators_group;
-use pki_certificates::kubeconfig::embedded_certificates;
-use pki_certificates::{CertificateInfo, DesiredKeys, PublishedGenerations};
+use pki_certificates::{DesiredKeys, PublishedGenerations};
 use tokio::time::{Instant, sleep};
 
+use crate::admin_kubeconfig::stored_number;
 use crate::cluster_name::ClusterName;
 use crate::paths::StatePaths;
 use crate::plan::Plan;
@@ -21,7 +20,7 @@ use crate::status::collect_status;
 /// cluster-bootstrap compares its inputs every 5 s, and a round may take 20 s.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A kubeconfig has a few KiB.
+/// The published generations have about 1 KiB.
 const MAX_BYTES: u64 = 256 * 1024;
 
 /// The earlier kubeconfigs may still work, now or after a restore.
@@ -87,15 +86,14 @@ fn check(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result
         Some((&late.name, late.last_observation.as_ref().unwrap_or(&late.reason)))
     };
     if let Some((name, reason)) = behind(Component::ClusterBootstrap) {
-        let reason = format!("{name} has not updated the ClusterRoleBinding ({reason})");
+        let reason = format!(
+            "{name} has not updated the ClusterRoleBinding ({reason}); until it has, the earlier \
+             kubeconfigs and the stored one stay valid. If you are locked out, run `{}`",
+            paths.command("kubeconfig --emergency")
+        );
         return Err(RevokeError::Pending { reason });
     }
-    let kubeconfig = read_limited(&paths.kubeconfig(), MAX_BYTES).unwrap_or_default();
-    let certificates = embedded_certificates(&String::from_utf8_lossy(&kubeconfig)).clients;
-    let group = certificates
-        .first()
-        .and_then(|pem| CertificateInfo::parse(pem, None, None).ok()?.contents.organization);
-    if group != Some(administrators_group(number)) {
+    if stored_number(paths) != Some(number) {
         let reason = format!("{} has not been renewed", paths.kubeconfig().display());
         return Err(RevokeError::Pending { reason });
     }

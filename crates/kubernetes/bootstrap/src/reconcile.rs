@@ -96,6 +96,14 @@ impl Reconciler {
         self.round_with(&client, list).await
     }
 
+    /// Reads an object back, and returns whether it is as desired.
+    pub(crate) async fn is_applied(&self, desired: &Desired) -> bool {
+        let Ok(client) = kubernetes_client(&self.server, None, &self.files) else { return false };
+        let read = tokio::time::timeout(ROUND_TIMEOUT, api(&client, desired).get(&desired.name)).await;
+        let Ok(Ok(live)) = read else { return false };
+        serde_json::to_value(live).is_ok_and(|live| contains_fields(&live, &desired.body))
+    }
+
     /// Resolves when the objects may need another round, and after a minute at the latest.
     pub(crate) async fn until_drift(&self, list: &[Desired]) {
         // The next round reports why no client can be created.

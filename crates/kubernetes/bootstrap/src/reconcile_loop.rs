@@ -12,7 +12,7 @@ use pki_certificates::PublishedGenerations;
 use tokio::time::{Instant, sleep};
 
 use crate::node_support::warnings;
-use crate::{EndpointSource, HostedObjects, Outcome, Reconciler};
+use crate::{EndpointSource, HostedObjects, Outcome, ReconcileError, Reconciler, roles};
 
 /// The shortest pause after a successful round, and the interval at which the inputs are compared.
 /// Drift is repaired within this time.
@@ -31,6 +31,8 @@ const FAST_RETRY_ROUNDS: u32 = 20;
 const READY_FOR: Duration = Duration::from_secs(30);
 /// The status registry treats readiness as stale after 2 s.
 const READINESS_INTERVAL: Duration = Duration::from_secs(1);
+const NOT_BOUND: &str = "cannot confirm the update of ClusterRoleBinding pilothouse:cluster-admins; check \
+                         for a mutating admission webhook or policy that changes it";
 
 /// Reconciles all objects forever, with endpoint addresses from `source`. `published` is the
 /// directory of the trust bundles. The future can be dropped at any time.
@@ -59,13 +61,25 @@ pub async fn reconcile_forever(
     };
     let rounds = async {
         let mut pauses = RetryDelays::new();
+        let mut bound = None;
         loop {
             let (addresses, admin_kubeconfig, objects) = inputs().await;
             let outcomes = reconciler.round(&objects).await;
-            if let (Ok(_), Some(number)) = (&outcomes, admin_kubeconfig) {
+            // The stored kubeconfig follows this report, so only the binding itself counts. A round
+            // can fail for another object, or succeed although a webhook has undone the change.
+            let connected = outcomes
+                .as_ref()
+                .err()
+                .is_none_or(|error| error.is_rejection() || matches!(error, ReconcileError::Timeout { .. }));
+            if let Some(number) = admin_kubeconfig.filter(|_| bound != admin_kubeconfig)
+                && (connected || bound.is_some())
+                && reconciler.is_applied(&roles::administrators(number)).await
+            {
                 registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, number);
+                bound = admin_kubeconfig;
             }
             let (failure, responded) = match (outcomes, addresses) {
+                (Ok(_), _) if bound < admin_kubeconfig => (NOT_BOUND.to_owned(), true),
                 (Ok(outcomes), Ok(_)) => {
                     succeeded(&last, registry, &outcomes);
                     pauses = RetryDelays::new();

@@ -104,6 +104,7 @@ struct Release {
     addresses: Addresses,
     konnectivity_service: Option<String>,
     reports: Reports,
+    health: HealthClient,
     /// The generations that this replica publishes.
     published: RefCell<PublishedGenerations>,
     /// Whether the Secrets are older than the published generations. Rotations then pause, because
@@ -152,6 +153,7 @@ pub(crate) async fn serve_release(
         reports: Reports::new(registry.clone()),
         published: RefCell::default(),
         rolled_back: Cell::default(),
+        health: HealthClient::new(STATUS_TIMEOUT)?,
         kubeconfig_due: Notify::new(),
         metrics_client_due: Notify::new(),
         self_check_due: Notify::new(),
@@ -188,7 +190,6 @@ pub(crate) async fn serve_release(
     let backend = ClusterBackend {
         release: Rc::clone(&release),
         contents: Rc::clone(&contents),
-        health: HealthClient::new(STATUS_TIMEOUT)?,
         published: Rc::clone(&published),
         keys: Rc::clone(&keys),
         backed_up: !bundler.recipients.is_empty(),

@@ -30,8 +30,11 @@ pub const fn may_request_certificate(component: Component, profile: Profile) -> 
         Profile::ClusterBootstrapClient => matches!(component, Component::ClusterBootstrap),
         Profile::EtcdBackupClient => matches!(component, Component::EtcdBackup),
         // `pilothouse up` or the certificate-authority itself writes the admin kubeconfig. Both can
-        // read the CA keys anyway.
-        Profile::Administrator | Profile::MetricsClient | Profile::CertificateAuthorityServing => {
+        // read the CA keys anyway. So can an operator who gets one of their tokens.
+        Profile::Administrator
+        | Profile::EmergencyAdministrator
+        | Profile::MetricsClient
+        | Profile::CertificateAuthorityServing => {
             matches!(component, Component::CertificateAuthority)
         }
         Profile::NodeClient | Profile::NodeServing | Profile::KubeProxyClient => {

@@ -4,6 +4,8 @@
 pub const ADMINISTRATORS_GROUP: &str = "pilothouse:cluster-admins";
 /// User of the admin kubeconfig.
 pub const ADMINISTRATOR_USER: &str = "pilothouse-administrator";
+/// User of emergency kubeconfigs.
+pub const EMERGENCY_USER: &str = "pilothouse:emergency-administrator";
 /// Group that may use the kubelet API. cluster-bootstrap binds it to system:kubelet-api-admin.
 pub const KUBELET_CLIENTS_GROUP: &str = "pilothouse:kubelet-clients";
 /// User of API servers when they connect to kubelets.
@@ -19,7 +21,7 @@ pub const CLOUD_CONTROLLER_MANAGER_USER: &str = "system:cloud-controller-manager
 pub const KONNECTIVITY_USER: &str = "system:konnectivity-server";
 /// User of cluster-bootstrap.
 pub const CLUSTER_BOOTSTRAP_USER: &str = "pilothouse:cluster-bootstrap";
-/// The group that bypasses authorization. Only cluster-bootstrap's certificate has it.
+/// The group that bypasses authorization. Only cluster-bootstrap and emergency kubeconfigs have it.
 ///
 /// cluster-bootstrap must bind cluster-admin before any other binding exists, and Kubernetes does
 /// not let a user grant permissions that the user lacks. Its certificate is valid for 72 hours and
@@ -53,4 +55,12 @@ pub const KUBE_PROXY_USER: &str = "system:kube-proxy";
 #[must_use]
 pub fn administrators_group(number: u64) -> String {
     if number <= 1 { ADMINISTRATORS_GROUP.to_owned() } else { format!("{ADMINISTRATORS_GROUP}:{number}") }
+}
+
+/// The inverse of [`administrators_group`].
+pub(crate) fn administrators_number(group: &str) -> Option<u64> {
+    match group.strip_prefix(ADMINISTRATORS_GROUP)? {
+        "" => Some(1),
+        suffix => suffix.strip_prefix(':')?.parse().ok(),
+    }
 }

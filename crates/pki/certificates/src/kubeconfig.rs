@@ -115,6 +115,14 @@ fn document(cluster_name: &str, cluster: &Value, user: &str, credentials: &Value
     })
 }
 
+/// The sequence number of an admin kubeconfig, or `None` for any other text.
+#[must_use]
+pub fn admin_number(kubeconfig: &str) -> Option<u64> {
+    let certificates = embedded_certificates(kubeconfig).clients;
+    let info = crate::CertificateInfo::parse(certificates.first()?, None, None).ok()?;
+    crate::identities::administrators_number(&info.contents.organization?)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -54,6 +54,8 @@ pub enum Profile {
     EtcdBackupClient,
     /// The client certificate in the admin kubeconfig.
     Administrator,
+    /// The client certificate in an emergency kubeconfig.
+    EmergencyAdministrator,
     /// The certificate-authority's serving certificate.
     CertificateAuthorityServing,
     /// Prometheus as a client of the API servers and the controllers.
@@ -129,8 +131,8 @@ pub struct ProfileRow {
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Self; 24] = {
-        let mut all = [Self::EtcdServer; 24];
+    pub const ALL: [Self; 25] = {
+        let mut all = [Self::EtcdServer; 25];
         let mut index = 0;
         while index < TABLE.len() {
             all[index] = TABLE[index].profile;
@@ -271,11 +273,11 @@ mod tests {
     }
 
     #[test]
-    fn only_cluster_bootstrap_is_in_system_masters() {
+    fn only_cluster_bootstrap_and_emergency_access_are_in_system_masters() {
         let masters: Vec<_> = Profile::ALL
             .into_iter()
             .filter(|profile| profile.row().organization == Some(identities::MASTERS_GROUP))
             .collect();
-        assert_eq!(masters, [Profile::ClusterBootstrapClient]);
+        assert_eq!(masters, [Profile::ClusterBootstrapClient, Profile::EmergencyAdministrator]);
     }
 }

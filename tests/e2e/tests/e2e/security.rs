@@ -5,11 +5,14 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use k8s_openapi::api::admissionregistration::v1::ValidatingWebhookConfiguration;
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::Api;
-use kube::api::ListParams;
+use kube::api::{DeleteParams, ListParams, PostParams};
 use pki_certificates::CertificateInfo;
 use pki_certificates::kubeconfig::embedded_certificates;
+use serde_json::json;
 use test_harness::{ControlPlane, SMALLEST, client, eventually, unpack};
 use time::OffsetDateTime;
 
@@ -41,6 +44,57 @@ async fn kubeconfigs_can_be_revoked_and_diagnose_leaks_nothing() {
     until_only_the_current_kubeconfig_works(&plane, [&leaked, &short]).await;
 
     diagnose_leaks_nothing(&plane, directory.path()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dead_webhook_does_not_lock_out_the_operator() {
+    let plane = ControlPlane::ready(&SMALLEST).await;
+    let directory = tempfile::tempdir().unwrap();
+    let (leaked, emergency) = (directory.path().join("leaked"), directory.path().join("emergency"));
+    std::fs::copy(plane.kubeconfig(), &leaked).unwrap();
+    let tenant = client(&leaked).await;
+    let rule = json!({
+        "apiGroups": ["rbac.authorization.k8s.io", "certificates.k8s.io"],
+        "apiVersions": ["*"], "resources": ["*"], "operations": ["CREATE", "UPDATE"],
+    });
+    let dead: ValidatingWebhookConfiguration = serde_json::from_value(json!({
+        "metadata": {"name": "dead"},
+        "webhooks": [{
+            "name": "dead.example.com", "clientConfig": {"url": "https://127.0.0.1:1"}, "rules": [rule],
+            "failurePolicy": "Fail", "sideEffects": "None", "admissionReviewVersions": ["v1"],
+        }],
+    }))
+    .unwrap();
+    Api::all(tenant.clone()).create(&PostParams::default(), &dead).await.unwrap();
+    eventually("the webhook is in effect", TIMEOUT, async || {
+        let errors = plane.command(&["kubeconfig", "--ttl=1h"]).await.2;
+        if errors.contains("dead.example.com") { Ok(()) } else { Err(errors) }
+    })
+    .await;
+
+    let (code, _, errors) = plane.command(&["rotate", "admin-kubeconfig"]).await;
+    assert!(code == 1 && errors.contains("dead.example.com"), "{errors}");
+    assert_eq!(status(&plane.kubeconfig()).await, 200, "the stored kubeconfig must keep working");
+
+    // Without the binding, which the webhook keeps from returning, no admin kubeconfig works.
+    let bindings = Api::<ClusterRoleBinding>::all(tenant);
+    bindings.delete("pilothouse:cluster-admins", &DeleteParams::default()).await.unwrap();
+    let until_statuses = async |expected: [u16; 2]| {
+        eventually("the leaked and the stored kubeconfig", TIMEOUT, async || {
+            let codes = [status(&leaked).await, status(&plane.kubeconfig()).await];
+            if codes == expected { Ok(()) } else { Err(codes) }
+        })
+        .await;
+    };
+    until_statuses([403, 403]).await;
+    let (code, text, errors) = plane.command(&["kubeconfig", "--emergency"]).await;
+    assert!(code == 0 && errors.contains("expires at"), "{errors}");
+    let info = CertificateInfo::parse(&embedded_certificates(&text).clients[0], None, None).unwrap();
+    assert!((info.not_after - OffsetDateTime::now_utc()).whole_minutes() <= 60);
+    append(&emergency, &text);
+    let webhooks = Api::<ValidatingWebhookConfiguration>::all(client(&emergency).await);
+    webhooks.delete("dead", &DeleteParams::default()).await.unwrap();
+    until_statuses([403, 200]).await;
 }
 
 /// A tenant can have the cluster CA sign any name, so that CA must not vouch for the authority.

@@ -51,6 +51,11 @@ async fn revoke(plane: &HostedControlPlane<'_>, tenant: &Tenant, directory: &Pat
     plane.release.change(&["--set=certificateAuthority.rotation.adminKubeconfig=2"]).await;
     until_allowed("only the new kubeconfig works", ["Forbidden", "Forbidden", "Active"]).await;
 
+    let emergency = directory.join("emergency");
+    std::fs::write(&emergency, pilothouse(tenant, &["kubeconfig", "--emergency"]).await).unwrap();
+    let identity = plane.hosted.kubectl_as(1, &emergency, &["auth", "whoami"]).await.unwrap();
+    assert!(identity.contains("system:masters"), "{identity}");
+
     plane.hosted.refresh_kubeconfig(tenant, plane.release).await;
     plane.until_healthy(TIMEOUT).await;
     let roll_back = async || drop(plane.release.roll_back().await);

@@ -3,7 +3,7 @@
 //!
 //! The kubeconfig is valid for a year. It is rewritten at half of its lifetime, after an edit, and
 //! when the address, the CA or its sequence number changes. A new address is used once the API
-//! server certificates include it.
+//! server certificates include it. A new number is used once cluster-bootstrap has authorized it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use kube::api::ObjectMeta;
 use net_health::{AuthorityInUse, StatusRegistry};
 use net_management_api::{create_only, find, pods, replace};
 use pki_certificates::identities::ADMINISTRATOR_USER;
+use pki_certificates::kubeconfig::admin_number;
 use pki_certificates::{
     Authority, CertificateInfo, Expected, Observed, Profile, RenewalDecision, Requester, evaluate,
 };
@@ -59,7 +60,7 @@ impl Release {
         let Some(authority) = keys.authority(Authority::Cluster) else { return Ok(Reconciled::Requeue) };
         let chain = pki_certificates::with_parents(&authority.bundle_pem);
         let (bundle, signer) = (chain.as_str(), authority.fingerprint.as_str());
-        let now = OffsetDateTime::now_utc();
+        let number = self.authorized_number(present.as_ref(), keys.admin_kubeconfig()).await?;
         let Some(server) = self.server(present.as_ref(), bundle).await? else {
             return Ok(Reconciled::Requeue);
         };
@@ -68,7 +69,7 @@ impl Release {
             let mut secret = Secret { metadata, type_: Some(TYPE.to_owned()), ..Secret::default() };
             self.complete(&mut secret.metadata, anchor.as_ref());
             secret.data =
-                Some(self.fresh("the Secret does not exist", &server, bundle, ca, instance, now)?);
+                Some(self.fresh("the Secret does not exist", &server, bundle, ca, instance, number)?);
             return written(create_only(&self.api, &self.creator, &secret).await.map(drop));
         };
         if secret.type_.as_deref() != Some(TYPE) {
@@ -84,23 +85,38 @@ impl Release {
             &server,
             bundle,
             signer,
-            keys.admin_kubeconfig(),
-            now,
+            number,
+            OffsetDateTime::now_utc(),
         );
         if let Some(reason) = &reason {
             if !self.is_in_sync().await? {
                 return Ok(Reconciled::Requeue);
             }
-            secret.data = Some(self.fresh(reason, &server, bundle, ca, instance, now)?);
+            secret.data = Some(self.fresh(reason, &server, bundle, ca, instance, number)?);
         } else {
             let in_use =
                 AuthorityInUse { trusted: authority.trusted.clone(), signed_by: vec![signer.to_owned()] };
             registry.authority(STATUS_NAME, in_use);
             if !incomplete {
-                return Ok(Reconciled::UpToDate);
+                let is_revoking = number < keys.admin_kubeconfig();
+                return Ok(if is_revoking { Reconciled::Requeue } else { Reconciled::UpToDate });
             }
         }
         written(replace(&self.api, &secret).await.map(drop))
+    }
+
+    /// Returns the sequence number to write. During a revocation, that is the stored number until
+    /// cluster-bootstrap has bound a higher one.
+    async fn authorized_number(&self, present: Option<&Secret>, desired: u64) -> Result<u64, ReconcileError> {
+        let mut number = present.and_then(|secret| admin_number(&text(secret))).unwrap_or(desired);
+        if number < desired {
+            let component = Component::ClusterBootstrap;
+            for pod in pods(&self.api, &selector(&self.objects, &[component])).await? {
+                let bound = self.status_of(&pod, component).await.bound_admin_kubeconfig();
+                number = number.max(bound.unwrap_or_default());
+            }
+        }
+        Ok(number.min(desired))
     }
 
     /// Renders a kubeconfig with a new key and certificate.
@@ -111,11 +127,12 @@ impl Release {
         bundle: &str,
         ca: &Signer,
         instance: &str,
-        now: OffsetDateTime,
+        number: u64,
     ) -> Result<BTreeMap<String, ByteString>, ReconcileError> {
-        let preview = ca.preview(Profile::Administrator, Requester { instance, names: &[] })?;
+        let mut preview = ca.preview(Profile::Administrator, Requester { instance, names: &[] })?;
+        preview.contents.organization = Profile::Administrator.organization(number);
         let key = KeyPair::generate().map_err(ReconcileError::Key)?;
-        let issued = ca.issue(Profile::Administrator, &preview.contents, &key, now)?;
+        let issued = ca.issue(Profile::Administrator, &preview.contents, &key, OffsetDateTime::now_utc())?;
         let certificate = issued.certificate.as_bytes();
         let key = key.serialize_pem();
         let rendered = render(self.objects.release(), server, bundle.as_bytes(), certificate, key.as_bytes());

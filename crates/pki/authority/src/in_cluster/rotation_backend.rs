@@ -12,7 +12,6 @@ use base_names::{Component, labels, ports};
 use base_wait::Backoff;
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use net_health::HealthClient;
 use net_management_api::{find, pods, replace};
 use pki_certificates::{DesiredKeys, PublishedGenerations, RotationTarget};
 use time::OffsetDateTime;
@@ -41,7 +40,6 @@ pub(super) struct ClusterBackend {
     pub(super) release: Rc<Release>,
     pub(super) contents: Rc<RefCell<BTreeMap<KeySetId, Data>>>,
     pub(super) keys: Rc<AuthorityKeys>,
-    pub(super) health: HealthClient,
     /// Wakes the reconciler of the trust ConfigMap.
     pub(super) published: Rc<Notify>,
     /// Whether backups are configured.
@@ -84,12 +82,7 @@ impl RotationBackend for ClusterBackend {
             if !may_hold_keys(&pod) {
                 continue;
             }
-            let document = match address_of(&pod) {
-                Some(endpoint) => self.health.status(&endpoint).await.ok(),
-                None => None,
-            };
-            let name = pod.metadata.name.clone().unwrap_or_default();
-            let seen = InstanceStatus::new(name, component, document);
+            let seen = self.release.status_of(&pod, component).await;
             if !is_gone(&pod, &seen, now) {
                 statuses.push(seen);
             }
@@ -133,6 +126,15 @@ impl RotationBackend for ClusterBackend {
 }
 
 impl Release {
+    /// Reads the `/statusz` of a Pod.
+    pub(super) async fn status_of(&self, pod: &Pod, component: Component) -> InstanceStatus {
+        let document = match address_of(pod) {
+            Some(endpoint) => self.health.status(&endpoint).await.ok(),
+            None => None,
+        };
+        InstanceStatus::new(pod.metadata.name.clone().unwrap_or_default(), component, document)
+    }
+
     /// Rereads the key Secrets on demand, and adopts stages that another replica has stored.
     pub(super) async fn refresh_keys<T>(
         &self,

@@ -13,6 +13,8 @@ const HOUR: u64 = 3600;
 const COMPONENT_LIFETIME: Duration = Duration::from_secs(72 * HOUR);
 /// One year, because users copy kubeconfigs.
 const ADMIN_LIFETIME: Duration = Duration::from_secs(365 * 24 * HOUR);
+/// One hour, because only a CA rotation revokes a certificate in `system:masters`.
+const EMERGENCY_LIFETIME: Duration = Duration::from_secs(HOUR);
 /// Thirty days, so that metrics keep working during an outage that expires other certificates.
 const METRICS_LIFETIME: Duration = Duration::from_secs(30 * 24 * HOUR);
 /// One year, as with kubeadm. Node certificates are not renewed automatically.
@@ -81,7 +83,7 @@ const fn client_go(
 }
 
 /// Rows are in the order of [`Profile`], which a test checks.
-pub(super) const TABLE: [ProfileRow; 24] = [
+pub(super) const TABLE: [ProfileRow; 25] = [
     serving(Profile::EtcdServer, "etcd-server", Authority::Etcd, "etcd --cert-file, at every handshake"),
     ProfileRow {
         usages: BOTH,
@@ -230,6 +232,18 @@ pub(super) const TABLE: [ProfileRow; 24] = [
             Authority::Cluster,
             identities::ADMINISTRATOR_USER,
             "administrators, through the admin kubeconfig",
+        )
+    },
+    ProfileRow {
+        organization: Some(identities::MASTERS_GROUP),
+        reload: OwnClient,
+        default_lifetime: EMERGENCY_LIFETIME,
+        ..client(
+            Profile::EmergencyAdministrator,
+            "emergency-administrator",
+            Authority::Cluster,
+            identities::EMERGENCY_USER,
+            "operators, through `pilothouse kubeconfig --emergency`",
         )
     },
     ProfileRow {

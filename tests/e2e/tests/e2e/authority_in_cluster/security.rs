@@ -1,12 +1,17 @@
 //! Verification by `TokenReview`, and the revocation of admin kubeconfigs with two replicas.
 
-use k8s_openapi::api::core::v1::Secret;
+use std::net::Ipv4Addr;
+
+use base_names::{Component, ReleaseObjects, labels, ports};
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
-use kube::api::{Api, DeleteParams, PostParams};
+use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
+use net_health::{HealthServer, StatusRegistry};
 use pki_certificates::kubeconfig::embedded_certificates;
 use pki_certificates::{CertificateInfo, Profile, PublishedGenerations};
 use serde_json::json;
 use test_harness::{ControlPlane, SMALLEST, eventually};
+use tokio_util::sync::CancellationToken;
 
 use super::authority::Authority;
 use super::callers::forged;
@@ -50,7 +55,14 @@ async fn token_review_replaces_the_published_keys_and_a_revocation_is_never_undo
     // A rolling update runs the new value beside the old one, and a rollback restores the old one.
     until_number(&tenancy, 1, "pilothouse:cluster-admins").await;
     let raised = tenancy.authority(1, &["--token-review", "--admin-kubeconfig=2"]).await;
-    let revoked = until_number(&tenancy, 2, "pilothouse:cluster-admins:2").await;
+    raised.until("ready", |document| document.ready).await;
+    until_number(&tenancy, 2, "pilothouse:cluster-admins").await;
+    only_the_authority_gets_emergency_certificates(&tenancy, &raised).await;
+    until_number(&tenancy, 2, "pilothouse:cluster-admins").await;
+    let revoked = tokio::select! {
+        () = fake_cluster_bootstrap(&tenancy, 2) => panic!("the fake has stopped"),
+        revoked = until_number(&tenancy, 2, "pilothouse:cluster-admins:2") => revoked,
+    };
     raised.stop().await;
     reviewing.stop().await;
     let rolled_back = tenancy.authority(2, &["--token-review", "--admin-kubeconfig=1"]).await;
@@ -58,6 +70,31 @@ async fn token_review_replaces_the_published_keys_and_a_revocation_is_never_undo
     let secrets: Api<Secret> = Api::namespaced(tenancy.client.clone(), &tenancy.namespace);
     secrets.delete("demo-kubeconfig", &DeleteParams::default()).await.unwrap();
     assert_ne!(until_number(&tenancy, 2, "pilothouse:cluster-admins:2").await, revoked);
+}
+
+async fn only_the_authority_gets_emergency_certificates(tenancy: &Tenancy, authority: &Authority) {
+    for (account, allowed) in [("demo-certificate-authority", true), ("demo-etcd", false)] {
+        let token = tenancy.token(&tenancy.pod(&format!("{account}-9"), account).await, AUDIENCE).await;
+        let issued = authority.issue(Profile::EmergencyAdministrator, &token).await;
+        assert_eq!(issued.is_ok(), allowed, "{account}: {issued:?}");
+    }
+}
+
+/// Creates a Pod whose status says that the admin kubeconfig `number` is bound, and serves that status.
+async fn fake_cluster_bootstrap(tenancy: &Tenancy, number: u64) {
+    let (name, component) = ("demo-cluster-bootstrap-0", Component::ClusterBootstrap);
+    // The port is fixed, so each test process has its own address.
+    let address = Ipv4Addr::from(0x7f40_0000 | std::process::id());
+    let server = HealthServer::bind((address, ports::HEALTH).into()).await.unwrap();
+    let registry = StatusRegistry::new(name, component, "0");
+    registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, number);
+    tenancy.pod(name, "demo-etcd").await;
+    let labels = labels::recommended(Some(&ReleaseObjects::of("demo")), component);
+    let patch = Patch::Merge(json!({ "metadata": { "labels": labels }, "status": { "podIP": address } }));
+    let pods: Api<Pod> = Api::namespaced(tenancy.client.clone(), &tenancy.namespace);
+    pods.patch_status(name, &PatchParams::default(), &patch).await.unwrap();
+    let serving = server.serve(registry, CancellationToken::new());
+    tokio::task::LocalSet::new().run_until(serving).await;
 }
 
 async fn invalid_callers_are_rejected(tenancy: &Tenancy, authority: &Authority, valid: &str) {

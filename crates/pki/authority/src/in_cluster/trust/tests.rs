@@ -65,7 +65,9 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
     };
     let (api, objects) = (arguments.connect().unwrap(), ReleaseObjects::of("demo"));
     let generations = KeySetId::ALL.iter().map(|id| (id.published_name(), 1)).collect();
+    net_tls::install_provider();
     let release = Release {
+        health: net_health::HealthClient::new(std::time::Duration::from_secs(1)).unwrap(),
         creator: "uid".to_owned(),
         token_algorithm: None,
         key_source: None,
