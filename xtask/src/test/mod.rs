@@ -2,14 +2,14 @@
 
 mod conda;
 mod lint;
-mod minio;
 mod routes;
+mod stores;
 mod suites;
 
 use anyhow::{Result, ensure};
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
-pub(crate) use minio::use_minio;
+pub(crate) use stores::use_minio;
 pub(crate) use suites::use_static_binaries;
 
 use crate::components::{DEFAULT_KUBERNETES, Release};

@@ -7,9 +7,9 @@ use std::env;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
-use super::lint;
+use super::{lint, stores};
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, DEFAULT_KUBERNETES, Release, Tools};
 use crate::requirements::Need::{
@@ -104,10 +104,10 @@ pub(super) static SUITES: [Suite; 12] = [
     },
     Suite {
         name: "backup",
-        help: "Backups to a real MinIO, with crashes and outages. 5 min, needs Go and micromamba",
+        help: "Backups to MinIO, SeaweedFS and Azurite, with faults. 15 min, needs Go, micromamba and npm",
         needs: &[Protoc],
         needs_go: true,
-        run: |context| context.run(&mut context.with_minio("backup")?, &[]),
+        run: backup,
     },
     Suite {
         name: "nightly",
@@ -120,6 +120,8 @@ pub(super) static SUITES: [Suite; 12] = [
 
 /// The module of the `hosted` target that makes up the `install` suite.
 const README_TESTS: &str = "readme::";
+/// The modules of the `backup` target that use the selected store. The others run only once.
+const STORE_TESTS: [&str; 4] = ["bad_input::", "history::", "outages::", "revocation::"];
 const NODE_TOOLS: &str = "PILOTHOUSE_NODE_TOOLS";
 /// The component directories of older versions, oldest first.
 const UPGRADE_FROM: &str = "PILOTHOUSE_UPGRADE_FROM";
@@ -168,6 +170,18 @@ fn routes(context: &Context<'_>) -> Result<()> {
     context.run(&mut command, &[])
 }
 
+fn backup(context: &Context<'_>) -> Result<()> {
+    let run = |store: &String| {
+        // libtest runs the tests that match any filter, so a filter of the user replaces these.
+        let is_repetition = store != "minio" && context.test_arguments.is_empty();
+        let selection: &[&str] = if is_repetition { &STORE_TESTS } else { &[] };
+        context.run(&mut context.with_store(store)?, selection).with_context(|| format!("with {store}"))
+    };
+    // All stores run even if one fails.
+    let results: Vec<_> = stores::selected().iter().map(run).collect();
+    results.into_iter().collect()
+}
+
 fn nightly(context: &Context<'_>) -> Result<()> {
     let older = env::join_paths(components::ensure_older()?)?;
     let mut e2e = context.with_static_binaries("e2e", &Release::pinned(DEFAULT_KUBERNETES)?)?;
@@ -185,7 +199,7 @@ fn nightly(context: &Context<'_>) -> Result<()> {
     let results = [
         context.run(&mut e2e, &["--include-ignored"]),
         context.run(&mut context.local("etcd")?, &["--ignored"]),
-        context.run(&mut context.with_minio("backup")?, &["--ignored"]),
+        context.run(&mut context.with_store("minio")?, &["--ignored"]),
         context.run(&mut nodes, &[]),
         context.run(&mut hosted, &["--ignored"]),
     ];
@@ -242,10 +256,10 @@ impl<'a> Context<'a> {
         self.with_static_binaries(target, &self.release)
     }
 
-    /// Like [`Self::local`], with an S3 server.
-    fn with_minio(&self, target: &str) -> Result<Command> {
-        let mut command = self.local(target)?;
-        super::use_minio(&mut command)?;
+    /// The `backup` target with `store`.
+    fn with_store(&self, store: &str) -> Result<Command> {
+        let mut command = self.local("backup")?;
+        stores::select(&mut command, store)?;
         Ok(command)
     }
 

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base_telemetry::{Unquoted, error_chain};
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, RetryConfig};
+use url::Url;
 
 use crate::StoreUrl;
 use crate::http_client::Client;
@@ -72,12 +73,16 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Stri
         Location::Bucket { provider, bucket, prefix, options } => (provider, bucket, prefix, options),
     };
     let mut settings = config.credentials.as_deref().map(read_credentials).transpose()?.unwrap_or_default();
-    settings.extend(options.iter().cloned());
+    for (name, value) in options {
+        // `AWS_ENDPOINT_URL_S3` would otherwise take precedence over the URL.
+        let name = if *provider == Provider::S3 && name == "endpoint" { "aws_endpoint_url_s3" } else { name };
+        settings.push((name.to_owned(), value.clone()));
+    }
     let client = Client::new(config.ca_file.as_deref())?;
     // Few retries, so that a failure is soon visible. Callers repeat whole operations.
     let retry = RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(60), ..Default::default() };
     // The three builders have the same methods but no common trait.
-    macro_rules! build {
+    macro_rules! configure {
         ($builder:expr) => {{
             let mut builder = $builder.with_http_connector(client).with_retry(retry);
             for (name, value) in settings {
@@ -86,15 +91,52 @@ pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Stri
                 })?;
                 builder = builder.with_config(key, value);
             }
-            let store = builder.build().map_err(|error| error.to_string())?;
-            Arc::new(PrefixStore::new(store, prefix.as_str()))
+            builder
         }};
     }
-    Ok(match provider {
-        Provider::S3 => build!(AmazonS3Builder::from_env().with_bucket_name(bucket)),
-        Provider::Google => build!(GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket)),
-        Provider::Azure => build!(MicrosoftAzureBuilder::from_env().with_container_name(bucket)),
-    })
+    // The bucket is set last, because a Secret may name another one.
+    match provider {
+        Provider::S3 => {
+            prefixed(with_s3_bucket(configure!(AmazonS3Builder::from_env()), bucket)?.build(), prefix)
+        }
+        Provider::Google => prefixed(
+            configure!(GoogleCloudStorageBuilder::from_env()).with_bucket_name(bucket).build(),
+            prefix,
+        ),
+        Provider::Azure => prefixed(
+            configure!(MicrosoftAzureBuilder::from_env()).with_container_name(bucket).build(),
+            prefix,
+        ),
+    }
+}
+
+fn prefixed(
+    store: object_store::Result<impl ObjectStore>,
+    prefix: &str,
+) -> Result<Arc<dyn ObjectStore>, String> {
+    Ok(Arc::new(PrefixStore::new(store.map_err(|error| error.to_string())?, prefix)))
+}
+
+/// For virtual-hosted requests, `object_store` expects the bucket in the endpoint's host name.
+fn with_s3_bucket(builder: AmazonS3Builder, bucket: &str) -> Result<AmazonS3Builder, String> {
+    let builder = builder.with_bucket_name(bucket);
+    let setting = |key| builder.get_config_value(&key);
+    let is_virtual = setting(AmazonS3ConfigKey::VirtualHostedStyleRequest)
+        .is_some_and(|it| matches!(it.to_ascii_lowercase().as_str(), "true" | "1" | "on" | "yes" | "y"));
+    let endpoint = setting(AmazonS3ConfigKey::S3Endpoint).or_else(|| setting(AmazonS3ConfigKey::Endpoint));
+    let Some(endpoint) = endpoint.filter(|_| is_virtual) else { return Ok(builder) };
+    let endpoint = virtual_host(&endpoint, bucket).ok_or(
+        "virtual_hosted_style_request needs an endpoint with a DNS name; use one, or remove the option",
+    )?;
+    Ok(builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint))
+}
+
+fn virtual_host(endpoint: &str, bucket: &str) -> Option<String> {
+    let (mut url, label) = (Url::parse(endpoint).ok()?, format!("{bucket}."));
+    let domain = url.domain()?;
+    let host = [&label, domain.strip_prefix(&label).unwrap_or(domain)].concat();
+    url.set_host(Some(&host)).ok()?;
+    Some(url.as_str().trim_end_matches('/').to_owned())
 }
 
 /// Returns the name and content of each file.
@@ -121,4 +163,17 @@ fn read_credentials(directory: &Path) -> Result<Vec<(String, String)>, String> {
         return Err(format!("{} contains no credentials", directory.display()));
     }
     Ok(credentials)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_virtual_host_names_the_bucket_once() {
+        for endpoint in ["https://s3.test:9000/", "https://backups.s3.test:9000"] {
+            assert_eq!(virtual_host(endpoint, "backups").unwrap(), "https://backups.s3.test:9000");
+        }
+        assert_eq!(virtual_host("http://127.0.0.1:9000", "backups"), None);
+    }
 }

@@ -1,6 +1,7 @@
 //! The HTTP client that `object_store` uses. Images have no system roots, so it brings its own.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base_telemetry::error_chain;
@@ -10,9 +11,11 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody,
     HttpService,
 };
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
+
+use crate::server_certificate::Verifier;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest time without a byte of the response. It includes sending a part of 5 MiB. A download
@@ -25,16 +28,19 @@ pub(crate) struct Client(reqwest::Client);
 impl Client {
     /// Trusts Mozilla's roots and the certificates in `ca_file`. Honors `HTTPS_PROXY` and `NO_PROXY`.
     pub(crate) fn new(ca_file: Option<&Path>) -> Result<Self, String> {
-        let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
+        let mut certificates = Vec::new();
         if let Some(path) = ca_file {
-            let certificates = CertificateDer::pem_file_iter(path)
+            certificates = CertificateDer::pem_file_iter(path)
                 .and_then(Iterator::collect::<Result<Vec<_>, _>>)
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-            if roots.add_parsable_certificates(certificates).0 == 0 {
+            if certificates.is_empty() {
                 return Err(format!("{} contains no PEM certificate", path.display()));
             }
         }
-        let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let tls = ClientConfig::builder()
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Verifier::new(certificates)?))
+            .with_no_client_auth();
         let builder = reqwest::Client::builder()
             .tls_backend_preconfigured(tls)
             .connect_timeout(CONNECT_TIMEOUT)
@@ -55,8 +61,31 @@ impl HttpService for Client {
         let (parts, body) = request.into_parts();
         let request = self.0.request(parts.method, parts.uri.to_string()).headers(parts.headers);
         let response = request.body(reqwest::Body::wrap(body)).send().await.map_err(classify)?;
-        Ok(http::Response::from(response).map(|body| HttpResponseBody::new(body.map_err(classify))))
+        let response =
+            http::Response::from(response).map(|body| HttpResponseBody::new(body.map_err(classify)));
+        let is_listing =
+            parts.uri.query().is_some_and(|query| query.split('&').any(|it| it == "list-type=2"));
+        if is_listing && response.status().is_success() {
+            check_listing(response).await
+        } else {
+            Ok(response)
+        }
     }
+}
+
+/// `object_store` takes any XML document for an empty listing. A server that does not find the
+/// bucket in the host name responds with the list of its buckets, which must not mean "no backup".
+async fn check_listing(response: HttpResponse) -> Result<HttpResponse, HttpError> {
+    let (parts, body) = response.into_parts();
+    let body = body.bytes().await?;
+    // Some servers name the root element after the operation.
+    let text = String::from_utf8_lossy(&body);
+    if ["ListBucket", "ListObjects"].iter().any(|root| text.contains(root)) {
+        return Ok(HttpResponse::from_parts(parts, body.into()));
+    }
+    let reason = "the response does not list the objects of a bucket; correct the endpoint, or remove \
+                  virtual_hosted_style_request";
+    Err(HttpError::new_boxed(HttpErrorKind::Decode, reason.into()))
 }
 
 /// The kind decides whether `object_store` repeats the request.

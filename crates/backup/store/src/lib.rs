@@ -19,6 +19,7 @@ mod resolve;
 pub mod retention;
 mod scan;
 mod segment;
+mod server_certificate;
 mod store;
 mod store_url;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The URL of a store. It holds no secrets, so it may appear in arguments and logs. No I/O.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -78,6 +79,9 @@ impl FromStr for StoreUrl {
             return at(Location::Directory(text.into()));
         }
         let url = Url::parse(text).map_err(|error| invalid(&error.to_string()))?;
+        if url.fragment().is_some() {
+            return Err(invalid("the text after # would be ignored; remove it"));
+        }
         let provider = match url.scheme() {
             "s3" => Provider::S3,
             "gs" => Provider::Google,
@@ -95,21 +99,38 @@ impl FromStr for StoreUrl {
         let prefix = object_store::path::Path::from_url_path(url.path())
             .map_err(|error| invalid(&error.to_string()))?
             .to_string();
-        let options: Vec<_> = url.query_pairs().into_owned().collect();
-        for (name, value) in &options {
-            if !provider.options().contains(&name.as_str()) {
-                let known = provider.options().join(", ");
-                return Err(invalid(&format!("unknown option {name:?}; valid options: {known}")));
-            }
-            let is_http = |url: Url| matches!(url.scheme(), "http" | "https") && url.password().is_none();
-            if matches!(name.as_str(), "endpoint" | "base_url") && !Url::parse(value).is_ok_and(is_http) {
-                return Err(invalid(&format!(
-                    "{name} must be an http:// or https:// URL without a password"
-                )));
-            }
-        }
+        let options = parse_options(provider, &url).map_err(InvalidStoreUrl)?;
         at(Location::Bucket { provider, bucket, prefix, options })
     }
+}
+
+/// Rejects the options that `object_store` would ignore or misread.
+fn parse_options(provider: Provider, url: &Url) -> Result<Vec<(String, String)>, String> {
+    let mut options = BTreeMap::new();
+    for (name, mut value) in url.query_pairs().into_owned() {
+        if !provider.options().contains(&name.as_str()) {
+            return Err(format!("unknown option {name:?}; valid options: {}", provider.options().join(", ")));
+        }
+        if matches!(name.as_str(), "endpoint" | "base_url") {
+            let endpoint = Url::parse(&value)
+                .ok()
+                .filter(|url| matches!(url.scheme(), "http" | "https") && !value.contains(['@', '?', '#']))
+                .ok_or(format!("{name} must be an http:// or https:// URL without credentials or a query"))?;
+            endpoint.as_str().trim_end_matches('/').clone_into(&mut value);
+        } else if value.is_empty()
+            || !value.chars().all(|it| it.is_ascii_alphanumeric() || "-_.:/".contains(it))
+        {
+            return Err(format!("{name} has an empty or invalid value; write NAME=VALUE&NAME=VALUE"));
+        }
+        if options.insert(name.clone(), value).is_some() {
+            return Err(format!("{name} is given twice; remove one"));
+        }
+    }
+    let uses_kms = options.get("server_side_encryption").is_some_and(|it| it.starts_with("aws:kms"));
+    if options.contains_key("sse_kms_key_id") && !uses_kms {
+        return Err("sse_kms_key_id needs server_side_encryption=aws:kms".to_owned());
+    }
+    Ok(options.into_iter().collect())
 }
 
 impl fmt::Display for StoreUrl {
@@ -124,7 +145,7 @@ mod tests {
 
     #[test]
     fn buckets_and_directories_are_parsed() {
-        let url: StoreUrl = "s3://backups/eu/demo/?endpoint=http://minio:9000".parse().unwrap();
+        let url: StoreUrl = "s3://backups/eu/demo/?endpoint=http://minio:9000/".parse().unwrap();
         let options = vec![("endpoint".into(), "http://minio:9000".into())];
         let (bucket, prefix) = ("backups".into(), "eu/demo".into());
         assert_eq!(url.location, Location::Bucket { provider: Provider::S3, bucket, prefix, options });
@@ -145,6 +166,13 @@ mod tests {
             "s3://bucket?secret_access_key=hunter2",
             "s3://bucket?endpoint=minio:9000",
             "s3://bucket?endpoint=http://user:hunter2@minio",
+            "s3://bucket/a#b",
+            "s3://bucket?region=",
+            "s3://bucket?region=a&region=b",
+            "s3://bucket?region=a?endpoint=http://minio",
+            "s3://bucket?endpoint=http://minio?region=a",
+            "s3://bucket?sse_kms_key_id=key",
+            "az://container?endpoint=https://host/?sig=hunter2",
             "gs://bucket?region=eu",
             "file://relative/path",
         ] {

@@ -1,7 +1,7 @@
 //! Wrong credentials, a missing bucket and damaged objects give clear errors, and lose nothing.
 
 use backup_store::{PlanError, SealedSegment, Target};
-use test_harness::{Backups, Minio, SMALLEST, eventually};
+use test_harness::{Backups, SMALLEST, StoreServer, eventually};
 use time::{Duration, OffsetDateTime};
 
 use crate::outages::{has_gaps, put};
@@ -20,18 +20,18 @@ async fn assert_rejected(backups: &Backups, message: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_stores_and_damaged_objects_are_reported_and_the_backup_recovers() {
-    let minio = Minio::start().await;
-    assert_rejected(&Backups::at(minio.url("a").replace("backups", "absent")), "the bucket does not exist")
+    let server = StoreServer::start().await;
+    assert_rejected(&Backups::at(server.url("a").replace("backups", "absent")), "the bucket does not exist")
         .await;
-    let (backups, (name, secret)) = (Backups::at(minio.url("bad")), Minio::CREDENTIALS[1]);
+    let (backups, (name, secret)) = (Backups::at(server.url("bad")), server.secret());
     let store = backups.store();
-    backups.set_credential(name, "wrong");
+    backups.set_credential(name, StoreServer::WRONG_SECRET);
     assert_rejected(&backups, "access was denied").await;
     backups.set_credential(name, secret);
 
     let plane = start(&backups, &SMALLEST).await;
     let mut etcd = plane.etcd().await;
-    backups.set_credential(name, "wrong");
+    backups.set_credential(name, StoreServer::WRONG_SECRET);
     kill_process(plane.instance(BACKUP).await.supervisor_pid);
     eventually("the status names the problem", TIMEOUT, async || match plane.command(&["status"]).await {
         (3, table, _) if table.contains("access was denied") => Ok(()),

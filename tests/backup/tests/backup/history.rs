@@ -7,7 +7,7 @@ use backup_store::Target;
 use etcd_client::{Client, DeleteOptions, PutOptions, Txn, TxnOp};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
-use test_harness::{Backups, ControlPlane, Minio, SMALLEST, eventually};
+use test_harness::{Backups, ControlPlane, SMALLEST, StoreServer, eventually};
 
 use crate::state::{Checker, assert_same, read};
 use crate::{BACKUP, TIMEOUT, kill_process, start};
@@ -86,8 +86,8 @@ async fn inject_faults(plane: &ControlPlane, random: &mut XorShiftRng) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_targets_equal_the_source_after_crashes_and_a_clone_shares_the_prefix() {
-    let minio = Minio::start().await;
-    let backups = Backups::at(minio.url("history"));
+    let server = StoreServer::start().await;
+    let backups = Backups::at(server.url("history"));
     let quick = ["--etcd=3", "--supervisor-argument=etcd-backup=--max-upload-delay=500ms"];
     let plane = start(&backups, &[&SMALLEST[1..], &quick].concat()).await;
     let (mut etcd, mut random, is_done) = (plane.etcd().await, seeded(), Cell::new(false));

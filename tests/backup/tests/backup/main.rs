@@ -1,4 +1,4 @@
-//! The backup suite: etcd-backup in a local control plane, with MinIO as the store.
+//! The backup suite: etcd-backup in a local control plane, with a real object store.
 #![allow(
     clippy::expect_used,
     clippy::panic,
@@ -8,6 +8,7 @@
 )]
 
 mod bad_input;
+mod connection;
 mod history;
 mod lost_objects;
 mod outages;

@@ -5,7 +5,9 @@ use std::time::Duration;
 use backup_store::{PlanError, Target};
 use etcd_client::Client;
 use rand::Rng as _;
-use test_harness::{BackupStatus, Backups, ControlPlane, Frozen, Minio, SMALLEST, eventually, memory_mib};
+use test_harness::{
+    BackupStatus, Backups, ControlPlane, Frozen, SMALLEST, StoreServer, eventually, memory_mib,
+};
 use tokio::time::Instant;
 
 use crate::state::{Checker, read};
@@ -25,9 +27,14 @@ pub(crate) fn has_gaps(gaps: u32, revision: i64) -> impl Fn(&BackupStatus) -> bo
 }
 
 /// Stops the store for `duration` while etcd gets 50 writes per second.
-async fn survive_outage(minio: &mut Minio, backups: &Backups, plane: &ControlPlane, duration: Duration) {
+async fn survive_outage(
+    server: &mut StoreServer,
+    backups: &Backups,
+    plane: &ControlPlane,
+    duration: Duration,
+) {
     let mut etcd = plane.etcd().await;
-    minio.stop().await;
+    server.stop().await;
     let (began, mut pace) = (Instant::now(), tokio::time::interval(Duration::from_millis(20)));
     let mut last = 0;
     while began.elapsed() < duration {
@@ -39,7 +46,7 @@ async fn survive_outage(minio: &mut Minio, backups: &Backups, plane: &ControlPla
     assert!(table.contains("check that the store is available"), "{table}");
     // The changes now exist only in the memory of etcd-backup.
     etcd.compact(last, None).await.unwrap();
-    minio.restart().await;
+    server.restart().await;
     backups.until_stored(last).await;
     let status = plane.until_backup("the RPO recovers", |it| it.rpo_seconds < 5.0).await;
     assert_eq!(status.gaps, 0);
@@ -49,19 +56,19 @@ async fn survive_outage(minio: &mut Minio, backups: &Backups, plane: &ControlPla
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: takes 11 minutes"]
 async fn a_store_that_is_away_for_ten_minutes_is_harmless() {
-    let mut minio = Minio::start().await;
-    let backups = Backups::at(minio.url("long"));
+    let mut server = StoreServer::start().await;
+    let backups = Backups::at(server.url("long"));
     let plane = start(&backups, &SMALLEST).await;
-    survive_outage(&mut minio, &backups, &plane, Duration::from_secs(600)).await;
+    survive_outage(&mut server, &backups, &plane, Duration::from_secs(600)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_outage_is_harmless_or_reported_as_a_gap() {
-    let mut minio = Minio::start().await;
-    let backups = Backups::at(minio.url("outages"));
+    let mut server = StoreServer::start().await;
+    let backups = Backups::at(server.url("outages"));
     let plane = start(&backups, &SMALLEST).await;
     let mut etcd = plane.etcd().await;
-    survive_outage(&mut minio, &backups, &plane, Duration::from_secs(10)).await;
+    survive_outage(&mut server, &backups, &plane, Duration::from_secs(10)).await;
     println!("a short outage left no gap");
 
     let instance = plane.instance(BACKUP).await;
@@ -81,12 +88,12 @@ async fn an_outage_is_harmless_or_reported_as_a_gap() {
 
     // More than etcd-backup keeps in memory, and a base with many parts.
     let (pid, mut last, mut peak) = (plane.instance(BACKUP).await.supervisor_pid.unwrap(), 0, 0);
-    minio.stop().await;
+    server.stop().await;
     for key in 0..160 {
         last = put(&mut etcd, key % 8, 512 << 10).await;
     }
     etcd.compact(last, None).await.unwrap();
-    minio.restart().await;
+    server.restart().await;
     let measure = async {
         loop {
             peak = peak.max(memory_mib(pid, "RssAnon"));
@@ -104,8 +111,8 @@ async fn an_outage_is_harmless_or_reported_as_a_gap() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
-    let mut minio = Minio::start().await;
-    let backups = Backups::at(minio.url("retention"));
+    let mut server = StoreServer::start().await;
+    let backups = Backups::at(server.url("retention"));
     let quick = ["--backup-retention=1s", "--supervisor-argument=etcd-backup=--verify-interval=5s"];
     let delay = ["--supervisor-argument=etcd-backup=--max-upload-delay=100ms"];
     let mut plane = start(&backups, &[&SMALLEST[..], &quick, &delay].concat()).await;
@@ -127,7 +134,7 @@ async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
     })
     .await;
 
-    minio.stop().await;
+    server.stop().await;
     assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
     eventually("the rotation waits only for the backup", TIMEOUT, async || {
         let rotation = plane.rotations().await.remove("encryption").ok_or(None)?;
@@ -137,7 +144,7 @@ async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
         if waits { Ok(()) } else { Err(Some(rotation)) }
     })
     .await;
-    minio.restart().await;
+    server.restart().await;
     eventually("the new key is stored", TIMEOUT, async || {
         let now = timeline().await;
         if now.bundles.len() > 1 { Ok(()) } else { Err(now) }

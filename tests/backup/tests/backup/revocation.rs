@@ -1,6 +1,6 @@
 //! A revocation of the admin kubeconfigs is stored before it is reported as complete.
 
-use test_harness::{Backups, Minio, SMALLEST, eventually};
+use test_harness::{Backups, SMALLEST, StoreServer, eventually};
 
 use crate::{BACKUP, TIMEOUT, kill_process, start};
 
@@ -8,8 +8,8 @@ const REVOKE: [&str; 2] = ["rotate", "admin-kubeconfig"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revocation_is_stored_at_once_or_reported_and_a_shutdown_waits_for_it() {
-    let mut minio = Minio::start().await;
-    let backups = Backups::at(minio.url("revocation"));
+    let mut server = StoreServer::start().await;
+    let backups = Backups::at(server.url("revocation"));
     let mut plane = start(&backups, &SMALLEST).await;
     let until_shown = async |text: &str| {
         eventually(text, TIMEOUT, async || {
@@ -26,17 +26,17 @@ async fn a_revocation_is_stored_at_once_or_reported_and_a_shutdown_waits_for_it(
     }
     until_shown("admin kubeconfig number 3 is stored").await;
 
-    minio.stop().await;
+    server.stop().await;
     let (code, _, errors) = plane.command(&REVOKE).await;
     println!("{errors}");
     assert!(code == 1 && errors.contains("are revoked, but restoring the backup"), "{errors}");
     until_shown("waiting to store admin kubeconfig number 4").await;
 
     // Unlike a stopped store, wrong credentials can be corrected well within the shutdown timeout.
-    let (name, secret) = Minio::CREDENTIALS[1];
-    backups.set_credential(name, "wrong");
+    let (name, secret) = server.secret();
+    backups.set_credential(name, StoreServer::WRONG_SECRET);
     kill_process(plane.instance(BACKUP).await.supervisor_pid);
-    minio.restart().await;
+    server.restart().await;
     until_shown("access was denied").await;
     let log = plane.state_directory().join("instances").join(BACKUP).join("log");
     let repair = async {

@@ -8,7 +8,7 @@ use net_health::BackupStatus;
 use pki_age::{Identity, KeyBundle};
 use tempfile::TempDir;
 
-use crate::{ControlPlane, Minio, eventually};
+use crate::{ControlPlane, StoreServer, eventually};
 
 /// Covers a restart of etcd-backup and a new base on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -30,7 +30,7 @@ impl Backups {
         backups
     }
 
-    /// Uses a store with the credentials of [`Minio`].
+    /// Uses a store with the credentials of a [`StoreServer`].
     #[must_use]
     pub fn at(url: String) -> Self {
         net_tls::install_provider();
@@ -39,7 +39,7 @@ impl Backups {
         base_fs::write_private(&backups.identity_file(), Identity::generate_text().as_bytes())
             .expect("a key");
         base_fs::create_private_directory(&backups.credentials()).expect("a directory");
-        for (name, value) in Minio::CREDENTIALS {
+        for (name, value) in StoreServer::credentials(&backups.url) {
             backups.set_credential(name, value);
         }
         backups

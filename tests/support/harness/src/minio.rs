@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::{eventually, free_port};
 
-const BUCKET: &str = "backups";
+pub(crate) const BUCKET: &str = "backups";
 
 /// MinIO from `PILOTHOUSE_MINIO`. It is killed when dropped.
 #[derive(Debug)]
@@ -24,9 +24,23 @@ impl Minio {
     pub const CREDENTIALS: [(&str, &str); 2] =
         [("AWS_ACCESS_KEY_ID", "pilothouse"), ("AWS_SECRET_ACCESS_KEY", "only-for-tests")];
 
+    /// The server takes `BUCKET.DOMAIN` in the `Host` header for a bucket.
+    pub const DOMAIN: &str = "minio.test";
+
     /// Starts a server on loopback.
     pub async fn start() -> Self {
         let mut minio = Self::planned("127.0.0.1");
+        minio.restart().await;
+        minio
+    }
+
+    /// Starts a server on loopback that serves HTTPS with these PEM files.
+    pub async fn start_with_tls(certificate: &Path, key: &Path) -> Self {
+        let mut minio = Self::planned("127.0.0.1");
+        let directory = minio.directory.path().join(".minio/certs");
+        std::fs::create_dir_all(&directory).expect("a directory");
+        std::fs::copy(certificate, directory.join("public.crt")).expect("the certificate");
+        std::fs::copy(key, directory.join("private.key")).expect("the key");
         minio.restart().await;
         minio
     }
@@ -44,6 +58,12 @@ impl Minio {
         std::fs::create_dir_all(directory.path().join("data").join(BUCKET)).expect("a bucket");
         let address = SocketAddr::new(address.parse().expect("an IP address"), free_port());
         Self { process: None, directory, address }
+    }
+
+    /// The address of the S3 API.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
     }
 
     /// The store URL of a prefix in the bucket.
@@ -86,6 +106,7 @@ impl Minio {
             .environment("HOME", root)
             .environment("MINIO_ROOT_USER", user)
             .environment("MINIO_ROOT_PASSWORD", password)
+            .environment("MINIO_DOMAIN", Self::DOMAIN)
             .environment("MINIO_BROWSER", "off")
             .environment("MINIO_UPDATE", "off")
             // Otherwise MinIO rejects a drive that is also the root file system.
