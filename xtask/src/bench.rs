@@ -36,7 +36,9 @@ enum Benchmark {
     Disruption(Disruption),
     /// Webhooks, logs and aggregated APIs during rollouts, compared with a sidecar. Needs root.
     Tunnel(Tunnel),
-    /// RPO, write latency and restore time with MinIO. Needs micromamba and 10 GB of disk.
+    /// Time of a restore from MinIO, compared with etcdutl. Needs micromamba and 10 GB of disk.
+    Restore(Restore),
+    /// RPO and write latency with MinIO. Needs micromamba.
     Backup(Backup),
     /// CPU and memory of idle and sleeping control planes, compared with the same binaries without
     /// supervisors.
@@ -105,6 +107,20 @@ struct Tunnel {
     /// Number of measurements of each change.
     #[arg(long, default_value_t = 3, value_name = "COUNT")]
     rounds: u32,
+}
+
+#[derive(clap::Args)]
+struct Restore {
+    /// Number of measurements of each side.
+    #[arg(long, default_value_t = 3, value_name = "COUNT")]
+    rounds: u32,
+    /// Directory with an earlier build of the Pilothouse binaries, with the same profile. That build
+    /// writes the backup, and is measured too.
+    #[arg(long, value_name = "DIR")]
+    other_binaries: Option<PathBuf>,
+    /// The name of that build on the page.
+    #[arg(long, default_value = "Other build", value_name = "TEXT")]
+    other_name: String,
 }
 
 #[derive(clap::Args)]
@@ -185,6 +201,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             on_nodes(profile, &["hosted", "--rounds", &rounds.to_string()], Extra::Nothing, &published())
         }
         Benchmark::Density(density) => density.run(profile),
+        Benchmark::Restore(restore) => restore.run(profile),
         Benchmark::Idle(idle) => idle.run(profile),
         Benchmark::LargeTenant(tenant) => tenant.run(profile),
         Benchmark::Disruption(disruption) => disruption.run(profile),
@@ -235,11 +252,25 @@ impl Density {
     }
 }
 
+impl Restore {
+    fn run(&self, profile: &str) -> Result<()> {
+        let (rounds, other) = (self.rounds.to_string(), other_binaries(self.other_binaries.as_deref())?);
+        let mut line = vec!["restore", "--rounds", &rounds, "--other-name", &self.other_name];
+        line.extend(other.as_deref());
+        on_this_machine(profile, DEFAULT_KUBERNETES, &line, crate::test::use_minio)
+    }
+}
+
+/// The flag that selects another build. The benchmark runs in another working directory.
+fn other_binaries(directory: Option<&Path>) -> Result<Option<String>> {
+    let directory = directory.map(std::path::absolute).transpose()?;
+    Ok(directory.map(|directory| format!("--other-binaries={}", directory.display())))
+}
+
 impl Idle {
     fn run(&self, profile: &str) -> Result<()> {
         let rounds = self.rounds.to_string();
-        let other = self.other_binaries.as_ref().map(std::path::absolute).transpose()?;
-        let other = other.map(|directory| format!("--other-binaries={}", directory.display()));
+        let other = other_binaries(self.other_binaries.as_deref())?;
         let mut line =
             vec!["idle", "--parts", &self.parts, "--rounds", &rounds, "--other-name", &self.other_name];
         line.extend(other.as_deref());

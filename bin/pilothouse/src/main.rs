@@ -149,14 +149,12 @@ async fn interruptible(
 
 async fn up(arguments: UpArguments, signals: &Signals) -> Result<u8> {
     let logs = arguments.logs.clone();
-    let paths = arguments.selection.paths()?;
     let mut display = if arguments.background { Display::quiet() } else { Display::on_stdout() };
     let prepared = tokio::select! {
-        prepared = cli_local::prepare(arguments.request()?, &mut display) => prepared?,
+        prepared = cli_local::prepare(arguments.request()?, Some(&logs), &mut display) => prepared?,
         // No process has started yet.
         _ = signals.stop_requested() => return Ok(SUCCESS),
     };
-    cli_local::log_to_state_directory(&logs, &paths)?;
     cli_local::up(prepared, signals, &mut display).await?;
     Ok(SUCCESS)
 }

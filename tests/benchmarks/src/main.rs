@@ -16,6 +16,7 @@ mod machine;
 mod memory;
 mod page;
 mod plot;
+mod restore;
 mod sample;
 mod start;
 mod timeout;
@@ -50,7 +51,9 @@ enum Command {
     Disruption(disruption::Arguments),
     /// Measure the effect of rollouts on webhooks, logs and aggregated APIs
     Tunnel(tunnel::Arguments),
-    /// Measure the RPO and the cost of backups, and the time of a restore
+    /// Measure the time of a restore and of its steps
+    Restore(restore::Arguments),
+    /// Measure the RPO and the cost of backups
     Backup(backup::Arguments),
     /// Measure the CPU and memory use of idle and sleeping control planes on this machine
     Idle(idle::Arguments),
@@ -71,6 +74,7 @@ async fn main() -> Result<()> {
         Command::Hosted(options) => hosted::run(options).await?,
         Command::Density(part) => density::run(part, &arguments.output).await?,
         Command::Disruption(options) => disruption::run(options, &arguments.output).await?,
+        Command::Restore(options) => Box::pin(restore::run(options)).await?,
         Command::Tunnel(options) => tunnel::run(options).await?,
         Command::Backup(options) => backup::run(options).await?,
         Command::Idle(options) => idle::run(options, &arguments.output).await?,

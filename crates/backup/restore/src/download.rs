@@ -3,11 +3,12 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use backup_staging::{Change, Staging, Summary};
+use backup_staging::{Change, Staging, Summary, timed};
 use backup_store::StoreError;
-use base_fs::{copy_private, create_private_directory, remove_file, write_private};
+use base_fs::{FileError, copy_private, create_private_directory, remove_file, write_private};
 use bytes::{Buf as _, Bytes};
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 
 use crate::{Restore, RestoreError};
 
@@ -29,12 +30,19 @@ impl Restore {
         write_private(&staging.summary(), &serde_json::to_vec(&summary).unwrap_or_default())?;
         let mut fold = self.store.fold(&self.plan, &self.data_identity);
         let mut ancestor = Some(vec![self.ancestor()]);
-        write_stream(staging.changes(), async || {
-            Ok(fold.next().await?.or_else(|| ancestor.take()).map(encode))
-        })
-        .await?;
+        let next_changes = async || Ok(fold.next().await?.or_else(|| ancestor.take()).map(encode));
         let mut reader = self.store.read_base(&self.plan.timeline.id, base, &self.data_identity);
-        write_stream(staging.snapshot(), async || reader.next().await).await
+        let (changes, snapshot) =
+            (FileWriter::start(staging.changes()), FileWriter::start(staging.snapshot()));
+        let downloaded = tokio::try_join!(
+            timed("download the log", changes.append(next_changes)),
+            timed("download the base", snapshot.append(async || reader.next().await)),
+        );
+        // The snapshot comes last, because it marks the directory as complete.
+        let changes = changes.close(downloaded.is_ok()).await;
+        let snapshot = snapshot.close(downloaded.is_ok() && changes.is_ok()).await;
+        downloaded?;
+        Ok(changes.and(snapshot)?)
     }
 }
 
@@ -50,29 +58,40 @@ fn encode(changes: Vec<backup_store::Change>) -> Bytes {
     bytes.into()
 }
 
-/// Writes the chunks from `next` to `path`. The file appears only if the stream ends without error.
-async fn write_stream(
-    path: PathBuf,
-    mut next: impl AsyncFnMut() -> Result<Option<Bytes>, StoreError>,
-) -> Result<(), RestoreError> {
-    let (sender, chunks) = mpsc::channel(QUEUE);
-    let mut reader = ChunkReader { chunks, current: Some(Bytes::new()) };
-    let writer = tokio::task::spawn_blocking(move || copy_private(&path, &mut reader));
-    let send = async move {
-        loop {
-            let chunk = next().await?;
-            let is_end = chunk.is_none();
-            // A closed channel means that the writer failed. Its error is reported below.
-            if sender.send(chunk).await.is_err() || is_end {
-                return Ok::<_, StoreError>(());
+/// Writes a file on another thread.
+struct FileWriter {
+    sender: mpsc::Sender<Option<Bytes>>,
+    thread: JoinHandle<Result<u64, FileError>>,
+}
+
+impl FileWriter {
+    fn start(path: PathBuf) -> Self {
+        let (sender, chunks) = mpsc::channel(QUEUE);
+        let mut reader = ChunkReader { chunks, current: Some(Bytes::new()) };
+        Self { sender, thread: tokio::task::spawn_blocking(move || copy_private(&path, &mut reader)) }
+    }
+
+    /// Appends all chunks from `next`. Stops early if a write fails, which [`Self::close`] reports.
+    async fn append(
+        &self,
+        mut next: impl AsyncFnMut() -> Result<Option<Bytes>, StoreError>,
+    ) -> Result<(), StoreError> {
+        while let Some(chunk) = next().await? {
+            if self.sender.send(Some(chunk)).await.is_err() {
+                break;
             }
         }
-    };
-    let downloaded = send.await;
-    let written = writer.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
-    downloaded?;
-    written?;
-    Ok(())
+        Ok(())
+    }
+
+    /// Waits for the thread, so that another attempt can follow. The file appears only if `is_complete`.
+    async fn close(self, is_complete: bool) -> Result<(), FileError> {
+        if is_complete {
+            let _has_failed = self.sender.send(None).await;
+        }
+        drop(self.sender);
+        self.thread.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic())).map(drop)
+    }
 }
 
 /// Reads chunks until `None` arrives. A sender that disappears earlier is an error.

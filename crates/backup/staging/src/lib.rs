@@ -10,6 +10,14 @@ use std::path::{Path, PathBuf};
 use base_names::restore;
 use serde::{Deserialize, Serialize};
 
+/// Runs one step of a restore, and logs its duration if it succeeds.
+pub async fn timed<T, E>(step: &str, work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+    let began = tokio::time::Instant::now();
+    let output = work.await?;
+    tracing::info!(step, seconds = began.elapsed().as_millis() as f64 / 1e3, "completed restore step");
+    Ok(output)
+}
+
 /// The directory of a staged restore.
 #[derive(Debug, Clone)]
 pub struct Staging(PathBuf);

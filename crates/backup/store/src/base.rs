@@ -23,7 +23,7 @@ const QUEUE_LENGTH: usize = 4;
 const HASH_SIZE: usize = 32;
 
 /// Checks the SHA-256 that etcd appends to a snapshot.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct SnapshotHash {
     hash: Sha256,
     /// The last bytes, which are not hashed because they may be the hash.
@@ -34,20 +34,22 @@ struct SnapshotHash {
 impl SnapshotHash {
     fn update(&mut self, chunk: &[u8]) {
         self.size += chunk.len() as u64;
-        self.tail.extend_from_slice(chunk);
+        let (body, end) = chunk.split_at(chunk.len().saturating_sub(HASH_SIZE));
+        self.tail.extend_from_slice(end);
         let content = self.tail.len().saturating_sub(HASH_SIZE);
         self.hash.update(&self.tail[..content]);
+        self.hash.update(body);
         self.tail.drain(..content);
     }
 
     /// Returns the size and the hash in hexadecimal, or `None` if the hash is wrong.
-    fn finish(self) -> Option<(u64, String)> {
+    fn finish(&self) -> Option<(u64, String)> {
         let hex = self.tail.iter().fold(String::new(), |mut hex, byte| {
             // Writing to a String cannot fail.
             let _ = write!(hex, "{byte:02x}");
             hex
         });
-        (self.hash.finalize()[..] == self.tail[..]).then_some((self.size, hex))
+        (self.hash.clone().finalize()[..] == self.tail[..]).then_some((self.size, hex))
     }
 }
 
@@ -157,12 +159,29 @@ fn cannot_encode(object: &str, reason: &dyn std::fmt::Display) -> StoreError {
 
 /// Downloads, decrypts and decompresses a snapshot.
 #[derive(Debug)]
-pub struct BaseReader(mpsc::Receiver<Result<Bytes, StoreError>>);
+pub struct BaseReader {
+    decoded: mpsc::Receiver<Result<Bytes, StoreError>>,
+    /// Computed on the caller's thread, because the decoding thread limits the speed.
+    hash: SnapshotHash,
+    manifest: BaseManifest,
+    object: String,
+}
 
 impl BaseReader {
     /// Returns the next chunk. `None` means that the whole snapshot matched its manifest.
     pub async fn next(&mut self) -> Result<Option<Bytes>, StoreError> {
-        self.0.recv().await.transpose()
+        let chunk = self.decoded.recv().await.transpose()?;
+        let matches = if let Some(chunk) = &chunk {
+            self.hash.update(chunk);
+            self.hash.size <= self.manifest.size
+        } else {
+            self.hash.finish() == Some((self.manifest.size, self.manifest.sha256.clone()))
+        };
+        if matches {
+            return Ok(chunk);
+        }
+        let reason = "the snapshot does not match its manifest".to_owned();
+        Err(StoreError::Damaged { object: self.object.clone(), reason })
     }
 }
 
@@ -245,15 +264,16 @@ impl Store {
         });
         let (output, decoded) = mpsc::channel(QUEUE_LENGTH);
         let (identity, manifest) = (identity.clone(), base.manifest.clone());
+        let reader = BaseReader { decoded, hash: SnapshotHash::default(), manifest, object: object.clone() };
         tokio::task::spawn_blocking(move || {
             let mut download = Download { chunks, current: Bytes::new(), failure: None };
             let emit = |chunk| output.blocking_send(Ok(chunk)).is_ok();
-            if let Err(reason) = decode(&mut download, &identity, &manifest, emit) {
+            if let Err(reason) = decode(&mut download, &identity, emit) {
                 let error = download.failure.unwrap_or(StoreError::Damaged { object, reason });
                 let _dropped = output.blocking_send(Err(error));
             }
         });
-        BaseReader(decoded)
+        reader
     }
 
     /// Reads the whole snapshot of `base`, and checks it against its hash and its manifest.
@@ -270,26 +290,34 @@ impl Store {
 }
 
 /// Passes the snapshot to `emit` until that returns false.
-fn decode(
-    download: &mut Download,
-    identity: &Identity,
-    manifest: &BaseManifest,
-    emit: impl Fn(Bytes) -> bool,
-) -> Result<(), String> {
+fn decode(download: &mut Download, identity: &Identity, emit: impl Fn(Bytes) -> bool) -> Result<(), String> {
     let corrupt = |error: io::Error| AgeError::Corrupt(error.to_string()).to_string();
     let decrypted = identity.decrypting(download).map_err(|error| error.to_string())?;
     let mut snapshot = zstd::Decoder::new(decrypted).map_err(corrupt)?;
-    let mut hash = SnapshotHash::default();
     loop {
         let mut chunk = Vec::with_capacity(CHUNK_SIZE);
-        if (&mut snapshot).take(CHUNK_SIZE as u64).read_to_end(&mut chunk).map_err(corrupt)? == 0 {
-            break;
-        }
-        hash.update(&chunk);
-        if !emit(chunk.into()) {
+        let size = (&mut snapshot).take(CHUNK_SIZE as u64).read_to_end(&mut chunk).map_err(corrupt)?;
+        if size == 0 || !emit(chunk.into()) {
             return Ok(());
         }
     }
-    let matches = hash.finish() == Some((manifest.size, manifest.sha256.clone()));
-    if matches { Ok(()) } else { Err("the snapshot does not match its manifest".to_owned()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_hash_does_not_depend_on_the_chunks(content in vec(any::<u8>(), 0..300), size in 1..99_usize, flip in 0..2_u8) {
+            let mut snapshot = [&content[..], &Sha256::digest(&content)].concat();
+            snapshot[0] ^= flip;
+            let mut hash = SnapshotHash::default();
+            snapshot.chunks(size).for_each(|chunk| hash.update(chunk));
+            prop_assert_eq!(hash.finish().is_some(), flip == 0);
+        }
+    }
 }

@@ -12,8 +12,9 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{Change, Plan, Point, Revision, Store, StoreError};
 
-/// Segments that are downloaded at once. The newest part of a log has many small ones.
-const PREFETCH: usize = 6;
+/// Segments that are downloaded at once. The newest part of a log has many small ones, and each
+/// costs a round trip. Full segments take about 2 MiB of memory each.
+const PREFETCH: usize = 16;
 
 /// The changes that turn the base of a plan into its target. Each key appears once.
 pub struct Fold {

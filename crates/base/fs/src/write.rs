@@ -1,11 +1,16 @@
 //! Atomic file replacement: write a temporary file, sync it, rename it and sync the directory.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use crate::{FileError, staging};
+
+/// The size of each write of a copy.
+const COPY_BUFFER_BYTES: usize = 256 << 10;
+/// A copy starts a sync after this many bytes.
+const SYNC_BYTES: u64 = 32 << 20;
 
 /// Atomically replaces a file, with mode 0600.
 pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
@@ -21,8 +26,8 @@ pub fn copy_private(path: &Path, source: &mut dyn Read) -> Result<u64, FileError
     drop(staging::begin(path)?);
     let staged = staging::fresh_name(path);
     let copied = create_file(&staged, 0o600)
-        .and_then(|mut file| {
-            let size = io::copy(source, &mut file)?;
+        .and_then(|file| {
+            let size = copy_while_syncing(source, &file)?;
             file.sync_all()?;
             fs::rename(&staged, path).map(|()| size)
         })
@@ -32,6 +37,29 @@ pub fn copy_private(path: &Path, source: &mut dyn Read) -> Result<u64, FileError
     }
     let size = copied?;
     sync_directory(staging::parent(path)).map(|()| size)
+}
+
+/// Keeps the disk busy during the copy. Linux would otherwise leave gigabytes to the final sync.
+fn copy_while_syncing(source: &mut dyn Read, file: &File) -> io::Result<u64> {
+    std::thread::scope(|scope| {
+        let (request_sync, requests) = std::sync::mpsc::sync_channel(1);
+        let sync = move || requests.iter().try_for_each(|()| file.sync_data());
+        let syncer = std::thread::Builder::new().spawn_scoped(scope, sync)?;
+        let (mut output, mut size) = (BufWriter::with_capacity(COPY_BUFFER_BYTES, file), 0);
+        loop {
+            let copied = io::copy(&mut source.take(SYNC_BYTES), &mut output)?;
+            size += copied;
+            if copied < SYNC_BYTES {
+                break;
+            }
+            let _already_requested = request_sync.try_send(());
+        }
+        output.flush()?;
+        drop(request_sync);
+        // Linux reports a failed write to only one sync.
+        syncer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        Ok(size)
+    })
 }
 
 /// Atomically replaces a file, with mode 0644.
@@ -165,5 +193,14 @@ mod tests {
             assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o700);
             fs::set_permissions(&path, fs::Permissions::from_mode(0o777)).unwrap();
         }
+    }
+
+    #[test]
+    fn a_copy_continues_after_a_sync() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("copy");
+        let mut source = io::repeat(1).take(SYNC_BYTES).chain(&b"end"[..]);
+        assert_eq!(copy_private(&path, &mut source).unwrap(), SYNC_BYTES + 3);
+        assert_eq!(&fs::read(path).unwrap()[SYNC_BYTES as usize..], b"end");
     }
 }

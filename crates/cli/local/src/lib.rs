@@ -46,7 +46,7 @@ pub use cluster_name::{ClusterName, DEFAULT_NAME, NameError};
 pub use components::ComponentError;
 pub use display::Display;
 pub use down::{DownError, down};
-pub use log_files::{LogError, LogRequest, log_to_state_directory, print_logs};
+pub use log_files::{LogError, LogRequest, print_logs};
 pub use node_credentials::{NodeError, NodeRequest, node_credentials, node_files};
 pub use paths::{SELF, StatePaths};
 pub use pid_file::PidFile;

@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Sends the log of this process to its file in the state directory. The terminal shows progress.
-pub fn log_to_state_directory(arguments: &LogArguments, paths: &StatePaths) -> Result<(), LogError> {
+pub(crate) fn log_to_state_directory(arguments: &LogArguments, paths: &StatePaths) -> Result<(), LogError> {
     let path = paths.log(SELF);
     let opened = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
     Ok(arguments.install_to(opened.map_err(|source| LogError::Unwritable { path, source })?)?)

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use base_fs::FileError;
 use base_names::timings::{COMPACTION_WARNING, FIRST_COMPACTION};
 use base_process::ProcessIdentity;
+use base_telemetry::LogArguments;
 use cli_download::{Download, DownloadError, Mirror, Release};
 use pki_authn::RegistryError;
 use supervisor_flags::skew::SkewCheck;
@@ -17,6 +18,7 @@ use crate::cluster_name::ClusterName;
 use crate::components::{ComponentError, check_components, check_supervisors};
 use crate::display::Display;
 use crate::leftovers;
+use crate::log_files::{LogError, log_to_state_directory};
 use crate::paths::{SELF, StatePaths};
 use crate::pid_file::PidFile;
 use crate::plan::{Plan, PlanInputs, RunOptions};
@@ -79,6 +81,9 @@ pub enum PrepareError {
     /// The backup or the imported cluster cannot be used.
     #[error(transparent)]
     Seed(#[from] SeedError),
+    /// The log cannot be opened.
+    #[error(transparent)]
+    Log(#[from] LogError),
     /// A port is not available.
     #[error(transparent)]
     Port(#[from] PortError),
@@ -134,7 +139,13 @@ async fn print_warnings(settings: &Settings, options: &RunOptions) {
 }
 
 /// Prepares a control plane for [`up`](crate::up). Reports leftover processes on `display`.
-pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepared, PrepareError> {
+///
+/// With `logs`, the process logs to the state directory, starting before a restore.
+pub async fn prepare(
+    request: UpRequest,
+    logs: Option<&LogArguments>,
+    display: &mut Display,
+) -> Result<Prepared, PrepareError> {
     // Invalid flags or binaries must not leave a state directory behind.
     let recorded = recorded(&request)?;
     let mut settings = checked_settings(&request, recorded.as_ref()).await?;
@@ -166,6 +177,7 @@ pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepar
     });
     check_supervisors(&plan)?;
     port_check::all_free(&plan)?;
+    logs.map(|logs| log_to_state_directory(logs, &paths)).transpose()?;
     if let Some(seed) = &request.seed {
         let version = check_components(&manifest.settings).await?.into();
         Box::pin(seed.write(&paths, &manifest.name.to_string(), &mut manifest.settings, version, display))
@@ -372,7 +384,7 @@ mod tests {
             &parent.path().join("components"),
             &format!("mkdir -p {} && cp {} {}", state.display(), recorded.display(), manifest.display()),
         );
-        let error = prepare(request, &mut Display::quiet()).await.unwrap_err();
+        let error = prepare(request, None, &mut Display::quiet()).await.unwrap_err();
         assert!(
             matches!(error, PrepareError::Settings(SettingsError::Immutable { flag: "--etcd", .. })),
             "{error}"
@@ -414,12 +426,12 @@ mod tests {
         manifest["versions"] = serde_json::json!({ "kubernetes": "1.37.2", "etcd": "3.8.0" });
         base_fs::create_private_directory(request.paths.root()).unwrap();
         base_fs::write_private(&request.paths.manifest(), manifest.to_string().as_bytes()).unwrap();
-        let error = prepare(request.clone(), &mut Display::quiet()).await.unwrap_err();
+        let error = prepare(request.clone(), None, &mut Display::quiet()).await.unwrap_err();
         assert!(error.to_string().contains("/nowhere/"), "only the supervisors should be missing: {error}");
 
         let record = VersionRecord::file(request.paths.version_record());
         assert!(record.raise(supervisor_flags::Release::parse("1.38.0").unwrap()).await.unwrap());
-        let error = prepare(request, &mut Display::quiet()).await.unwrap_err().to_string();
+        let error = prepare(request, None, &mut Display::quiet()).await.unwrap_err().to_string();
         assert!(error.starts_with("cannot use the binaries in ") && error.contains("1.38.0"), "{error}");
     }
 }

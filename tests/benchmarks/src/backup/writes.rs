@@ -79,7 +79,7 @@ async fn load(plane: &ControlPlane, duration: Duration) -> Result<Vec<Write>> {
     let write = async |number: u32| {
         let (due, name) = (began + pause * number, format!("load-{}", number % OBJECTS));
         tokio::time::sleep_until(due).await;
-        let value = String::from_utf8(super::restore::value(number as usize, 1024))?;
+        let value = String::from_utf8(crate::restore::value(number as usize, 1024))?;
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"v": value}});
         let stored = maps.patch(&name, &PatchParams::apply("benchmark"), &Patch::Apply(map)).await?;
         let revision = stored.resource_version().context("no resourceVersion")?.parse()?;

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::SystemTime;
 
-use backup_staging::Change;
+use backup_staging::{Change, timed};
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::recovery::{
     KmsPlugin, Position, RecoverySource, UnreadableSecrets, first_revision, service_subnet_rejection,
@@ -77,9 +77,10 @@ pub(super) async fn build(
         bump_revision: first.map_or(0, |first| first.abs_diff(source)),
     };
     tracing::warn!(database = %database.display(), revision = first, "restoring into a new cluster");
-    recovery.etcdutl.restore(&database, from_snapshot, &member.volume.built(), &cluster).await?;
+    let built = member.volume.built();
+    timed("run etcdutl", recovery.etcdutl.restore(&database, from_snapshot, &built, &cluster)).await?;
     if from_snapshot {
-        let etcd = PrivateEtcd::start(member, &recovery.context).await?;
+        let etcd = timed("start a private etcd", PrivateEtcd::start(member, &recovery.context)).await?;
         // The snapshot carries the alarm, which would reject the changes. etcd raises it again if
         // the database is still above its quota.
         for alarmed in etcd.client.alarms(REQUEST_TIMEOUT).await?.no_space {
@@ -87,11 +88,11 @@ pub(super) async fn build(
         }
         if request.staged {
             check_still_staged(&member.volume, &database)?;
-            apply_changes(&member.volume, &etcd.client).await?;
+            timed("apply the log", apply_changes(&member.volume, &etcd.client)).await?;
         }
-        check_content(member, recovery, &etcd.client).await?;
+        timed("check the content", check_content(member, recovery, &etcd.client)).await?;
         check_import(member, recovery, &etcd.client).await?;
-        etcd.stop().await?;
+        timed("stop the private etcd", etcd.stop()).await?;
     }
     Ok(first)
 }

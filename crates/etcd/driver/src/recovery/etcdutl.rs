@@ -1,7 +1,10 @@
 //! Runs upstream's `etcdutl`, which must be in the same directory as `etcd`. The caller must make
 //! sure that no etcd is using the database.
 
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use base_names::environment;
@@ -9,6 +12,9 @@ use base_process::{CaptureError, ChildExit, Spawn, capture};
 use etcd_planner::recovery::SnapshotContent;
 use serde::Deserialize;
 
+use crate::volume::DATABASE;
+
+const SYNC_INTERVAL: Duration = Duration::from_millis(50);
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for a small database. [`time_for_size`] extends it.
 const WORK_TIMEOUT: Duration = Duration::from_secs(600);
@@ -109,7 +115,14 @@ impl Etcdutl {
         if !has_checksum {
             arguments.push("--skip-hash-check".to_owned());
         }
-        self.run("snapshot restore", &arguments, WORK_TIMEOUT + time_for_size(database).await).await.map(drop)
+        let ((running, exited), copy) = (mpsc::channel(), into.join(DATABASE));
+        let syncer = tokio::task::spawn_blocking(move || sync_until(&copy, &exited));
+        let action = "snapshot restore";
+        self.run(action, &arguments, WORK_TIMEOUT + time_for_size(database).await).await?;
+        drop(running);
+        // Linux may have reported a failed write only to the syncer.
+        let synced = syncer.await.unwrap_or_else(|panic| Err(panic.into()));
+        synced.map_err(|error| self.failed(action, format!("cannot sync {}: {error}", into.display())))
     }
 
     async fn run(
@@ -140,6 +153,17 @@ impl Etcdutl {
     fn failed(&self, action: &'static str, message: String) -> EtcdutlError {
         EtcdutlError::Failed { program: self.program.clone(), action, message }
     }
+}
+
+/// Syncs etcdutl's copy of the database until `exited` is closed. The disk would otherwise be idle
+/// while etcdutl copies and hashes the file.
+fn sync_until(copy: &Path, exited: &Receiver<()>) -> io::Result<()> {
+    while exited.recv_timeout(SYNC_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        if let Ok(file) = File::open(copy) {
+            file.sync_data()?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -71,6 +71,9 @@ impl PrivateEtcd {
         let extra = [
             format!("--max-txn-ops={MAX_OPERATIONS}"),
             format!("--max-request-bytes={REQUEST_BYTES}"),
+            // Even a single member waits for up to one election timeout before it leads.
+            "--heartbeat-interval=10".to_owned(),
+            "--election-timeout=100".to_owned(),
             "--log-level=error".to_owned(),
         ];
         let mut process = Spawn::new(&context.child.program)

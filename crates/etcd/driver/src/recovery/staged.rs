@@ -115,7 +115,11 @@ impl VolumeFiles {
     }
 
     pub(super) fn remove_staging(&self) -> Result<(), VolumeError> {
-        remove_directory(self.staging().directory())
+        // Freeing a file can take a second per GiB. That happens when it is closed, while etcd starts.
+        let snapshot = std::fs::File::open(self.staging().snapshot());
+        remove_directory(self.staging().directory())?;
+        let _closed_here_on_failure = std::thread::Builder::new().spawn(move || drop(snapshot));
+        Ok(())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Carries out the planner's recovery steps on the volume and the record while etcd is stopped.
 
+use backup_staging::timed;
 use base_telemetry::error_chain;
 use etcd_planner::recovery::{
     Phase, RecoveryProgress, RecoverySource, RecoveryStep, Verdict, next_recovery_step, validate,
@@ -62,7 +63,7 @@ pub(crate) async fn advance(member: &Member, recovery: &Recovery) -> Result<Adva
                         return Ok(Advance::Completed(RecoveryStep::Abandon(reason)));
                     }
                 }
-                volume.blocking(VolumeFiles::sync).await?;
+                timed("sync the volume", volume.blocking(VolumeFiles::sync)).await?;
             }
             save_checkpoint(member, Checkpoint { phase: Phase::Built, first_revision, ..checkpoint }).await?;
         }

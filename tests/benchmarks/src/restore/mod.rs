@@ -1,41 +1,84 @@
 //! Times a restore of a base and a log against etcdutl with a snapshot of the final state.
 
+mod latency;
+mod page;
+mod steps;
+
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use etcd_client::{Client, CompactionOptions, GetOptions};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use test_harness::{Backups, ControlPlane, Minio, PlainEtcd, SMALLEST, fill_etcd};
+use test_harness::{Backups, ControlPlane, Minio, PlainEtcd, SMALLEST, eventually, fill_etcd, shell};
+use time::OffsetDateTime;
 use tokio::time::Instant;
 
-use super::{Arguments, TIMEOUT};
-use crate::memory;
+use crate::page::Page;
 use crate::sample::Sample;
+use crate::{machine, memory};
 
 /// With its key and metadata, such a value fills two pages of etcd's database.
 const BASE_VALUE_SIZE: usize = 8000;
-pub(super) const LOG_VALUE_SIZE: usize = 1024;
+const LOG_VALUE_SIZE: usize = 1024;
 /// How often each key of the log is written.
-pub(super) const WRITES_PER_KEY: usize = 10;
+const WRITES_PER_KEY: usize = 10;
 const PREFIX: &str = "/benchmark/";
 const QUOTA: &str = "--supervisor-argument=etcd=--quota-backend-bytes=8589934592";
+/// The round-trip time to a store in a neighboring region.
+const LATENCY: Duration = Duration::from_millis(30);
+/// Timeout for a start or a restore on two busy cores.
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Options of the restore benchmark.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Number of measurements of each side
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// Size of the restored base in MiB
+    #[arg(long, default_value_t = 1024, value_name = "MIB")]
+    size: usize,
+    /// Number of revisions in the restored log
+    #[arg(long, default_value_t = 200_000, value_name = "COUNT")]
+    revisions: usize,
+    /// Directory with an earlier build of the Pilothouse binaries. It writes the backup, and is measured too
+    #[arg(long, value_name = "DIR")]
+    other_binaries: Option<PathBuf>,
+    /// The name of that build on the page
+    #[arg(long, default_value = "Other build", value_name = "TEXT")]
+    other_name: String,
+}
+
+/// The restores of one build at one latency, in seconds.
+#[derive(Debug, Default)]
+struct Side {
+    total: Sample,
+    steps: steps::Steps,
+}
+
+/// The restores of both builds at one latency.
+#[derive(Debug, Default)]
+struct Comparison {
+    this: Side,
+    other: Side,
+}
 
 #[derive(Debug, Default)]
-pub(super) struct Results {
+struct Results {
     /// Seconds per round.
-    pub(super) baseline: Sample,
-    /// Seconds per round.
-    pub(super) pilothouse: Sample,
+    baseline: Sample,
+    direct: Comparison,
+    delayed: Comparison,
     /// The peak of etcd-backup's own memory while it wrote the backup, in MiB.
-    pub(super) memory: f64,
+    memory: f64,
     /// The size of the base before and after compression, in MiB.
-    pub(super) base_size: [f64; 2],
+    base_size: [f64; 2],
 }
 
 /// Random hexadecimal digits, which compress to half their size.
-pub(super) fn value(seed: usize, size: usize) -> Vec<u8> {
+pub(crate) fn value(seed: usize, size: usize) -> Vec<u8> {
     let mut state = (seed as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let mut value = Vec::with_capacity(size + 16);
     while value.len() < size {
@@ -49,11 +92,16 @@ pub(super) fn value(seed: usize, size: usize) -> Vec<u8> {
     value
 }
 
-pub(super) async fn measure(arguments: &Arguments, minio: &Minio) -> Result<Results> {
-    let (backups, directory) = (Backups::at(minio.url("restore")), tempfile::tempdir()?);
+/// Runs the benchmark and returns its page.
+pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
+    let minio = Minio::start().await;
+    let (mut backups, directory) = (Backups::at(minio.url("restore")), tempfile::tempdir()?);
     let (snapshot, sizes) = (directory.path().join("final.db"), [&SMALLEST[..], &[QUOTA]].concat());
     let mut results = Results::default();
     let mut source = backups.source(&sizes);
+    if let Some(directory) = &arguments.other_binaries {
+        source.set_binaries(directory);
+    }
     source.start();
     source.until_ready(TIMEOUT).await;
     let pid = source.instance("etcd-backup-0").await.supervisor_pid.context("etcd-backup does not run")?;
@@ -75,26 +123,71 @@ pub(super) async fn measure(arguments: &Arguments, minio: &Minio) -> Result<Resu
     drop(source);
     shrink(&snapshot).await?;
 
+    let proxy = latency::start_proxy(minio.address(), LATENCY).await?;
+    let urls =
+        [minio.address(), proxy].map(|it| backups.url.replace(&minio.address().to_string(), &it.to_string()));
     for round in 1..=arguments.rounds {
+        shell("sync").await;
         let began = Instant::now();
         let mut plain = PlainEtcd::restore(&snapshot).await;
         let baseline = began.elapsed().as_secs_f64();
         ensure!(count(&mut plain.client).await? == keys, "the baseline lacks keys");
         drop(plain);
+        println!("round {round}: etcdutl {baseline:.1} s");
+        results.baseline.0.push(baseline);
+        for (url, Comparison { this, other }) in urls.iter().zip([&mut results.direct, &mut results.delayed])
+        {
+            backups.url.clone_from(url);
+            let mut builds = vec![(this, None)];
+            builds.extend(arguments.other_binaries.as_deref().map(|directory| (other, Some(directory))));
+            if round % 2 == 0 {
+                builds.reverse();
+            }
+            for (side, binaries) in builds {
+                let plane = side.restore(&backups, binaries).await?;
+                ensure!(count(&mut plane.etcd().await).await? == keys, "the restore lacks keys");
+                if round == 1 {
+                    plane.until_ready(TIMEOUT).await;
+                }
+            }
+        }
+    }
+    Ok(page::render(arguments, &results, &machine::describe()))
+}
 
-        let began = Instant::now();
-        let plane = backups.restore(&sizes);
+impl Side {
+    async fn restore(&mut self, backups: &Backups, binaries: Option<&Path>) -> Result<ControlPlane> {
+        let flags = backups.restore_flags();
+        let mut plane =
+            ControlPlane::planned(&[&SMALLEST[..], &[QUOTA], &flags.each_ref().map(String::as_str)].concat());
+        if let Some(directory) = binaries {
+            plane.set_binaries(directory);
+        }
+        // No measurement pays for the writes of the one before.
+        shell("sync").await;
+        let began = OffsetDateTime::now_utc();
+        plane.start();
+        // Running `pilothouse status` ten times per second would slow the restore down.
+        let log =
+            |name| std::fs::read_to_string(plane.state_directory().join("instances").join(name).join("log"));
+        eventually("etcd starts", TIMEOUT, async || {
+            if log("etcd-0").is_ok_and(|it| it.contains(steps::ETCD_STARTS)) {
+                Ok(())
+            } else {
+                Err(plane.output())
+            }
+        })
+        .await;
         plane
             .until("etcd is ready", TIMEOUT, |all| all.iter().any(|it| it.component == "etcd" && it.ready))
             .await;
-        let pilothouse = began.elapsed().as_secs_f64();
-        plane.until_ready(TIMEOUT).await;
-        ensure!(count(&mut plane.etcd().await).await? == keys, "the restore lacks keys");
-        println!("round {round}: etcdutl {baseline:.1} s, Pilothouse {pilothouse:.1} s");
-        results.baseline.0.push(baseline);
-        results.pilothouse.0.push(pilothouse);
+        let ready = OffsetDateTime::now_utc();
+        let seconds = (ready - began).as_seconds_f64();
+        println!("  {} build: {seconds:.1} s", if binaries.is_some() { "other" } else { "this" });
+        self.total.0.push(seconds);
+        self.steps.add(began..ready, &log("pilothouse")?, &log("etcd-0")?)?;
+        Ok(plane)
     }
-    Ok(results)
 }
 
 async fn write_history(arguments: &Arguments, source: &ControlPlane, backups: &Backups) -> Result<()> {
