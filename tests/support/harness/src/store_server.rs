@@ -14,6 +14,8 @@ use time::format_description::well_known::Rfc2822;
 use crate::minio::BUCKET;
 use crate::{Minio, environment, eventually, free_port};
 
+/// Each has an HTTP port and a gRPC port. The HTTP ports come first.
+const SEAWEEDFS_SERVICES: [&str; 4] = ["s3", "filer", "master", "volume"];
 const AZURE_ACCOUNT: &str = "pilothouse";
 /// `only-for-tests` in Base64.
 const AZURE_KEY: &str = "b25seS1mb3ItdGVzdHM=";
@@ -104,6 +106,17 @@ impl StoreServer {
     }
 }
 
+impl Drop for StoreServer {
+    fn drop(&mut self) {
+        // No flag moves these sockets.
+        if let Server::SeaweedFs { ports, .. } = &self.0 {
+            for (service, port) in SEAWEEDFS_SERVICES.iter().zip(&ports[SEAWEEDFS_SERVICES.len()..]) {
+                let _absent = std::fs::remove_file(format!("/tmp/seaweedfs-{service}-grpc-{port}.sock"));
+            }
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Process {
     child: Option<Child>,
@@ -134,8 +147,9 @@ impl Process {
 
 fn seaweedfs(directory: &Path, ports: [u16; 8]) -> Spawn {
     let (root, [user, secret]) = (directory.display(), Minio::CREDENTIALS);
-    let services = ["s3", "filer", "master", "volume"];
-    let flags = ["port", "port.grpc"].into_iter().flat_map(|flag| services.map(|it| format!("-{it}.{flag}")));
+    let flags = ["port", "port.grpc"]
+        .into_iter()
+        .flat_map(|flag| SEAWEEDFS_SERVICES.map(|it| format!("-{it}.{flag}")));
     Spawn::new(environment::path("PILOTHOUSE_SEAWEEDFS"))
         .arguments(["-logtostderr", "server", "-s3", "-ip=127.0.0.1", &format!("-dir={root}")])
         .arguments(["-master.telemetry=false", "-master.peers=none", "-s3.port.iceberg=0", "-volume.max=32"])

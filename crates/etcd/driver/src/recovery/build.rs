@@ -80,7 +80,8 @@ pub(super) async fn build(
     let built = member.volume.built();
     timed("run etcdutl", recovery.etcdutl.restore(&database, from_snapshot, &built, &cluster)).await?;
     if from_snapshot {
-        let etcd = timed("start a private etcd", PrivateEtcd::start(member, &recovery.context)).await?;
+        let etcd =
+            timed("start a private etcd", Box::pin(PrivateEtcd::start(member, &recovery.context))).await?;
         // The snapshot carries the alarm, which would reject the changes. etcd raises it again if
         // the database is still above its quota.
         for alarmed in etcd.client.alarms(REQUEST_TIMEOUT).await?.no_space {
@@ -88,7 +89,7 @@ pub(super) async fn build(
         }
         if request.staged {
             check_still_staged(&member.volume, &database)?;
-            timed("apply the log", apply_changes(&member.volume, &etcd.client)).await?;
+            timed("apply the log", Box::pin(apply_changes(&member.volume, &etcd.client))).await?;
         }
         timed("check the content", check_content(member, recovery, &etcd.client)).await?;
         check_import(member, recovery, &etcd.client).await?;

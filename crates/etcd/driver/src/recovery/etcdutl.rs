@@ -121,8 +121,8 @@ impl Etcdutl {
         self.run(action, &arguments, WORK_TIMEOUT + time_for_size(database).await).await?;
         drop(running);
         // Linux may have reported a failed write only to the syncer.
-        let synced = syncer.await.unwrap_or_else(|panic| Err(panic.into()));
-        synced.map_err(|error| self.failed(action, format!("cannot sync {}: {error}", into.display())))
+        let outcome = syncer.await.unwrap_or_else(|panic| Err(panic.into()));
+        outcome.map_err(|error| self.failed(action, format!("cannot sync {}: {error}", into.display())))
     }
 
     async fn run(
