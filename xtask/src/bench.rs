@@ -28,6 +28,12 @@ enum Benchmark {
     Start(Start),
     /// `helm install` on three nodes, compared with plain Pods. Needs root.
     Hosted(Hosted),
+    /// The write interruption of a move, compared with a plain install. Needs root and micromamba.
+    Move {
+        /// Number of measurements of each side.
+        #[arg(long, default_value_t = 3, value_name = "COUNT")]
+        rounds: u32,
+    },
     /// Concurrent installs, and many hibernating control planes on three nodes. Needs root.
     Density(Density),
     /// Failed and slow requests during changes, compared with plain Pods. Needs root.
@@ -181,6 +187,7 @@ pub(crate) struct Conformance {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Extra {
     Nothing,
+    Minio,
     PreviousVersion,
     Workers,
 }
@@ -199,6 +206,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         ),
         Benchmark::Hosted(Hosted { rounds }) => {
             on_nodes(profile, &["hosted", "--rounds", &rounds.to_string()], Extra::Nothing, &published())
+        }
+        Benchmark::Move { rounds } => {
+            on_nodes(profile, &["move", "--rounds", &rounds.to_string()], Extra::Minio, &published())
         }
         Benchmark::Density(density) => density.run(profile),
         Benchmark::Restore(restore) => restore.run(profile),
@@ -325,6 +335,9 @@ fn on_nodes(profile: &str, line: &[&str], extra: Extra, output: &Path) -> Result
     images::with_profile(profile)?;
     let mut bench = bench(profile, &products::static_directory(&workspace), &release, output)?;
     management_cluster::use_nodes(&mut bench)?;
+    if extra == Extra::Minio {
+        crate::test::use_minio(&mut bench)?;
+    }
     if extra == Extra::Workers {
         requirements::ensure(&[Need::Workers])?;
         management_cluster::use_workers(&mut bench)?;

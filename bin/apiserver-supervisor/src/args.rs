@@ -185,6 +185,7 @@ impl ApiserverArguments {
     fn configuration(self, version_record: Option<VersionRecord>) -> ApiserverConfiguration {
         ApiserverConfiguration {
             version_record,
+            fence_config_map: self.record.version_record_config_map,
             serving_api_servers: match self.replicas.api_server_replicas {
                 Some(replicas) => {
                     ServingApiServers::Service { replicas, server_name: PEER_SERVER_NAME.to_owned() }

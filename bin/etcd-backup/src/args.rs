@@ -12,7 +12,7 @@ use base_names::{Component, is_dns_label};
 use clap::{Args, Subcommand};
 use net_health::ReloadBehavior::OwnClient;
 use pki_certificates::{Authority, Profile};
-use supervisor_runtime::{Context, Credentials, ExtraCommand, FatalError, RuntimeError, Service};
+use supervisor_runtime::{Context, Credentials, ExtraCommand, FatalError, Fence, RuntimeError, Service};
 use tokio_util::sync::CancellationToken;
 
 /// Flags for the source and the schedule of the backup.
@@ -65,6 +65,11 @@ impl Service for BackupArguments {
     }
 
     async fn serve(self, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
+        if let Some(record) = &self.cluster_record_config_map
+            && stop.run_until_cancelled(Fence::new(&context, record)?.until_open()).await.is_none()
+        {
+            return Ok(());
+        }
         let settings = Settings {
             store: self.store.config(),
             cluster: self.cluster_name,
@@ -93,6 +98,8 @@ pub(crate) enum Command {
     Verify(RunningService),
     /// Ask the running service to take a base
     Create(RunningService),
+    /// Ask the running service to store etcd's current revision, and print the values that restore it
+    Flush(RunningService),
     /// Download a backup onto the volume of the first etcd member, as an init container
     Restore(Box<RestoreCommand>),
 }
@@ -110,6 +117,7 @@ impl ExtraCommand for Command {
             Self::List { json, service } => (Request::List { json }, service),
             Self::Verify(service) => (Request::Verify, service),
             Self::Create(service) => (Request::Create, service),
+            Self::Flush(service) => (Request::Flush, service),
             Self::Restore(command) => return Box::pin(command.execute()).await.map(|()| 0),
         };
         let response = control::send(&service.runtime_directory, request).await?;

@@ -109,7 +109,7 @@ pub(crate) enum Action {
     /// overlap period (see `up --certificate-authority-overlap`). Then give them new certificates
     /// within a second period of the same length.
     Rotate(RotateArguments),
-    /// List, verify or create backups
+    /// List, verify, create or test backups
     ///
     /// Without --from, the commands ask the running etcd-backup. With --release, you need permission
     /// to list pods, and to get and create pods/exec.
@@ -124,6 +124,17 @@ pub(crate) enum Action {
         /// --ignore-not-found -o yaml`
         file: PathBuf,
     },
+    /// Stop the API of a Helm release for a move, and print the values that restore its last write
+    ///
+    /// The API servers and the backup stay stopped until you run `unfence`, even after a Helm upgrade.
+    /// If the command is interrupted, run it again. You need the `edit` role in the namespace.
+    #[command(mut_arg("release", |release| release.required(true)))]
+    Fence(HostedArguments),
+    /// Abort a move, and start a fenced release again
+    ///
+    /// Remove the target of the move first. Two control planes must not manage the same nodes.
+    #[command(mut_arg("release", |release| release.required(true)))]
+    Unfence(HostedArguments),
     /// Stop a control plane and keep its data
     Down(DownArguments),
     /// Download the Kubernetes and etcd binaries and print their directory
@@ -572,6 +583,72 @@ pub(crate) enum BackupCommand {
     },
     /// Take a base (full snapshot) now, and wait until it is stored and verified
     Create(BackupService),
+    /// Restore a backup into a temporary etcd, decrypt every Secret and report the content
+    ///
+    /// Exits with 1 if the restore fails or an object cannot be decrypted. The store is only read, and
+    /// no API server or controller starts. The data and keys are in $TMPDIR until the command exits.
+    #[command(mut_arg("from", |from| from.required(true).conflicts_with(clap::builder::Resettable::Reset)))]
+    Drill(Box<DrillArguments>),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DrillArguments {
+    /// File with the age identity that decrypts the backup
+    #[arg(long, value_name = "FILE", value_parser = Unquoted(pki_age::identity_path))]
+    identity: PathBuf,
+    /// Cluster name or timeline ID. Required if the store holds several clusters
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<String>,
+    /// Restore the state at this time, such as 2026-12-24T18:30:00Z [default: the latest state]
+    #[arg(long, value_name = "TIME", value_parser = backup_restore::parse_time)]
+    time: Option<time::OffsetDateTime>,
+    /// Restore the state at this etcd revision
+    #[arg(long, value_name = "NUMBER", conflicts_with = "time")]
+    revision: Option<i64>,
+    /// Name of the cluster's KMS provider. Its objects are counted, but not decrypted
+    #[arg(long, value_name = "NAME")]
+    kms_name: Option<String>,
+    /// Longest time for the whole drill
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive_duration)]
+    timeout: Duration,
+    /// Use etcd and etcdutl from this directory instead of downloading them
+    #[arg(long, env = "PILOTHOUSE_COMPONENTS", value_name = "DIR", conflicts_with = "kubernetes")]
+    components: Option<PathBuf>,
+    /// Directory of the Pilothouse supervisor binaries [default: the directory of pilothouse]
+    #[arg(long, env = "PILOTHOUSE_SUPERVISORS", value_name = "DIR")]
+    supervisors: Option<PathBuf>,
+    #[command(flatten)]
+    download: DownloadArguments,
+    #[command(flatten)]
+    store: DirectStore,
+}
+
+impl DrillArguments {
+    pub(crate) fn drill(self) -> Result<cli_local::Drill> {
+        let (components, download) = match self.components {
+            Some(directory) => (std::path::absolute(directory)?, None),
+            None => self.download.download().map(|download| (download.directory(), Some(download)))?,
+        };
+        let supervisors = self.supervisors.or_else(own_directory);
+        Ok(cli_local::Drill {
+            source: backup_restore::Source {
+                store: self.store.config().context("set --from")?,
+                identity_file: self.identity,
+                cluster: self.cluster,
+                target: backup_restore::target(self.time, self.revision),
+                ignored_timeline: None,
+            },
+            kms_name: self.kms_name,
+            components,
+            download,
+            supervisors: supervisors.context("cannot locate the pilothouse binary; set --supervisors")?,
+            timeout: self.timeout,
+        })
+    }
+}
+
+fn own_directory() -> Option<PathBuf> {
+    Some(std::env::current_exe().ok()?.parent()?.to_owned())
 }
 
 #[derive(Debug, Args)]
@@ -747,7 +824,6 @@ impl Selection {
 
 impl UpArguments {
     pub(crate) fn request(self) -> Result<UpRequest> {
-        let own_directory = || Some(std::env::current_exe().ok()?.parent()?.to_owned());
         let supervisors = self.binaries.supervisors.or_else(own_directory);
         let paths = self.selection.paths()?;
         let mut supervisor_arguments = self.extra.supervisors.clone();

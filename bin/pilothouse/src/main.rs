@@ -65,7 +65,19 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         Action::Status(arguments) => status(&arguments, signals).await,
         Action::Kubeconfig(arguments) => interruptible(signals, kubeconfig(&arguments), None).await,
         Action::Diagnose(arguments) => interruptible(signals, diagnose(&arguments), None).await,
-        Action::Backup(command) => interruptible(signals, backup(command), None).await,
+        Action::Backup(command) => backup(command, signals).await,
+        Action::Fence(hosted) => {
+            let access = hosted.access().context("set --release")?;
+            let fence = async {
+                print_line(cli_backup::fence(&access, base_telemetry::print_stderr).await?.trim_end())
+            };
+            let hint = "the API may be down; run `fence` again, or `unfence` to abort".to_owned();
+            interruptible(signals, Box::pin(fence), Some(hint)).await
+        }
+        Action::Unfence(hosted) => {
+            cli_backup::unfence(&hosted.access().context("set --release")?).await?;
+            print_line("Removed the fence. Follow the start with `pilothouse status`.")
+        }
         Action::Logs(arguments) => {
             let (paths, request) = (arguments.selection.paths()?, arguments.request());
             let plan = cli_local::Plan::load(&paths, &arguments.selection.name)?;
@@ -144,7 +156,11 @@ async fn interruptible(
     if let Some(hint) = hint {
         print_error(format_args!("received {signal}: {hint}"));
     }
-    Ok(u8::try_from(128 + signal as i32).unwrap_or(FAILURE))
+    Ok(interrupted(signal))
+}
+
+fn interrupted(signal: base_process::Signal) -> u8 {
+    u8::try_from(128 + signal as i32).unwrap_or(FAILURE)
 }
 
 async fn up(arguments: UpArguments, signals: &Signals) -> Result<u8> {
@@ -327,20 +343,42 @@ async fn diagnose(arguments: &DiagnoseArguments) -> Result<u8> {
     print_line(&path.to_string_lossy())
 }
 
-async fn backup(command: BackupCommand) -> Result<u8> {
-    let response = match command {
+async fn backup(command: BackupCommand, signals: &Signals) -> Result<u8> {
+    match command {
         BackupCommand::List { output, store, service } => match store.config() {
-            Some(store) => cli_backup::list(&store, output.is_some()).await?,
-            None => ask_backup(&service, cli_backup::Request::List { json: output.is_some() }).await?,
+            Some(store) => respond(signals, cli_backup::list(&store, output.is_some())).await,
+            None => {
+                respond(signals, ask_backup(&service, cli_backup::Request::List { json: output.is_some() }))
+                    .await
+            }
         },
         BackupCommand::Verify { identity, cluster, store, service } => match store.config().zip(identity) {
-            Some((store, identity)) => cli_backup::verify(&store, &identity, cluster.as_deref()).await?,
-            None => ask_backup(&service, cli_backup::Request::Verify).await?,
+            Some((store, identity)) => {
+                respond(signals, cli_backup::verify(&store, &identity, cluster.as_deref())).await
+            }
+            None => respond(signals, ask_backup(&service, cli_backup::Request::Verify)).await,
         },
-        BackupCommand::Create(service) => ask_backup(&service, cli_backup::Request::Create).await?,
-    };
-    print(response.text.as_bytes())?;
-    Ok(if response.success { SUCCESS } else { FAILURE })
+        BackupCommand::Create(service) => {
+            respond(signals, ask_backup(&service, cli_backup::Request::Create)).await
+        }
+        // A drill has to clean up after a signal.
+        BackupCommand::Drill(arguments) => match arguments.drill()?.run(signals.stop_requested()).await? {
+            Ok(report) => print_result(&report.text, report.passed),
+            Err(signal) => Ok(interrupted(signal)),
+        },
+    }
+}
+
+fn respond<E: Into<anyhow::Error>>(
+    signals: &Signals,
+    response: impl Future<Output = Result<cli_backup::Response, E>>,
+) -> impl Future<Output = Result<u8>> {
+    let work = async { response.await.map_err(Into::into).and_then(|it| print_result(&it.text, it.success)) };
+    interruptible(signals, Box::pin(work), None)
+}
+
+fn print_result(text: &str, success: bool) -> Result<u8> {
+    print(text.as_bytes()).map(|_| if success { SUCCESS } else { FAILURE })
 }
 
 async fn ask_backup(service: &BackupService, request: cli_backup::Request) -> Result<cli_backup::Response> {

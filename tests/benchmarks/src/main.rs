@@ -14,6 +14,7 @@ mod idle;
 mod large_tenant;
 mod machine;
 mod memory;
+mod moving;
 mod page;
 mod plot;
 mod restore;
@@ -44,6 +45,8 @@ enum Command {
     Start(start::Arguments),
     /// Measure `helm install` on three nodes
     Hosted(hosted::Arguments),
+    /// Measure for how long a move interrupts writes
+    Move(moving::Arguments),
     /// Measure many small control planes on three nodes
     #[command(subcommand)]
     Density(density::Part),
@@ -72,6 +75,7 @@ async fn main() -> Result<()> {
     let page = match &arguments.command {
         Command::Start(options) => start::run(options).await?,
         Command::Hosted(options) => hosted::run(options).await?,
+        Command::Move(options) => moving::run(options).await?,
         Command::Density(part) => density::run(part, &arguments.output).await?,
         Command::Disruption(options) => disruption::run(options, &arguments.output).await?,
         Command::Restore(options) => Box::pin(restore::run(options)).await?,

@@ -17,6 +17,7 @@ mod api;
 mod control_plane;
 mod helm;
 mod load;
+mod moving;
 mod network;
 mod packet_loss;
 mod pods;
@@ -36,6 +37,7 @@ pub use load::{
     Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
     assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
 };
+pub use moving::Move;
 pub use network::NetworkNamespace;
 pub use packet_loss::PacketLoss;
 pub use pods::{PodView, pod_view, pod_views};

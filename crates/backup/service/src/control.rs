@@ -9,7 +9,7 @@ use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use backup_store::Listing;
+use backup_store::{Listing, Target};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
@@ -36,6 +36,8 @@ pub enum Request {
     Verify,
     /// Take a base, and wait until it can be restored.
     Create,
+    /// Store etcd's current revision, and respond with the Helm values that restore it.
+    Flush,
 }
 
 /// The result of a command.
@@ -107,6 +109,9 @@ async fn respond(service: &Service, request: Request) -> Response {
         (Request::Create, Some(session)) => {
             session.ended.run_until_cancelled(create(service, &session)).await.unwrap_or(Err(Error::Diverged))
         }
+        (Request::Flush, Some(session)) => {
+            session.ended.run_until_cancelled(flush(service, &session)).await.unwrap_or(Err(Error::Diverged))
+        }
         (_, None) => {
             let why = service.failure().unwrap_or_else(|| "it is starting".to_owned());
             Ok((format!("The backup is not running: {why}\n"), false))
@@ -114,6 +119,29 @@ async fn respond(service: &Service, request: Request) -> Response {
     };
     let (text, success) = result.unwrap_or_else(|error| (base_telemetry::error_chain(&error) + "\n", false));
     Response { success, text }
+}
+
+async fn flush(service: &Service, session: &Session) -> Result<(String, bool), Error> {
+    // The read is linearizable, so the revision covers every acknowledged write.
+    let revision = session.connect(service).await?.revision();
+    let target = Target::Revision(revision);
+    let store = async {
+        crate::keys::flush(service).await;
+        while !session.log.borrow().has_received(revision) || session.timeline.borrow().plan(target).is_err()
+        {
+            crate::upload::flush(service, session).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    if tokio::time::timeout(LOG_TIMEOUT, store).await.is_err() {
+        let why = service.failure().unwrap_or_else(|| "the backup is catching up".to_owned());
+        return Ok((format!("{target} was not stored within {LOG_TIMEOUT:?}: {why}\n"), false));
+    }
+    // A restore sees the store, which may have lost objects that this process has written.
+    Ok(match service.store()?.catalog().await?.plan(Some(&session.id), target) {
+        Ok(_) => (format!("restore:\n  cluster: {:?}\n  revision: {revision}\n", session.id), true),
+        Err(error) => (format!("{error}; run `pilothouse backup create`\n"), false),
+    })
 }
 
 async fn list(service: &Service, json: bool) -> Result<(String, bool), Error> {

@@ -26,6 +26,7 @@ pub async fn ask_hosted(access: &Access, request: Request) -> Result<Response, B
         Request::List { json: true } => &["list", "--json"],
         Request::Verify => &["verify"],
         Request::Create => &["create"],
+        Request::Flush => &["flush"],
     };
     let program = format!("/{}", component.supervisor());
     let command = [&[program.as_str()], arguments].concat();
@@ -61,7 +62,7 @@ async fn read_all(stream: Option<impl AsyncRead + Unpin>) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-async fn within<T>(
+pub(crate) async fn within<T>(
     access: &Access,
     action: &str,
     response: impl Future<Output = kube::Result<T>>,

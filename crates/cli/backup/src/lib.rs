@@ -1,5 +1,6 @@
-//! The `pilothouse backup` commands. They ask a running etcd-backup, or read a store directly.
+//! `pilothouse backup` and `fence`. They ask a running etcd-backup, or read a store directly.
 
+mod fence;
 mod in_pod;
 
 use std::fmt::Write as _;
@@ -7,6 +8,7 @@ use std::path::Path;
 
 pub use backup_service::control::{Request, Response, send as ask_local};
 use backup_store::{Listing, PlanError, Store, StoreConfig, StoreError, Timeline};
+pub use fence::{fence, unfence};
 pub use in_pod::ask_hosted;
 use pki_age::{AgeError, Identity, KeyBundle};
 
@@ -42,6 +44,28 @@ pub enum BackupError {
     /// The release has no etcd-backup.
     #[error("release {0} has no running etcd-backup; set the value backup.url, or read a store with --from")]
     NoPod(String),
+    /// The release has not finished its first start.
+    #[error(
+        "ConfigMap {0} does not exist; check --release and --namespace, and wait a minute after an install"
+    )]
+    NoRecord(String),
+    /// etcd-backup reported a failure.
+    #[error("cannot store the last revision: {0}")]
+    Flush(String),
+    /// A kubelet has not confirmed the deletion of a Pod.
+    #[error("Pod {pod} may still run on node {node}; repair the node, or power it off and delete the Node")]
+    StillRunning {
+        /// The name of the Pod.
+        pod: String,
+        /// The name of its node.
+        node: String,
+    },
+    /// The annotation disappeared while `fence` ran.
+    #[error("another command has removed the fence")]
+    Unfenced,
+    /// `fence` failed after it had changed the release.
+    #[error("the fence is incomplete and the API may be down (run `fence` again, or `unfence` to abort)")]
+    UnfinishedFence(#[source] Box<Self>),
 }
 
 /// Describes all timelines in a store.

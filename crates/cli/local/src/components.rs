@@ -99,7 +99,7 @@ pub(crate) fn check_supervisors(plan: &Plan) -> Result<(), ComponentError> {
 const UPSTREAM: [Component; 4] =
     [Component::Etcd, Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler];
 
-fn check_executable(path: &Path, remedy: &'static str) -> Result<(), ComponentError> {
+pub(crate) fn check_executable(path: &Path, remedy: &'static str) -> Result<(), ComponentError> {
     let Ok(metadata) = path.metadata() else {
         return Err(ComponentError::Missing { path: path.to_owned(), remedy });
     };

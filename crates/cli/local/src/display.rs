@@ -45,9 +45,9 @@ pub(crate) enum Phase {
 pub(crate) struct Row {
     name: String,
     component: Component,
-    phase: Phase,
+    pub(crate) phase: Phase,
     /// The supervisor's state and the reason for it.
-    detail: String,
+    pub(crate) detail: String,
 }
 
 impl Row {
@@ -138,6 +138,11 @@ impl Display {
     #[must_use]
     pub fn quiet() -> Self {
         Self::default()
+    }
+
+    /// Reports line by line on stderr, for a command whose result goes to stdout.
+    pub(crate) fn on_stderr() -> Self {
+        Self::new(io::stderr(), false)
     }
 
     fn new(output: impl Write + Send + 'static, is_terminal: bool) -> Self {

@@ -307,7 +307,7 @@ fn manifest(
     Ok((Manifest { format_version: FORMAT_VERSION, name, port_block, settings }, ports))
 }
 
-fn create_directories(paths: &StatePaths) -> Result<(), FileError> {
+pub(crate) fn create_directories(paths: &StatePaths) -> Result<(), FileError> {
     for directory in paths.initial_directories().iter().chain([&paths.instance(SELF)]) {
         base_fs::create_private_directory(directory)?;
     }

@@ -48,10 +48,10 @@ pub enum UpError {
     },
 }
 
-struct Running {
+pub(crate) struct Running {
     instance: Rc<Instance>,
-    stop: CancellationToken,
-    runner: JoinHandle<()>,
+    pub(crate) stop: CancellationToken,
+    pub(crate) runner: JoinHandle<()>,
 }
 
 /// Runs the control plane until a stop is requested and all processes have exited.
@@ -157,7 +157,7 @@ async fn start_proxy(
     Ok(())
 }
 
-fn start(instance: &Instance, context: &RunnerContext) -> Running {
+pub(crate) fn start(instance: &Instance, context: &RunnerContext) -> Running {
     let instance = Rc::new(instance.clone());
     let stop = CancellationToken::new();
     let timeout = stop_timeout(instance.component.descriptor().shutdown_stage);

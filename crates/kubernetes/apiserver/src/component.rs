@@ -19,7 +19,7 @@ use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Superv
 use supervisor_probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
-use supervisor_runtime::{Context, HIBERNATION_POLL_INTERVAL, RuntimeError};
+use supervisor_runtime::{Context, Fence, HIBERNATION_POLL_INTERVAL, RuntimeError};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::ApiserverConfiguration;
@@ -43,6 +43,7 @@ pub struct Apiserver {
     binary: UpstreamBinary,
     /// etcd, over the same path that the child uses.
     etcd: EtcdQuorum,
+    fence: Option<Fence>,
     first_start: FirstStart,
     config_files: ConfigFiles,
     loaded: ReloadTracker,
@@ -108,6 +109,11 @@ impl Apiserver {
             upgrades: Rc::new(upgrades),
             recording: Recording::default(),
             binary: UpstreamBinary::new(context.child.program.clone()),
+            fence: configuration
+                .fence_config_map
+                .as_ref()
+                .map(|name| Fence::new(&context, name))
+                .transpose()?,
             first_start: FirstStart::new(etcd.clone(), &context.instance),
             _cluster_id_poller: proxy
                 .is_none()
@@ -142,6 +148,9 @@ impl Supervised for Apiserver {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         self.recording.end();
         self.probes.reset();
+        if let Some(fence) = &self.fence {
+            fence.until_open().await;
+        }
         retry_while_disk_full(progress, || self.config_files.refresh(), RenderError::is_disk_full).await?;
         let mut etcd = self.etcd.clone();
         let quorum = async { Ok(wait_for(&mut etcd, Pace::EAGER, progress).await) };

@@ -43,6 +43,8 @@ pub struct ApiserverConfiguration {
     pub goaway_chance: Option<f64>,
     /// The store of the version record. If `None`, no record is read or written.
     pub version_record: Option<VersionRecord>,
+    /// The ConfigMap that `pilothouse fence` annotates. `None` on one machine.
+    pub fence_config_map: Option<String>,
     /// All API servers, including this one.
     pub serving_api_servers: ServingApiServers,
     /// The supervisors of all API servers, ready or not. If `None`, only serving API servers are
@@ -132,6 +134,7 @@ mod tests {
             send_retry_after: false,
             goaway_chance: None,
             version_record: None,
+            fence_config_map: None,
             serving_api_servers: ServingApiServers::Listed(Vec::new()),
             api_server_supervisors: None,
             files: crate::FileSettings::default(),

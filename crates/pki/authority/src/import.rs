@@ -192,6 +192,13 @@ impl ImportedKeys {
         })
     }
 
+    /// The keys that encrypt Secrets, in the format of [`SharedKeySet::ENCRYPTION`].
+    #[must_use]
+    pub fn encryption_keys(&self) -> &[u8] {
+        let set = self.stored.get(&KeySetId::Shared(SharedKeySet::Encryption));
+        set.and_then(|set| set.keys.files.get(SharedKeySet::ENCRYPTION)).map_or(&[], String::as_bytes)
+    }
+
     /// Atomically writes the keys into `directory`, which must be missing or empty.
     pub fn write_directory(&self, directory: &Path) -> Result<(), ImportError> {
         let sets = self.stored.iter().map(|(id, stored)| (stored_file(*id), json(stored)));

@@ -10,6 +10,7 @@ mod child;
 mod command_line;
 mod context;
 mod error;
+mod fence;
 mod hibernation;
 mod loaded;
 mod memory_limit;
@@ -28,6 +29,7 @@ pub use command_line::{
 };
 pub use context::{ChildBinary, Context, Credentials, Management, Paths, RestartRequester};
 pub use error::RuntimeError;
+pub use fence::Fence;
 pub use hibernation::{Activity, HIBERNATION_POLL_INTERVAL, Hibernation, HibernationArguments};
 pub use pod_events::PodEvents;
 pub use replica_service::{InvalidReplicaService, ReplicaService, ResolveError};

@@ -9,6 +9,7 @@
 
 mod bad_input;
 mod connection;
+mod drill;
 mod history;
 mod lost_objects;
 mod outages;

@@ -1,5 +1,7 @@
 //! Creates a release from a backup after the loss of its management cluster, and from kubeadm.
 
+mod moving;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 

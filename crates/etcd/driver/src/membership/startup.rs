@@ -89,7 +89,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
         step = next_step(&observation);
     }
     if step == Step::CreateRecord && member.configuration.await_restore {
-        let wait = |detail| Outcome::Wait { waiting_for: "a restore".to_owned(), detail };
+        let wait = |detail| Outcome::Wait { waiting_for: base_names::restore::AWAITED.to_owned(), detail };
         return Ok(Box::pin(recovery::restore_staged(member, recovery))
             .await?
             .map_or(Outcome::Progress, wait));
@@ -97,7 +97,7 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
     if step == Step::CreateRecord
         && let Some(detail) = recovery::unfinished_restore(recovery)
     {
-        return Ok(Outcome::Wait { waiting_for: "a restore".to_owned(), detail });
+        return Ok(Outcome::Wait { waiting_for: base_names::restore::AWAITED.to_owned(), detail });
     }
     if step == Step::TakeRejoinLock {
         // The copy that this member is about to receive must fit next to the quarantined data.
