@@ -38,9 +38,17 @@
 {{- end }}
 {{- end }}
 
+{{/* The backup values as YAML if they name a second store, which a restore checks for later work. */}}
+{{- define "pilothouse.secondStore" -}}
+{{- if and .Values.backup.url (ne .Values.backup.url .Values.restore.url) -}}
+{{- pick .Values.backup "url" "credentialsSecret" "caBundle" | toYaml -}}
+{{- end -}}
+{{- end }}
+
 {{/* The init container that stages the backup on etcd's volume, as a YAML list. */}}
 {{- define "pilothouse.restoreContainers" -}}
 {{- $restore := .Values.restore -}}
+{{- $backup := include "pilothouse.secondStore" . | fromYaml -}}
 {{- if $restore.url -}}
 - name: restore
   image: {{ include "pilothouse.pilothouseImage" (list . .Values.backup.image "etcd-backup") | quote }}
@@ -65,8 +73,14 @@
     {{- with $restore.ignoreTimeline }}
     - {{ printf "--ignore-timeline=%s" . | quote }}
     {{- end }}
-    {{- if and .Values.backup.url (ne .Values.backup.url $restore.url) }}
-    - {{ printf "--backup-url=%s" .Values.backup.url | quote }}
+    {{- with $backup.url }}
+    - {{ printf "--backup-url=%s" . | quote }}
+    {{- end }}
+    {{- if $backup.credentialsSecret }}
+    - --backup-credentials-dir=/var/run/secrets/backup
+    {{- end }}
+    {{- if $backup.caBundle }}
+    - --backup-ca-file=/etc/pilothouse/backup/ca.crt
     {{- end }}
     {{- with $restore.time }}
     - --time={{ . }}
@@ -95,6 +109,12 @@
     {{- if $restore.caBundle }}
     - {name: restore-ca, mountPath: /etc/pilothouse/restore, readOnly: true}
     {{- end }}
+    {{- if $backup.credentialsSecret }}
+    - {name: backup-credentials, mountPath: /var/run/secrets/backup, readOnly: true}
+    {{- end }}
+    {{- if $backup.caBundle }}
+    - {name: backup-ca, mountPath: /etc/pilothouse/backup, readOnly: true}
+    {{- end }}
     {{- with (include "pilothouse.podValues" (dict "root" . "values" .Values.etcd) | fromYaml).volumeMounts }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
@@ -111,6 +131,15 @@
 {{- with .Values.restore.credentialsSecret }}
 - name: restore-credentials
   secret: {secretName: {{ . | quote }}, optional: true}
+{{- end }}
+{{- $backup := include "pilothouse.secondStore" . | fromYaml }}
+{{- with $backup.credentialsSecret }}
+- name: backup-credentials
+  secret: {secretName: {{ . | quote }}, optional: true}
+{{- end }}
+{{- if $backup.caBundle }}
+- name: backup-ca
+  configMap: {name: {{ include "pilothouse.name" (list . "backup-ca") }}, optional: true}
 {{- end }}
 {{- if .Values.restore.caBundle }}
 - name: restore-ca

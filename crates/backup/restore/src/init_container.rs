@@ -53,6 +53,12 @@ pub struct RestoreCommand {
     /// Location of this release's own backups, which is checked for a later timeline
     #[arg(long, value_name = "URL", value_parser = base_telemetry::Unquoted(str::parse::<StoreUrl>))]
     backup_url: Option<StoreUrl>,
+    /// Like --store-credentials-dir, for --backup-url
+    #[arg(long, value_name = "DIR", requires = "backup_url")]
+    backup_credentials_dir: Option<PathBuf>,
+    /// Like --store-ca-file, for --backup-url
+    #[arg(long, value_name = "FILE", requires = "backup_url")]
+    backup_ca_file: Option<PathBuf>,
     #[command(flatten)]
     store: StoreArguments,
     #[command(flatten)]
@@ -116,7 +122,11 @@ impl RestoreCommand {
             ignored_timeline: self.ignore_timeline.clone(),
         };
         let mut planned = Restore::plan(&source).await?;
-        let backup = self.backup_url.clone().map(|url| StoreConfig { url, ..self.store.config() });
+        let backup = self.backup_url.clone().map(|url| StoreConfig {
+            url,
+            credentials: self.backup_credentials_dir.clone(),
+            ca_file: self.backup_ca_file.clone(),
+        });
         planned.check_destination(&format!("{}.{}", api.namespace(), self.release), backup.as_ref()).await?;
         tracing::info!(state = %planned, "downloading the backup");
         self.report(api, objects, &format!("downloading {planned}"), BTreeMap::new()).await?;

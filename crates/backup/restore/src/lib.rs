@@ -8,7 +8,6 @@ mod init_container;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use backup_store::{
     ANCESTOR_PREFIX, BundleName, Catalog, Change, Plan, PlanError, Point, Resolved, Store, StoreConfig,
@@ -23,8 +22,6 @@ pub use crate::init_container::RestoreCommand;
 
 /// An identity file with many post-quantum keys and their comments is still far smaller.
 const MAX_IDENTITY_BYTES: u64 = 256 * 1024;
-/// A network policy may drop the packets to a store that the restore does not read from.
-const OTHER_STORE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What to restore.
 #[derive(Debug, Clone)]
@@ -47,6 +44,12 @@ pub enum RestoreError {
     /// The store is unavailable, or an object is missing or damaged.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The store of the new control plane's own backups may hold later work.
+    #[error(
+        "cannot check the backup location for later work; make it readable, or restore without backup.url or \
+         --backup-to and add that afterward"
+    )]
+    BackupStore(#[source] StoreError),
     /// The store does not hold the target.
     #[error(transparent)]
     Plan(#[from] PlanError),
@@ -90,7 +93,7 @@ pub struct Restore {
     source: Source,
     catalog: Catalog,
     plan: Plan,
-    /// The paths of the objects that turned out to be missing or damaged.
+    /// The paths of the objects that turned out to be unreadable.
     lost: Vec<String>,
     state: Resolved,
     highest_revision: i64,
@@ -163,28 +166,30 @@ impl Restore {
         name: &str,
         backup: Option<&StoreConfig>,
     ) -> Result<(), RestoreError> {
+        let mut other = Catalog::default();
         if let Some(backup) = backup.filter(|it| it.url != self.source.store.url) {
-            let listing = async { Store::open(backup)?.catalog().await };
-            let listed =
-                tokio::time::timeout(OTHER_STORE_TIMEOUT, listing).await.map_err(|it| it.to_string());
-            match listed.and_then(|listed| listed.map_err(|it| it.to_string())) {
-                Ok(other) => self.catalog.timelines.extend(other.timelines),
-                // The disaster may be the loss of that store.
-                Err(error) => tracing::warn!(error, store = %backup.url, "cannot check for a later backup"),
-            }
+            other =
+                async { Store::open(backup)?.catalog().await }.await.map_err(RestoreError::BackupStore)?;
         }
-        let selected = &self.plan.timeline;
-        self.catalog.check_newest(selected, name, self.source.ignored_timeline.as_deref())?;
-        let numbers = self.catalog.related(selected, name).map(Timeline::admin_kubeconfig);
-        self.admin_kubeconfig = numbers.fold(self.admin_kubeconfig, u64::max);
-        self.highest_revision = self.catalog.highest_revision();
+        let (selected, source) = (&self.plan.timeline, &self.source);
+        let current =
+            [self.catalog.newest(&selected.info.cluster), self.catalog.newest(name), other.newest(name)];
+        selected.check_replaces(
+            current.into_iter().flatten(),
+            source.cluster.as_deref(),
+            source.ignored_timeline.as_deref(),
+        )?;
+        let all = self.catalog.timelines.iter().chain(&other.timelines);
+        let related = all.filter(|it| it.info.cluster == name || it.info.cluster == selected.info.cluster);
+        self.admin_kubeconfig = related.map(Timeline::admin_kubeconfig).fold(self.admin_kubeconfig, u64::max);
+        self.highest_revision = self.highest_revision.max(other.highest_revision());
         Ok(())
     }
 
     /// Stages the data on `volume`, which is the `--data-directory` of an etcd supervisor. After an
     /// error or an interruption, nothing is staged.
     ///
-    /// If an object is missing or damaged, other objects restore the same state where they can.
+    /// If an object is unreadable, other objects restore the same state where they can.
     pub async fn download(&mut self, volume: &Path) -> Result<(), RestoreError> {
         while let Err(error) = self.stage(volume).await {
             self.plan = without_lost(&self.store, &self.plan, &mut self.lost, error).await?;
@@ -234,7 +239,7 @@ async fn without_lost(
     error: RestoreError,
 ) -> Result<Plan, RestoreError> {
     let RestoreError::Store(cause) = &error else { return Err(error) };
-    let Some(path) = cause.lost_path().filter(|path| !lost.iter().any(|known| known == path)) else {
+    let Some(path) = cause.unreadable_path().filter(|path| !lost.iter().any(|known| known == path)) else {
         return Err(error);
     };
     lost.push(path.to_owned());
@@ -244,7 +249,7 @@ async fn without_lost(
         timeline.add_damaged(path);
     }
     let Ok(plan) = timeline.plan(plan.target) else { return Err(error) };
-    tracing::warn!(object = path, "an object is missing or damaged; restoring the same state from others");
+    tracing::warn!(object = path, "cannot read an object; restoring the same state from others");
     Ok(plan)
 }
 
@@ -259,7 +264,7 @@ impl fmt::Display for Restore {
             formatter.write_str(" (the newest key bundle is damaged, so the CAs may be outdated)")?;
         }
         if !self.lost.is_empty() {
-            write!(formatter, " (read without the missing or damaged {})", self.lost.join(", "))?;
+            write!(formatter, " (restored without the unreadable {})", self.lost.join(", "))?;
         }
         Ok(())
     }

@@ -33,10 +33,8 @@ pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallib
         session.until_log(|log| log.watch().is_some()).await;
         timeline.mark_unchanged();
         if let Some(reason) = due() {
-            if let Err(error) = Box::pin(take_base(service, session, reason)).await {
-                service.failed(Task::Base, &error);
-                tokio::time::sleep(backoff.next_delay()).await;
-            }
+            service.record(Task::Base, Box::pin(take_base(service, session, reason)).await.map(drop));
+            tokio::time::sleep(backoff.next_delay()).await;
         } else {
             service.succeeded(Task::Base);
             backoff.reset();

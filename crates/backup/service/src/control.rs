@@ -138,7 +138,12 @@ async fn flush(service: &Service, session: &Session) -> Result<(String, bool), E
         return Ok((format!("{target} was not stored within {LOG_TIMEOUT:?}: {why}\n"), false));
     }
     // A restore sees the store, which may have lost objects that this process has written.
-    Ok(match service.store()?.catalog().await?.plan(Some(&session.id), target) {
+    let catalog = service.store()?.catalog().await?;
+    if let Some(newer) = catalog.newest(&service.settings.cluster).filter(|it| it.id != session.id) {
+        let why = "which a restore would prefer; delete it if it is left from an aborted move";
+        return Ok((format!("the store has a newer timeline {}, {why}\n", newer.id), false));
+    }
+    Ok(match catalog.plan(Some(&session.id), target) {
         Ok(_) => (format!("restore:\n  cluster: {:?}\n  revision: {revision}\n", session.id), true),
         Err(error) => (format!("{error}; run `pilothouse backup create`\n"), false),
     })

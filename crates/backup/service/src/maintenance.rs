@@ -67,7 +67,10 @@ pub(crate) async fn check_clocks(service: &Service) -> Infallible {
 async fn verify(service: &Service, session: &Session, round: u64, since: OffsetDateTime) -> bool {
     let (interval, began) = (service.settings.verify_interval, Instant::now());
     let mut backoff = Backoff::new(Duration::from_millis(500), interval / 10);
-    let attempt = async || Verifier::new(service, session)?.round(round, since).await;
+    // Each attempt first lists the timeline and reads its keys. If that works and the attempts still
+    // fail, the cause is one object and not the store.
+    let attempt =
+        async || Verifier::new(service, session)?.round(round, since, began.elapsed() > interval / 30).await;
     while !service.record(Task::Verification, Box::pin(attempt()).await) {
         if began.elapsed() >= interval {
             return false;
@@ -100,7 +103,9 @@ async fn delete_replaced(verifier: &mut Verifier<'_>) -> Result<(), Error> {
 }
 
 async fn delete_expired(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime) -> Result<(), Error> {
-    let expired = retention::expired(&verifier.session.timeline.borrow(), cutoff);
+    // Even after weeks of sleep, the next process compares these revisions with etcd.
+    let witness = verifier.session.log.borrow().witness().start(0).unwrap_or(i64::MAX);
+    let expired = retention::expired(&verifier.session.timeline.borrow(), cutoff, witness);
     let Some(expired) = expired else { return Ok(()) };
     let mut is_intact = verifier.base_is_intact(&expired.base).await?;
     for segment in &expired.segments {

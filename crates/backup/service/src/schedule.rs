@@ -30,7 +30,8 @@ pub(crate) fn base_is_due(
     base_is_missing(timeline, passed).or_else(|| {
         let base = timeline.bases.last()?;
         let logged: u64 = timeline.chain(base.name.start).iter().map(|segment| segment.size).sum();
-        if (now - base.manifest.point.time).abs() >= interval {
+        // While the revision stays the same, a base with a time in the future stays the last one.
+        if timeline.bases.iter().all(|it| (now - it.manifest.point.time).abs() >= interval) {
             Some("the base interval has passed")
         } else {
             (logged > base.manifest.stored_size.max(SMALL_LOG)).then_some("the log has outgrown the base")

@@ -37,15 +37,23 @@ pub(crate) struct Verifier<'a> {
     pub(crate) session: &'a Session,
     pub(crate) store: Store,
     found: Vec<String>,
+    /// Whether a failed read counts as damage of the object.
+    skips_unreadable: bool,
 }
 
 impl<'a> Verifier<'a> {
     pub(crate) fn new(service: &'a Service, session: &'a Session) -> Result<Self, Error> {
-        Ok(Self { service, session, store: service.store()?, found: Vec::new() })
+        Ok(Self { service, session, store: service.store()?, found: Vec::new(), skips_unreadable: false })
     }
 
     /// Reads the objects that were modified from `since` on, and this round's share of the others.
-    pub(crate) async fn round(mut self, number: u64, since: OffsetDateTime) -> Result<(), Error> {
+    pub(crate) async fn round(
+        mut self,
+        number: u64,
+        since: OffsetDateTime,
+        skips_unreadable: bool,
+    ) -> Result<(), Error> {
+        self.skips_unreadable = skips_unreadable;
         let mut modified = HashSet::new();
         self.refresh(|path, time| modified.extend((time >= since).then(|| hash(path)))).await?;
         let is_due = |path: String| {
@@ -146,8 +154,17 @@ impl<'a> Verifier<'a> {
         path: &str,
         read: Result<(), StoreError>,
     ) -> Result<bool, Error> {
-        let Err(error @ StoreError::Damaged { .. }) = &read else { return Ok(read.map(|()| true)?) };
-        self.exclude(path, error).await.map(|()| false)
+        match read {
+            Ok(()) => return Ok(true),
+            Err(error @ StoreError::Damaged { .. }) => self.exclude(path, &error).await?,
+            // It gets no marker, because it may become readable again.
+            Err(error @ StoreError::Request { .. }) if self.skips_unreadable => {
+                self.report(error.to_string());
+                self.session.change_timeline(|timeline| timeline.add_damaged(path));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(false)
     }
 
     /// Marks an object, so that listings show the gap and a new base closes it.

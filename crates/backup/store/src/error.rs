@@ -28,7 +28,19 @@ impl StoreError {
     #[must_use]
     pub fn lost_path(&self) -> Option<&str> {
         let (Self::Missing { object } | Self::Damaged { object, .. }) = self else { return None };
-        object.rmatch_indices('/').nth(1).map(|(index, _)| &object[index + 1..])
+        path_of(object)
+    }
+
+    /// Like [`Self::lost_path`], and also for a base or a segment whose read has failed. A bad disk or
+    /// an archive tier gives such errors. A key bundle is left out, because no other has its content.
+    #[must_use]
+    pub fn unreadable_path(&self) -> Option<&str> {
+        match self {
+            Self::Request { action: "read", object, .. } => {
+                path_of(object).filter(|path| !path.contains("keys/"))
+            }
+            _ => self.lost_path(),
+        }
     }
 
     pub(crate) fn is_denied(&self) -> bool {
@@ -55,6 +67,10 @@ impl StoreError {
         let short = element("Code").zip(element("Message")).map(|(code, text)| format!("{code}: {text}"));
         Self::Request { action, object, remedy, reason: short.unwrap_or(reason) }
     }
+}
+
+fn path_of(object: &str) -> Option<&str> {
+    object.rmatch_indices('/').nth(1).map(|(index, _)| &object[index + 1..])
 }
 
 #[cfg(test)]

@@ -96,14 +96,13 @@ pub enum PlanError {
          choose another time, or give a revision (revision {revision} is near, but may be later)"
     )]
     WrongClock { target: Target, revision: i64 },
-    /// The restore would drop the work of a later timeline.
+    /// The restore would drop the work of another timeline.
     #[error(
-        "this restore reads timeline {selected}, and would drop all work in the later timeline {newest}; \
-         if the restore settings are left from an earlier restore, remove the time, revision and timeline \
-         and read the current backup; to go back on purpose, set restore.ignoreTimeline or \
-         --restore-ignore-timeline to the later timeline"
+        "this restore reads timeline {selected}, and would drop all work in timeline {other}. To get the latest \
+         state, remove the time, revision and cluster of any earlier restore, and read the current backup. To \
+         drop that work, set restore.ignoreTimeline, or pass --restore-ignore-timeline={other}"
     )]
-    LaterTimeline { selected: String, newest: String },
+    DropsWork { selected: String, other: String },
     /// The timeline has no base that can be restored.
     #[error(
         "timeline {timeline} has no usable base with a key bundle; select another one from \
@@ -175,37 +174,42 @@ impl Catalog {
         Err(error)
     }
 
-    /// The timelines with the name of `selected` or of the control plane `destination`.
-    pub fn related(&self, selected: &Timeline, destination: &str) -> impl Iterator<Item = &Timeline> {
-        self.timelines
-            .iter()
-            .filter(move |it| [&selected.info.cluster, destination].contains(&it.info.cluster.as_str()))
-    }
-
-    /// Rejects a restore of `selected` into `destination` that would drop a later timeline.
-    ///
-    /// `ignored` must name the newest timeline. The restore begins a newer one, so a setting that
-    /// stays in the values does not apply to the next restore.
-    pub fn check_newest(
-        &self,
-        selected: &Timeline,
-        destination: &str,
-        ignored: Option<&str>,
-    ) -> Result<(), PlanError> {
-        let related = self.related(selected, destination).filter(|it| it.has_data());
-        match related.max_by_key(|it| it.info.created) {
-            Some(newest) if newest.id != selected.id && Some(newest.id.as_str()) != ignored => {
-                Err(PlanError::LaterTimeline {
-                    selected: selected.id.clone(),
-                    newest: newest.id.escape_debug().to_string(),
-                })
-            }
-            _ => Ok(()),
-        }
+    /// The newest timeline with data of the control plane `cluster`.
+    #[must_use]
+    pub fn newest(&self, cluster: &str) -> Option<&Timeline> {
+        self.timelines.iter().rfind(|it| it.info.cluster == cluster && it.has_data())
     }
 }
 
 impl Timeline {
+    /// Rejects a restore of this timeline that would drop the work in one of the `current` timelines.
+    /// `source` is the cluster name or timeline ID that the operator gave.
+    ///
+    /// `ignored` must name the newest of them. The restore begins a newer one, so a setting that
+    /// stays in the values does not apply to the next restore.
+    pub fn check_replaces<'a>(
+        &self,
+        current: impl IntoIterator<Item = &'a Self>,
+        source: Option<&str>,
+        ignored: Option<&str>,
+    ) -> Result<(), PlanError> {
+        // Settings that name this timeline were written after it began, as for a move back.
+        let has_ended = |it: &Self| {
+            source == Some(&self.id) && it.last_active().max(Some(it.info.created)) < Some(self.info.created)
+        };
+        match current
+            .into_iter()
+            .filter(|it| it.id != self.id && !has_ended(it))
+            .max_by_key(|it| it.info.created)
+        {
+            Some(other) if Some(other.id.as_str()) != ignored => Err(PlanError::DropsWork {
+                selected: self.id.clone(),
+                other: other.id.escape_debug().to_string(),
+            }),
+            _ => Ok(()),
+        }
+    }
+
     /// Whether `target` could mean this timeline although a `newer` one holds it.
     ///
     /// A restore begins after its source has ended, and at a higher revision. A drill under the same

@@ -32,13 +32,15 @@ pub fn oldest_needed(timeline: &Timeline, cutoff: OffsetDateTime) -> Option<&Bas
     timeline.bases.iter().rfind(|base| base.manifest.not_after() <= cutoff && timeline.reach(base).is_some())
 }
 
-/// Returns what can be deleted while every state from `cutoff` on stays restorable.
+/// Returns what can be deleted while every state from `cutoff` on stays restorable. The log from
+/// the revision `kept` on stays too.
 #[must_use]
-pub fn expired(timeline: &Timeline, cutoff: OffsetDateTime) -> Option<Expired> {
+pub fn expired(timeline: &Timeline, cutoff: OffsetDateTime, kept: i64) -> Option<Expired> {
     let base = oldest_needed(timeline, cutoff)?;
     let older = timeline.bases.iter().map(|it| it.name).filter(|name| *name < base.name);
     let mut paths: Vec<_> = older.flat_map(|name| [name.manifest_path(), name.data_path()]).collect();
-    let logged = timeline.segments.iter().filter(|segment| segment.name.last <= base.name.start);
+    let logged =
+        timeline.segments.iter().filter(|segment| segment.name.last <= base.name.start.min(kept - 1));
     paths.extend(logged.take(MAX_DELETES).map(|segment| segment.name.path()));
     let checkpoints = timeline.checkpoints.iter().filter(|it| it.revision < base.name.start);
     paths.extend(checkpoints.map(Checkpoint::path));

@@ -157,13 +157,13 @@ proptest! {
 
     #[test]
     fn retention_keeps_the_period_and_the_latest_state(timeline in any_timeline(), cutoff in 0..100i64) {
-        let Some(expired) = retention::expired(&timeline, at(cutoff)) else { return Ok(()) };
+        let Some(expired) = retention::expired(&timeline, at(cutoff), i64::MAX) else { return Ok(()) };
         let (before, after) = (restorable(&timeline), restorable(&without(&timeline, &expired.paths)));
         prop_assert!(before.range(cutoff..).eq(after.range(cutoff..)));
         prop_assert_eq!(before.last(), after.last());
         let verified = Timeline { bases: vec![expired.base], segments: expired.segments, ..timeline.clone() };
         prop_assert!(!restorable(&without(&verified, &expired.paths)).is_empty());
-        prop_assert_eq!(retention::expired(&without(&timeline, &expired.paths), at(cutoff)), None);
+        prop_assert_eq!(retention::expired(&without(&timeline, &expired.paths), at(cutoff), i64::MAX), None);
     }
 
     #[test]
@@ -259,15 +259,16 @@ fn a_time_must_be_inside_the_period_in_which_the_state_was_current() {
 #[test]
 fn a_later_timeline_must_be_ignored_by_name_each_time() {
     let timelines = vec![named("demo", 1, 10), named("demo", 30, 40), named("moved", 60, 70)];
-    let catalog = Catalog { timelines: timelines.clone() };
-    let allows = |selected: usize, destination, ignored: Option<usize>| {
-        catalog
-            .check_newest(&timelines[selected], destination, ignored.map(|it| timelines[it].id.as_str()))
-            .is_ok()
+    let allows = |selected: usize, current: &[usize], source: Option<usize>, ignored: Option<usize>| {
+        let [source, ignored] = [source, ignored].map(|it| it.map(|it| timelines[it].id.as_str()));
+        timelines[selected].check_replaces(current.iter().map(|it| &timelines[*it]), source, ignored).is_ok()
     };
-    assert!(allows(1, "demo", None) && allows(0, "demo", Some(1)) && allows(1, "moved", Some(2)));
-    assert!(!allows(0, "demo", None) && !allows(0, "clone", None));
-    assert!(!allows(1, "moved", None) && !allows(0, "moved", Some(1)));
+    assert!(allows(1, &[1], None, None) && allows(0, &[1], None, Some(1)));
+    assert!(
+        !allows(0, &[1], None, None) && !allows(0, &[1], Some(0), None) && !allows(0, &[1, 2], None, Some(1))
+    );
+    assert!(!allows(2, &[1, 2], None, None), "the source of a clone has begun a new timeline");
+    assert!(allows(2, &[1, 2], Some(2), None), "a move back");
 }
 
 #[test]
@@ -322,7 +323,7 @@ fn states_without_their_key_bundle_are_not_restorable_until_it_is_stored_again()
     assert_eq!(timeline.place_bundle(bundle(40, "0c")), bundle(40, "0c"));
     timeline.add_bundle(timeline.place_bundle(BundleName { time: at(0), ..bundle(40, "0b") }));
     assert_eq!(timeline.ranges(), [Range { from: point(10), to: point(40) }]);
-    assert!(retention::expired(&timeline, at(30)).unwrap().paths.contains(&damaged));
+    assert!(retention::expired(&timeline, at(30), i64::MAX).unwrap().paths.contains(&damaged));
 }
 
 /// A timeline with ten restorable revisions from `base` on.

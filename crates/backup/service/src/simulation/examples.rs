@@ -66,3 +66,18 @@ fn earlier_timelines_expire_with_the_retention_period() {
     assert_eq!(after(&[&steps[..], &[Idle(400), Check]].concat()).1.len(), 4);
     assert_eq!(after(&[&steps[..], &[Idle(700), Check]].concat()).1.len(), 1);
 }
+
+#[test]
+fn an_unreadable_base_blocks_neither_a_restore_nor_retention() {
+    let steps = [Idle(180), Work(20), Step::BadDisk, Check, Idle(45)];
+    assert!(after(&steps).0.verification_failure.is_some_and(|it| it.contains("input/output error")));
+    let (status, timelines) = after(&[&steps[..], &[Idle(1000)]].concat());
+    assert!(status.failure.is_none() && timelines[0].bases.len() <= 4, "{status:?}");
+}
+
+#[test]
+fn a_long_sleep_adds_no_timeline_and_few_bases() {
+    assert_eq!(after(&[Idle(1500), Crash, Start, Idle(20)]).1.len(), 1);
+    let future = [Crash, Skew(EIGHT_DAYS, EIGHT_DAYS), Start, Idle(20), Crash, Skew(0, 0), Start, Idle(150)];
+    assert_eq!(after(&future).1[0].bases.len(), 2);
+}

@@ -49,6 +49,8 @@ pub(super) enum Fault {
 pub(super) struct State {
     pub(super) fault: Option<Fault>,
     pub(super) skew: Duration,
+    /// An object whose reads fail, as on a bad disk.
+    pub(super) unreadable: Option<Path>,
     modified: BTreeMap<Path, OffsetDateTime>,
 }
 
@@ -153,6 +155,9 @@ impl ObjectStore for FakeStore {
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         self.check(&[Fault::DenyRead])?;
+        if self.state().unreadable.as_ref() == Some(path) {
+            return Err(error("input/output error"));
+        }
         let mut result = self.objects.get_opts(path, options).await?;
         result.meta = self.with_time(result.meta);
         Ok(result)

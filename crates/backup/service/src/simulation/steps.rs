@@ -40,6 +40,8 @@ pub(super) enum Step {
     Lose(&'static str),
     /// Damages a random object whose path contains the text.
     Damage(&'static str),
+    /// Makes every read of the newest snapshot fail.
+    BadDisk,
     RotateKey,
     Revoke,
     ChangeRecipient,
@@ -138,6 +140,10 @@ impl Step {
                     Self::Lose(_) => store.lose(path).await,
                     _ => store.damage(path, world.random.random_range(0..100_000)).await,
                 }
+            }
+            Self::BadDisk => {
+                let newest = store.paths().await.into_iter().rfind(|path| path.as_ref().contains(".db."));
+                store.state().unreadable = newest;
             }
             Self::RotateKey => world.change(|state| state.keys.generation = state.last().key + 1),
             Self::Revoke => world.change(|state| state.keys.admin_kubeconfig += 1),
