@@ -99,8 +99,8 @@ async fn round(cluster: &ManagementCluster, minio: &Minio, number: u32, results:
     let client = install(cluster, &network, &new, &target).await?;
     let (resumed, last) = (Instant::now(), written.last().context("no write succeeded during the fence")?.1);
 
-    let list = async move { Api::<ConfigMap>::all(client).list_metadata(&ListParams::default()).await };
-    let found: BTreeSet<String> = network.run(list).await?.iter().map(kube::ResourceExt::name_any).collect();
+    let read = async move { Api::<ConfigMap>::all(client).list_metadata(&ListParams::default()).await };
+    let found: BTreeSet<String> = network.run(read).await?.iter().map(kube::ResourceExt::name_any).collect();
     ensure!(written.iter().all(|(name, _)| found.contains(name)), "an acknowledged write was lost");
     ensure!(found.iter().filter(|name| name.starts_with("data-")).count() * OBJECT_KIB == SIZE_MIB * 1024);
     println!("round {number}: install {installed:.1?}, move {:.1?}", resumed - last);

@@ -109,9 +109,11 @@ async fn respond(service: &Service, request: Request) -> Response {
         (Request::Create, Some(session)) => {
             session.ended.run_until_cancelled(create(service, &session)).await.unwrap_or(Err(Error::Diverged))
         }
-        (Request::Flush, Some(session)) => {
-            session.ended.run_until_cancelled(flush(service, &session)).await.unwrap_or(Err(Error::Diverged))
-        }
+        (Request::Flush, Some(session)) => session
+            .ended
+            .run_until_cancelled(Box::pin(flush(service, &session)))
+            .await
+            .unwrap_or(Err(Error::Diverged)),
         (_, None) => {
             let why = service.failure().unwrap_or_else(|| "it is starting".to_owned());
             Ok((format!("The backup is not running: {why}\n"), false))

@@ -132,9 +132,9 @@ impl Drill {
         keys.write_directory(&paths.authority())?;
 
         let views = Views::new(&plan.instances);
-        let context = RunnerContext { paths: paths.clone(), views, client: status::health_client()? };
-        running.extend(plan.instances.iter().map(|instance| start(instance, &context)));
-        until_restored(&plan, &context.views).await?;
+        let shared = RunnerContext { paths: paths.clone(), views, client: status::health_client()? };
+        running.extend(plan.instances.iter().map(|instance| start(instance, &shared)));
+        until_restored(&plan, &shared.views).await?;
         for member in plan.select(Component::Etcd.name()) {
             read(member, paths, &mut content).await?;
         }
