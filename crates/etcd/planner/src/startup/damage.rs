@@ -47,6 +47,9 @@ const DAMAGE: &[&str] = &[
     "found data inconsistency with peers",
 ];
 
+/// How etcd 3.7 fails on a log without a valid first record. Other functions start with this name.
+const EMPTY_LOG: &str = "nil pointer dereference in go.etcd.io/etcd/server/v3/etcdserver.bootstrap";
+
 /// Errors of the operating system. etcd wraps them in the same messages as damage, but a new copy
 /// of the data would fail in the same way.
 const ENVIRONMENT: &[&str] = &[
@@ -66,7 +69,7 @@ const ENVIRONMENT: &[&str] = &[
 /// Whether `exit`, which describes an exit of etcd, is evidence of damaged data.
 pub(super) fn shows_damage(exit: &str) -> bool {
     let contains_any = |texts: &[&str]| texts.iter().any(|text| exit.contains(text));
-    contains_any(DAMAGE) && !contains_any(ENVIRONMENT)
+    (contains_any(DAMAGE) || exit.ends_with(EMPTY_LOG)) && !contains_any(ENVIRONMENT)
 }
 
 #[cfg(test)]
