@@ -86,7 +86,7 @@ impl Store {
             match (BaseManifest::parse(&json, name), snapshots.remove(&name)) {
                 (None, _) => drop(damaged.insert(name.manifest_path())),
                 (Some(manifest), size) if size == Some(manifest.stored_size) => {
-                    timeline.add_base(Base { name, manifest })
+                    timeline.add_base(Base { name, manifest });
                 }
                 _ => drop(damaged.insert(name.data_path())),
             }
