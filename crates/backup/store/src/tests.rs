@@ -258,7 +258,7 @@ fn a_time_must_be_inside_the_period_in_which_the_state_was_current() {
 
 #[test]
 fn a_later_timeline_must_be_ignored_by_name_each_time() {
-    let timelines = vec![named("demo", 1, 10), named("demo", 30, 40), named("moved", 60, 70)];
+    let timelines = [named("demo", 1, 10), named("demo", 30, 40), named("moved", 60, 70)];
     let allows = |selected: usize, current: &[usize], source: Option<usize>, ignored: Option<usize>| {
         let [source, ignored] = [source, ignored].map(|it| it.map(|it| timelines[it].id.as_str()));
         timelines[selected].check_replaces(current.iter().map(|it| &timelines[*it]), source, ignored).is_ok()
