@@ -86,7 +86,11 @@ impl Follower<'_> {
             // There is no revision to leave out.
             Some(after) if after >= to => return Err(Error::Diverged),
             Some(after) => {
-                tracing::warn!(after, to, "cannot continue the log from etcd's history; the backup has a gap");
+                tracing::warn!(
+                    after,
+                    to,
+                    "cannot continue the log from etcd's history; the backup has a gap"
+                );
             }
             None => {}
         }

@@ -90,9 +90,14 @@ impl<'a> Verifier<'a> {
             match self.store.verify_bundle(id, name).await {
                 Ok(Some(error)) => {
                     let path = error.lost_path().unwrap_or_default();
-                    self.report(format!(
-                        "{path} was missing or damaged, and is replaced from its other copy"
-                    ));
+                    let repair =
+                        format!("{path} was missing or damaged, and is replaced from its other copy");
+                    // A crash between the two writes leaves no second copy, and is no fault of the store.
+                    if matches!(error, StoreError::Missing { .. }) && path != name.path() {
+                        tracing::warn!("{repair}");
+                    } else {
+                        self.report(repair);
+                    }
                     self.store.write_bundle(id, name, self.store.read_bundle(id, name).await?.into()).await?;
                 }
                 Ok(None) => {}

@@ -126,8 +126,8 @@ mod tests {
         ] {
             let now = Duration::from_secs(date_time_ymd(year, 6, 1).unix_timestamp() as u64);
             let (server, now) = (name.try_into().unwrap(), UnixTime::since_unix_epoch(now));
-            let verified = verifier.verify_server_cert(certificate, &[], &server, &[], now);
-            assert_eq!(verified.is_ok(), is_accepted, "{name} in {year}: {verified:?}");
+            let result = verifier.verify_server_cert(certificate, &[], &server, &[], now);
+            assert_eq!(result.is_ok(), is_accepted, "{name} in {year}: {result:?}");
         }
     }
 }

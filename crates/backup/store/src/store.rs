@@ -1,5 +1,6 @@
 //! Reads, writes and deletes the objects of timelines.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -227,9 +228,14 @@ impl Store {
             .then(|name| async move { (name.path(), self.read_bundle(id, name).await.map(drop)) });
         let mut results = std::pin::pin!(bundles.chain(bases).chain(segments.buffered(4)));
         let mut verification = Verification { timeline: timeline.clone(), intact: 0, failures: Vec::new() };
+        // A running etcd-backup deletes these segments at any time.
+        let merged: BTreeSet<_> =
+            timeline.covers().flat_map(|(_, covered)| covered).map(|it| it.name.path()).collect();
+        let mut deleted = Vec::new();
         while let Some((path, result)) = results.next().await {
             match result {
                 Ok(()) => verification.intact += 1,
+                Err(StoreError::Missing { .. }) if merged.contains(&path) => deleted.push(path),
                 Err(error @ (StoreError::Damaged { .. } | StoreError::Missing { .. })) => {
                     verification.timeline.add_damaged(&path);
                     verification.failures.push((path, error));
@@ -237,6 +243,7 @@ impl Store {
                 Err(error) => return Err(error),
             }
         }
+        verification.timeline.remove(&deleted);
         Ok(verification)
     }
 

@@ -426,6 +426,9 @@ async fn damaged_objects_are_found_and_named() {
         assert!(store.catalog().await.unwrap().plan(None, Target::Latest).is_err(), "{path} is missing");
         store.put(&intact.id, &path, original.into()).await.unwrap();
     }
+    let mut merging = intact.clone();
+    merging.add_segment(timeline(&[], &[(3, 3)]).segments[0]);
+    assert!(store.verify(&merging, &IDENTITY).await.unwrap().is_intact(), "a merged segment may disappear");
     let stranger = Identity::generate_text().parse().unwrap();
     let (path, error) = store.verify(&intact, &stranger).await.unwrap().failures.pop().unwrap();
     assert!(error.to_string().contains("not encrypted to this age identity"), "{error}");

@@ -113,7 +113,7 @@ impl Step {
             Self::Store(fault) => store.state().fault = fault,
             Self::EtcdReachable(is) => world.change(|state| state.is_reachable = is),
             Self::WatchDelay(seconds) => {
-                world.change(|state| state.watch_delay = Duration::from_secs(seconds))
+                world.change(|state| state.watch_delay = Duration::from_secs(seconds));
             }
             Self::Compact(kept) => world.change(|it| it.compacted = it.compacted.max(it.revision() - kept)),
             Self::RollBack(undone, written) => {

@@ -67,7 +67,7 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
     let generations = KeySetId::ALL.iter().map(|id| (id.published_name(), 1)).collect();
     net_tls::install_provider();
     let release = Release {
-        health: net_health::HealthClient::new(std::time::Duration::from_secs(1)).unwrap(),
+        health: HealthClient::new(Duration::from_secs(1)).unwrap(),
         creator: "uid".to_owned(),
         token_algorithm: None,
         key_source: None,
@@ -101,7 +101,6 @@ fn backend(release: &Rc<Release>, keys: &Rc<AuthorityKeys>) -> ClusterBackend {
     ClusterBackend {
         release: Rc::clone(release),
         contents: Rc::default(),
-        health: HealthClient::new(Duration::from_secs(1)).unwrap(),
         published: Rc::default(),
         keys: Rc::clone(keys),
         backed_up: false,
