@@ -55,9 +55,9 @@ pub(crate) enum Task {
     Watch,
     Base,
     Verification,
-    Clock,
     Merge,
     Retention,
+    Clock,
 }
 
 pub(crate) struct Service {
@@ -171,9 +171,11 @@ impl Service {
         }
     }
 
-    /// The most important current failure.
+    /// The most important current failure. A wrong clock is added, because it can cause the others.
     pub(crate) fn failure(&self) -> Option<String> {
-        self.failures.borrow().values().next().map(|(error, _)| error.clone())
+        let failures = self.failures.borrow();
+        let shown = failures.range(..Task::Clock).take(1).chain(failures.get_key_value(&Task::Clock));
+        shown.map(|(_, (error, _))| error.clone()).reduce(|first, clock| format!("{first}; {clock}"))
     }
 }
 
