@@ -822,8 +822,8 @@ restore:
   # -- Cluster name or timeline ID from `pilothouse backup list`. Required if several clusters write
   # to the same location.
   cluster: ""
-  # -- ID of the newest timeline. Required to restore an earlier timeline, which drops the work since.
-  # The message of the rejected restore names the ID.
+  # -- ID of the newest timeline. Required to restore an earlier timeline, which drops all later
+  # changes. The message of the rejected restore names the ID.
   ignoreTimeline: ""
   # -- Secret with the credentials of the store, in the format of `backup.credentialsSecret`.
   # @schema {pattern: '^([a-z0-9]([-.a-z0-9]*[a-z0-9])?)?$'}

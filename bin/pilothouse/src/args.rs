@@ -60,7 +60,7 @@ pub(crate) enum Action {
     Env(Selection),
     /// Show the state of every replica
     ///
-    /// Exits with 3 if any instance is not ready.
+    /// Exits with 3 if any instance is not ready, or the backup has failed its verification.
     ///
     /// Use --release for a control plane that was installed with Helm. This needs permission to list
     /// pods, deployments and statefulsets, and to get and create pods/portforward. The built-in role

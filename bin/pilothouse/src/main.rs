@@ -215,7 +215,13 @@ async fn status(arguments: &StatusArguments, signals: &Signals) -> Result<u8> {
         };
         let code = match statuses {
             Ok(statuses) => {
-                let code = if statuses.iter().all(|status| status.ready) { SUCCESS } else { NOT_READY };
+                let is_damaged =
+                    statuses.iter().flat_map(|it| &it.backup).any(|it| it.verification_failure.is_some());
+                let code = if statuses.iter().all(|status| status.ready) && !is_damaged {
+                    SUCCESS
+                } else {
+                    NOT_READY
+                };
                 if !print(render_status(arguments, &statuses)?.as_bytes())? || !arguments.watch {
                     return Ok(code);
                 }

@@ -115,6 +115,12 @@ impl Restore {
         self.state.point
     }
 
+    /// Whether an object was unreadable, so that others had to replace it.
+    #[must_use]
+    pub fn has_fallen_back(&self) -> bool {
+        !self.lost.is_empty()
+    }
+
     /// The ID of the timeline that holds the restored state.
     #[must_use]
     pub fn timeline(&self) -> &str {
@@ -263,8 +269,12 @@ impl fmt::Display for Restore {
         if self.plan.timeline.newest_bundle().is_none() {
             formatter.write_str(" (the newest key bundle is damaged, so the CAs may be outdated)")?;
         }
-        if !self.lost.is_empty() {
-            write!(formatter, " (restored without the unreadable {})", self.lost.join(", "))?;
+        if self.has_fallen_back() {
+            write!(
+                formatter,
+                " (nothing is lost, but other objects had to replace the unreadable {})",
+                self.lost.join(", ")
+            )?;
         }
         Ok(())
     }

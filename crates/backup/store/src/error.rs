@@ -14,7 +14,7 @@ pub enum StoreError {
     #[error("{object} is missing; run `pilothouse backup list` to see what can be restored")]
     Missing { object: String },
     /// An object was read completely, and its content is not what was written.
-    #[error("{object} is unreadable: {reason}; run `pilothouse backup verify` and choose another target")]
+    #[error("{object} is unreadable: {reason}; run `pilothouse backup verify` to see what can be restored")]
     Damaged { object: String, reason: String },
     /// The data to be written is invalid, or cannot be compressed or encrypted.
     #[error("cannot prepare {object}: {reason}")]

@@ -93,7 +93,7 @@ impl fmt::Display for Summary {
             line("Gap:", &format_args!("up to revision {revision}, with no base after it"))?;
         }
         for path in &self.damaged {
-            line("Damaged:", &path.escape_debug())?;
+            line("Unreadable:", &path.escape_debug())?;
         }
         let (bases, segments, bundles) = (self.bases.len(), self.segments, self.key_bundles);
         let size = self.stored_bytes as f64 / f64::from(1 << 20);

@@ -99,13 +99,14 @@ pub enum PlanError {
     /// The restore would drop the work of another timeline.
     #[error(
         "this restore reads timeline {selected}, and would drop all work in timeline {other}. To get the latest \
-         state, remove the time, revision and cluster of any earlier restore, and read the current backup. To \
-         drop that work, set restore.ignoreTimeline, or pass --restore-ignore-timeline={other}"
+         state, give no time, revision or timeline, and restore from the current backup. To drop that \
+         work, set restore.ignoreTimeline, or pass --restore-ignore-timeline={other}"
     )]
     DropsWork { selected: String, other: String },
     /// The timeline has no base that can be restored.
     #[error(
-        "timeline {timeline} has no usable base with a key bundle; select another one from \
+        "timeline {timeline} has no usable base with a key bundle; recover its objects, \
+         or look for another timeline with \
          `pilothouse backup list`"
     )]
     NoBase { timeline: String },

@@ -110,7 +110,9 @@ async fn open_bundles(
     };
     let earliest = timeline.bases.first().map_or(i64::MAX, |base| base.manifest.point.revision);
     let oldest = timeline.bundle_at(earliest);
-    if oldest.is_none() {
+    if timeline.bundles.is_empty() {
+        fail(format_args!("all key bundles are missing, so nothing can be restored"));
+    } else if oldest.is_none() {
         fail(format_args!("the key bundle for the earliest state is missing"));
     }
     let mut data_identity = None;

@@ -139,10 +139,13 @@ impl Drill {
             read(member, paths, &mut content).await?;
         }
         let version = keys.kubernetes_version.as_deref().unwrap_or("not recorded yet").trim().escape_debug();
-        let text = format!(
+        let mut text = format!(
             "Restored:   {restore}\nCluster CA: {}\nKubernetes: {version}\n{content}",
             keys.fingerprint
         );
+        if restore.has_fallen_back() {
+            text += "Warning: the store has unreadable objects. Run `pilothouse backup verify`.\n";
+        }
         Ok(DrillReport { passed: content.is_usable(), text })
     }
 

@@ -87,8 +87,8 @@ fn check(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result
     };
     if let Some((name, reason)) = behind(Component::ClusterBootstrap) {
         let reason = format!(
-            "{name} has not updated the ClusterRoleBinding ({reason}); until it has, the earlier \
-             kubeconfigs and the stored one stay valid. If you are locked out, run `{}`",
+            "the old kubeconfigs still work, because {name} has not updated the ClusterRoleBinding ({reason}). \
+             If a webhook or policy rejects the update, remove it. If you are locked out, run `{}`",
             paths.command("kubeconfig --emergency")
         );
         return Err(RevokeError::Pending { reason });

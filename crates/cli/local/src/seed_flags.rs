@@ -34,7 +34,7 @@ pub struct RestoreArguments {
     /// clusters
     #[arg(long, value_name = "NAME", requires = "restore_from")]
     restore_cluster: Option<String>,
-    /// ID of the newest timeline. Required to restore an earlier timeline, which drops the work since
+    /// ID of the newest timeline. Required to restore an earlier timeline, which drops all later changes
     #[arg(long, value_name = "ID", requires = "restore_from")]
     restore_ignore_timeline: Option<String>,
     /// Directory with one file per credential of the store, named like the provider's environment

@@ -28,11 +28,16 @@ pub(crate) fn ready_message(manifest: &Manifest, paths: &StatePaths) -> String {
         commands.push("kubectl get namespaces".to_owned());
     }
     commands.push(paths.command("status"));
+    let backup = if manifest.settings.backup.is_some() {
+        ""
+    } else {
+        "\nBackups are off. Turn them on with --backup-to."
+    };
     let restored = manifest
         .settings
         .restored_from
         .as_ref()
-        .map_or_else(String::new, |it| format!("\nIt was restored from {it}."));
+        .map_or_else(String::new, |it| format!("\nIt was restored from {it}.{backup}"));
     format!(
         "\nThe control plane {name} is ready at {server}.{restored}\n\n\
          To use it, paste these commands into a shell:\n\n  {commands}\n\n\

@@ -73,6 +73,7 @@ async fn bad_stores_and_damaged_objects_are_reported_and_the_backup_recovers() {
         println!("{output}");
         assert!(code == 1 && (is_deleted || output.contains(&name.path())));
         plane.until_backup("the failure", |status| status.verification_failure.is_some()).await;
+        assert_eq!(plane.command(&["status"]).await.0, 3);
         plane.until_backup("a new base", has_gaps(round, revisions[1])).await;
         backups.until_stored(put(&mut etcd, 2, 10).await).await;
         let inside = backups.catalog().await.plan(None, Target::Revision(revisions[0]));
