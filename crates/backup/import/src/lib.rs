@@ -1,5 +1,5 @@
 //! Decides whether the snapshot of another cluster may be imported, and finds the values that keep
-//! that cluster's settings (ADR 49). No I/O.
+//! that cluster's settings (ADR 49).
 //!
 //! [`values_file`] serves the operator before the migration. [`check_snapshot`] repeats the
 //! comparison before etcd serves the data.
