@@ -156,7 +156,7 @@
 {{- $names = append $names (include "pilothouse.externalHost" .) -}}
 {{- end -}}
 {{- $values := dict
-      "import" (pick .Values.import "acceptedChanges")
+      "import" (dict "acceptedChanges" .Values.import.acceptedChanges)
       "network" (set (deepCopy .Values.network) "podSubnets" (.Values.network.podSubnets | default list))
       "nodes" (dict
         "joinAddress" (.Values.nodes.joinAddress | default (first $external))

@@ -104,7 +104,7 @@ pub(super) static SUITES: [Suite; 12] = [
     },
     Suite {
         name: "backup",
-        help: "Backups to MinIO, SeaweedFS and Azurite, with faults. 15 min, needs Go, micromamba and npm",
+        help: "Backups to MinIO, SeaweedFS and Azurite, with faults. 20 min, needs Go, micromamba and npm",
         needs: &[Protoc],
         needs_go: true,
         run: backup,

@@ -59,7 +59,7 @@ async fn a_store_that_is_away_for_ten_minutes_is_harmless() {
     let mut server = StoreServer::start().await;
     let backups = Backups::at(server.url("long"));
     let plane = start(&backups, &SMALLEST).await;
-    survive_outage(&mut server, &backups, &plane, Duration::from_secs(600)).await;
+    Box::pin(survive_outage(&mut server, &backups, &plane, Duration::from_secs(600))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -68,7 +68,7 @@ async fn an_outage_is_harmless_or_reported_as_a_gap() {
     let backups = Backups::at(server.url("outages"));
     let plane = start(&backups, &SMALLEST).await;
     let mut etcd = plane.etcd().await;
-    survive_outage(&mut server, &backups, &plane, Duration::from_secs(10)).await;
+    Box::pin(survive_outage(&mut server, &backups, &plane, Duration::from_secs(10))).await;
     println!("a short outage left no gap");
 
     let instance = plane.instance(BACKUP).await;
