@@ -155,7 +155,7 @@ async fn merge(service: &Service, session: &Session, merged: &mut i64) -> Result
         session.timeline.borrow().covers().map(|it| it.0).filter(|it| it.name.last > *merged).collect();
     let mut segments = segments.iter().map(|segment| segment.name).peekable();
     let (mut builder, mut parts) = (SegmentBuilder::default(), 0);
-    while let Some(name) = segments.next() {
+    while let Some(name) = segments.next().filter(|_| !verifier.is_exhausted()) {
         let last = builder.name().map(|name| name.last);
         let read = verifier.store.read_segment(&session.id, name, &service.identity).await;
         for revision in read.iter().flatten().filter(|revision| Some(revision.number) > last) {

@@ -73,7 +73,7 @@ impl<'a> Verifier<'a> {
             self.base_is_intact(base).await?;
         }
         for segment in segments.iter().rev() {
-            if !self.segment_is_intact(segment).await? && self.found.len() >= MAX_FINDINGS {
+            if !self.segment_is_intact(segment).await? && self.is_exhausted() {
                 break;
             }
         }
@@ -177,6 +177,11 @@ impl<'a> Verifier<'a> {
         self.report(error.to_string());
         self.session.change_timeline(|timeline| timeline.add_damaged(path));
         Ok(self.store.mark_damaged(&self.session.id, path, error).await?)
+    }
+
+    /// Whether so much is damaged that the rest should wait for the next round.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.found.len() >= MAX_FINDINGS
     }
 
     fn report(&mut self, damage: String) {

@@ -26,6 +26,7 @@ const UNCHANGED: &[(&str, &str)] = &[
     ("restore.time", "applies only to a new release"),
     ("restore.revision", "applies only to a new release"),
     ("restore.cluster", "applies only to a new release"),
+    ("restore.ignoreTimeline", "applies only to a new release"),
     ("restore.credentialsSecret", "applies only to a new release"),
     ("restore.serviceAccountAnnotations", "applies only to a new release"),
     ("restore.caBundle", "applies only to a new release"),
