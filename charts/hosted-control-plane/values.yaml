@@ -165,6 +165,19 @@ etcd:
   # -- Number of etcd members: 1, 3 or 5. Three members tolerate one failure, and five tolerate two.
   # @schema {enum: [1, 3, 5]}
   replicas: 3
+  # Use an existing etcd cluster instead of running one. See docs/how-to/use-an-external-etcd.md.
+  external:
+    # -- Client URLs of the members, each as `https://HOST:PORT`. Setting them turns external etcd on.
+    # A release cannot switch between its own and an external etcd.
+    # @schema {maxItems: 9, items: {type: string}}
+    endpoints: []
+    # -- Prefix of this control plane's keys, such as `/tenant-a`. Defaults to `/registry`. With any
+    # other prefix, the API servers do not compact etcd. Cannot be changed after installation.
+    # @schema {pattern: '^(/[-_A-Za-z0-9]{1,127})?$'}
+    prefix: ""
+    # -- Secret with the client certificate: `tls.crt`, `tls.key` and `ca.crt`.
+    # @schema {like: restore.credentialsSecret}
+    secretName: ""
   # -- Version of etcd: 3.6.x or 3.7.x. After all members are upgraded, you cannot return to an
   # older minor version.
   # @schema {pattern: '^[0-9]+\.[0-9]+\.[0-9]+$'}
@@ -213,6 +226,24 @@ etcd:
     # -- Time that all members must be healthy before the next member is defragmented. At least 6s.
     # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
     settleTime: 30s
+  # -- Time that all other members must be healthy before a rolling update evicts the next Pod. API
+  # servers need it to resolve the address of the Pod that was just replaced. At least 8s.
+  # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+  updateSettleTime: 15s
+  # Override when the supervisor restarts its child or exits. The defaults depend on the component.
+  supervision:
+    # -- Time that the liveness probe may keep failing before the child is restarted.
+    # @schema {pattern: '^([1-9][0-9]{0,5}[smhd]){0,4}$'}
+    livenessTimeout: ""
+    # -- Time that a new child has to pass its first liveness probe.
+    # @schema {pattern: '^([1-9][0-9]{0,5}[smhd]){0,4}$'}
+    startupTimeout: ""
+    # -- Number of crashes within `crashWindow` after which the supervisor exits.
+    # @schema {type: [integer, "null"], minimum: 1}
+    maxCrashes:
+    # -- Period over which crashes are counted.
+    # @schema {pattern: '^([1-9][0-9]{0,5}[smhd]){0,4}$'}
+    crashWindow: ""
   # -- Port on which etcd serves its metrics over plain HTTP. The port exposes no stored data. 0
   # disables it. Defaults to 2382 if `podMonitor.enabled` is true, and to 0 otherwise.
   # @schema {type: [integer, "null"], minimum: 0, maximum: 65535}
@@ -418,6 +449,9 @@ apiServer:
   # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
   extraEnv: []
+  # -- Override when kube-apiserver is restarted. See `etcd.supervision`.
+  # @schema {like: etcd.supervision}
+  supervision: {livenessTimeout: "", startupTimeout: "", maxCrashes: null, crashWindow: ""}
   # -- Override `pods` settings for kube-apiserver.
   # @schema {like: pods}
   pod: {}
@@ -444,6 +478,9 @@ controllerManager:
   # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
   extraEnv: []
+  # -- Override when kube-controller-manager is restarted. See `etcd.supervision`.
+  # @schema {like: etcd.supervision}
+  supervision: {livenessTimeout: "", startupTimeout: "", maxCrashes: null, crashWindow: ""}
   # -- Override `pods` settings for kube-controller-manager.
   # @schema {like: pods}
   pod: {}
@@ -472,6 +509,9 @@ scheduler:
   # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
   extraEnv: []
+  # -- Override when kube-scheduler is restarted. See `etcd.supervision`.
+  # @schema {like: etcd.supervision}
+  supervision: {livenessTimeout: "", startupTimeout: "", maxCrashes: null, crashWindow: ""}
   # -- Override `pods` settings for kube-scheduler.
   # @schema {like: pods}
   pod: {}
@@ -505,6 +545,9 @@ cloudControllerManager:
   # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
   extraEnv: []
+  # -- Override when cloud-controller-manager is restarted. See `etcd.supervision`.
+  # @schema {like: etcd.supervision}
+  supervision: {livenessTimeout: "", startupTimeout: "", maxCrashes: null, crashWindow: ""}
   # -- Override `pods` settings for cloud-controller-manager.
   # @schema {like: pods}
   pod: {}
@@ -571,6 +614,9 @@ konnectivity:
   # -- Additional environment variables, in the format of a container spec.
   # @schema {like: etcd.extraEnv}
   extraEnv: []
+  # -- Override when konnectivity is restarted. See `etcd.supervision`.
+  # @schema {like: etcd.supervision}
+  supervision: {livenessTimeout: "", startupTimeout: "", maxCrashes: null, crashWindow: ""}
   # -- Override `pods` settings for konnectivity.
   # @schema {like: pods}
   pod: {}
@@ -696,7 +742,7 @@ nodes:
     allowedCIDRs: []
     # -- Approve only DNS names in these domains, for example `nodes.example.com`. A node name
     # without dots is always allowed. An empty list allows all names.
-    # @schema {items: {type: string, pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'}}
+    # @schema {items: {type: string, pattern: '^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?(\.[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$'}}
     allowedDNSSuffixes: []
   # -- Make a CA rotation wait until every node has joined again. If false, the rotation does not
   # wait, and nodes that still use the old CA lose access.
@@ -783,6 +829,9 @@ backup:
   # -- Longest time between two bases (full snapshots).
   # @schema {like: backup.retention}
   baseInterval: 24h
+  # -- Time between two rounds of reading new objects back and deleting expired ones.
+  # @schema {like: backup.retention}
+  verifyInterval: 1h
   # -- Longest time to collect changes before uploading them. A longer delay means fewer uploads,
   # but more changes can be lost.
   # @schema {like: backup.retention}
@@ -817,7 +866,7 @@ restore:
   # -- Time to restore, such as `2026-12-24T18:30:00Z`. Defaults to the latest state.
   time: ""
   # -- etcd revision to restore instead of a time. Every resourceVersion is a revision.
-  # @schema {minimum: 0}
+  # @schema {minimum: 0, maximum: 9007199254740991}
   revision: 0
   # -- Cluster name or timeline ID from `pilothouse backup list`. Required if several clusters write
   # to the same location.

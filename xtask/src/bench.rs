@@ -340,7 +340,7 @@ fn on_nodes(profile: &str, line: &[&str], extra: Extra, output: &Path) -> Result
     }
     if extra == Extra::Workers {
         requirements::ensure(&[Need::Workers])?;
-        management_cluster::use_workers(&mut bench)?;
+        management_cluster::use_upstream_tests(&mut bench)?;
     }
     if extra == Extra::PreviousVersion {
         bench.env("PILOTHOUSE_UPGRADE_FROM", components::ensure_previous_servers()?);

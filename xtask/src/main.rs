@@ -4,6 +4,7 @@
 mod architecture;
 mod bench;
 mod cargo_metadata;
+mod cargo_tools;
 mod chart;
 mod checkout;
 mod components;

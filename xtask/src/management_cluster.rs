@@ -59,6 +59,12 @@ pub(crate) fn use_workers(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
+/// Like [`use_workers`], and also builds upstream's end-to-end tests.
+pub(crate) fn use_upstream_tests(command: &mut Command) -> Result<()> {
+    command.env("PILOTHOUSE_WORKER_TOOLS", components::ensure_tools(Tools::Conformance)?);
+    Ok(())
+}
+
 /// Builds Helm 3 and 4, and tells `command` where they are.
 pub(crate) fn use_helm(command: &mut Command) -> Result<()> {
     let tools = components::ensure_tools(Tools::Chart)?;

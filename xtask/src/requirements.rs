@@ -5,16 +5,19 @@ use std::cmp::Ordering;
 use std::env;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 
-use crate::program;
+use crate::{cargo_tools, program};
+
+/// A protobuf compiler in Rust. The build script of etcd-client can only call a program.
+const PROTOX: &str = "0.10.0";
 
 /// Something that a command needs from this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
     /// Root, to create network namespaces and mounts.
     Root,
-    /// The protobuf compiler, to build the workspace.
+    /// A protobuf compiler, to build the workspace. Without protoc, protox is built.
     Protoc,
     /// Tools that build container images.
     Images,
@@ -41,18 +44,6 @@ struct Package {
 }
 
 const PACKAGES: &[Package] = &[
-    Package {
-        name: "protobuf-compiler",
-        purpose: "protoc compiles etcd's gRPC API",
-        needs: &[Need::Protoc],
-        is_installed: || env::var_os("PROTOC").is_some() || find("protoc").is_some(),
-    },
-    Package {
-        name: "libprotobuf-dev",
-        purpose: "etcd's gRPC API imports google/protobuf/*.proto",
-        needs: &[Need::Protoc],
-        is_installed: has_protobuf_includes,
-    },
     Package {
         name: "buildah",
         purpose: "builds the images",
@@ -168,10 +159,13 @@ pub(crate) fn ensure(needs: &[Need]) -> Result<()> {
     if is_root && Path::new("/etc/debian_version").exists() && !missing().is_empty() {
         install(&missing())?;
     }
-    match missing().as_slice() {
-        [] => Ok(()),
-        missing => bail!(describe_missing(missing)),
+    ensure!(missing().is_empty(), describe_missing(&missing()));
+    let has_protoc = env::var_os("PROTOC").is_some() || (find("protoc").is_some() && has_protobuf_includes());
+    if needs.contains(&Need::Protoc) && !has_protoc {
+        let protox = cargo_tools::ensure("protox", PROTOX, &["--features", "bin"])?;
+        program::PROTOC.get_or_init(|| protox);
     }
+    Ok(())
 }
 
 /// Makes sure that Go is at least version `minimum`. Debian's Go is often too old, so this never
@@ -272,8 +266,8 @@ mod tests {
 
     #[test]
     fn the_error_ends_with_a_command_that_installs_all_missing_packages() {
-        let error = describe_missing(&packages(&[Need::Protoc]).collect::<Vec<_>>());
-        assert!(error.ends_with("sudo apt-get install protobuf-compiler libprotobuf-dev"), "{error}");
+        let error = describe_missing(&packages(&[Need::Images]).collect::<Vec<_>>());
+        assert!(error.ends_with("sudo apt-get install buildah runc"), "{error}");
     }
 
     #[test]

@@ -5,6 +5,10 @@ mod args;
 
 use std::process::ExitCode;
 
+use base_names::Component;
+
+const ABOUT: &str = "Backs up etcd continuously to object storage, and downloads backups for a restore";
+
 fn main() -> ExitCode {
-    supervisor_runtime::service_main_with::<args::BackupArguments, args::Command>()
+    supervisor_runtime::service_main::<backup_service::Settings, args::Command>(Component::EtcdBackup, ABOUT)
 }

@@ -12,7 +12,6 @@ fn help_matches_the_snapshots() {
     insta::assert_snapshot!("main", help(&["--help"]));
     insta::assert_snapshot!("recover", help(&["recover", "--help"]));
     insta::assert_snapshot!("snapshot", help(&["snapshot", "--help"]));
-    let run = help(&["run", "--help"]);
-    // The remaining flags are common to all supervisors. The scheduler's snapshot covers them.
-    insta::assert_snapshot!("run", run.split("\nInstance:").next().unwrap());
+    // All supervisors have the same flags.
+    insta::assert_snapshot!("run", help(&["run", "--help"]));
 }

@@ -1,9 +1,13 @@
 //! The supervisor of the konnectivity server. The logic is in `kubernetes-konnectivity`.
 
-mod args;
-
 use std::process::ExitCode;
 
+use base_names::Component;
+use kubernetes_konnectivity::KonnectivityConfiguration;
+use supervisor_runtime::{NoExtraCommand, supervisor_main};
+
+const ABOUT: &str = "Supervises the konnectivity server: renews its certificates, counts its agents and drains it on shutdown";
+
 fn main() -> ExitCode {
-    supervisor_runtime::supervisor_main::<args::KonnectivityArguments>()
+    supervisor_main::<KonnectivityConfiguration, NoExtraCommand>(Component::Konnectivity, ABOUT)
 }

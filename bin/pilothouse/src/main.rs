@@ -4,22 +4,22 @@ mod args;
 
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use base_process::{InstalledSignals, Signals};
 use clap::CommandFactory as _;
-use cli_access::{AdminKubeconfig, Administrator};
+use cli_backup::Request;
+use cli_commands::{CommandError, Target};
 use cli_download::DownloadError;
 use cli_join::JoinCommand;
-use cli_local::{Daemon, Display, PrepareError};
-use cli_status::{HostedControlPlane, InstanceStatus, table};
+use cli_local::{Daemon, Display, LogRequest, PrepareError};
+use cli_status::{HostedError, InstanceStatus, table};
 use supervisor_runtime::block_on;
 use time::OffsetDateTime;
 
 use crate::args::{
-    Action, BackupCommand, BackupService, CommandLine, DiagnoseArguments, JoinArguments, KubeconfigArguments,
-    Output, Selection, StatusArguments, UpArguments,
+    Action, BackupCommand, CommandLine, DiagnoseArguments, JoinArguments, KubeconfigArguments, ListArguments,
+    LogsArguments, Output, StatusArguments, UpArguments,
 };
 
 const SUCCESS: u8 = 0;
@@ -28,8 +28,6 @@ const USAGE: u8 = 2;
 const NOT_READY: u8 = 3;
 /// `EX_UNAVAILABLE`. On this code, `cargo xtask up` builds the binaries from source instead.
 const UNREACHABLE: u8 = 69;
-/// The timeout of each request to a local API server.
-const LOCAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Three ConfigMaps of up to 1 MiB each, and their metadata.
 const MAX_CONFIG_MAPS_BYTES: u64 = 4 << 20;
 
@@ -46,6 +44,7 @@ fn main() -> ExitCode {
         match (error.downcast_ref(), error.downcast_ref()) {
             (Some(PrepareError::Settings(_)), _) => USAGE,
             (_, Some(DownloadError::Unreachable { .. })) => UNREACHABLE,
+            _ if matches!(error.downcast_ref(), Some(CommandError::Incomplete { .. })) => NOT_READY,
             _ => FAILURE,
         }
     }))
@@ -53,18 +52,27 @@ fn main() -> ExitCode {
 
 async fn run(action: Action, signals: &Signals) -> Result<u8> {
     match action {
-        Action::Up(arguments) if arguments.detach && !arguments.background => {
+        Action::Up(arguments) if arguments.dry_run => {
+            print_line(cli_local::dry_run(&arguments.request()?)?.trim_end())
+        }
+        Action::Up(arguments) if arguments.detach && arguments.background.is_none() => {
             up_detached(*arguments, signals).await
         }
         Action::Up(arguments) => up(*arguments, signals).await,
-        Action::Env(selection) => {
-            let paths = selection.paths()?;
-            let manifest = cli_local::read_manifest(&paths, &selection.name)?;
-            print_line(&cli_local::shell_exports(&manifest, &paths).join("\n"))
+        Action::Env { ttl, plane } => {
+            interruptible(signals, async { print_line(&plane.target()?.env(ttl).await?) }, None).await
         }
-        Action::Status(arguments) => status(&arguments, signals).await,
-        Action::Kubeconfig(arguments) => interruptible(signals, kubeconfig(&arguments), None).await,
-        Action::Diagnose(arguments) => interruptible(signals, diagnose(&arguments), None).await,
+        Action::List(arguments) => interruptible(signals, list(arguments), None).await,
+        Action::Wait { timeout, ignore_rotations, plane } => {
+            let wait = async {
+                plane.target()?.wait(timeout, !ignore_rotations).await?;
+                print_line("The control plane is ready and up to date.")
+            };
+            interruptible(signals, wait, None).await
+        }
+        Action::Status(arguments) => status(arguments, signals).await,
+        Action::Kubeconfig(arguments) => interruptible(signals, kubeconfig(arguments), None).await,
+        Action::Diagnose(arguments) => interruptible(signals, diagnose(arguments), None).await,
         Action::Backup(command) => backup(command, signals).await,
         Action::Fence(hosted) => {
             let access = hosted.access().context("set --release")?;
@@ -72,23 +80,21 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
                 print_line(cli_backup::fence(&access, base_telemetry::print_stderr).await?.trim_end())
             };
             let hint = "the API may be down; run `fence` again, or `unfence` to abort".to_owned();
-            interruptible(signals, Box::pin(fence), Some(hint)).await
+            interruptible(signals, fence, Some(hint)).await
         }
         Action::Unfence(hosted) => {
             cli_backup::unfence(&hosted.access().context("set --release")?).await?;
             print_line("Removed the fence. Follow the start with `pilothouse status`.")
         }
-        Action::Logs(arguments) => {
-            let (paths, request) = (arguments.selection.paths()?, arguments.request());
-            let plan = cli_local::Plan::load(&paths, &arguments.selection.name)?;
-            let mut stdout = std::io::stdout();
+        Action::Logs(LogsArguments { target, follow, tail, plane }) => {
+            let (plane, request) = (plane.target()?, LogRequest { target, follow, tail });
             tokio::select! {
-                printed = cli_local::print_logs(&plan, &paths, &request, &mut stdout) => printed?,
+                printed = plane.logs(&request) => printed?,
                 _ = signals.stop_requested() => {}
             }
             Ok(SUCCESS)
         }
-        Action::JoinCommand(arguments) => interruptible(signals, join_command(&arguments), None).await,
+        Action::JoinCommand(arguments) => interruptible(signals, join_command(arguments), None).await,
         Action::NodeCredentials(arguments) => {
             let (paths, request) = (arguments.selection.paths()?, arguments.request());
             let issue = async {
@@ -98,15 +104,8 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
             interruptible(signals, issue, None).await
         }
         Action::Rotate(arguments) => {
-            let Some(target) = arguments.target.staged() else {
-                return interruptible(signals, revoke_kubeconfigs(&arguments.selection), None).await;
-            };
-            let paths = arguments.selection.paths()?;
-            let rotate = async {
-                let number = cli_local::rotate(&paths, &arguments.selection.name, target).await?;
-                let (key, status) = (target.singular(), paths.command("status"));
-                print_line(&format!("Started the rotation to {key} {number}. Follow it with `{status}`."))
-            };
+            let rotate =
+                async { print_line(&arguments.plane.target()?.rotate(arguments.keys.staged()).await?) };
             interruptible(signals, rotate, None).await
         }
         Action::ImportValues { file } => {
@@ -142,21 +141,24 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
 
 /// Runs `work` until it finishes or a signal arrives. After a signal, prints `hint` and returns the
 /// exit code that a shell reports for that signal.
-async fn interruptible(
+fn interruptible(
     signals: &Signals,
     work: impl Future<Output = Result<u8>>,
     hint: Option<String>,
-) -> Result<u8> {
-    let signal = tokio::select! {
-        // The work is polled first, so it has started by the time the hint says that it continues.
-        biased;
-        outcome = work => return outcome,
-        signal = signals.stop_requested() => signal,
-    };
-    if let Some(hint) = hint {
-        print_error(format_args!("received {signal}: {hint}"));
+) -> impl Future<Output = Result<u8>> {
+    let work = Box::pin(work);
+    async move {
+        let signal = tokio::select! {
+            // The work is polled first, so it has started by the time the hint says that it continues.
+            biased;
+            outcome = work => return outcome,
+            signal = signals.stop_requested() => signal,
+        };
+        if let Some(hint) = hint {
+            print_error(format_args!("received {signal}: {hint}"));
+        }
+        Ok(interrupted(signal))
     }
-    Ok(interrupted(signal))
 }
 
 fn interrupted(signal: base_process::Signal) -> u8 {
@@ -164,10 +166,9 @@ fn interrupted(signal: base_process::Signal) -> u8 {
 }
 
 async fn up(arguments: UpArguments, signals: &Signals) -> Result<u8> {
-    let logs = arguments.logs.clone();
-    let mut display = if arguments.background { Display::quiet() } else { Display::on_stdout() };
+    let mut display = if arguments.background.is_some() { Display::quiet() } else { Display::on_stdout() };
     let prepared = tokio::select! {
-        prepared = cli_local::prepare(arguments.request()?, Some(&logs), &mut display) => prepared?,
+        prepared = cli_local::prepare(arguments.request()?, &mut display) => prepared?,
         // No process has started yet.
         _ = signals.stop_requested() => return Ok(SUCCESS),
     };
@@ -185,7 +186,8 @@ async fn up_detached(arguments: UpArguments, signals: &Signals) -> Result<u8> {
     }
     let daemon = Daemon {
         program: std::env::current_exe().context("cannot locate the pilothouse binary")?,
-        arguments: std::env::args_os().skip(1).chain(["--background".into()]).collect(),
+        arguments: std::env::args_os().skip(1).collect(),
+        values: request.values,
         name: request.name,
         paths: request.paths,
         timeout,
@@ -200,17 +202,13 @@ async fn up_detached(arguments: UpArguments, signals: &Signals) -> Result<u8> {
 }
 
 /// Prints the status once, or repeatedly with `--watch`. Returns the exit code of the last round.
-async fn status(arguments: &StatusArguments, signals: &Signals) -> Result<u8> {
-    let mut hosted = match arguments.access() {
-        Some(access) => Some(HostedControlPlane::open(&access).await?),
-        None => None,
-    };
-    // Each round costs a management cluster one connection per Pod.
-    let interval = Duration::from_secs(if hosted.is_some() { 2 } else { 1 });
+async fn status(StatusArguments { output, watch, plane }: StatusArguments, signals: &Signals) -> Result<u8> {
+    let target = plane.target()?;
+    let mut observer = target.observer().await?;
     let mut last_code = None;
     loop {
         let statuses = tokio::select! {
-            statuses = status_rows(hosted.as_mut(), &arguments.selection) => statuses,
+            status = observer.status() => status.map(|it| it.instances).map_err(anyhow::Error::from),
             _ = signals.stop_requested() => return Ok(last_code.unwrap_or(FAILURE)),
         };
         let code = match statuses {
@@ -222,7 +220,7 @@ async fn status(arguments: &StatusArguments, signals: &Signals) -> Result<u8> {
                 } else {
                     NOT_READY
                 };
-                if !print(render_status(arguments, &statuses)?.as_bytes())? || !arguments.watch {
+                if !print(render_status(output, watch, &statuses)?.as_bytes())? || !watch {
                     return Ok(code);
                 }
                 code
@@ -236,76 +234,49 @@ async fn status(arguments: &StatusArguments, signals: &Signals) -> Result<u8> {
             Err(error) => return Err(error),
         };
         last_code = Some(code);
-        if tokio::time::timeout(interval, signals.stop_requested()).await.is_ok() {
+        if tokio::time::timeout(observer.interval(), signals.stop_requested()).await.is_ok() {
             return Ok(code);
         }
     }
 }
 
-async fn status_rows(
-    hosted: Option<&mut HostedControlPlane>,
-    local: &Selection,
-) -> Result<Vec<InstanceStatus>> {
-    if let Some(hosted) = hosted {
-        return Ok(hosted.status().await?);
+async fn list(ListArguments { all_namespaces, output, management }: ListArguments) -> Result<u8> {
+    let is_optional = !all_namespaces && management.is_default();
+    let mut summaries = cli_commands::list_local().await;
+    let hosted =
+        cli_commands::list_hosted(&management.access(), all_namespaces).await.map(|it| summaries.extend(it));
+    let text = match output {
+        Output::Table => cli_commands::list_table(&summaries),
+        Output::Json => serde_json::to_string_pretty(&summaries)? + "\n",
+    };
+    print(text.as_bytes())?;
+    match hosted {
+        Err(HostedError::NoKubeconfig { .. }) if is_optional => Ok(SUCCESS),
+        hosted => Ok(hosted.map(|()| SUCCESS)?),
     }
-    let paths = local.paths()?;
-    Ok(cli_local::collect_status(&cli_local::Plan::load(&paths, &local.name)?, &paths).await?)
 }
 
-fn render_status(arguments: &StatusArguments, statuses: &[InstanceStatus]) -> Result<String> {
-    let mut text = match arguments.output {
+fn render_status(output: Output, watch: bool, statuses: &[InstanceStatus]) -> Result<String> {
+    let mut text = match output {
         Output::Table => table(statuses, OffsetDateTime::now_utc()),
         Output::Json => serde_json::to_string_pretty(statuses)? + "\n",
     };
-    if arguments.watch && std::io::stdout().is_terminal() {
+    if watch && std::io::stdout().is_terminal() {
         // Move the cursor to the top left and clear the screen.
         text.insert_str(0, "\x1b[H\x1b[J");
     }
     Ok(text)
 }
 
-async fn kubeconfig(arguments: &KubeconfigArguments) -> Result<u8> {
-    let text = match (arguments.hosted.access(), arguments.ttl) {
-        (Some(access), _) if arguments.emergency => {
-            report_expiry(AdminKubeconfig::emergency_of_release(&access).await?)
-        }
-        (None, _) if arguments.emergency => {
-            let (stored, paths) = (local_kubeconfig(&arguments.selection)?, arguments.selection.paths()?);
-            let plan = cli_local::Plan::load(&paths, &arguments.selection.name)?;
-            report_expiry(stored.emergency(&cli_local::authority_client(&plan, &paths)).await?)
-        }
-        (Some(access), None) => AdminKubeconfig::of_release(&access).await?.text,
-        (Some(access), Some(ttl)) => {
-            issue_kubeconfig(&Administrator::of_release(&access).await?, ttl).await?
-        }
-        (None, None) => {
-            let stored = local_kubeconfig(&arguments.selection)?;
-            if arguments.path { stored.origin + "\n" } else { stored.text }
-        }
-        (None, Some(ttl)) => {
-            issue_kubeconfig(
-                &Administrator::direct(&local_kubeconfig(&arguments.selection)?, LOCAL_TIMEOUT)?,
-                ttl,
-            )
-            .await?
-        }
+async fn kubeconfig(KubeconfigArguments { path, ttl, emergency, plane }: KubeconfigArguments) -> Result<u8> {
+    let target = plane.target()?;
+    let text = match ttl {
+        Some(ttl) => report_expiry(target.administrator().await?.short_lived_kubeconfig(ttl).await?),
+        None if emergency => report_expiry(target.emergency_kubeconfig().await?),
+        None if path => target.kubeconfig().await?.origin + "\n",
+        None => target.kubeconfig().await?.text,
     };
     print(text.as_bytes()).map(|_| SUCCESS)
-}
-
-async fn revoke_kubeconfigs(selection: &Selection) -> Result<u8> {
-    let paths = selection.paths()?;
-    let number = cli_local::revoke_admin_kubeconfigs(&paths, &selection.name).await?;
-    let path = paths.kubeconfig();
-    print_line(&format!(
-        "Revoked all earlier admin kubeconfigs, and wrote a new one (sequence number {number}) to {}.",
-        path.display()
-    ))
-}
-
-async fn issue_kubeconfig(administrator: &Administrator, ttl: Duration) -> Result<String> {
-    Ok(report_expiry(administrator.short_lived_kubeconfig(ttl).await?))
 }
 
 fn report_expiry((text, expires): (String, OffsetDateTime)) -> String {
@@ -316,24 +287,10 @@ fn report_expiry((text, expires): (String, OffsetDateTime)) -> String {
     text
 }
 
-/// Reads the admin kubeconfig of a local control plane. Its origin is its path.
-fn local_kubeconfig(selection: &Selection) -> Result<AdminKubeconfig> {
-    let paths = selection.paths()?;
-    cli_local::read_manifest(&paths, &selection.name)?;
-    let (path, up) = (paths.kubeconfig(), paths.command("up"));
-    let origin = path.display().to_string();
-    let text = std::fs::read_to_string(&path)
-        .with_context(|| format!("cannot read {origin}; `{up}` writes it during the first start"))?;
-    Ok(AdminKubeconfig { origin, text })
-}
-
 /// Writes the archive and prints its path. Sources that cannot be read are only warnings.
-async fn diagnose(arguments: &DiagnoseArguments) -> Result<u8> {
-    let local = &arguments.selection;
-    let (name, archive) = match arguments.hosted.access() {
-        Some(access) => (access.release.to_string(), cli_diagnose::collect_hosted(&access).await?),
-        None => (local.name.to_string(), cli_diagnose::collect_local(&local.paths()?, &local.name).await?),
-    };
+async fn diagnose(DiagnoseArguments { file, plane }: DiagnoseArguments) -> Result<u8> {
+    let target = plane.target()?;
+    let (name, archive) = (target.name(), target.diagnose().await?);
     for problem in archive.problems() {
         print_error(format_args!("warning: {problem}"));
     }
@@ -341,32 +298,30 @@ async fn diagnose(arguments: &DiagnoseArguments) -> Result<u8> {
     // tar treats a file name with a colon as remote.
     let time = humantime::format_rfc3339_seconds(now.into()).to_string().replace([':', '-'], "");
     let root = format!("pilothouse-{name}-{time}");
-    let path = arguments.output.clone().unwrap_or_else(|| format!("{root}.tar.gz").into());
+    let path = file.unwrap_or_else(|| format!("{root}.tar.gz").into());
     // Files are replaced by a rename, which would destroy a device or a link such as /dev/stdout.
     let is_special = path.symlink_metadata().is_ok_and(|existing| !existing.is_file());
-    anyhow::ensure!(!is_special, "--output {}: not a regular file", path.display());
+    anyhow::ensure!(!is_special, "{}: not a regular file", path.display());
     base_fs::write_private(&path, &archive.pack(&root, now)?)?;
     print_line(&path.to_string_lossy())
 }
 
 async fn backup(command: BackupCommand, signals: &Signals) -> Result<u8> {
     match command {
-        BackupCommand::List { output, store, service } => match store.config() {
-            Some(store) => respond(signals, cli_backup::list(&store, output.is_some())).await,
+        BackupCommand::List { output, store, plane } => match store.config() {
+            Some(store) => respond(signals, cli_backup::list(&store, output == Output::Json)).await,
             None => {
-                respond(signals, ask_backup(&service, cli_backup::Request::List { json: output.is_some() }))
+                respond(signals, plane.target()?.ask_backup(Request::List { json: output == Output::Json }))
                     .await
             }
         },
-        BackupCommand::Verify { identity, cluster, store, service } => match store.config().zip(identity) {
+        BackupCommand::Verify { identity, cluster, store, plane } => match store.config().zip(identity) {
             Some((store, identity)) => {
                 respond(signals, cli_backup::verify(&store, &identity, cluster.as_deref())).await
             }
-            None => respond(signals, ask_backup(&service, cli_backup::Request::Verify)).await,
+            None => respond(signals, plane.target()?.ask_backup(Request::Verify)).await,
         },
-        BackupCommand::Create(service) => {
-            respond(signals, ask_backup(&service, cli_backup::Request::Create)).await
-        }
+        BackupCommand::Create(plane) => respond(signals, plane.target()?.ask_backup(Request::Create)).await,
         // A drill has to clean up after a signal.
         BackupCommand::Drill(arguments) => match arguments.drill()?.run(signals.stop_requested()).await? {
             Ok(report) => print_result(&report.text, report.passed),
@@ -380,41 +335,25 @@ fn respond<E: Into<anyhow::Error>>(
     response: impl Future<Output = Result<cli_backup::Response, E>>,
 ) -> impl Future<Output = Result<u8>> {
     let work = async { response.await.map_err(Into::into).and_then(|it| print_result(&it.text, it.success)) };
-    interruptible(signals, Box::pin(work), None)
+    interruptible(signals, work, None)
 }
 
 fn print_result(text: &str, success: bool) -> Result<u8> {
     print(text.as_bytes()).map(|_| if success { SUCCESS } else { FAILURE })
 }
 
-async fn ask_backup(service: &BackupService, request: cli_backup::Request) -> Result<cli_backup::Response> {
-    if let Some(access) = service.hosted.access() {
-        return Ok(cli_backup::ask_hosted(&access, request).await?);
-    }
-    let paths = service.selection.paths()?;
-    let manifest = cli_local::read_manifest(&paths, &service.selection.name)?;
-    anyhow::ensure!(
-        manifest.settings.backup.is_some(),
-        "this control plane has no backup; start it with --backup-to, or read a store with --from"
-    );
-    Ok(cli_backup::ask_local(&paths.runtime(&base_names::Component::EtcdBackup.instance(0)), request).await?)
-}
-
-/// Runs `pilothouse join-command`.
-async fn join_command(JoinArguments { ttl, selection, hosted }: &JoinArguments) -> Result<u8> {
-    let administrator = if let Some(access) = hosted.access() {
-        Administrator::of_release(&access).await?
-    } else {
-        let paths = selection.paths()?;
+async fn join_command(JoinArguments { ttl, plane }: JoinArguments) -> Result<u8> {
+    let target = plane.target()?;
+    if let Target::Local(paths, name) = &target {
         anyhow::ensure!(
-            cli_local::read_manifest(&paths, &selection.name)?.settings.advertise_address.is_some(),
+            cli_local::read_manifest(paths, name)?.settings.advertised().is_some(),
             "nodes cannot reach a control plane on 127.0.0.1; run `{}`, then `{} --advertise-address IP`",
             paths.command("down"),
             paths.command("up"),
         );
-        Administrator::direct(&local_kubeconfig(selection)?, LOCAL_TIMEOUT)?
-    };
-    let command = JoinCommand::create(administrator.client(), *ttl).await?;
+    }
+    let administrator = target.administrator().await?;
+    let command = JoinCommand::create(administrator.client(), ttl).await?;
     if command.is_internal() {
         print_error(format_args!(
             "{} is reachable only inside the management cluster; for other nodes, set \

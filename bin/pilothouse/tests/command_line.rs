@@ -4,13 +4,14 @@
 use std::path::Path;
 
 use assert_cmd::Command;
-use cli_local::{FORMAT_VERSION, Manifest, PortBlock, Requested, StateDirectory, StatePaths};
+use cli_local::{Manifest, PortBlock, StateDirectory, StatePaths};
+use supervisor_config::Document;
 use tempfile::TempDir;
 
 fn pilothouse(arguments: &[&str]) -> Command {
     let mut command = Command::cargo_bin("pilothouse").unwrap();
     command.args(arguments);
-    for variable in ["NAME", "STATE_DIR", "PORT", "COMPONENTS", "SUPERVISORS", "LOG_FORMAT", "LOG_LEVEL"] {
+    for variable in ["NAME", "STATE_DIR", "PORT", "COMPONENTS", "SUPERVISORS"] {
         command.env_remove(format!("PILOTHOUSE_{variable}"));
     }
     // A download must never reach the internet or the user's cache. Nothing listens on port 1.
@@ -40,6 +41,8 @@ fn help_texts() {
     for command in [
         "up",
         "env",
+        "list",
+        "wait",
         "status",
         "kubeconfig",
         "diagnose",
@@ -81,13 +84,9 @@ fn an_unreachable_mirror_has_its_own_exit_code_and_leaves_no_state() {
 
 /// Creates the state directory of a stopped control plane.
 fn create_control_plane(state: &Path, name: &str, components: &Path) {
-    let requested = Requested { components: Some(components.to_owned()), ..Requested::default() };
-    let manifest = Manifest {
-        format_version: FORMAT_VERSION,
-        name: name.parse().unwrap(),
-        port_block: PortBlock::candidates(name).next().unwrap(),
-        settings: requested.resolve(None).unwrap(),
-    };
+    let block = PortBlock::candidates(name).next().unwrap();
+    let values = Document::parse("{etcd: {quota: 3Gi}, hibernation: {after: 1h}}", "test").unwrap();
+    let manifest = Manifest::new(name.parse().unwrap(), block, components.to_owned(), values).unwrap();
     let paths = StatePaths::new(state.to_owned());
     StateDirectory::open_or_create(paths, &manifest.name).unwrap().record(manifest).unwrap();
 }
@@ -107,7 +106,7 @@ fn a_detached_start_prints_its_warnings() {
     let home = TempDir::new().unwrap();
     let state = home.path().join("state");
     let up = ["up", "--detach", "--state-dir", text(&state), "--components=/nowhere"];
-    for (delay, warns) in [("--hibernate-after=10m", true), ("--hibernate-after=15m", false)] {
+    for (delay, warns) in [("--set=hibernation.after=10m", true), ("--set=hibernation.after=15m", false)] {
         let errors = rejection(&[&up[..], &[delay]].concat(), 1);
         assert_eq!(errors.contains("compact etcd"), warns, "{errors}");
     }
@@ -150,14 +149,14 @@ fn invalid_usage_exits_with_2_before_any_download_or_file() {
     assert!(with(&["--etcd", "2"]).contains("use 1, 3 or 5"));
     assert!(with(&["--name", "Not_A_Name"]).contains("at most 40 lowercase letters"));
     assert!(with(&["--advertise-address", "127.0.0.1"]).contains("--advertise-address 127.0.0.1"));
-    assert!(with(&["--service-subnet", "10.0.0.0/8", "--pod-subnet", "10.0.0.0/16"]).contains("no node"));
+    assert!(with(&["--set=network.serviceSubnets={10.0.0.0/8}"]).contains("no node"));
     assert!(with(&["--no-such-flag"]).contains("--no-such-flag"));
     assert!(with(&["--etcd", "2", "--detach"]).contains("use 1, 3 or 5"));
     assert!(with(&["--etcd", "2", "--components", "/nowhere"]).contains("use 1, 3 or 5"));
     assert!(with(&["--kubernetes", "1.30"]).contains("unsupported Kubernetes version"));
     assert!(with(&["--kubernetes", "1.37", "--components", "/nowhere"]).contains("--components"));
-    assert!(with(&["--node-settings", "{nodes: {maxPods: 1}}"]).contains("unknown field `maxPods`"));
-    assert!(with(&["--node-settings", "/nowhere"]).contains("cannot read the file"));
+    assert!(with(&["--set=nodes.maxPods=1"]).contains("nodes.maxPods: unknown key"));
+    assert!(with(&["-f", "/nowhere"]).contains("cannot read the values file"));
     assert!(with(&["--timeout", "600"]).contains("--timeout"));
     assert!(!state.exists());
 }
@@ -166,12 +165,15 @@ fn invalid_usage_exits_with_2_before_any_download_or_file() {
 fn a_misplaced_secret_is_not_printed() {
     let (key, url) = ("AGE-SECRET-KEY-1HUNTER2", "s3://user:HUNTER2@bucket");
     for (arguments, remedy) in [
-        (&["up", "--backup-to=/backups", "--backup-recipient", key][..], "age-keygen -y"),
-        (&["up", "--restore-from=/backups", "--restore-identity", key], "save it in a file"),
-        (&["backup", "verify", "--from=/backups", "--identity", key], "save it in a file"),
-        (&["up", "--backup-to", url], "without credentials"),
-        (&["up", "--restore-identity=file", "--restore-from", url], "without credentials"),
-        (&["backup", "list", "--from", url], "without credentials"),
+        (
+            &["up", "--dry-run", &format!("--set=backup.url=/backups,backup.recipients={{{key}}}")][..],
+            "age-keygen -y",
+        ),
+        (&["up", &format!("--set=restore.url=/backups,restore.identityFile={key}")], "keep it in a file"),
+        (&["backup", "verify", "--store-url=/backups", "--identity", key], "save it in a file"),
+        (&["up", &format!("--set=backup.url={url},backup.recipients={{a}}")], "without credentials"),
+        (&["up", &format!("--set=restore.url={url},restore.identityFile=file")], "without credentials"),
+        (&["backup", "list", "--store-url", url], "without credentials"),
     ] {
         let message = rejection(arguments, 2);
         assert!(message.contains(remedy) && !message.contains("HUNTER2"), "{message}");
@@ -191,7 +193,7 @@ fn a_missing_component_is_named() {
 fn a_missing_control_plane_is_reported() {
     let home = TempDir::new().unwrap();
     let state = home.path().join("state");
-    for command in [&["status"][..], &["kubeconfig"], &["env"], &["logs", "etcd"]] {
+    for command in [&["status"][..], &["kubeconfig"], &["env"], &["wait"], &["logs", "etcd"]] {
         let mut arguments = command.to_vec();
         arguments.extend(["--state-dir", text(&state)]);
         let message = rejection(&arguments, 1);
@@ -223,9 +225,12 @@ fn local_and_hosted_flags_conflict() {
         assert!(message.contains("--release selects a control plane in a management cluster"), "{message}");
         assert!(message.contains(local[0]), "{message}");
     }
-    for hosted in
-        [["--namespace", "tenant"], ["--context", "far"], ["--kubeconfig", "/nowhere"], ["--timeout", "3s"]]
-    {
+    for hosted in [
+        ["--namespace", "tenant"],
+        ["--context", "far"],
+        ["--kubeconfig", "/nowhere"],
+        ["--request-timeout", "3s"],
+    ] {
         let message = rejection(&["status", hosted[0], hosted[1]], 2);
         assert!(message.contains("--release"), "{message}");
     }
@@ -278,24 +283,29 @@ fn a_foreign_directory_is_neither_used_nor_removed() {
 }
 
 #[test]
-fn a_reserved_extra_argument_is_rejected_with_a_flag_that_up_has() {
+fn a_reserved_extra_argument_is_rejected_with_the_key_to_use() {
     let directory = TempDir::new().unwrap();
-    let oidc = "--kube-apiserver-argument=--oidc-issuer-url=https://example.com";
+    let oidc = "--set=apiServer.extraArgs={--oidc-issuer-url=https://example.com}";
     let error = rejection(&["up", "--state-dir", text(directory.path()), oidc], 2);
-    assert!(
-        error.contains("--oidc-issuer-url") && error.contains("set --jwt-authenticators instead"),
-        "{error}"
-    );
+    assert!(error.contains("--oidc-issuer-url") && error.contains("apiServer.jwtAuthenticators"), "{error}");
+}
 
-    let help = help(&["up"]);
-    for (flag, reservation) in
-        base_names::Component::ALL.into_iter().flat_map(supervisor_flags::reserved_flags)
-    {
-        let alternative = reservation.alternative(supervisor_flags::Interface::Up).unwrap_or_default();
-        for named in alternative.split(' ').filter(|word| word.starts_with("--")) {
-            assert!(help.contains(&format!("  {named}")), "--{flag} names {named}, which `up` lacks");
-        }
-    }
+#[test]
+fn a_dry_run_prints_the_merged_values_and_saves_nothing() {
+    let home = TempDir::new().unwrap();
+    let state = home.path().join("state");
+    let dry_run = ["up", "--dry-run", "--state-dir", text(&state)];
+    pilothouse(&dry_run).assert().code(0);
+    assert!(!state.exists());
+    create_control_plane(&state, "local", Path::new("/stored"));
+    let given = ["--api-servers=3", "--set=hibernation=null,backup.caFile=ca,nameOverride=a"];
+    let result = pilothouse(&dry_run).args(given).current_dir("/").assert().code(0);
+    let parsed = |yaml: &[u8]| Document::parse(&String::from_utf8_lossy(yaml), "test").unwrap();
+    let expected = b"{etcd: {quota: 3Gi}, apiServer: {replicas: 3}, hibernation: null, backup: {caFile: /ca}, nameOverride: a}";
+    assert_eq!(parsed(&result.get_output().stdout), parsed(expected));
+    assert!(String::from_utf8_lossy(&result.get_output().stderr).contains("nameOverride"));
+    let saved = parsed(&pilothouse(&dry_run).output().unwrap().stdout);
+    assert_eq!(saved.get("hibernation.after").unwrap(), "1h");
 }
 
 #[test]
@@ -308,7 +318,7 @@ fn kubeconfig_and_diagnose_reject_what_they_cannot_do() {
     let home = TempDir::new().unwrap();
     let (state, archive) = (home.path().join("state"), home.path().join("archive.tar.gz"));
     create_control_plane(&state, "local", Path::new("/stored"));
-    let diagnose = |output| ["diagnose", "--state-dir", text(&state), "--output", output];
+    let diagnose = |output| ["diagnose", "--state-dir", text(&state), output];
     assert!(rejection(&diagnose(text(home.path())), 1).contains("not a regular file"));
     // A stopped control plane can be diagnosed.
     pilothouse(&diagnose(text(&archive))).assert().code(0).stdout(format!("{}\n", text(&archive)));

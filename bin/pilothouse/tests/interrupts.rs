@@ -8,9 +8,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use base_process::{ProcessIdentity, Signal};
-use cli_local::{
-    FORMAT_VERSION, Manifest, PidFile, Plan, PortBlock, Requested, SELF, StateDirectory, StatePaths,
-};
+use cli_local::{Manifest, PidFile, Plan, PortBlock, SELF, StateDirectory, StatePaths};
+use supervisor_config::Document;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
@@ -48,12 +47,8 @@ fn interrupt_and_wait(command: &mut Killed) -> (ExitStatus, Duration) {
 /// authority.
 fn with_unresponsive_authority(home: &TempDir) -> (StatePaths, TcpListener) {
     let paths = StatePaths::new(home.path().join("state"));
-    let requested = Requested { components: Some("/components".into()), ..Requested::default() };
-    let manifest = |port_block| Manifest {
-        format_version: FORMAT_VERSION,
-        name: "local".parse().unwrap(),
-        port_block,
-        settings: requested.clone().resolve(None).unwrap(),
+    let manifest = |block| {
+        Manifest::new("local".parse().unwrap(), block, "/components".into(), Document::default()).unwrap()
     };
     let free = PortBlock::candidates("interrupts").map(manifest).find_map(|manifest| {
         let plan = Plan::recorded(&manifest, &paths);

@@ -1,9 +1,13 @@
 //! The supervisor of kube-scheduler. The logic is in `kubernetes-controllers`.
 
-mod args;
-
 use std::process::ExitCode;
 
+use base_names::Component;
+use kubernetes_controllers::ControllerConfiguration;
+use supervisor_runtime::{NoExtraCommand, supervisor_main};
+
+const ABOUT: &str = "Supervises kube-scheduler: waits for the API server, renews its certificates and releases its leader Lease on exit";
+
 fn main() -> ExitCode {
-    supervisor_runtime::supervisor_main::<args::SchedulerArguments>()
+    supervisor_main::<ControllerConfiguration, NoExtraCommand>(Component::KubeScheduler, ABOUT)
 }

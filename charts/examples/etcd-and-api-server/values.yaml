@@ -11,7 +11,7 @@ etcd:
   replicas: 1
   storage: 1Gi
   # Database size at which etcd rejects writes. Must be smaller than the volume.
-  quotaBytes: 536870912
+  quota: 512Mi
 apiServer:
   replicas: 1
 serviceSubnet: 10.96.0.0/16

@@ -40,14 +40,14 @@
 {{ regexReplaceAll ":[0-9]+$" . "" | trimPrefix "[" | trimSuffix "]" }}
 {{- end }}
 
-{{/* Flags that set the endpoints of the hosted cluster's `kubernetes` Service. Argument: context.
+{{/* The endpoints of the hosted cluster's `kubernetes` Service, as JSON. Argument: context.
      The addresses are `endpointAddresses`, or else the external addresses unless they lead to a
      router. The endpoints are their IPs, or else their host names, or else the chart's own
      Service. All endpoints share one port, so entries whose port differs from the first are
      skipped. Loopback addresses are skipped too: they are only useful for port forwarding. */}}
-{{- define "pilothouse.endpointArguments" -}}
+{{- define "pilothouse.advertisedEndpoints" -}}
 {{- $ports := dict -}}
-{{- $hosts := dict "--endpoint-address" list "--endpoint-name" list -}}
+{{- $hosts := dict "addresses" list "names" list -}}
 {{- $addresses := include "pilothouse.endpointAddresses" . | fromYamlArray -}}
 {{- if not (or $addresses (include "pilothouse.isRouted" .)) -}}
 {{- $addresses = include "pilothouse.externalAddresses" . | fromYamlArray -}}
@@ -55,19 +55,17 @@
 {{- range $addresses -}}
 {{- $host := include "pilothouse.externalHost" . -}}
 {{- $port := regexFind "[0-9]+$" . -}}
-{{- $flag := regexMatch "^[0-9.]+$|:" $host | ternary "--endpoint-address" "--endpoint-name" -}}
-{{- if and (not (include "pilothouse.isLoopback" $host)) (eq $port (get $ports $flag | default $port)) -}}
-{{- $_ := set $ports $flag $port -}}
-{{- $_ := set $hosts $flag (append (get $hosts $flag) $host) -}}
+{{- $key := regexMatch "^[0-9.]+$|:" $host | ternary "addresses" "names" -}}
+{{- if and (not (include "pilothouse.isLoopback" $host)) (eq $port (get $ports $key | default $port)) -}}
+{{- $_ := set $ports $key $port -}}
+{{- $_ := set $hosts $key (append (get $hosts $key) $host) -}}
 {{- end -}}
 {{- end -}}
-{{- $flag := get $hosts "--endpoint-address" | empty | ternary "--endpoint-name" "--endpoint-address" -}}
-{{- with get $hosts $flag -}}
-{{ include "pilothouse.repeated" (list $flag .) }}
-- --endpoint-port={{ get $ports $flag }}
+{{- $key := get $hosts "addresses" | empty | ternary "names" "addresses" -}}
+{{- with get $hosts $key -}}
+{{ dict $key . "port" (get $ports $key | atoi) | toJson }}
 {{- else -}}
-- --endpoint-service={{ include "pilothouse.name" (list . "kube-apiserver") }}
-- --endpoint-port={{ .Values.apiServer.service.port }}
+{{ dict "service" (include "pilothouse.name" (list . "kube-apiserver")) "port" .Values.apiServer.service.port | toJson }}
 {{- end }}
 {{- end }}
 

@@ -1,50 +1,98 @@
-{{/* Arguments shared by several Pilothouse binaries. tests/chart checks that every flag exists.
+{{/* The arguments of the Pilothouse binaries. docs/reference/configuration.md lists their keys.
+     They are in the Pod template, so a change rolls exactly the Pods that receive the key.
      A "component" argument is the dict described in _pod.tpl. */}}
 
-{{/* Logging flags. Argument: context. */}}
-{{- define "pilothouse.logArguments" -}}
-- --log-format={{ .Values.logging.format }}
-- {{ printf "--log-level=%s" .Values.logging.level | quote }}
-{{- end }}
-
-{{/* Flags of every component except the certificate-authority. Argument: component. */}}
-{{- define "pilothouse.commonArguments" -}}
+{{/* `run` and the settings of a component. These are:
+     - the shared settings below
+     - the component's own section of the values, without the listed keys
+     - the YAML of the template "pilothouse.settings.<component name>"
+     Argument: list component section-name keys-to-omit. */}}
+{{- define "pilothouse.arguments" -}}
+{{- $component := first . -}}
+{{- $settings := include "pilothouse.sharedSettings" $component | fromYaml -}}
+{{- $own := omit (deepCopy $component.values) "image" "supervisorImage" "resources" "pod" "extraEnv"
+      "serviceAccountAnnotations" "terminationGracePeriodSeconds" "replicas" "extraArgs" -}}
+{{- range last . -}}
+{{- $_ := unset $own . -}}
+{{- end -}}
+{{- include "pilothouse.removeEmpty" $own -}}
+{{- $_ := set $settings (index . 1) $own -}}
+{{- $specific := include (printf "pilothouse.settings.%s" $component.name) $component.root | fromYaml -}}
 - run
-- --health-address={{ include "pilothouse.listen" (list .root 8686) }}
-- --runtime-directory=/run/pilothouse
-- --authority-url=https://{{ include "pilothouse.host" (list .root "certificate-authority") }}:8443
-- --caller-token-file=/var/run/secrets/pilothouse/caller-token
-- --trust-config-map={{ include "pilothouse.name" (list .root "trust") }}
-{{ include "pilothouse.logArguments" .root }}
-{{- end }}
-
-{{/* Flags of every supervisor. Argument: component. */}}
-{{- define "pilothouse.supervisorArguments" -}}
-{{ include "pilothouse.commonArguments" . }}
-- --pod-address=$(POD_IPS)
-- --pod-uid=$(POD_UID)
-- --restart-lease={{ include "pilothouse.name" (list .root (printf "restart-%s" .name)) }}
-{{- end }}
-
-{{/* Flags of the supervisors of leader-elected components. Argument: component. */}}
-{{- define "pilothouse.leaderElectedArguments" -}}
-{{ include "pilothouse.supervisorArguments" . }}
-- --api-server={{ include "pilothouse.apiServerURL" .root }}
-- --api-server-replicas={{ include "pilothouse.host" (list .root "kube-apiserver-addresses") }}:6443
-- --api-server-health-port=8686
-- {{ printf "--bind-address=%s" .root.Values.listenAddress | quote }}
-- --shutdown-timeout={{ include "pilothouse.controllerShutdownTimeout" . }}s
-- --leader-shutdown-delay={{ include "pilothouse.controllerLeaderShutdownDelay" . }}s
-{{- with include "pilothouse.hibernationArguments" .root }}
-{{ . }}
+{{ include "pilothouse.settingArguments" (mergeOverwrite $settings $specific) }}
+{{- if not $component.service }}
+- --set=instance.addresses={$(POD_IPS)},instance.podUID=$(POD_UID)
 {{- end }}
 {{- end }}
 
-{{/* Repeats a flag for each entry. Argument: list flag entries. */}}
-{{- define "pilothouse.repeated" -}}
-{{- $flag := first . -}}
-{{- range last . }}
-- {{ printf "%s=%v" $flag . | quote }}
+{{/* One argument for each section that has keys. Argument: dict of settings. */}}
+{{- define "pilothouse.settingArguments" -}}
+{{- with .Error }}{{ fail . }}{{ end -}}
+{{- $arguments := list -}}
+{{- range $section, $value := . -}}
+{{- if or $value (kindIs "bool" $value) -}}
+{{- /* The kubelet would expand $(NAME) in an argument, for example in a Corefile. */ -}}
+{{- $arguments = append $arguments (printf "--set-json=%s=%s" $section (toRawJson $value | replace "$" "\\u0024")) -}}
+{{- end -}}
+{{- end -}}
+{{ toYaml $arguments }}
+{{- end }}
+
+{{/* Removes empty strings, lists and maps in place, except inside an upstream configuration.
+     A binary gives a missing key its default, and Helm also removes keys that a user sets to null.
+     So a list with a non-empty default must be passed explicitly, with `default list`. Argument: dict. */}}
+{{- define "pilothouse.removeEmpty" -}}
+{{- range $key, $value := . -}}
+{{- if and (kindIs "map" $value) (not (hasSuffix "configuration" (lower $key))) -}}
+{{- include "pilothouse.removeEmpty" $value -}}
+{{- end -}}
+{{- if has (toJson $value) (list "null" `""` "[]" "{}") -}}
+{{- $_ := unset $ $key -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/* The settings of all components, as YAML. Argument: component. */}}
+{{- define "pilothouse.sharedSettings" -}}
+logging: {{ toJson .root.Values.logging }}
+listenAddress: {{ toJson .root.Values.listenAddress }}
+{{- if ne .name "certificate-authority" }}
+peers:
+  certificate-authority:
+    url: https://{{ include "pilothouse.host" (list .root "certificate-authority") }}:8443
+state:
+  trust: {object: {{ include "pilothouse.name" (list .root "trust") }}}
+  {{- if not .service }}
+  restartLock: {object: {{ include "pilothouse.name" (list .root (printf "restart-%s" .name)) }}}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The settings of a leader-elected component, as YAML. Argument: list context section-name. */}}
+{{- define "pilothouse.leaderElectedSettings" -}}
+{{- $root := first . -}}
+{{ last . }}:
+  supervision:
+    shutdownTimeout: {{ include "pilothouse.controllerShutdownTimeout" . }}s
+    leaderShutdownDelay: {{ include "pilothouse.controllerLeaderShutdownDelay" . }}s
+peers:
+  kube-apiserver:
+    url: {{ include "pilothouse.apiServerURL" $root }}
+    service: {{ include "pilothouse.host" (list $root "kube-apiserver-addresses") }}
+    {{- if ($root.Values.hibernation).after }}
+    hibernates: true
+    {{- end }}
+{{- end }}
+
+{{/* `peers.kube-apiserver` for components that must not keep the API servers awake (ADR 44), as
+     YAML. Argument: context. */}}
+{{- define "pilothouse.internalApiServer" -}}
+{{- if (.Values.hibernation).after -}}
+url: https://{{ include "pilothouse.host" (list . "kube-apiserver-internal") }}:6443
+service: {{ include "pilothouse.host" (list . "kube-apiserver-addresses") }}
+hibernates: true
+{{- else -}}
+url: {{ include "pilothouse.apiServerURL" . }}
 {{- end }}
 {{- end }}
 
@@ -56,18 +104,5 @@
 - {{ index . 1 }}
 {{- range concat (index . 2) ($component.values.extraArgs | default list) }}
 - {{ . | quote }}
-{{- end }}
-{{- end }}
-
-{{/* A YAML list with the --feature-gates flag, or an empty list. Argument: context. */}}
-{{- define "pilothouse.featureGates" -}}
-{{- $gates := list -}}
-{{- range $name, $on := .Values.featureGates }}
-{{- $gates = append $gates (printf "%s=%t" $name $on) }}
-{{- end }}
-{{- if $gates }}
-- --feature-gates={{ join "," $gates }}
-{{- else -}}
-[]
 {{- end }}
 {{- end }}

@@ -7,7 +7,7 @@ from this list.
 
   name             The component name, as in crates/base/names.
   apiServerClient  True if the component connects to the API servers.
-  leaderElected    True if its supervisor uses "pilothouse.leaderElectedArguments", and so also
+  leaderElected    True if its supervisor uses "pilothouse.leaderElectedSettings", and so also
                    connects to the API servers' supervisors.
 */}}
 {{- define "pilothouse.components" -}}

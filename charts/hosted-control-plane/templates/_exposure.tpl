@@ -98,20 +98,13 @@ selector:
 {{- end -}}
 {{- end }}
 
-{{/* Flags that tell cluster-bootstrap where agents connect. */}}
-{{- define "pilothouse.konnectivityArguments" -}}
-{{- if .Values.konnectivity.enabled -}}
+{{/* The setting `advertise.konnectivity`, as one line of YAML. */}}
+{{- define "pilothouse.advertisedKonnectivity" -}}
 {{- with include "pilothouse.konnectivityAddress" . -}}
-- {{ printf "--konnectivity-address=%s" . | quote }}
+{address: {{ quote . }}}
 {{- else -}}
-- --konnectivity-service={{ include "pilothouse.name" (list . "konnectivity") }}
+{service: {{ include "pilothouse.name" (list . "konnectivity") }}}
 {{- end -}}
-{{- end -}}
-{{- end }}
-
-{{/* The destinations that API servers dial without the tunnel, as a YAML list of HOST:PORT. */}}
-{{- define "pilothouse.directEgress" -}}
-{{ .Values.apiServer.directEgress | default list | toYaml }}
 {{- end }}
 
 {{/* Validation errors, as a YAML list. */}}
@@ -187,7 +180,7 @@ selector:
 {{- if and (eq $service.type "LoadBalancer") $api.service.annotations (not $konnectivity.service.type) (not $service.annotations) -}}
 {{- $errors = append $errors "Konnectivity gets a load balancer of its own, without apiServer.service.annotations. Set konnectivity.service.annotations, or set konnectivity.service.type to LoadBalancer if it needs none." -}}
 {{- end -}}
-{{- $direct := include "pilothouse.directEgress" . | fromYamlArray -}}
+{{- $direct := $api.directEgress | default list -}}
 {{- range $api.extraArgs -}}
 {{- $flag := regexFind "^--[a-z-]+" (replace "_" "-" .) -}}
 {{- if and (not $direct) (regexMatch "^--(audit-webhook|authentication-token-webhook|authorization-webhook|tracing)-config-file$" $flag) -}}

@@ -4,7 +4,10 @@
 {{/* "true" if the text is HOST:PORT, or nothing. Argument: list host-name-pattern text. */}}
 {{- define "pilothouse.isHostPort" -}}
 {{- $pattern := printf "^(\\[[0-9a-fA-F:]+\\]|%s):[1-9][0-9]{0,4}$" (first .) -}}
-{{- if and (regexMatch $pattern (last .)) (le (regexFind "[0-9]+$" (last .) | atoi) 65535) }}true{{ end -}}
+{{- if and (regexMatch $pattern (last .)) (le (regexFind "[0-9]+$" (last .) | atoi) 65535) -}}
+{{- $host := include "pilothouse.externalHost" (last .) -}}
+{{- if not (and (hasPrefix "[" (last .)) (include "pilothouse.subnetError" (printf "%s/128" $host))) }}true{{ end -}}
+{{- end -}}
 {{- end }}
 
 {{/* Validation errors, as a YAML list. Argument: context. */}}
@@ -22,7 +25,8 @@
 {{- end -}}
 
 {{- with .Values.nodes.joinAddress -}}
-{{- if not (include "pilothouse.isHostPort" (list "[A-Za-z0-9]([-.A-Za-z0-9]*[A-Za-z0-9])?" .)) -}}
+{{- $label := "[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?" -}}
+{{- if not (include "pilothouse.isHostPort" (list (printf "%s(\\.%[1]s)*" $label) .)) -}}
 {{- $errors = append $errors (printf "nodes.joinAddress: %q is not HOST:PORT. Write it like api.example.com:6443 or [2001:db8::9]:6443." .) -}}
 {{- end -}}
 {{- end -}}

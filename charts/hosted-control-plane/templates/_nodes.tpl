@@ -1,7 +1,7 @@
-{{/* The flags with which cluster-bootstrap lets nodes join. */}}
+{{/* The settings with which cluster-bootstrap lets nodes join. */}}
 
-{{/* Argument: context. */}}
-{{- define "pilothouse.nodeArguments" -}}
+{{/* `reservedNames` and `join` of the section `advertise`, as YAML. Argument: context. */}}
+{{- define "pilothouse.joinSettings" -}}
 {{- $api := .Values.apiServer -}}
 {{- $external := include "pilothouse.externalAddresses" . | fromYamlArray -}}
 {{- $reserved := $api.certSANs | default list -}}
@@ -12,57 +12,40 @@
 {{- range $external -}}
 {{- $reserved = append $reserved (include "pilothouse.externalHost" .) -}}
 {{- end -}}
-- --cluster-name={{ include "pilothouse.release" . }}
-- --cluster-domain={{ .Values.network.dnsDomain }}
-- --version-record-config-map={{ include "pilothouse.name" (list . "version-record") }}
-{{- include "pilothouse.repeated" (list "--service-subnet" .Values.network.serviceSubnets) }}
-{{- include "pilothouse.repeated" (list "--pod-subnet" .Values.network.podSubnets) }}
-{{- include "pilothouse.repeated" (list "--reserved-name" $reserved) }}
-{{- if $external }}
-- {{ printf "--join-address=%s" (first $external) | quote }}
-{{- else if ne $api.service.type "LoadBalancer" }}
-- --join-address={{ include "pilothouse.host" (list . "kube-apiserver") }}:{{ $api.service.port }}
-{{- end }}
-{{- if eq $api.service.type "LoadBalancer" }}
-- --join-service={{ include "pilothouse.name" (list . "kube-apiserver") }}
-{{- end }}
-{{- /* The kubelet would expand $(NAME) in an argument, for example in a Corefile. */}}
-- {{ printf "--node-settings=%s" (include "pilothouse.nodeSettings" .) | replace "$" "\\u0024" | quote }}
+reservedNames: {{ toJson $reserved }}
+join:
+  {{- if $external }}
+  address: {{ first $external | quote }}
+  {{- else if ne $api.service.type "LoadBalancer" }}
+  address: {{ include "pilothouse.host" (list . "kube-apiserver") }}:{{ $api.service.port }}
+  {{- end }}
+  {{- if eq $api.service.type "LoadBalancer" }}
+  service: {{ include "pilothouse.name" (list . "kube-apiserver") }}
+  {{- end }}
 {{- end }}
 
-{{/* The values `nodes` and `addons` as JSON, with complete image repositories. Argument: context. */}}
+{{/* The sections `nodes` and `addons` as YAML, with complete image repositories. cluster-bootstrap
+     chooses the default tags, because kubernetesVersion is ahead of the API servers during an
+     upgrade. Argument: context. */}}
 {{- define "pilothouse.nodeSettings" -}}
-{{- $nodes := .Values.nodes -}}
-{{- $serving := $nodes.servingCertificates -}}
-{{- $addons := .Values.addons -}}
-{{- $dns := include "pilothouse.addon" (list . $addons.coreDNS "coredns/coredns") | fromJson -}}
-{{- $proxy := include "pilothouse.addon" (list . $addons.kubeProxy "kube-proxy") | fromJson -}}
-{{- $_ := set $dns "replicas" $addons.coreDNS.replicas -}}
-{{- $_ := set $dns "corefile" $addons.coreDNS.corefile -}}
-{{- $_ := set $proxy "configuration" ($addons.kubeProxy.configuration | default dict) -}}
-{{- dict
-      "nodes" (dict
-        "joinAddress" $nodes.joinAddress
-        "kubeletConfiguration" ($nodes.kubeletConfiguration | default dict)
-        "servingCertificates" (dict
-          "approve" $serving.approve
-          "allowedCIDRs" ($serving.allowedCIDRs | default list)
-          "allowedDNSSuffixes" ($serving.allowedDNSSuffixes | default list)))
-      "addons" (dict
-        "imagePullSecrets" ($addons.imagePullSecrets | default (include "pilothouse.secretNames" (.Values.global).imagePullSecrets | fromYamlArray))
-        "coreDNS" $dns
-        "kubeProxy" $proxy
-        "konnectivityAgent" (include "pilothouse.addon" (list . $addons.konnectivityAgent "kas-network-proxy/proxy-agent") | fromJson))
-    | toJson -}}
-{{- end }}
-
-{{/* The settings that all add-ons have, as JSON. cluster-bootstrap chooses the default tag, because
-     kubernetesVersion is ahead of the API servers during an upgrade.
-     Argument: list context values image-name. */}}
-{{- define "pilothouse.addon" -}}
-{{- $values := index . 1 -}}
-{{- $given := mergeOverwrite (dict "repository" "" "tag" "" "digest" "") ($values.image | default dict) -}}
-{{- $tagged := include "pilothouse.kubernetesImage" (list (first .) (dict "repository" $given.repository "tag" "-") (last .)) -}}
-{{- $image := set $given "repository" (trimSuffix ":-" $tagged) -}}
-{{- dict "enabled" $values.enabled "image" $image "resources" ($values.resources | default dict) | toJson -}}
+{{- $addons := deepCopy .Values.addons -}}
+{{- $global := include "pilothouse.secretNames" (.Values.global).imagePullSecrets | fromYamlArray -}}
+{{- $_ := set $addons "imagePullSecrets" ($addons.imagePullSecrets | default $global) -}}
+{{- $settings := dict "nodes" (omit (deepCopy .Values.nodes) "delayCARotation") "addons" $addons -}}
+{{- include "pilothouse.removeEmpty" $settings -}}
+{{- range $key, $name := dict "coreDNS" "coredns/coredns" "kubeProxy" "kube-proxy" "konnectivityAgent" "kas-network-proxy/proxy-agent" -}}
+{{- $addon := get $addons $key -}}
+{{- $image := $addon.image | default dict -}}
+{{- $tagged := include "pilothouse.kubernetesImage" (list $ (dict "repository" $image.repository "tag" "-") $name) -}}
+{{- $_ := set $addon "image" (set $image "repository" (trimSuffix ":-" $tagged)) -}}
+{{- /* Only an explicit null keeps cluster-bootstrap from adding a default that the user removed. */ -}}
+{{- $resources := $addon.resources | default dict -}}
+{{- range list "requests" "limits" -}}
+{{- $given := index $resources . -}}
+{{- $_ := set $resources . (and $given (mergeOverwrite (dict "cpu" nil "memory" nil) $given)) -}}
+{{- end -}}
+{{- $_ := set $addon "resources" $resources -}}
+{{- end -}}
+nodes: {{ toJson $settings.nodes }}
+addons: {{ toJson $addons }}
 {{- end }}

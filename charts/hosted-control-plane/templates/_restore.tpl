@@ -1,30 +1,28 @@
 {{/* Restore from a backup, and import of an existing cluster. Argument: context, unless noted. */}}
 
-{{/* Identifies a restore. The key Secrets record it, so that a changed value is rejected instead of
-     being ignored. The query of the URL only says how to reach the store. */}}
-{{- define "pilothouse.restoreRequest" -}}
-{{- with .Values.restore -}}
-{{ .url | splitList "?" | first }}
-{{- with .cluster }} ({{ . }}){{ end }}
-{{- with .time }} at {{ . }}{{ end }}
-{{- with .revision }} at revision {{ int64 . }}{{ end }}
-{{- end }}
-{{- end }}
-
-{{/* Flags of the certificate-authority. A backup has the imported keys, so a restore ignores `import`. */}}
-{{- define "pilothouse.keySourceArguments" -}}
+{{/* Settings of the certificate-authority, as YAML. A backup has the imported keys, so a restore
+     ignores `import`. The query of the URL only says how to reach the store. */}}
+{{- define "pilothouse.keySourceSettings" -}}
 {{- if .Values.restore.url -}}
-- {{ printf "--restore-request=%s" (include "pilothouse.restoreRequest" .) | quote }}
-- --restore-identity-secret={{ .Values.restore.identitySecret }}
+{{- $restore := pick .Values.restore "identitySecret" "cluster" "time" "revision" -}}
+restore: {{ set $restore "url" (.Values.restore.url | splitList "?" | first) | toJson }}
 {{- else if .Values.import.secretName -}}
-- --import-secret={{ .Values.import.secretName }}
-{{- if .Values.import.awaitSnapshot }}
-- --import-with-snapshot
-{{- end }}
+import: {{ pick .Values.import "secretName" "awaitSnapshot" | toJson }}
 {{- end }}
 {{- end }}
 
-{{/* RBAC rules that the certificate-authority needs for those flags. */}}
+{{/* The keys of `backup` with which a process reaches the store, as YAML. Argument: backup values. */}}
+{{- define "pilothouse.backupStore" -}}
+url: {{ toJson .url }}
+{{- if .credentialsSecret }}
+credentialsDirectory: /var/run/secrets/backup
+{{- end }}
+{{- if .caBundle }}
+caFile: /etc/pilothouse/backup/ca.crt
+{{- end }}
+{{- end }}
+
+{{/* RBAC rules that the certificate-authority needs for the source of its keys. */}}
 {{- define "pilothouse.keySourceRules" -}}
 {{- with .Values.restore.url | empty | ternary .Values.import.secretName .Values.restore.identitySecret -}}
 - apiGroups: [""]
@@ -45,6 +43,27 @@
 {{- end -}}
 {{- end }}
 
+{{/* The settings of the init container, as YAML. */}}
+{{- define "pilothouse.settings.restore" -}}
+{{- $restore := .Values.restore -}}
+logging: {{ toJson .Values.logging }}
+management:
+  release: {{ include "pilothouse.release" . | quote }}
+restore:
+  {{- omit $restore "identitySecret" "credentialsSecret" "caBundle" "serviceAccountAnnotations" "extraEnv" | toYaml | nindent 2 }}
+  identityFile: /var/run/secrets/restore/identity/identity
+  {{- if $restore.credentialsSecret }}
+  credentialsDirectory: /var/run/secrets/restore/credentials
+  {{- end }}
+  {{- if $restore.caBundle }}
+  caFile: /etc/pilothouse/restore/ca.crt
+  {{- end }}
+{{- with include "pilothouse.secondStore" . | fromYaml }}
+backup:
+  {{- include "pilothouse.backupStore" . | nindent 2 }}
+{{- end }}
+{{- end }}
+
 {{/* The init container that stages the backup on etcd's volume, as a YAML list. */}}
 {{- define "pilothouse.restoreContainers" -}}
 {{- $restore := .Values.restore -}}
@@ -56,39 +75,8 @@
   command: [/etcd-backup]
   args:
     - restore
-    - --release={{ include "pilothouse.release" . }}
-    - --pod-name=$(POD_NAME)
-    - {{ printf "--request=%s" (include "pilothouse.restoreRequest" .) | quote }}
-    - {{ printf "--store-url=%s" $restore.url | quote }}
-    - --identity-file=/var/run/secrets/restore/identity/identity
-    {{- if $restore.credentialsSecret }}
-    - --store-credentials-dir=/var/run/secrets/restore/credentials
-    {{- end }}
-    {{- if $restore.caBundle }}
-    - --store-ca-file=/etc/pilothouse/restore/ca.crt
-    {{- end }}
-    {{- with $restore.cluster }}
-    - {{ printf "--cluster=%s" . | quote }}
-    {{- end }}
-    {{- with $restore.ignoreTimeline }}
-    - {{ printf "--ignore-timeline=%s" . | quote }}
-    {{- end }}
-    {{- with $backup.url }}
-    - {{ printf "--backup-url=%s" . | quote }}
-    {{- end }}
-    {{- if $backup.credentialsSecret }}
-    - --backup-credentials-dir=/var/run/secrets/backup
-    {{- end }}
-    {{- if $backup.caBundle }}
-    - --backup-ca-file=/etc/pilothouse/backup/ca.crt
-    {{- end }}
-    {{- with $restore.time }}
-    - --time={{ . }}
-    {{- end }}
-    {{- with $restore.revision }}
-    - --revision={{ int64 . }}
-    {{- end }}
-    {{- include "pilothouse.logArguments" . | nindent 4 }}
+    {{- include "pilothouse.settingArguments" (include "pilothouse.settings.restore" . | fromYaml) | nindent 4 }}
+    - --set=instance.name=$(POD_NAME)
   env:
     - name: POD_NAME
       valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -49,7 +49,7 @@
 {{- end -}}
 {{- range $variable := $values.extraEnv -}}
 {{- $name := toString $variable.name -}}
-{{- $flag := regexReplaceAll "^(ETCD|PILOTHOUSE)_" $name "" | lower | replace "_" "-" -}}
+{{- $flag := trimPrefix "ETCD_" $name | lower | replace "_" "-" -}}
 {{- $problem := "" -}}
 {{- if has $name (list "POD_IP" "POD_IPS" "POD_UID") -}}
 {{- $problem = "the chart sets it. Use another name" -}}
@@ -60,8 +60,8 @@
 {{- else if and $values.metricsPort (eq $flag "listen-metrics-urls") -}}
 {{- $problem = "etcd.metricsPort sets that flag. Remove one of them" -}}
 {{- end -}}
-{{- else if and (hasPrefix "PILOTHOUSE_" $name) (include "pilothouse.passesFlag" (list $ $key $flag)) -}}
-{{- $problem = printf "the chart passes --%s, which takes precedence. Set the chart's value for that flag instead" $flag -}}
+{{- else if hasPrefix "PILOTHOUSE_" $name -}}
+{{- $problem = "Pilothouse reads no settings from the environment. Set the chart's value instead, such as logging.level or etcd.supervision.maxCrashes" -}}
 {{- end -}}
 {{- with $problem -}}
 {{- $errors = append $errors (printf "%s.extraEnv: %s is not allowed: %s." $key $name .) -}}
@@ -79,14 +79,4 @@
 {{- end -}}
 {{- end -}}
 {{ toYaml $errors }}
-{{- end }}
-
-{{/* Returns "true" if the chart passes a flag to a component's Pilothouse binary. It renders the
-     workload, so that there is no second list of flags. Argument: list context values-key flag. */}}
-{{- define "pilothouse.passesFlag" -}}
-{{- $root := first . -}}
-{{- $key := index . 1 -}}
-{{- $file := get (dict "etcd" "etcd/statefulset.yaml" "apiServer" "apiserver/deployment.yaml") $key | default (printf "%s/deployment.yaml" (kebabcase $key)) -}}
-{{- $own := include (printf "%s/%s" $root.Template.BasePath $file) $root | splitList "- --\n" | first -}}
-{{- if regexMatch (printf "- \"?--%s[=\n]" (regexQuoteMeta (last .))) $own -}}true{{- end -}}
 {{- end }}

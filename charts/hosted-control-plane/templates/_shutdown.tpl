@@ -1,4 +1,4 @@
-{{/* Shutdown and restart timing. Every template here returns a number of seconds. */}}
+{{/* Shutdown timing. Every template here returns a number of seconds. */}}
 
 {{/* Time that an API server keeps serving after SIGTERM. kube-proxy notices a deleted Pod within
      1 to 2 s. Load balancers run their own health checks, commonly three at 10 s intervals.
@@ -19,13 +19,6 @@
 
 {{- define "pilothouse.apiServerGracePeriod" -}}
 {{ .Values.apiServer.terminationGracePeriodSeconds | default (include "pilothouse.apiServerShutdownTime" .) | int }}
-{{- end }}
-
-{{/* Minimum time between an API server's crash and its restart. The readiness probe needs to fail
-     twice, 1 s apart, and a new API server takes another second to answer. Argument: context. */}}
-{{- define "pilothouse.apiServerMinRestartDelay" -}}
-{{- $default := gt (int .Values.apiServer.replicas) 1 | ternary "2s" "0s" -}}
-{{ include "pilothouse.seconds" (.Values.apiServer.minRestartDelay | default $default) }}
 {{- end }}
 
 {{/* etcd needs 7 s to close client streams and 7 s to transfer leadership. The timeout is about

@@ -1,5 +1,6 @@
 {{- /* Rejects invalid combinations of values and reports all errors at once. Each error says what
-       to set. values.schema.json checks most single values. This template renders no objects. */}}
+       to set. values.schema.json checks most single values. This template renders no objects.
+       tests/chart/settings.yaml checks that the binaries have the same rules. */}}
 {{- $errors := include "pilothouse.formatErrors" . | fromYamlArray }}
 {{- $api := .Values.apiServer }}
 {{- $service := $api.service }}
@@ -38,6 +39,12 @@
 {{- with include "pilothouse.subnetError" $subnet }}
 {{- $valid = false }}
 {{- $errors = append $errors (printf "%s: %s %s." $key $subnet .) }}
+{{- else }}
+{{- $bits := include "pilothouse.addressBits" (regexReplaceAll "/.*$" $subnet "") }}
+{{- /* 127.0.0.0/8, 224.0.0.0/4, ::1 and ff00::/8. */}}
+{{- if regexMatch "^(01111111.{24}|1110.{28}|0{127}1|1{8}.{120})$" $bits }}
+{{- $errors = append $errors (printf "%s: %s is a loopback or multicast range. Use a private range." $key $subnet) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -127,6 +134,7 @@
 {{- /* Shortest durations: name, value, minimum. */}}
 {{- range list
       (list "etcd.defragmentation.settleTime" .Values.etcd.defragmentation.settleTime "6s")
+      (list "etcd.updateSettleTime" .Values.etcd.updateSettleTime "8s")
       (list "apiServer.encryption.kms.timeout" $api.encryption.kms.timeout "1s")
       (list "test.timeout" .Values.test.timeout "1s")
       (list "test.stepTimeout" .Values.test.stepTimeout "1s") }}
@@ -146,6 +154,7 @@
 {{- end }}
 
 {{- /* etcd's storage. */}}
+{{- $errors = concat $errors (include "pilothouse.externalEtcdErrors" . | fromYamlArray) }}
 {{- $size := include "pilothouse.bytes" .Values.etcd.storage.size | int64 }}
 {{- $quota := include "pilothouse.bytes" .Values.etcd.quota | int64 }}
 {{- /* etcd keeps six WAL files of 64 MB each (server/etcdmain --max-wals, server/storage/wal). */}}

@@ -4,51 +4,76 @@ release: {name: demo}
 tests:
   - it: uses the Service's address by default
     asserts:
-      - notContains: {path: "spec.template.spec.containers[0].args", content: --external-address, any: true}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
+          pattern: '"externalAddresses":\[\]'
         template: certificate-authority/deployment.yaml
-      - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-service=demo-kube-apiserver}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"endpoints":{"port":6443,"service":"demo-kube-apiserver"}'
         template: cluster-bootstrap/deployment.yaml
   - it: adds the node port to host names and IPs
     set: {apiServer.service: {type: NodePort, nodePort: 30443}, apiServer.externalAddresses: [api.example.com, 192.0.2.1]}
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: "--external-address=api.example.com:30443"}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
+          pattern: '"api.example.com:30443"'
         template: certificate-authority/deployment.yaml
-      - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-address=192.0.2.1}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"endpoints":{"addresses":\["192.0.2.1"'
         template: cluster-bootstrap/deployment.yaml
-      - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-port=30443}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"port":30443}'
         template: cluster-bootstrap/deployment.yaml
   - it: resolves host names if there are no IPs
     set: {apiServer.service: {type: NodePort, nodePort: 30443}, apiServer.externalAddresses: [api.example.com, api.example.org, "api.example.net:443"]}
     template: cluster-bootstrap/deployment.yaml
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-name=api.example.com}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-name=api.example.org}
-      - notContains: {path: "spec.template.spec.containers[0].args", content: --endpoint-name=api.example.net}
-      - notContains: {path: "spec.template.spec.containers[0].args", content: --endpoint-service=demo-kube-apiserver}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-port=30443}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"endpoints":{"names":\["api.example.com","api.example.org"\],'
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"port":30443}'
   - it: prefers IPs to host names as endpoints
     set: {apiServer.externalAddresses: ["api.example.com:443", "192.0.2.1:6444", "192.0.2.2:6444"]}
     template: cluster-bootstrap/deployment.yaml
     asserts:
-      - notContains: {path: "spec.template.spec.containers[0].args", content: --endpoint-name=api.example.com}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-address=192.0.2.1}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-address=192.0.2.2}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-port=6444}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"endpoints":{"addresses":\["192.0.2.1"'
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"endpoints":{"addresses":\["192.0.2.1","192.0.2.2"\],"port":6444}'
   - it: does not use loopback addresses as endpoints
     set: {apiServer.externalAddresses: [localhost, 127.0.0.1, "[::1]:6443"]}
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: "--external-address=localhost:6443"}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
+          pattern: '"localhost:6443"'
         template: certificate-authority/deployment.yaml
-      - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-service=demo-kube-apiserver}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"endpoints":{"port":6443,"service":"demo-kube-apiserver"}'
         template: cluster-bootstrap/deployment.yaml
   - it: accepts IPv6 addresses with and without a port
     set: {apiServer.externalAddresses: ["[2001:db8::1]:443", "[2001:db8::2]"]}
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: "--external-address=[2001:db8::1]:443"}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
+          pattern: '"\[2001:db8::1\]:443"'
         template: certificate-authority/deployment.yaml
-      - contains: {path: "spec.template.spec.containers[0].args", content: "--external-address=[2001:db8::2]:6443"}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
+          pattern: '"\[2001:db8::2\]:6443"'
         template: certificate-authority/deployment.yaml
-      - contains: {path: "spec.template.spec.containers[0].args", content: "--endpoint-address=2001:db8::1"}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"endpoints":{"addresses":\["2001:db8::1"'
         template: cluster-bootstrap/deployment.yaml
-      - contains: {path: "spec.template.spec.containers[0].args", content: --endpoint-port=443}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"port":443}'
         template: cluster-bootstrap/deployment.yaml

@@ -6,39 +6,44 @@ tests:
     template: apiserver/deployment.yaml
     asserts:
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 85}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-delay=15s}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
+          pattern: '"delay":"15s"'
   - it: delays shutdown longer behind a load balancer
     template: apiserver/deployment.yaml
     set: {apiServer.service.type: LoadBalancer}
     asserts:
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 100}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-delay=30s}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
+          pattern: '"delay":"30s"'
   - it: accepts a shutdown delay of zero
     template: apiserver/deployment.yaml
     set: {apiServer.shutdown.delay: 0s}
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-delay=0s}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
+          pattern: '"delay":"0s"'
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 70}
   - it: extends the grace period for a long watch grace period
     template: apiserver/deployment.yaml
     set: {apiServer.shutdown.watchGracePeriod: 2m}
     asserts:
       - equal: {path: spec.template.spec.terminationGracePeriodSeconds, value: 145}
-  - it: coordinates restarts and sends GOAWAY with several replicas
+  - it: tells the supervisor that it has a peer
     template: apiserver/deployment.yaml
-    release: {name: demo, namespace: tenants}
+    set: {apiServer.replicas: 2}
     asserts:
-      - contains: &others
-          path: "spec.template.spec.containers[0].args"
-          content: --replica-service=demo-kube-apiserver-addresses.tenants.svc:8686
-      - contains: &away {path: "spec.template.spec.containers[0].args", content: --goaway-chance=0.001}
-  - it: neither coordinates nor sends GOAWAY with one replica
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=peers=/)]
+          pattern: '"single":false'
+  - it: tells the supervisor that it has no peer
     template: apiserver/deployment.yaml
-    release: {name: demo, namespace: tenants}
     set: {apiServer.replicas: 1}
     asserts:
-      - notContains: *others
-      - notContains: *away
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=peers=/)]
+          pattern: '"single":true'
   - it: runs the configured version
     template: apiserver/deployment.yaml
     set: {kubernetesVersion: 1.36.1}
@@ -101,7 +106,9 @@ tests:
         - {issuer: {url: https://login.example.com, audiences: [any]}, claimMappings: {username: {claim: sub, prefix: ""}}}
     asserts:
       - notExists: {path: spec.template.metadata.annotations}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --jwt-authenticators=/etc/pilothouse/authentication/jwt.json}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
+          pattern: '"jwtAuthenticatorsFile":"/etc/pilothouse/authentication/jwt.json"'
   - it: has no authentication ConfigMap by default
     template: apiserver/configuration.yaml
     asserts: [{hasDocuments: {count: 0}}]
@@ -124,4 +131,6 @@ tests:
     template: apiserver/deployment.yaml
     set: {apiServer.shutdown.delay: 1m30s}
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-delay=90s}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=apiServer=/)]
+          pattern: '"delay":"90s"'

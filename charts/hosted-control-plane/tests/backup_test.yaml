@@ -20,7 +20,9 @@ tests:
       - template: backup/deployment.yaml
         notExists: {path: "spec.template.spec.volumes[?(@.secret)]"}
       - template: backup/deployment.yaml
-        contains: {path: "spec.template.spec.containers[0].args", content: --cluster-name=tenant.demo}
+        matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=clusterName=/)]
+          pattern: '"tenant.demo"'
   - it: mounts the credentials and the CA
     template: backup/deployment.yaml
     set: {backup.credentialsSecret: store, backup.caBundle: PEM}
@@ -28,9 +30,9 @@ tests:
       - contains:
           path: spec.template.spec.volumes
           content: {name: store-credentials, secret: {secretName: store}}
-      - contains:
-          path: spec.template.spec.containers[0].args
-          content: --store-ca-file=/etc/pilothouse/backup/ca.crt
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=backup=/)]
+          pattern: '"caFile":"/etc/pilothouse/backup/ca.crt"'
   - it: releases a volume before the next Pod starts
     template: backup/deployment.yaml
     set: {backup: {url: /backups, pod: {volumeMounts: [{name: backups, mountPath: /backups}]}}}
@@ -47,13 +49,3 @@ tests:
         contains: {path: spec.egress, content: {ports: [{port: 443}]}}
       - template: etcd/policies.yaml
         notContains: {path: spec.egress, content: {ports: [{port: 443}]}}
-  - it: needs a recipient
-    template: validation.yaml
-    set: {backup.recipients: []}
-    asserts:
-      - failedTemplate: {errorPattern: A backup needs a key}
-  - it: needs a location
-    template: validation.yaml
-    set: {backup.url: ""}
-    asserts:
-      - failedTemplate: {errorPattern: A backup needs a location}

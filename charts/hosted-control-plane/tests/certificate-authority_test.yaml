@@ -27,10 +27,16 @@ tests:
     template: certificate-authority/deployment.yaml
     set: {certificateAuthority.tokenReview.enabled: true, certificateAuthority.rotation.adminKubeconfig: 3}
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --token-review}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --admin-kubeconfig=3}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=certificateAuthority=/)]
+          pattern: '"tokenReview":{"enabled":true}'
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=certificateAuthority=/)]
+          pattern: '"adminKubeconfig":3'
   - it: does not wait for nodes if the operator says so
     template: certificate-authority/deployment.yaml
     set: {nodes.delayCARotation: false}
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --wait-for-nodes=false}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=nodes=/)]
+          pattern: '"delayCARotation":false'

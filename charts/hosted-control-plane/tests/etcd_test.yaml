@@ -46,22 +46,15 @@ tests:
   - it: passes the quota and shutdown timing
     template: etcd/statefulset.yaml
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --quota-backend-bytes=2147483648}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --max-shutdown-delay=85s}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --shutdown-timeout=25s}
-  - it: defragments automatically by default
-    template: etcd/statefulset.yaml
-    asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment=auto}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-min-free-percent=50}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-min-free-bytes=104857600}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-settle-time=30s}
-  - it: can disable automatic defragmentation
-    template: etcd/statefulset.yaml
-    set: {etcd.defragmentation.enabled: false, etcd.defragmentation.minFreeBytes: 1Gi}
-    asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment=never}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --defragment-min-free-bytes=1073741824}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=etcd=/)]
+          pattern: '"quota":"2Gi"'
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=etcd=/)]
+          pattern: '"maxShutdownDelay":"85s"'
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=etcd=/)]
+          pattern: '"shutdownTimeout":"25s"'
   - it: hides unready members from clients
     template: etcd/services.yaml
     documentIndex: 0

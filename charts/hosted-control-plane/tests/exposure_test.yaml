@@ -22,28 +22,43 @@ tests:
     set: *routed
     template: cluster-bootstrap/deployment.yaml
     asserts:
-      - contains: {path: &args "spec.template.spec.containers[0].args", content: --endpoint-address=192.0.2.9}
-      - contains: {path: *args, content: --endpoint-port=30443}
-      - notContains: {path: *args, content: --endpoint-address=192.0.2.1}
-      - contains: {path: *args, content: "--konnectivity-address=tunnel.example.com:443"}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"endpoints":{"addresses":\["192.0.2.9"\]'
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"port":30443'
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"konnectivity":{"address":"tunnel.example.com:443"}'
   - it: gives Pods the load balancer of a routed API
     set:
       apiServer: {externalAddresses: [api.example.com], ingress: {enabled: true}, service: {type: LoadBalancer, port: 443}}
       konnectivity.externalAddress: tunnel.example.com
     template: cluster-bootstrap/deployment.yaml
     asserts:
-      - contains: {path: *args, content: --endpoint-service=demo-kube-apiserver}
-      - contains: {path: *args, content: --endpoint-port=443}
-      - contains: {path: *args, content: "--api-server=https://demo-kube-apiserver.NAMESPACE.svc:443"}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"endpoints":{"port":443,"service":"demo-kube-apiserver"}'
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"port":443'
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=peers=/)]
+          pattern: '"url":"https://demo-kube-apiserver.NAMESPACE.svc:443"'
   - it: puts konnectivity on the next node port
     set: {apiServer.service: {type: NodePort, nodePort: 30443}, apiServer.externalAddresses: ["[2001:db8::1]"]}
     asserts:
       - equal: {path: "spec.ports[0].nodePort", value: 30444}
         template: konnectivity/services.yaml
         documentIndex: 0
-      - contains: {path: *args, content: "--konnectivity-address=[2001:db8::1]:30444"}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"konnectivity":{"address":"\[2001:db8::1\]:30444"}'
         template: cluster-bootstrap/deployment.yaml
-      - contains: {path: *args, content: "--konnectivity-name=2001:db8::1"}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=advertise=/)]
+          pattern: '"address":"\[2001:db8::1\]:'
         template: certificate-authority/deployment.yaml
   - it: restricts konnectivity's load balancer like the API's
     set: {apiServer.service: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.0/24], externalTrafficPolicy: Local}}
@@ -73,5 +88,7 @@ tests:
   - it: keeps the API servers out of the management network
     template: apiserver/deployment.yaml
     asserts:
-      - contains: {path: *args, content: "--konnectivity-supervisors=demo-konnectivity-addresses.NAMESPACE.svc:8686"}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=peers=/)]
+          pattern: '"service":"demo-konnectivity-addresses.NAMESPACE.svc"'
       - equal: {path: spec.template.spec.hostAliases, value: [{ip: 127.0.0.1, hostnames: [kubernetes.default.svc]}]}

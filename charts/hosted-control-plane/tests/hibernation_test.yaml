@@ -6,14 +6,22 @@ tests:
   - it: sends clients to the port that wakes the API server
     template: apiserver/deployment.yaml
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --hibernate-after=1800s}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=hibernation=/)]
+          pattern: '"after":"30m"'
       - contains: {path: "spec.template.spec.containers[0].ports", content: {name: https, containerPort: 6444}}
   - it: keeps the control plane's own clients off that port
     templates: [cluster-bootstrap/deployment.yaml, konnectivity/deployment.yaml]
     asserts:
-      - contains:
-          path: spec.template.spec.containers[0].args
-          content: --api-server=https://demo-kube-apiserver-internal.tenant.svc:6443
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=peers=/)]
+          pattern: '"url":"https://demo-kube-apiserver-internal.tenant.svc:6443"'
+  - it: lets the clients of the API servers sleep too
+    templates: [cluster-bootstrap/deployment.yaml, konnectivity/deployment.yaml, scheduler/deployment.yaml]
+    asserts:
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=peers=/)]
+          pattern: '"hibernates":true'
   - it: keeps Prometheus off that port
     template: monitoring/podmonitor.yaml
     set: {podMonitor.enabled: true}
@@ -25,11 +33,6 @@ tests:
     set: {hibernation.after: 10m}
     asserts:
       - matchRegexRaw: {pattern: compact etcd}
-  - it: rejects a delay of zero
-    template: validation.yaml
-    set: {hibernation.after: 0s}
-    asserts:
-      - failedTemplate: {errorPattern: hibernation.after must be at least 1s}
   - it: rejects a Service port that bypasses the port that wakes the API server
     template: validation.yaml
     set: {apiServer.service.additionalPorts: [{name: web, port: 443, targetPort: 6443}]}

@@ -60,15 +60,6 @@ tests:
     asserts:
       - equal: {path: spec.template.spec.priorityClassName, value: all}
       - notExists: {path: spec.template.spec.topologySpreadConstraints}
-  - it: publishes no key in advance with the default issuer
-    template: certificate-authority/deployment.yaml
-    asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --service-account-key-notice=0s}
-  - it: publishes a new key in advance with a custom issuer
-    template: certificate-authority/deployment.yaml
-    set: {apiServer.serviceAccountIssuers: [https://issuer.example.com, https://kubernetes.default.svc]}
-    asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --service-account-key-notice=2h}
   - it: has no init container in Pilothouse services
     templates: [certificate-authority/deployment.yaml, cluster-bootstrap/deployment.yaml]
     asserts:

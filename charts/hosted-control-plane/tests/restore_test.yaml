@@ -10,22 +10,29 @@ tests:
     template: etcd/statefulset.yaml
     asserts:
       - lengthEqual: {path: spec.template.spec.initContainers, count: 1}
-      - notContains: {path: "spec.template.spec.containers[0].args", content: --await-restore}
+      - notExists:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=restore=/)]
   - it: gives the identity only to the init container, and lets etcd start without it
     template: etcd/statefulset.yaml
     set: &restore {restore: {url: "s3://b/p?region=r", identitySecret: age, revision: 1800000000000001}, import.secretName: ca}
     asserts:
-      - contains: {path: "spec.template.spec.initContainers[1].args", content: --revision=1800000000000001}
-      - contains: {path: "spec.template.spec.initContainers[1].args", content: --request=s3://b/p at revision 1800000000000001}
-      - contains: {path: "spec.template.spec.containers[0].args", content: --await-restore}
+      - matchRegex:
+          path: spec.template.spec.initContainers[1].args[?(@ =~ /^--set-json=restore=/)]
+          pattern: '"revision":1800000000000001,'
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=restore=/)]
+          pattern: '"required":true'
       - notContains: {path: "spec.template.spec.containers[0].volumeMounts", content: {name: restore-identity}, any: true}
       - contains: {path: spec.template.spec.volumes, content: {name: restore-identity, secret: {secretName: age, optional: true}}}
   - it: names the same restore to the certificate-authority, and prefers it to an import
     template: certificate-authority/deployment.yaml
     set: *restore
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --restore-request=s3://b/p at revision 1800000000000001}
-      - notContains: {path: "spec.template.spec.containers[0].args", content: --import-secret=ca}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=restore=/)]
+          pattern: '"revision":1800000000000001,.*"url":"s3://b/p"'
+      - notExists:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=import=/)]
   - it: lets the certificate-authority read the imported CA
     template: certificate-authority/rbac.yaml
     documentIndex: 1
@@ -36,21 +43,26 @@ tests:
     template: certificate-authority/deployment.yaml
     set: {import: {secretName: pki, awaitSnapshot: true}}
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --import-with-snapshot}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=import=/)]
+          pattern: '"awaitSnapshot":true'
   - it: gives etcd the values to compare with an imported snapshot
     template: etcd/statefulset.yaml
     set: {import.awaitSnapshot: true, nodes.kubeletConfiguration: {maxPods: 250}, scheduler.extraArgs: [--v=2]}
     asserts:
-      - contains:
-          path: spec.template.spec.containers[0].args
-          content: '--import-values={"apiServer":{"certSANs":[],"extraArgs":[],"serviceAccountIssuers":["https://kubernetes.default.svc"]},"controllerManager":{"extraArgs":[]},"etcd":{"extraArgs":[]},"import":{"acceptedChanges":[]},"network":{"dnsDomain":"cluster.local","podSubnets":["10.244.0.0/16"],"serviceSubnets":["10.96.0.0/16"]},"nodes":{"joinAddress":null,"kubeletConfiguration":{"maxPods":250}},"scheduler":{"extraArgs":["--v"]}}'
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=restore=/)]
+          pattern: '"values":{"apiServer":{"certSANs":\[\],"extraArgs":\[\],"serviceAccountIssuers":\["https://kubernetes.default.svc"\]},"controllerManager":{"extraArgs":\[\]},"etcd":{"extraArgs":\[\]},"import":{"acceptedChanges":\[\]},"network":{"dnsDomain":"cluster.local","podSubnets":\["10.244.0.0/16"\],"serviceSubnets":\["10.96.0.0/16"\]},"nodes":{"joinAddress":null,"kubeletConfiguration":{"maxPods":250}},"scheduler":{"extraArgs":\["--v"\]}}'
   - it: names the KMS provider to etcd while it awaits a snapshot
     template: etcd/statefulset.yaml
     set: {import.awaitSnapshot: true, apiServer.encryption.kms: {mode: DecryptOnly, name: vault}}
     asserts:
-      - contains: {path: "spec.template.spec.containers[0].args", content: --restore-kms-name=vault}
+      - matchRegex:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=restore=/)]
+          pattern: '"kmsName":"vault"'
   - it: does not replace etcd's Pods for a KMS plugin otherwise
     template: etcd/statefulset.yaml
     set: {apiServer.encryption.kms: {mode: DecryptOnly, name: vault}}
     asserts:
-      - notContains: {path: "spec.template.spec.containers[0].args", content: --restore-kms-name=vault}
+      - notExists:
+          path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=restore=/)]

@@ -52,7 +52,8 @@ impl Rendered {
         Self::parse(std::str::from_utf8(&output.stdout)?)
     }
 
-    fn parse(text: &str) -> Result<Self> {
+    /// Parses a file of objects.
+    pub fn parse(text: &str) -> Result<Self> {
         let objects: Vec<Value> = serde_saphyr::from_multiple(text).context("helm rendered invalid YAML")?;
         Ok(Self { objects: objects.into_iter().filter(|object| !object.is_null()).collect() })
     }

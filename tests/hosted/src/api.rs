@@ -52,9 +52,15 @@ impl<'a> HostedApi<'a> {
         let service_name = objects.component(Component::KubeApiserver);
         let service = tenant.objects::<Service>().get(&service_name).await.unwrap();
         let address = service.spec.and_then(|spec| spec.cluster_ip).expect("the Service has an address");
+        Self::at(cluster, &format!("https://{address}:6443"), &service_name, &kubeconfig)
+    }
+
+    /// Describes the API server at the URL `server`, whose certificate has the name `server_name`.
+    #[must_use]
+    pub fn at(cluster: &'a ManagementCluster, server: &str, server_name: &str, kubeconfig: &[u8]) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        write(&directory.path().join("kubeconfig"), &kubeconfig);
-        Self { cluster, directory, server: format!("https://{address}:6443"), server_name: service_name }
+        write(&directory.path().join("kubeconfig"), kubeconfig);
+        Self { cluster, directory, server: server.to_owned(), server_name: server_name.to_owned() }
     }
 
     /// Updates the kubeconfig file if the Secret has changed. Running clients pick up the new file.

@@ -157,8 +157,8 @@ impl HostedControlPlane<'_> {
             let mut printed = Vec::new();
             for pod in self.pods_of(Component::Etcd).await {
                 let document = self.document(&pod).await.ok();
-                let leads = document.and_then(|mut document| document.details.remove("leader"));
-                if leads.as_deref() == Some("true") {
+                let leads = document.and_then(|document| document.signals.leader);
+                if leads == Some(true) {
                     return Ok(pod);
                 }
                 printed.push((pod.name, leads));

@@ -55,7 +55,7 @@ impl Move {
                 release.name(),
                 "-n",
                 release.namespace(),
-                "--timeout=30s",
+                "--request-timeout=30s",
                 "--kubeconfig",
             ])
             .arguments([tenant.kubeconfig()])

@@ -32,6 +32,9 @@ pub struct StatusRow {
     pub leader: Option<bool>,
     /// The node that it is bound to.
     pub node: Option<String>,
+    /// The facts on which other processes act.
+    #[serde(default)]
+    pub signals: net_health::Signals,
     /// Component-specific details.
     #[serde(default)]
     pub details: BTreeMap<String, String>,

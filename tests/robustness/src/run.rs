@@ -24,7 +24,10 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Covers the rotations: two rounds of restarts and the certificate reloads.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(300);
 /// Short overlaps suffice, because all clients here reload their kubeconfig.
-const OVERLAPS: [&str; 2] = ["--certificate-authority-overlap=5s", "--service-account-key-overlap=5s"];
+const OVERLAPS: [&str; 2] = [
+    "--set=certificateAuthority.rotation.certificateAuthorityOverlap=5s",
+    "--set=certificateAuthority.rotation.serviceAccountKeyOverlap=5s",
+];
 const HEALTH_AGE: Duration = Duration::from_secs(3);
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(30);
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -147,7 +150,8 @@ pub async fn run(plan: &Plan) -> Outcome {
 
 /// Starts the control plane. libfaketime is only loaded for plans that have clock events.
 async fn started(plan: &Plan) -> (ControlPlane, Option<Clock>) {
-    let lifetimes = SHORT_LIVED.map(|profile| format!("--lifetime={profile}={}s", LIFETIME.as_secs()));
+    let lifetimes = SHORT_LIVED
+        .map(|profile| format!("--set=certificateAuthority.lifetimes.{profile}={}s", LIFETIME.as_secs()));
     let flags: Vec<&str> = lifetimes.iter().map(String::as_str).chain(OVERLAPS).collect();
     let mut plane = ControlPlane::planned(&flags);
     let clock = plan.sets_the_clock().then(|| Clock::next_to(&plane.state_directory()));

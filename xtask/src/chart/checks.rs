@@ -9,7 +9,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{annotated, folder, generated, openapi, read, unused};
+use super::files::{annotated, folder, generated, read};
+use super::{openapi, unused};
 use crate::components::{self, Release};
 use crate::stopwatch::Stopwatch;
 use crate::{checkout, program};
@@ -17,13 +18,16 @@ use crate::{checkout, program};
 /// Supported Kubernetes versions of the management cluster.
 const MANAGEMENT_CLUSTERS: [&str; 3] = ["1.35", "1.36", "1.37"];
 
-/// Checks the main chart and the example chart.
+/// Checks the main chart and the example charts.
 pub(crate) fn check() -> Result<()> {
     for generated in generated()? {
         generated.check()?;
     }
-    let unused = unused::unused(&annotated()?, &templates(&folder().join("templates"))?);
-    ensure!(unused.is_empty(), "no template uses these values: {}", unused.join(", "));
+    // A template passes a component's section without naming its keys.
+    let users = [folder().join("templates"), checkout::root().join("crates"), checkout::root().join("bin")];
+    let unused =
+        unused::unused(&annotated()?, &users.iter().map(|it| sources(it)).collect::<Result<String>>()?);
+    ensure!(unused.is_empty(), "nothing uses these values: {}", unused.join(", "));
     let tools = Tools::ensure()?;
     let work = checkout::root().join("target/chart");
     let schemas = work.join("schemas");
@@ -50,12 +54,19 @@ pub(crate) fn check() -> Result<()> {
     Ok(())
 }
 
-/// The text of all templates below a folder.
-fn templates(directory: &Path) -> Result<String> {
+/// The text of all templates and Rust files below a folder.
+fn sources(directory: &Path) -> Result<String> {
     let mut text = String::new();
     for entry in fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))? {
         let path = entry?.path();
-        text += &if path.is_dir() { templates(&path)? } else { read(&path)? };
+        if path.is_dir() {
+            text += &sources(&path)?;
+        } else if path
+            .extension()
+            .is_some_and(|it| ["rs", "tpl", "yaml", "txt"].iter().any(|known| it == *known))
+        {
+            text += &read(&path)?;
+        }
     }
     Ok(text)
 }
@@ -67,12 +78,13 @@ struct Scenario {
     values: Option<PathBuf>,
 }
 
-/// Returns the main chart with its defaults and with each values file, and the example chart.
+/// Returns the main chart with its defaults and with each values file, and the example charts.
 fn scenarios() -> Result<Vec<Scenario>> {
     let chart = folder();
     let mut scenarios = vec![
         Scenario { name: "defaults".to_owned(), chart: chart.clone(), values: None },
         Scenario { name: "custom".to_owned(), chart: checkout::root().join(EXAMPLE), values: None },
+        Scenario { name: "etcd".to_owned(), chart: checkout::root().join(STANDALONE_ETCD), values: None },
     ];
     for directory in [chart.clone(), chart.join("tests/scenarios")] {
         let entries =
@@ -95,6 +107,7 @@ fn scenarios() -> Result<Vec<Scenario>> {
 
 /// The example of a custom chart.
 const EXAMPLE: &str = "charts/examples/etcd-and-api-server";
+const STANDALONE_ETCD: &str = "charts/examples/standalone-etcd";
 
 /// Lints and renders a scenario. The output must be deterministic, and the same for Helm 3 and 4
 /// apart from blank lines.

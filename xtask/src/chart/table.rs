@@ -21,13 +21,18 @@ keys. Non-empty values there override `pods`, and maps such as labels are merged
 
 /// Returns the content of docs/reference/values.md.
 pub(crate) fn page(annotated: &Annotated) -> String {
+    HEADER.to_owned() + &rows(annotated)
+}
+
+/// Returns a table row for each key that has a description.
+pub(super) fn rows(annotated: &Annotated) -> String {
     let described = annotated.keys.iter().filter(|(_, of)| !of.description.is_empty());
     let rows = described.map(|(path, annotation)| {
         let default = annotated.default(path).map_or_else(String::new, rendered);
         let description = annotation.description.replace('|', "\\|");
         format!("| `{path}` | {default} | {description} |\n")
     });
-    std::iter::once(HEADER.to_owned()).chain(rows).collect()
+    rows.collect()
 }
 
 fn rendered(value: &Value) -> String {

@@ -74,6 +74,10 @@ pub(crate) fn module_directory(folder: &Path, module: &str) -> Result<PathBuf> {
 fn go() -> Command {
     let mut command = program::program("go");
     command.envs([("CGO_ENABLED", "0"), ("GOTOOLCHAIN", "local"), ("GOFLAGS", ""), ("GOWORK", "off")]);
+    // The compiler starts once per package, and by default spends much of its short life collecting
+    // garbage. The soft limit keeps the largest packages and the linker from filling a small machine.
+    let tuning = [("GOGC", "800"), ("GOMEMLIMIT", "1536MiB")];
+    command.envs(tuning.into_iter().filter(|(name, _)| std::env::var_os(name).is_none()));
     command
 }
 

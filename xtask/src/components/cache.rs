@@ -1,7 +1,8 @@
 //! The cache of upstream binaries. `built/` has one directory per project, version and fingerprint.
 //! `sets/` has one directory of links per set. A lock allows one build at a time.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
+use std::fs::{File, TryLockError};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
@@ -79,7 +80,7 @@ pub(crate) fn is_complete(directory: &Path, recipes: &[Recipe]) -> bool {
 /// Copies the binaries of a set into `output`.
 pub(crate) fn copy_out(set: &Path, output: &Path) -> Result<()> {
     create_directory(output)?;
-    for name in super::names(set)? {
+    for name in names(set)? {
         let (source, target) = (set.join(&name), output.join(&name));
         let incoming = output.join(format!(".{name}.{}", std::process::id()));
         // A running binary cannot be overwritten, but it can be replaced by a rename.
@@ -93,6 +94,16 @@ pub(crate) fn copy_out(set: &Path, output: &Path) -> Result<()> {
 pub(crate) fn create_directory(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot create the directory {}", directory.display()))
+}
+
+/// The names of the binaries in a directory of components.
+fn names(directory: &Path) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        names.push(entry?.file_name().to_string_lossy().into_owned());
+    }
+    names.sort();
+    Ok(names)
 }
 
 #[cfg(test)]
@@ -144,7 +155,7 @@ mod tests {
         let output = directory.path().join("output");
         copy_out(&set, &output).unwrap();
         copy_out(&set, &output).unwrap();
-        assert_eq!(super::super::names(&output).unwrap(), ["etcd", "kubectl"]);
+        assert_eq!(names(&output).unwrap(), ["etcd", "kubectl"]);
         assert!(fs::symlink_metadata(output.join("etcd")).unwrap().is_file());
         fs::remove_file(cache.binary(&recipes[0])).unwrap();
         assert!(!is_complete(&set, &recipes), "a dangling link must not count");

@@ -10,21 +10,20 @@ mod recipe;
 mod release;
 mod set;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+
+use self::cache::Cache;
+use self::set::ComponentSet;
+use crate::requirements;
+use crate::stopwatch::Stopwatch;
 
 pub(crate) use build::module_directory;
 pub(crate) use release::Release;
 pub(crate) use set::Tools;
 
-use crate::requirements;
-use crate::stopwatch::Stopwatch;
-use cache::Cache;
-use set::ComponentSet;
-
-/// The newest pinned version.
-pub(crate) const DEFAULT_KUBERNETES: &str = "1.37";
+pub(crate) use self::release::DEFAULT_KUBERNETES;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -123,14 +122,4 @@ fn build_set(set: &ComponentSet) -> Result<PathBuf> {
     cache::link_set(&directory, recipes)?;
     eprintln!("{set_title}: built {built} binaries in {stopwatch}");
     Ok(directory)
-}
-
-/// The names of the binaries in a directory of components.
-pub(crate) fn names(directory: &Path) -> Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in std::fs::read_dir(directory)? {
-        names.push(entry?.file_name().to_string_lossy().into_owned());
-    }
-    names.sort();
-    Ok(names)
 }

@@ -10,6 +10,9 @@ use super::go_module::GoModule;
 use crate::checkout;
 use crate::requirements::compare_versions;
 
+/// The newest pinned version.
+pub(crate) const DEFAULT_KUBERNETES: &str = "1.37";
+
 /// Minor version, etcd folder and node folder, oldest first. The etcd version is the one that
 /// kubeadm installs for that minor version.
 const MINORS: [(&str, &str, &str); 3] = [
@@ -100,7 +103,7 @@ mod tests {
 
     #[test]
     fn the_older_releases_are_all_but_the_newest_in_order() {
-        let newest = Release::pinned(super::super::DEFAULT_KUBERNETES).unwrap();
+        let newest = Release::pinned(DEFAULT_KUBERNETES).unwrap();
         let older = Release::older().unwrap();
         assert_eq!(older.len(), MINORS.len() - 1);
         let versions = older.iter().chain([&newest]).map(|release| &release.kubernetes_version);

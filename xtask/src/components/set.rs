@@ -2,10 +2,9 @@
 
 use anyhow::Result;
 
-use super::DEFAULT_KUBERNETES;
 use super::go_module::GoModule;
 use super::recipe::{KUBERNETES_TAGS, Recipe, Source};
-use super::release::{Release, pins};
+use super::release::{DEFAULT_KUBERNETES, Release, pins};
 use crate::requirements::compare_versions;
 
 /// Binaries that are linked into one directory.
@@ -23,8 +22,10 @@ pub(crate) struct ComponentSet {
 pub(crate) enum Tools {
     /// kubelet, kube-proxy, containerd, the CNI plugins, CoreDNS and konnectivity.
     Node,
-    /// kubeadm, upstream's end-to-end tests and the programs of their images.
+    /// kubeadm and the programs of upstream's test images.
     Workers,
+    /// The same, and upstream's end-to-end tests.
+    Conformance,
     /// Helm 3, Helm 4, helm-unittest and kubeconform.
     Chart,
     /// Cilium's agent, CNI plugin and BPF sources, to enforce network policies.
@@ -57,14 +58,14 @@ const KONNECTIVITY: Source = Source {
     ..Source::folder("konnectivity")
 };
 
-const WORKERS: [Source; 1] = [Source {
+const WORKERS: Source = Source {
     module: "k8s.io/kubernetes",
     is_kubernetes: true,
     tags: KUBERNETES_TAGS,
     data: "test/images",
     tests: "k8s.io/kubernetes/test/e2e",
     ..Source::folder("kubernetes-test-1.37")
-}];
+};
 
 const PAUSE: Source =
     Source { own_version: PAUSE_VERSION, version_variable: "main.version", ..Source::folder("pause") };
@@ -150,7 +151,14 @@ impl ComponentSet {
     pub(crate) fn of_tools(tools: Tools) -> Result<Self> {
         match tools {
             Tools::Node => Self::of_node(&Release::pinned(DEFAULT_KUBERNETES)?),
-            Tools::Workers => Self::of_sources("Tools for workers", "workers", WORKERS.iter()),
+            Tools::Workers => Self::of_sources(
+                "Tools for workers",
+                "workers",
+                [&Source { tests: "", ..WORKERS }].into_iter(),
+            ),
+            Tools::Conformance => {
+                Self::of_sources("Conformance tests", "conformance", [&WORKERS].into_iter())
+            }
             Tools::Chart => Self::of_sources("Chart tools", "chart", CHART.iter()),
             Tools::Policies => Self::of_sources("Cilium", "policies", POLICIES.iter()),
             Tools::Kwok => Self::of_sources("KWOK", "kwok", KWOK.iter()),
@@ -198,9 +206,10 @@ mod tests {
         assert_eq!(names(Tools::Policies), ["bpf", "cilium-agent", "cilium-cni"]);
         assert_eq!(names(Tools::Kwok), ["stage", "kwok"]);
         assert_eq!(
-            names(Tools::Workers),
+            names(Tools::Conformance),
             ["images", "ginkgo", "kubeadm", "agnhost", "sample-apiserver", "e2e.test"]
         );
+        assert_eq!(names(Tools::Workers), names(Tools::Conformance)[..5]);
         let node = names(Tools::Node);
         assert!(node.ends_with(&["proxy-agent".to_owned(), "proxy-server".to_owned()]), "{node:?}");
         for name in

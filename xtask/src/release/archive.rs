@@ -47,3 +47,8 @@ pub(super) fn checksums(directory: &Path) -> Result<String> {
     }
     Ok(list)
 }
+
+#[expect(clippy::disallowed_methods, reason = "release files are not secret and can be built again")]
+pub(super) fn write_text(path: &Path, text: &str) -> Result<()> {
+    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+}

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Arguments, write};
+use super::Arguments;
+use super::archive::write_text;
 use crate::components::{self, Tools};
 use crate::images::DEFAULT_REPOSITORY;
 use crate::{checkout, program, requirements};
@@ -42,8 +43,8 @@ pub(super) fn package(
     program::run(program::program("cp").arg("-R").arg(source).arg(&chart))?;
     let path = chart.join("values.yaml");
     let values = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    write(&path, &released_values(&values, &arguments.registry, arguments.source_url.as_deref())?)?;
-    write(&chart.join("digests.json"), &serde_json::to_string_pretty(digests)?)?;
+    write_text(&path, &released_values(&values, &arguments.registry, arguments.source_url.as_deref())?)?;
+    write_text(&chart.join("digests.json"), &serde_json::to_string_pretty(digests)?)?;
     let mut command = program::program(helm);
     command.arg("package").arg(&chart).args(["--version", version, "--app-version", version]);
     program::output(command.arg("--destination").arg(output))?;

@@ -2,37 +2,24 @@
 //! release.
 
 mod archive;
+mod arguments;
 mod chart;
 mod sbom;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
+use self::archive::write_text;
 use crate::architecture::Architecture;
 use crate::cargo_metadata::Workspace;
-use crate::images::{self, SourceCommit};
-use crate::requirements::{self, Need};
+use crate::images::SourceCommit;
+use crate::requirements::Need;
+use crate::{images, requirements};
 
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    /// Registry and path to push to, such as registry.example/team. Log in first, for example with
-    /// `docker login`.
-    #[arg(long, value_name = "HOST/PATH", value_parser = registry)]
-    registry: String,
-    /// Architectures, separated by commas. Another architecture needs a cross compiler [default:
-    /// this machine's].
-    #[arg(long, value_enum, value_delimiter = ',', value_name = "NAMES")]
-    architecture: Vec<Architecture>,
-    /// URL at which the files of this version can be read. Alerts link to the runbooks below it.
-    #[arg(long, value_name = "URL")]
-    source_url: Option<String>,
-    /// Cargo profile: `release`, or `ci`, which builds much faster and is slightly larger.
-    #[arg(long, env = "PILOTHOUSE_RELEASE_PROFILE", default_value = "release", value_name = "NAME")]
-    profile: String,
-}
+pub(crate) use self::arguments::Arguments;
 
 /// Builds everything before it pushes anything, and pushes the chart last. A failed release
 /// therefore never leaves a chart whose images are missing.
@@ -58,7 +45,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         archive::write(&workspace, version, &arguments.profile, architecture, &commit, &output)?;
         for package in workspace.products() {
             let name = format!("{}-{version}-linux-{}.cdx.json", package.name, architecture.name());
-            write(
+            write_text(
                 &output.join(name),
                 &format!("{:#}\n", sbom::of(&workspace, package, architecture, &commit)?),
             )?;
@@ -77,25 +64,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
     let references: Vec<_> =
         digests.iter().map(|(name, digest)| format!("{}/{name}@{digest}\n", arguments.registry)).collect();
-    write(&output.join("digests.txt"), &references.concat())?;
-    write(&output.join("SHA256SUMS"), &archive::checksums(&output)?)?;
+    write_text(&output.join("digests.txt"), &references.concat())?;
+    write_text(&output.join("SHA256SUMS"), &archive::checksums(&output)?)?;
     println!("Released Pilothouse {version}. The archives, SBOMs and checksums are in {}.", output.display());
     println!("Install it with:\n\n  helm install demo oci://{}/{}", arguments.registry, chart::NAME);
     Ok(())
-}
-
-/// Accepts `HOST` or `HOST/PATH`. Without a host, each tool would pick its own default registry.
-fn registry(text: &str) -> Result<String> {
-    ensure!(!text.contains("://"), "leave out the scheme, as in registry.example/team");
-    let mut parts = text.split('/');
-    let host = parts.next().unwrap_or_default();
-    ensure!(host.contains(['.', ':']), "start with the registry's host name, as in registry.example/team");
-    let is_allowed = |character: char| matches!(character, 'a'..='z' | '0'..='9' | '.' | '_' | '-');
-    ensure!(
-        parts.all(|part| !part.is_empty() && part.chars().all(is_allowed)),
-        "the path may contain only lowercase letters, digits, '.', '_' and '-', and must not end with '/'"
-    );
-    Ok(text.to_owned())
 }
 
 fn empty_directory(path: PathBuf) -> Result<PathBuf> {
@@ -104,24 +77,4 @@ fn empty_directory(path: PathBuf) -> Result<PathBuf> {
     }
     fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
     Ok(path)
-}
-
-#[expect(clippy::disallowed_methods, reason = "release files are not secret and can be built again")]
-fn write(path: &Path, text: &str) -> Result<()> {
-    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_registry_needs_a_host_and_a_valid_path() {
-        for valid in ["registry.example", "registry.example/team/a-b", "localhost:5000/team"] {
-            assert_eq!(registry(valid).unwrap(), valid);
-        }
-        for invalid in ["", "team", "team/app", "oci://registry.example", "a.example/Team", "a.example/"] {
-            assert!(registry(invalid).is_err(), "{invalid}");
-        }
-    }
 }

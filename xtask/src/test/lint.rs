@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 
 use crate::cargo_metadata::Workspace;
-use crate::{checkout, docs, program, requirements, tidy};
+use crate::{cargo_tools, docs, program, requirements, tidy};
 
 /// The version that deny.toml is written for.
 const CARGO_DENY: &str = "0.20.2";
@@ -31,17 +31,5 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
 
 /// The installed cargo-deny, or else one that is built once into the cache directory.
 fn cargo_deny() -> Result<PathBuf> {
-    if let Some(installed) = requirements::find("cargo-deny") {
-        return Ok(installed);
-    }
-    let root = checkout::cache_directory()?.join("tools").join(format!("cargo-deny-{CARGO_DENY}"));
-    let binary = root.join("bin/cargo-deny");
-    if !binary.is_file() {
-        eprintln!("Building cargo-deny {CARGO_DENY} (only once)");
-        let mut install = program::cargo();
-        // It runs for seconds. An optimized build would take minutes longer.
-        install.args(["install", "--debug", "--config", "profile.dev.debug=false", "--quiet", "--locked"]);
-        program::run(install.args(["cargo-deny", "--version", CARGO_DENY, "--root"]).arg(&root))?;
-    }
-    Ok(binary)
+    requirements::find("cargo-deny").map_or_else(|| cargo_tools::ensure("cargo-deny", CARGO_DENY, &[]), Ok)
 }

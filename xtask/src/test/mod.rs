@@ -3,6 +3,7 @@
 mod conda;
 mod lint;
 mod routes;
+mod selection;
 mod stores;
 mod suites;
 
@@ -53,7 +54,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     let scratch = Scratch::claim()?;
     let context = Context::new(release, scratch.path(), &arguments.harness_options)?;
-    let outcomes = run_suites(&suites, |suite| (suite.run)(&context));
+    let outcomes = run_suites(&suites, |suite| context.run_suite(suite));
     println!("\n{}", summary(&outcomes));
     let failed: Vec<_> =
         outcomes.iter().filter(|outcome| !outcome.passed).map(|outcome| outcome.name).collect();
@@ -118,6 +119,21 @@ mod tests {
         let suites = selected(&[]);
         assert_eq!(names(&suites), ["unit", "smoke"]);
         assert!(suites.iter().all(|suite| suite.needs == [Need::Protoc]));
+    }
+
+    #[test]
+    fn every_suite_runs_in_ci_or_at_night() {
+        let listed = |file: &str, prefix: &str| {
+            let text = std::fs::read_to_string(crate::checkout::root().join(file)).unwrap();
+            text.lines()
+                .find_map(|line| line.trim().strip_prefix(prefix))
+                .unwrap()
+                .replace(['[', ']', ' '], "")
+        };
+        let in_ci = listed(".ci/run", "cargo --locked xtask test --suite");
+        let at_night = listed(".github/workflows/nightly.yaml", "suite: [");
+        let all = [names(&selected(&[])).join(","), in_ci, at_night].join(",");
+        assert_eq!(names(&selected(&["--suite", &all])), names(&selected(&["--suite", ALL])));
     }
 
     #[test]

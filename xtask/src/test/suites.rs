@@ -1,15 +1,17 @@
 //! The test suites. Each suite builds what it needs, so it can run alone.
 //!
 //! A suite with real binaries is one test target with `test = false`, which plain `cargo test`
-//! skips. Inside such a target, `#[ignore]` marks the tests of the nightly suite.
+//! skips. Inside such a target, `#[ignore]` marks the tests of the nightly suite. In the other
+//! targets, it marks tests that need root, which the install suite runs.
 
+use std::cell::RefCell;
 use std::env;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
-use super::{lint, stores};
+use super::{lint, selection, stores};
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, DEFAULT_KUBERNETES, Release, Tools};
 use crate::requirements::Need::{
@@ -57,8 +59,8 @@ pub(super) static SUITES: [Suite; 12] = [
     },
     Suite {
         name: "install",
-        help: "Release to a registry and install on real nodes. 3 min, needs root and Go",
-        needs: &[Root, Protoc, Images, Nodes, Registry],
+        help: "Release, install on real nodes and join workers. 6 min, needs root and Go",
+        needs: &[Root, Protoc, Images, Nodes, Registry, Workers],
         needs_go: true,
         run: install,
     },
@@ -76,6 +78,7 @@ pub(super) static SUITES: [Suite; 12] = [
         needs_go: true,
         run: |context| {
             let mut command = context.local("e2e")?;
+            command.env(UPGRADE_FROM, env::join_paths(components::ensure_older()?)?);
             command.env(NODE_TOOLS, components::ensure_tools(Tools::Node)?);
             management_cluster::use_workers(&mut command)?;
             context.run(&mut command, &[])
@@ -133,10 +136,12 @@ pub(super) struct Context<'a> {
     /// The directory for the temporary files of tests.
     scratch: &'a Path,
     test_arguments: &'a [String],
+    /// The tests that the current suite has run, or `None` if it has run no test target.
+    selected: RefCell<Option<Vec<String>>>,
 }
 
 fn unit(context: &Context<'_>) -> Result<()> {
-    program::run(context.cargo_test().args(["--quiet", "--"]).args(context.test_arguments))
+    context.run_selected(context.cargo_test().args(["--quiet", "--"]), &[])
 }
 
 fn smoke(context: &Context<'_>) -> Result<()> {
@@ -151,15 +156,16 @@ fn chart(context: &Context<'_>) -> Result<()> {
 }
 
 fn install(context: &Context<'_>) -> Result<()> {
-    // xtask's own ignored test checks that image builds are reproducible.
-    program::run(context.cargo_test().args(["--bin", "xtask", "--", "--ignored"]))?;
-    context.run(&mut context.on_nodes("hosted")?, &[README_TESTS])
+    context.run(context.cargo_test().arg("--tests"), &["--ignored"])?;
+    let mut command = context.on_nodes("hosted")?;
+    management_cluster::use_workers(&mut command)?;
+    context.run(&mut command, &[README_TESTS])
 }
 
 fn hosted(context: &Context<'_>) -> Result<()> {
     let mut command = context.on_nodes("hosted")?;
     command.env(UPGRADE_FROM, components::ensure_previous_servers()?);
-    management_cluster::use_workers(&mut command)?;
+    management_cluster::use_upstream_tests(&mut command)?;
     context.run(&mut command, &["--skip", README_TESTS])
 }
 
@@ -174,8 +180,8 @@ fn backup(context: &Context<'_>) -> Result<()> {
     let run = |store: &String| {
         // libtest runs the tests that match any filter, so a filter of the user replaces these.
         let is_repetition = store != "minio" && context.test_arguments.is_empty();
-        let selection: &[&str] = if is_repetition { &STORE_TESTS } else { &[] };
-        context.run(&mut context.with_store(store)?, selection).with_context(|| format!("with {store}"))
+        let filters: &[&str] = if is_repetition { &STORE_TESTS } else { &[] };
+        context.run(&mut context.with_store(store)?, filters).with_context(|| format!("with {store}"))
     };
     // All stores run even if one fails.
     let results: Vec<_> = stores::selected().iter().map(run).collect();
@@ -226,7 +232,19 @@ pub(crate) fn use_static_binaries(
 
 impl<'a> Context<'a> {
     pub(super) fn new(release: Release, scratch: &'a Path, test_arguments: &'a [String]) -> Result<Self> {
-        Ok(Self { release, workspace: Workspace::read()?, scratch, test_arguments })
+        Ok(Self {
+            release,
+            workspace: Workspace::read()?,
+            scratch,
+            test_arguments,
+            selected: RefCell::default(),
+        })
+    }
+
+    /// Runs a suite. A filter of the user has to match in only one of its targets.
+    pub(super) fn run_suite(&self, suite: &Suite) -> Result<()> {
+        let result = (suite.run)(self);
+        result.and(self.selected.take().map_or(Ok(()), |names| selection::check(&names, self.test_arguments)))
     }
 
     /// Always selects the whole workspace. Fewer packages would mean other features and a rebuild.
@@ -272,8 +290,17 @@ impl<'a> Context<'a> {
     }
 
     /// Runs one test at a time: a second control plane on two cores would cause timeouts.
-    fn run(&self, command: &mut Command, selection: &[&str]) -> Result<()> {
-        command.args(["--", "--test-threads=1", "--nocapture"]);
-        program::run(command.args(selection).args(self.test_arguments))
+    fn run(&self, command: &mut Command, filters: &[&str]) -> Result<()> {
+        self.run_selected(command.args(["--", "--test-threads=1", "--nocapture"]), filters)
+    }
+
+    fn run_selected(&self, command: &mut Command, filters: &[&str]) -> Result<()> {
+        program::run(command.args(filters).args(self.test_arguments))?;
+        let names = selection::list(command)?;
+        if self.test_arguments.is_empty() {
+            selection::check(&names, filters)?;
+        }
+        self.selected.borrow_mut().get_or_insert_default().extend(names);
+        Ok(())
     }
 }

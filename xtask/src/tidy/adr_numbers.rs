@@ -1,6 +1,6 @@
 //! Rule: ADRs are numbered from 0001 without gaps or duplicates.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::Tree;
 
 const FOLDER: &str = "docs/decisions/";

@@ -1,6 +1,6 @@
 //! Rule: the name of a file or folder says what is inside.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::Tree;
 
 const BANNED: [&str; 8] = ["util", "utils", "helper", "helpers", "common", "manager", "misc", "shared"];

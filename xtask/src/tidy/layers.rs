@@ -1,7 +1,7 @@
 //! Rule: a crate depends only on its own layer and on lower layers (ADR 32). A crate that promises
 //! "No I/O." has no dependency that does I/O.
 
-use super::Finding;
+use super::finding::Finding;
 use super::no_io::{IO_CRATES, crate_has_no_io};
 use super::tree::Tree;
 use crate::cargo_metadata::{Package, Workspace};

@@ -1,6 +1,6 @@
 //! Rule: relative links in Markdown files lead to an existing file, folder or heading.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::{Tree, has_extension};
 
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {

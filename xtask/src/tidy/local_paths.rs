@@ -1,7 +1,7 @@
 //! Rule: no file contains an absolute path of a developer's machine or the host name of a package
 //! registry. Both differ between machines.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::Tree;
 
 /// Each name is split in two, so that this file passes its own rule.

@@ -2,6 +2,8 @@
 
 mod adr_numbers;
 mod file_names;
+mod finding;
+mod import_cycles;
 mod layers;
 mod links;
 mod local_paths;
@@ -11,45 +13,18 @@ mod packages;
 mod rust_source;
 mod tree;
 
-use std::fmt;
-
 use anyhow::{Result, bail};
 
+use self::finding::Finding;
+use self::tree::Tree;
 use crate::cargo_metadata::Workspace;
 use crate::checkout;
-use tree::Tree;
 
-/// A violation of a rule. The message includes the remedy.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Finding {
-    path: String,
-    line: Option<usize>,
-    message: String,
-}
-
-impl Finding {
-    fn new(path: &str, message: impl Into<String>) -> Self {
-        Self { path: path.to_owned(), line: None, message: message.into() }
-    }
-
-    fn at(path: &str, line: usize, message: impl Into<String>) -> Self {
-        Self { path: path.to_owned(), line: Some(line), message: message.into() }
-    }
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.line {
-            Some(line) => write!(formatter, "{}:{line}: {}", self.path, self.message),
-            None => write!(formatter, "{}: {}", self.path, self.message),
-        }
-    }
-}
-
-const TREE_RULES: [fn(&Tree) -> Vec<Finding>; 7] = [
+const TREE_RULES: [fn(&Tree) -> Vec<Finding>; 8] = [
     module_docs::check,
     links::check,
     file_names::check,
+    import_cycles::check,
     no_io::check,
     packages::check,
     local_paths::check,

@@ -1,6 +1,6 @@
 //! Rule: every Rust file starts with a module comment.
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::Tree;
 
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {

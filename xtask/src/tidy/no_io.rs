@@ -1,7 +1,7 @@
 //! Rule: a module that promises to do no I/O uses no runtime, client or clock, so that its tests
 //! can generate any history. The promise also covers submodules.
 
-use super::Finding;
+use super::finding::Finding;
 use super::rust_source::{code, is_identifier};
 use super::tree::Tree;
 

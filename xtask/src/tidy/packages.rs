@@ -1,9 +1,9 @@
 //! Rule: every folder `bin/NAME` and `crates/LAYER/NAME` is a package, and a binary consists of
-//! main.rs and args.rs only.
+//! main.rs, args.rs and the modules of args.rs only.
 
 use std::collections::BTreeSet;
 
-use super::Finding;
+use super::finding::Finding;
 use super::tree::Tree;
 
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
@@ -23,7 +23,9 @@ pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
 fn is_extra_file_of_binary(path: &str) -> bool {
     let inside = path.strip_prefix("bin/").and_then(|rest| rest.split_once('/'));
     inside.is_some_and(|(_, file)| {
-        !matches!(file, "src/main.rs" | "src/args.rs") && !file.starts_with("tests/")
+        !matches!(file, "src/main.rs" | "src/args.rs")
+            && !file.starts_with("src/args/")
+            && !file.starts_with("tests/")
     })
 }
 

@@ -1,7 +1,7 @@
 //! Tests of the running process: concurrent starts, shutdown, exit codes, `inspect` and logs.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write as _};
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -14,6 +14,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use pki_authn::{Caller, enroll};
 use pki_certificates::{AuthorityClient, CertificateRenewer, Profile, RenewerConfig, SharedKeySet};
+use serde_json::{Value, json};
 use time::OffsetDateTime;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -42,24 +43,23 @@ impl Fixture {
         self.root.path().join(name)
     }
 
-    fn command(&self, extra: &[&str]) -> Command {
-        let mut command = Command::new(assert_cmd::cargo::cargo_bin!("certificate-authority"));
-        command.arg("run").args(extra);
-        for directory in ["state", "callers", "publish"] {
-            let path = self.path(if directory == "state" { "authority" } else { directory });
-            command.arg(format!("--{directory}-directory")).arg(path);
-        }
-        command.args(["--health-address", "127.0.0.1:0", "--instance-name", "certificate-authority-0"]);
+    /// `settings` are arguments of `--set`.
+    fn command(&self, settings: &[&str]) -> Command {
+        let mut command = run(&json!({"state": {
+            "authority": {"directory": self.path("authority"), "callersDirectory": self.path("callers")},
+            "trust": {"path": self.path("publish")},
+        }}));
+        command.args(settings.iter().flat_map(|setting| ["--set", setting]));
         command
     }
 
     fn start(&self) -> Running {
-        Running::of(self.command(&["--listen-address", "127.0.0.1:0", "--service-subnet", "10.96.0.0/12"]))
+        Running::of(self.command(&[]))
     }
 
     /// Runs the process, expects exit code 78 (`EX_CONFIG`) and returns its stderr.
-    fn error(&self, extra: &[&str]) -> String {
-        let output = self.command(extra).output().unwrap();
+    fn error(&self, settings: &[&str]) -> String {
+        let output = self.command(settings).output().unwrap();
         let message = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(78), "{message}");
         message
@@ -118,6 +118,20 @@ impl Drop for Running {
     }
 }
 
+/// Returns `certificate-authority run` on free loopback ports.
+fn run(values: &Value) -> Command {
+    let mut command = Command::new(assert_cmd::cargo::cargo_bin!("certificate-authority"));
+    command.args([
+        "run",
+        "--set-json",
+        &values.to_string(),
+        "--set=listenAddress=127.0.0.1,logging.format=text",
+    ]);
+    command
+        .arg("--set=instance.name=certificate-authority-0,instance.ports.health=0,instance.ports.secure=0");
+    command
+}
+
 fn on_one_thread<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async { tokio::time::timeout(TIMEOUT, future).await.unwrap() })
@@ -129,33 +143,22 @@ fn text(path: impl AsRef<Path>) -> String {
 
 /// Re-executes itself in new namespaces, where the only DNS server accepts queries but never
 /// responds.
-///
-/// Needs unprivileged user namespaces, `unshare` and `ip`, and is skipped without them.
 #[test]
+#[ignore = "needs root: run by the install suite"]
 fn a_pending_dns_query_does_not_delay_shutdown() {
     const SERVERS: &str = "PILOTHOUSE_TEST_NAME_SERVERS";
     if std::env::var_os(SERVERS).is_some() {
         return stop_while_a_name_server_is_asked();
     }
     let fixture = Fixture::new();
-    let namespaces = ["--user", "--map-root-user", "--mount", "--net", "sh", "-ec"];
+    let namespaces = ["--mount", "--net", "sh", "-ec"];
     fs::write(fixture.path("resolv.conf"), "nameserver 127.0.0.1\n").unwrap();
     let prepared = format!("ip link set lo up; mount --bind \"${SERVERS}\" /etc/resolv.conf");
     // `ip` may be in sbin, which is not on the PATH of every user.
     let prepared = format!("PATH=$PATH:/usr/sbin:/sbin; {prepared}");
-    let probe = Command::new("unshare")
-        .args(namespaces)
-        .arg(&prepared)
-        .env(SERVERS, fixture.path("resolv.conf"))
-        .output();
-    if !probe.as_ref().is_ok_and(|probe| probe.status.success()) {
-        // Write to the handle, because the test harness would capture `eprintln!`.
-        writeln!(std::io::stderr(), "skipping the DNS test: cannot set up namespaces: {probe:?}").unwrap();
-        return;
-    }
     let inside = Command::new("unshare")
         .args(namespaces)
-        .arg(format!("{prepared}; exec \"$0\" --exact \"$1\""))
+        .arg(format!("{prepared}; exec \"$0\" --ignored --exact \"$1\""))
         .arg(std::env::current_exe().unwrap())
         .arg("process::a_pending_dns_query_does_not_delay_shutdown")
         .env(SERVERS, fixture.path("resolv.conf"))
@@ -174,12 +177,10 @@ fn stop_while_a_name_server_is_asked() {
     for (file, content) in [("namespace", "tenants"), ("token", "t"), ("ca.crt", "")] {
         base_fs::write_private(&fixture.path(file), content.as_bytes()).unwrap();
     }
-    let mut command = Command::new(assert_cmd::cargo::cargo_bin!("certificate-authority"));
-    command.args(["run", "--release", "demo", "--pod-uid", "1", "--instance-name", "demo-0"]);
-    command.args(["--listen-address", "127.0.0.1:0", "--health-address", "127.0.0.1:0"]);
-    command.args(["--management-api-server", "http://api.example.net"]);
-    command.arg("--management-credentials").arg(fixture.root.path());
-    let mut running = Running::of(command);
+    let mut running = Running::of(run(&json!({
+        "instance": {"podUID": "1"},
+        "management": {"release": "demo", "url": "http://api.example.net", "credentialsDirectory": fixture.root.path()},
+    })));
     unresponsive.recv_from(&mut [0; 512]).unwrap();
     let started = tokio::time::Instant::now();
     kill(Pid::from_raw(running.child.id().cast_signed()), Signal::SIGTERM).unwrap();
@@ -204,7 +205,7 @@ fn concurrent_replicas_agree_and_log_no_secrets() {
             let keys = client.shared_keys(SharedKeySet::ServiceAccount, None).await.unwrap().unwrap();
             secrets.push(keys.files["signing.key"].clone());
             let keys = client.shared_keys(SharedKeySet::Encryption, None).await.unwrap().unwrap();
-            let listed: serde_json::Value = serde_json::from_str(&keys.files["keys.json"]).unwrap();
+            let listed: Value = serde_json::from_str(&keys.files["keys.json"]).unwrap();
             secrets.push(listed[0]["secret"].as_str().unwrap().to_owned());
         });
     }
@@ -225,44 +226,54 @@ fn concurrent_replicas_agree_and_log_no_secrets() {
 #[test]
 fn configuration_errors_name_the_cause() {
     let fixture = Fixture::new();
-    let short = fixture.error(&["--listen-address", "127.0.0.1:0", "--lifetime", "scheduler-client=20s"]);
-    assert!(short.contains("--lifetime") && short.contains("12m"), "{short}");
+    let short = fixture.error(&["certificateAuthority.lifetimes.scheduler-client=20s"]);
+    assert!(
+        short.contains("certificateAuthority.lifetimes.scheduler-client") && short.contains("12m"),
+        "{short}"
+    );
     assert!(!fixture.path("authority").exists(), "a rejected start creates nothing");
 
     let running = fixture.start().until_serving();
     let address = running.url.trim_start_matches("https://").to_owned();
-    let taken = fixture.error(&["--listen-address", &address]);
-    assert!(taken.contains(&address) && taken.contains("--listen-address"), "{taken}");
+    let (_, port) = address.split_once(':').unwrap();
+    let taken = fixture.error(&[&format!("instance.ports.secure={port}")]);
+    assert!(taken.contains(&address) && taken.contains("instance.ports.secure"), "{taken}");
     running.stop();
 
     let key = fixture.path("authority/etcd.key");
-    let again = ["--listen-address", "127.0.0.1:0"];
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).unwrap();
-    let open = fixture.error(&again);
+    let open = fixture.error(&[]);
     assert!(open.contains(&format!("chmod 600 {}", key.display())), "{open}");
     fs::remove_file(&key).unwrap();
-    let missing = fixture.error(&again);
+    let missing = fixture.error(&[]);
     assert!(missing.contains(&format!("{} is missing", key.display())), "{missing}");
 }
 
 #[test]
-fn directory_flags_and_release_flags_are_mutually_exclusive() {
-    let error = |arguments: &[&str]| {
-        let mut command = assert_cmd::cargo::cargo_bin_cmd!("certificate-authority");
-        let output = command.arg("run").args(arguments).output().unwrap();
-        assert_eq!(output.status.code(), Some(2), "{arguments:?}");
-        String::from_utf8(output.stderr).unwrap()
+fn keys_for_directories_and_for_a_release_are_mutually_exclusive() {
+    let rejects = |settings: &str, expected: &str| {
+        for subcommand in ["check", "run"] {
+            let mut command = assert_cmd::cargo::cargo_bin_cmd!("certificate-authority");
+            let output =
+                command.args([subcommand, "--set=instance.name=a", "--set", settings]).output().unwrap();
+            let message = String::from_utf8(output.stderr).unwrap();
+            assert!(output.status.code() == Some(78) && message.contains(expected), "{settings}: {message}");
+        }
     };
-    let neither = error(&[]);
-    assert!(neither.contains("--release") && neither.contains("--state-directory"), "{neither}");
-    let release = ["--release", "demo", "--pod-uid", "uid"];
-    let both = error(&[&release[..], &["--callers-directory", "callers"]].concat());
-    assert!(both.contains("cannot be used with"), "{both}");
-    assert!(error(&release[..2]).contains("--pod-uid"));
-    assert!(error(&["--state-directory", "state"]).contains("--callers-directory"));
+    let (release, local) = ("management.release=demo,instance.podUID=uid", "state.authority.directory=state");
+    for neither_or_both in ["instance.podUID=uid", &format!("{release},{local}")] {
+        rejects(neither_or_both, "management.release: set either this key or state.authority.directory");
+    }
+    for key in ["callersDirectory", "desiredKeysFile", "kubeconfig"] {
+        rejects(&format!("{release},state.authority.{key}=a"), "state.authority: cannot be used with");
+    }
+    for key in ["import.secretName", "restore.identitySecret"] {
+        rejects(&format!("{local},{key}=a"), &format!("{key}: a Secret needs management.release"));
+    }
+    rejects("management.release=demo", "instance.podUID");
+    rejects(local, "state.authority.callersDirectory");
     for name in ["Demo", "a.b", "-a", &"a".repeat(31)] {
-        let given = format!("--release={name}");
-        assert!(error(&[&given, "--pod-uid", "uid"]).contains("at most 30"), "{name}");
+        rejects(&format!("{release},management.release={name}"), "at most 30");
     }
 }
 
@@ -306,15 +317,15 @@ fn inspect_lists_every_certificate_and_its_consumer() {
     };
     let listed = inspect("json");
     assert!(listed.status.success());
-    let listed: Vec<serde_json::Value> = serde_json::from_slice(&listed.stdout).unwrap();
+    let listed: Vec<Value> = serde_json::from_slice(&listed.stdout).unwrap();
     let found = |file: &str, target: &str| {
         let entry = listed.iter().find(|entry| entry["file"] == file && entry["profile"] == target);
         entry.unwrap_or_else(|| panic!("no {target} in {file}: {listed:#?}")).clone()
     };
     let server = found("instances/etcd-0/runtime/certificates/etcd-server/tls.crt", "etcd-server");
     assert_eq!(server["subject"], "CN=etcd-0");
-    assert_eq!(server["usages"], serde_json::json!(["server"]));
-    assert_eq!(server["names"], serde_json::json!(["etcd-0", "localhost", "127.0.0.1", "::1"]));
+    assert_eq!(server["usages"], json!(["server"]));
+    assert_eq!(server["names"], json!(["etcd-0", "localhost", "127.0.0.1", "::1"]));
     assert!(server["remainingSeconds"].as_i64().unwrap() > 71 * 3600);
     assert_eq!(server["usedBy"], "etcd --cert-file, at every handshake");
     let admin = found("kubeconfig", "administrator");
@@ -337,7 +348,10 @@ fn inspect_lists_every_certificate_and_its_consumer() {
 
 #[test]
 fn a_private_key_in_place_of_a_recipient_is_not_printed() {
-    let output = Fixture::new().command(&["--backup-recipient=AGE-SECRET-KEY-1HUNTER2"]).output().unwrap();
-    let message = String::from_utf8(output.stderr).unwrap();
-    assert!(message.contains("not an age public key") && !message.contains("HUNTER2"), "{message}");
+    for (key, problem) in
+        [("AGE-SECRET-KEY-1HUNTER2", "this is a private key"), ("HUNTER2", "not an age public key")]
+    {
+        let message = Fixture::new().error(&[&format!("backup.recipients={{{key}}}")]);
+        assert!(message.contains(problem) && !message.contains("HUNTER2"), "{message}");
+    }
 }

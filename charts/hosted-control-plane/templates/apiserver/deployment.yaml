@@ -1,7 +1,7 @@
 {{- $api := .Values.apiServer }}
 {{- $kms := $api.encryption.kms }}
 {{- $annotations := dict }}
-{{- $direct := include "pilothouse.directEgress" . | fromYamlArray }}
+{{- $direct := $api.directEgress | default list }}
 {{- if $api.audit.enabled }}
 {{- /* The policy is a Pod annotation, so each Pod keeps the policy it was created with. With a
        ConfigMap, a restarted old API server would read the new policy, which may be invalid. */}}
@@ -39,52 +39,11 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.supervisorArguments" $component | nindent 12 }}
-            - --etcd-endpoint=https://{{ include "pilothouse.host" (list $ "etcd") }}:2379
-            - --etcd-members={{ include "pilothouse.host" (list $ "etcd-peers") }}:2379
-            - --version-record-config-map={{ include "pilothouse.name" (list $ "version-record") }}
-            - --api-server-replicas={{ include "pilothouse.host" (list $ "kube-apiserver-replicas") }}:6443
-            - --api-server-supervisors={{ include "pilothouse.host" (list $ "kube-apiserver-addresses") }}:8686
-            - --advertise-address=$(POD_IP)
-            {{- if .Values.konnectivity.enabled }}
-            - --konnectivity-supervisors={{ include "pilothouse.host" (list $ "konnectivity-addresses") }}:8686
-            {{- include "pilothouse.repeated" (list "--direct-egress" $direct) | nindent 12 }}
-            {{- end }}
-            - {{ printf "--bind-address=%s" .Values.listenAddress | quote }}
-            {{- include "pilothouse.repeated" (list "--service-subnet" .Values.network.serviceSubnets) | nindent 12 }}
-            {{- include "pilothouse.repeated" (list "--service-account-issuer" $api.serviceAccountIssuers) | nindent 12 }}
-            - --shutdown-delay={{ include "pilothouse.apiServerShutdownDelay" . }}s
-            - --watch-grace-period={{ include "pilothouse.seconds" $api.shutdown.watchGracePeriod }}s
-            - --shutdown-send-retry-after={{ $api.shutdown.sendRetryAfter }}
-            - --min-restart-delay={{ include "pilothouse.apiServerMinRestartDelay" . }}s
-            {{- if gt (int $api.replicas) 1 }}
-            - --replica-service={{ include "pilothouse.host" (list $ "kube-apiserver-addresses") }}:8686
-            {{- with $api.goawayChance }}
-            - --goaway-chance={{ . }}
-            {{- end }}
-            {{- end }}
-            {{- with (.Values.hibernation).after }}
-            - --hibernate-after={{ include "pilothouse.seconds" . }}s
-            {{- include "pilothouse.hibernationArguments" $ | nindent 12 }}
-            {{- end }}
-            {{- if $api.jwtAuthenticators }}
-            - --jwt-authenticators=/etc/pilothouse/authentication/jwt.json
-            {{- end }}
-            {{- if $api.anonymousIssuerDiscovery }}
-            - --anonymous-issuer-discovery
-            {{- end }}
-            {{- include "pilothouse.repeated" (list "--encrypted-resource" $api.encryption.resources) | nindent 12 }}
-            {{- if ne $kms.mode "Disabled" }}
-            - {{ printf "--kms-socket=%s" $kms.socket | quote }}
-            - {{ printf "--kms-name=%s" $kms.name | quote }}
-            - --kms-timeout={{ include "pilothouse.seconds" $kms.timeout }}s
-            {{- end }}
-            {{- if eq $kms.mode "DecryptOnly" }}
-            - --kms-decrypt-only
-            {{- end }}
-            {{- $own := include "pilothouse.featureGates" . | fromYamlArray }}
+            {{- $omitted := list "service" "externalAddresses" "endpointAddresses" "tlsRoute" "ingress" "certSANs" "jwtAuthenticators" "audit" }}
+            {{- include "pilothouse.arguments" (list $component "apiServer" $omitted) | nindent 12 }}
+            {{- $own := list }}
             {{- if $api.audit.enabled }}
-            {{- $own = concat $own (list "--audit-policy-file=/etc/pilothouse/audit/policy.json" "--audit-log-path=-") }}
+            {{- $own = list "--audit-policy-file=/etc/pilothouse/audit/policy.json" "--audit-log-path=-" }}
             {{- end }}
             {{- include "pilothouse.child" (list $component "/usr/local/bin/kube-apiserver" $own) | nindent 12 }}
           ports:
@@ -98,6 +57,9 @@ spec:
             - {name: health, containerPort: 8686}
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
+            {{- if .Values.etcd.external.endpoints }}
+            - {name: etcd-client, mountPath: /etc/pilothouse/etcd-client, readOnly: true}
+            {{- end }}
             {{- if $api.jwtAuthenticators }}
             - {name: authentication, mountPath: /etc/pilothouse/authentication, readOnly: true}
             {{- end }}
@@ -109,6 +71,10 @@ spec:
             {{- end }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
+        {{- if .Values.etcd.external.endpoints }}
+        - name: etcd-client
+          secret: {secretName: {{ quote .Values.etcd.external.secretName }}}
+        {{- end }}
         {{- if $api.jwtAuthenticators }}
         - name: authentication
           configMap: {name: {{ include "pilothouse.name" (list $ "authentication") }}}
@@ -122,3 +88,41 @@ spec:
           downwardAPI:
             items: [{path: policy.json, fieldRef: {fieldPath: "metadata.annotations['pilothouse.io/audit-policy']"}}]
         {{- end }}
+
+{{- define "pilothouse.settings.kube-apiserver" }}
+apiServer:
+  shutdown: {delay: {{ include "pilothouse.apiServerShutdownDelay" . }}s}
+  {{- if .Values.apiServer.jwtAuthenticators }}
+  jwtAuthenticatorsFile: /etc/pilothouse/authentication/jwt.json
+  {{- end }}
+featureGates: {{ toJson .Values.featureGates }}
+network: {{ pick .Values.network "serviceSubnets" | toJson }}
+{{- if (.Values.hibernation).after }}
+hibernation: {{ toJson .Values.hibernation }}
+{{- end }}
+{{- if .Values.etcd.external.endpoints }}
+etcd:
+  external: {{ omit .Values.etcd.external "secretName" | toJson }}
+credentials:
+  files: {apiserver-etcd-client: /etc/pilothouse/etcd-client}
+{{- end }}
+peers:
+  {{- if not .Values.etcd.external.endpoints }}
+  etcd:
+    url: https://{{ include "pilothouse.host" (list $ "etcd") }}:2379
+    service: {{ include "pilothouse.host" (list $ "etcd-peers") }}
+  {{- end }}
+  kube-apiserver:
+    service: {{ include "pilothouse.host" (list $ "kube-apiserver-addresses") }}
+    readyService: {{ include "pilothouse.host" (list $ "kube-apiserver-replicas") }}
+    single: {{ le (int .Values.apiServer.replicas) 1 }}
+  {{- if .Values.konnectivity.enabled }}
+  konnectivity:
+    service: {{ include "pilothouse.host" (list $ "konnectivity-addresses") }}
+  {{- end }}
+state:
+  {{- if .Values.etcd.external.endpoints }}
+  clusterRecord: {object: {{ include "pilothouse.name" (list $ "etcd-record") }}}
+  {{- end }}
+  versionRecord: {object: {{ include "pilothouse.name" (list $ "version-record") }}}
+{{- end }}

@@ -37,21 +37,8 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.commonArguments" $component | nindent 12 }}
-            - --pod-address=$(POD_IP)
-            - --cluster-name={{ .Release.Namespace }}.{{ include "pilothouse.release" . }}
-            - --etcd-endpoint=https://{{ include "pilothouse.host" (list $ "etcd") }}:2379
-            - --cluster-record-config-map={{ include "pilothouse.name" (list $ "etcd-record") }}
-            - {{ printf "--store-url=%s" $values.url | quote }}
-            {{- if $values.credentialsSecret }}
-            - --store-credentials-dir=/var/run/secrets/backup
-            {{- end }}
-            {{- if $values.caBundle }}
-            - --store-ca-file=/etc/pilothouse/backup/ca.crt
-            {{- end }}
-            - --retention={{ $values.retention }}
-            - --base-interval={{ $values.baseInterval }}
-            - --max-upload-delay={{ $values.maxUploadDelay }}
+            {{- $omitted := list "recipients" "credentialsSecret" "caBundle" "egress" }}
+            {{- include "pilothouse.arguments" (list $component "backup" $omitted) | nindent 12 }}
           ports:
             - {name: health, containerPort: 8686}
           volumeMounts:
@@ -73,4 +60,15 @@ spec:
         - name: store-ca
           configMap: {name: {{ include "pilothouse.name" (list $ "backup-ca") }}}
         {{- end }}
+{{- end }}
+
+{{- define "pilothouse.settings.etcd-backup" }}
+backup:
+  {{- include "pilothouse.backupStore" .Values.backup | nindent 2 }}
+clusterName: "{{ .Release.Namespace }}.{{ include "pilothouse.release" . }}"
+peers:
+  etcd:
+    url: https://{{ include "pilothouse.host" (list $ "etcd") }}:2379
+state:
+  clusterRecord: {object: {{ include "pilothouse.name" (list $ "etcd-record") }}}
 {{- end }}

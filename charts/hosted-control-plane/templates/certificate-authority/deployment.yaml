@@ -24,55 +24,8 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            - run
-            - --release={{ include "pilothouse.release" . }}
-            - --pod-uid=$(POD_UID)
-            - --listen-address={{ include "pilothouse.listen" (list $ 8443) }}
-            - --health-address={{ include "pilothouse.listen" (list $ 8686) }}
-            - --keep-state={{ .Values.keepStateOnUninstall }}
-            {{- with include "pilothouse.keySourceArguments" . }}
-            {{- . | nindent 12 }}
-            {{- end }}
-            {{- if .Values.podMonitor.enabled }}
-            - --metrics-client
-            {{- end }}
-            - --cluster-domain={{ .Values.network.dnsDomain }}
-            {{- include "pilothouse.repeated" (list "--service-subnet" .Values.network.serviceSubnets) | nindent 12 }}
-            {{- include "pilothouse.repeated" (list "--external-address" (include "pilothouse.externalAddresses" . | fromYamlArray)) | nindent 12 }}
-            {{- include "pilothouse.repeated" (list "--certificate-name" .Values.apiServer.certSANs) | nindent 12 }}
-            - --service-port={{ .Values.apiServer.service.port }}
-            {{- include "pilothouse.repeated" (list "--backup-recipient" .Values.backup.recipients) | nindent 12 }}
-            {{- if .Values.konnectivity.enabled }}
-            {{- with include "pilothouse.konnectivityAddress" . }}
-            - {{ printf "--konnectivity-name=%s" (include "pilothouse.externalHost" .) | quote }}
-            {{- else }}
-            - --konnectivity-service={{ include "pilothouse.name" (list $ "konnectivity") }}
-            {{- end }}
-            {{- end }}
-            {{- range $profile, $lifetime := $values.lifetimes }}
-            - {{ printf "--lifetime=%s=%s" $profile $lifetime | quote }}
-            {{- end }}
-            {{- with $values.serviceAccountAlgorithm }}
-            - --service-account-algorithm={{ . }}
-            {{- end }}
-            - --service-account-key={{ $values.rotation.serviceAccountKey }}
-            {{- /* External verifiers may cache the public keys for an hour (kube-apiserver,
-                   pkg/serviceaccount/jwt.go), and an API server publishes a new key only after its
-                   restart. The default issuer has no external verifiers. */}}
-            {{- $inside := eq (first .Values.apiServer.serviceAccountIssuers) "https://kubernetes.default.svc" }}
-            - --service-account-key-notice={{ $values.rotation.serviceAccountKeyNotice | default (ternary "0s" "2h" $inside) }}
-            - --service-account-key-overlap={{ $values.rotation.serviceAccountKeyOverlap }}
-            - --encryption-key={{ $values.rotation.encryptionKey }}
-            - --certificate-authorities={{ $values.rotation.certificateAuthorities }}
-            - --certificate-authority-overlap={{ $values.rotation.certificateAuthorityOverlap }}
-            {{- if not .Values.nodes.delayCARotation }}
-            - --wait-for-nodes=false
-            {{- end }}
-            - --admin-kubeconfig={{ $values.rotation.adminKubeconfig | int }}
-            {{- if $values.tokenReview.enabled }}
-            - --token-review
-            {{- end }}
-            {{- include "pilothouse.logArguments" . | nindent 12 }}
+            {{- include "pilothouse.arguments" (list $component "certificateAuthority" (list "tokenReview")) | nindent 12 }}
+            - --set=instance.podUID=$(POD_UID)
           ports:
             - {name: https, containerPort: 8443}
             - {name: health, containerPort: 8686}
@@ -80,3 +33,29 @@ spec:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
+
+{{- define "pilothouse.settings.certificate-authority" }}
+{{- $api := .Values.apiServer }}
+certificateAuthority:
+  tokenReview: {{ omit .Values.certificateAuthority.tokenReview "createClusterRole" | toJson }}
+management:
+  release: {{ include "pilothouse.release" . | quote }}
+keepStateOnUninstall: {{ toJson .Values.keepStateOnUninstall }}
+network: {{ pick .Values.network "serviceSubnets" "dnsDomain" | toJson }}
+nodes: {{ pick .Values.nodes "delayCARotation" | toJson }}
+podMonitor: {{ pick .Values.podMonitor "enabled" | toJson }}
+apiServer:
+  service: {{ pick $api.service "port" | toJson }}
+  externalAddresses: {{ include "pilothouse.externalAddresses" . | fromYamlArray | toJson }}
+  certSANs: {{ $api.certSANs | default list | toJson }}
+  {{- /* The first issuer decides how early a new key is published. */}}
+  serviceAccountIssuers: [{{ first $api.serviceAccountIssuers | toJson }}]
+{{- with .Values.backup.recipients }}
+backup: {recipients: {{ toJson . }}}
+{{- end }}
+{{- if .Values.konnectivity.enabled }}
+advertise:
+  konnectivity: {{ include "pilothouse.advertisedKonnectivity" . }}
+{{- end }}
+{{ include "pilothouse.keySourceSettings" . }}
+{{- end }}

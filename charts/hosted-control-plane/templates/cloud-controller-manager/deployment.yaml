@@ -22,8 +22,7 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.leaderElectedArguments" $component | nindent 12 }}
-            - --cluster-name={{ include "pilothouse.release" . }}
+            {{- include "pilothouse.arguments" (list $component "cloudControllerManager" (list "enabled" "command")) | nindent 12 }}
             {{- include "pilothouse.child" (list $component $values.command list) | nindent 12 }}
           ports:
             - {name: https, containerPort: 10258}
@@ -32,4 +31,9 @@ spec:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
+{{- end }}
+
+{{- define "pilothouse.settings.cloud-controller-manager" }}
+{{ include "pilothouse.leaderElectedSettings" (list . "cloudControllerManager") }}
+clusterName: {{ include "pilothouse.release" . | quote }}
 {{- end }}

@@ -24,22 +24,33 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.commonArguments" $component | nindent 12 }}
-            - --pod-address=$(POD_IP)
-            - --api-server={{ include "pilothouse.internalApiServerURL" . }}
-            {{- with include "pilothouse.hibernationArguments" . }}
-            {{- . | nindent 12 }}
-            {{- end }}
-            {{- include "pilothouse.endpointArguments" . | nindent 12 }}
-            {{- include "pilothouse.nodeArguments" . | nindent 12 }}
-            {{- include "pilothouse.konnectivityArguments" . | nindent 12 }}
-            {{- if .Values.apiServer.anonymousIssuerDiscovery }}
-            - --anonymous-issuer-discovery
-            {{- end }}
-            {{- include "pilothouse.repeated" (list "--encrypted-resource" .Values.apiServer.encryption.resources) | nindent 12 }}
+            {{- include "pilothouse.arguments" (list $component "clusterBootstrap" list) | nindent 12 }}
           ports:
             - {name: health, containerPort: 8686}
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
+
+{{- define "pilothouse.settings.cluster-bootstrap" }}
+{{ include "pilothouse.nodeSettings" . }}
+clusterName: {{ include "pilothouse.release" . | quote }}
+network:
+  serviceSubnets: {{ toJson .Values.network.serviceSubnets }}
+  podSubnets: {{ .Values.network.podSubnets | default list | toJson }}
+  dnsDomain: {{ toJson .Values.network.dnsDomain }}
+apiServer:
+  anonymousIssuerDiscovery: {{ toJson .Values.apiServer.anonymousIssuerDiscovery }}
+  encryption: {resources: {{ .Values.apiServer.encryption.resources | default list | toJson }}}
+advertise:
+  endpoints: {{ include "pilothouse.advertisedEndpoints" . }}
+  {{- include "pilothouse.joinSettings" . | nindent 2 }}
+  {{- if .Values.konnectivity.enabled }}
+  konnectivity: {{ include "pilothouse.advertisedKonnectivity" . }}
+  {{- end }}
+peers:
+  kube-apiserver:
+    {{- include "pilothouse.internalApiServer" . | nindent 4 }}
+state:
+  versionRecord: {object: {{ include "pilothouse.name" (list $ "version-record") }}}
+{{- end }}

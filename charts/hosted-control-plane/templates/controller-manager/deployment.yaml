@@ -21,11 +21,8 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.leaderElectedArguments" $component | nindent 12 }}
-            {{- include "pilothouse.repeated" (list "--pod-subnet" .Values.network.podSubnets) | nindent 12 }}
-            {{- include "pilothouse.repeated" (list "--service-subnet" .Values.network.serviceSubnets) | nindent 12 }}
-            - --cluster-name={{ include "pilothouse.release" . }}
-            {{- include "pilothouse.child" (list $component "/usr/local/bin/kube-controller-manager" (include "pilothouse.featureGates" . | fromYamlArray)) | nindent 12 }}
+            {{- include "pilothouse.arguments" (list $component "controllerManager" list) | nindent 12 }}
+            {{- include "pilothouse.child" (list $component "/usr/local/bin/kube-controller-manager" list) | nindent 12 }}
           ports:
             - {name: https, containerPort: 10257}
             - {name: health, containerPort: 8686}
@@ -33,3 +30,12 @@ spec:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
+
+{{- define "pilothouse.settings.kube-controller-manager" }}
+{{ include "pilothouse.leaderElectedSettings" (list . "controllerManager") }}
+clusterName: {{ include "pilothouse.release" . | quote }}
+featureGates: {{ toJson .Values.featureGates }}
+network:
+  serviceSubnets: {{ toJson .Values.network.serviceSubnets }}
+  podSubnets: {{ .Values.network.podSubnets | default list | toJson }}
+{{- end }}

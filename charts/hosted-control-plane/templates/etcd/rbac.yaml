@@ -1,3 +1,4 @@
+{{- if not .Values.etcd.external.endpoints }}
 {{- $record := include "pilothouse.rule" (list $ "" "configmaps" (list "etcd-record") (list "get" "create" "patch" "update")) }}
 {{- if .Values.restore.url }}
 {{- $record = list $record (include "pilothouse.rule" (list $ "" "configmaps" (list "restore") (list "get" "update"))) | join "\n" }}
@@ -8,3 +9,4 @@
 {{- $pods := include "pilothouse.rule" (list $ "" "pods" $names (list "get")) }}
 {{- $evictions := include "pilothouse.rule" (list $ "" "pods/eviction" $names (list "create")) }}
 {{- include "pilothouse.identity" (list $ "etcd" (list (include "pilothouse.supervisorRules" (list $ "etcd")) $record $set $pods $evictions | join "\n") .Values.restore.serviceAccountAnnotations) }}
+{{- end }}

@@ -1,3 +1,4 @@
+{{- if not .Values.etcd.external.endpoints }}
 {{- /* The Service for clients. It routes to ready members. */}}
 apiVersion: v1
 kind: Service
@@ -27,3 +28,4 @@ spec:
   ports:
     - {name: peer, port: 2380, targetPort: peer}
     - {name: health, port: 8686, targetPort: health}
+{{- end }}

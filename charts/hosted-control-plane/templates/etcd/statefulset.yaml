@@ -1,3 +1,4 @@
+{{- if not .Values.etcd.external.endpoints }}
 {{- $metricsPort := include "pilothouse.etcdMetricsPort" . | int }}
 {{- $etcd := .Values.etcd }}
 {{- $tag := printf "%s-0" $etcd.version }}
@@ -36,31 +37,8 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.supervisorArguments" $component | nindent 12 }}
-            - --replica-service={{ include "pilothouse.host" (list $ "etcd-peers") }}:8686
-            - --data-directory=/var/lib/etcd
-            - --cluster-record-config-map={{ include "pilothouse.name" (list $ "etcd-record") }}
-            - --stateful-set={{ include "pilothouse.name" (list $ "etcd") }}
-            - --peer-domain={{ include "pilothouse.host" (list $ "etcd-peers") }}
-            - {{ printf "--listen-address=%s" .Values.listenAddress | quote }}
-            - --http-port=2381
-            {{- if or .Values.restore.url .Values.import.awaitSnapshot }}
-            - --await-restore
-            {{- if not .Values.restore.url }}
-            - {{ printf "--import-values=%s" (include "pilothouse.importValues" .) | replace "$" "\\u0024" | quote }}
-            {{- end }}
-            - {{ printf "--restore-service-subnet=%s" (first .Values.network.serviceSubnets) | quote }}
-            {{- if ne .Values.apiServer.encryption.kms.mode "Disabled" }}
-            - {{ printf "--restore-kms-name=%s" .Values.apiServer.encryption.kms.name | quote }}
-            {{- end }}
-            {{- end }}
-            - --quota-backend-bytes={{ include "pilothouse.bytes" $etcd.quota }}
-            - --defragment={{ $etcd.defragmentation.enabled | ternary "auto" "never" }}
-            - --defragment-min-free-percent={{ $etcd.defragmentation.minFreePercent }}
-            - --defragment-min-free-bytes={{ include "pilothouse.bytes" $etcd.defragmentation.minFreeBytes }}
-            - --defragment-settle-time={{ include "pilothouse.seconds" $etcd.defragmentation.settleTime }}s
-            - --shutdown-timeout={{ include "pilothouse.etcdShutdownTimeout" . }}s
-            - --max-shutdown-delay={{ include "pilothouse.etcdMaxShutdownDelay" . }}s
+            {{- $omitted := list "external" "version" "storage" "metricsPort" }}
+            {{- include "pilothouse.arguments" (list $component "etcd" $omitted) | nindent 12 }}
             {{- $own := list }}
             {{- if $metricsPort }}
             {{- $own = append $own (printf "--listen-metrics-urls=http://%s" (include "pilothouse.listen" (list $ $metricsPort))) }}
@@ -103,3 +81,29 @@ spec:
         resources:
           requests: {storage: {{ $etcd.storage.size }}}
   {{- end }}
+{{- end }}
+
+{{- define "pilothouse.settings.etcd" }}
+etcd:
+  supervision:
+    shutdownTimeout: {{ include "pilothouse.etcdShutdownTimeout" . }}s
+    maxShutdownDelay: {{ include "pilothouse.etcdMaxShutdownDelay" . }}s
+peers:
+  etcd:
+    statefulSet: {{ include "pilothouse.name" (list $ "etcd") }}
+    service: {{ include "pilothouse.host" (list $ "etcd-peers") }}
+state:
+  clusterRecord: {object: {{ include "pilothouse.name" (list $ "etcd-record") }}}
+{{- if or .Values.restore.url .Values.import.awaitSnapshot }}
+restore:
+  required: true
+  expect:
+    serviceSubnet: {{ first .Values.network.serviceSubnets | toJson }}
+    {{- if ne .Values.apiServer.encryption.kms.mode "Disabled" }}
+    kmsName: {{ toJson .Values.apiServer.encryption.kms.name }}
+    {{- end }}
+    {{- if not .Values.restore.url }}
+    values: {{ include "pilothouse.importValues" . }}
+    {{- end }}
+{{- end }}
+{{- end }}

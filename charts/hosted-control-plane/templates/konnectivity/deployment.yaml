@@ -2,7 +2,6 @@
 {{- if $values.enabled }}
 {{- $component := dict "root" $ "name" "konnectivity" "binary" "konnectivity-supervisor" "uid" 10008 "values" $values
       "image" (include "pilothouse.mirroredImage" (list $ $values.image (printf "%s/kas-network-proxy/proxy-server" .Values.images.kubernetes) (printf "v%s" $values.version))) }}
-{{- $supervisors := printf "%s:8686" (include "pilothouse.host" (list $ "konnectivity-addresses")) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -25,17 +24,8 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.supervisorArguments" $component | nindent 12 }}
-            - --api-server={{ include "pilothouse.internalApiServerURL" . }}
-            {{- with include "pilothouse.hibernationArguments" . }}
-            {{- . | nindent 12 }}
-            {{- end }}
-            - {{ printf "--bind-address=%s" .Values.listenAddress | quote }}
-            - --replicas={{ $values.replicas }}
-            - --konnectivity-supervisors={{ $supervisors }}
-            {{- if gt (int $values.replicas) 1 }}
-            - --replica-service={{ $supervisors }}
-            {{- end }}
+            {{- $omitted := list "enabled" "version" "externalAddress" "service" }}
+            {{- include "pilothouse.arguments" (list $component "konnectivity" $omitted) | nindent 12 }}
             {{- include "pilothouse.child" (list $component "/proxy-server" list) | nindent 12 }}
           ports:
             - {name: agent, containerPort: 8132}
@@ -46,4 +36,15 @@ spec:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
+{{- end }}
+
+{{- define "pilothouse.settings.konnectivity" }}
+{{- /* Each server reports the number of servers to the agents. */}}
+konnectivity: {{ pick .Values.konnectivity "replicas" | toJson }}
+peers:
+  kube-apiserver:
+    {{- include "pilothouse.internalApiServer" . | nindent 4 }}
+  konnectivity:
+    service: {{ include "pilothouse.host" (list $ "konnectivity-addresses") }}
+    single: {{ le (int .Values.konnectivity.replicas) 1 }}
 {{- end }}

@@ -13,7 +13,9 @@
 {{- $rules = append $rules . }}
 {{- end }}
 {{- end }}
+{{- if not (and $.Values.etcd.external.endpoints (eq .name "pilothouse.etcd")) }}
 {{- $groups = append $groups (dict "name" .name "rules" $rules) }}
+{{- end }}
 {{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

@@ -21,8 +21,8 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.leaderElectedArguments" $component | nindent 12 }}
-            {{- include "pilothouse.child" (list $component "/usr/local/bin/kube-scheduler" (include "pilothouse.featureGates" . | fromYamlArray)) | nindent 12 }}
+            {{- include "pilothouse.arguments" (list $component "scheduler" list) | nindent 12 }}
+            {{- include "pilothouse.child" (list $component "/usr/local/bin/kube-scheduler" list) | nindent 12 }}
           ports:
             - {name: https, containerPort: 10259}
             - {name: health, containerPort: 8686}
@@ -30,3 +30,8 @@ spec:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
+
+{{- define "pilothouse.settings.kube-scheduler" }}
+{{ include "pilothouse.leaderElectedSettings" (list . "scheduler") }}
+featureGates: {{ toJson .Values.featureGates }}
+{{- end }}

@@ -39,6 +39,8 @@ etcd:
   supervisorImage: *image
   quota: 6Gi
   defragmentation: {enabled: false, minFreePercent: 40, minFreeBytes: 200Mi, settleTime: 1m}
+  updateSettleTime: 20s
+  supervision: &supervision {livenessTimeout: 1m, startupTimeout: 1h, maxCrashes: 9, crashWindow: 20m}
   metricsPort: 2382
   terminationGracePeriodSeconds: 90
   resources: &resources {requests: {cpu: 20m, memory: 40Mi}, limits: {memory: 700Mi}}
@@ -78,6 +80,7 @@ apiServer:
   goawayChance: 0
   resources: *resources
   extraArgs: [--v=2]
+  supervision: *supervision
   extraEnv: *environment
   pod: *pod
 controllerManager: &controller
@@ -86,6 +89,7 @@ controllerManager: &controller
   supervisorImage: *image
   resources: *resources
   extraArgs: [--v=2]
+  supervision: *supervision
   extraEnv: *environment
   pod: *pod
 scheduler: *controller
@@ -97,6 +101,7 @@ cloudControllerManager:
   supervisorImage: *image
   resources: *resources
   extraArgs: [--cloud-provider=example]
+  supervision: *supervision
   extraEnv: *environment
   pod: *pod
 konnectivity:
@@ -115,6 +120,7 @@ konnectivity:
     loadBalancerSourceRanges: [198.51.100.0/24]
   resources: *resources
   extraArgs: [--v=2]
+  supervision: *supervision
   extraEnv: *environment
   pod: *pod
 certificateAuthority:
@@ -153,6 +159,7 @@ backup:
   caBundle: "-----BEGIN CERTIFICATE-----"
   retention: 30d
   baseInterval: 12h
+  verifyInterval: 2h
   maxUploadDelay: 10s
   egress: [{ports: [{port: 443}]}]
   image: *image

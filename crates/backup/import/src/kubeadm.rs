@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use base_names::Component;
 use serde_json::{Value, json};
-use supervisor_flags::{ArgumentError, Interface, check_extra_arguments};
+use supervisor_flags::{ArgumentError, check_extra_arguments};
 
 use crate::ConfigMaps;
 use crate::setting::{Setting, items, text};
@@ -140,7 +140,7 @@ fn components(cluster: &Value) -> Vec<Setting> {
 
 fn obstacle(component: Component, flag: &str, value: &str) -> Option<String> {
     match check_extra_arguments(component, &[format!("--{flag}={value}")]) {
-        Err(ArgumentError::Reserved { reservation, .. }) => Some(reservation.explain(Interface::Chart)),
+        Err(ArgumentError::Reserved { reservation, .. }) => Some(reservation.to_string()),
         Err(error) => Some(error.to_string()),
         Ok(()) => value.starts_with('/').then(|| "provide the file, and then set the flag".to_owned()),
     }

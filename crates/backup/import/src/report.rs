@@ -1,8 +1,8 @@
-//! Writes the chart values and the flags of `pilothouse up` that keep a cluster's settings. No I/O.
+//! Writes the values that keep a cluster's settings. No I/O.
 
 use serde_json::{Value, json};
 
-use crate::setting::{items, keeping_values, printable, text};
+use crate::setting::{items, keeping_values, text};
 use crate::{ConfigMaps, kubeadm};
 
 /// The one change that every import makes.
@@ -37,7 +37,6 @@ pub fn values_file(list: &str) -> Result<String, InputError> {
             .push("# Keep these settings yourself, or add their names to import.acceptedChanges:".to_owned());
         lines.extend(changes.iter().map(|change| format!("# - {change}")));
     }
-    lines.push(format!("# On one machine: {}", up_flags(&values)));
     values["import"] = json!({"secretName": "kubeadm-pki", "awaitSnapshot": true});
     for addon in ["coreDNS", "kubeProxy"] {
         values["addons"][addon]["enabled"] = false.into();
@@ -48,34 +47,4 @@ pub fn values_file(list: &str) -> Result<String, InputError> {
     // JSON is valid YAML.
     lines.push(serde_saphyr::to_string(&values).unwrap_or_else(|_| values.to_string()));
     Ok(lines.join("\n"))
-}
-
-/// Translates chart values to flags of `pilothouse up`, quoted for a shell.
-pub(crate) fn up_flags(values: &Value) -> String {
-    let quoted = |flag: &str, value: &str| format!("--{flag}='{}'", value.replace('\'', r"'\''"));
-    let mut flags = Vec::new();
-    for (flag, section, list) in [
-        ("service-subnet", "network", "serviceSubnets"),
-        ("pod-subnet", "network", "podSubnets"),
-        ("certificate-name", "apiServer", "certSANs"),
-        ("service-account-issuer", "apiServer", "serviceAccountIssuers"),
-        ("kube-apiserver-argument", "apiServer", "extraArgs"),
-        ("kube-controller-manager-argument", "controllerManager", "extraArgs"),
-        ("kube-scheduler-argument", "scheduler", "extraArgs"),
-        ("etcd-argument", "etcd", "extraArgs"),
-    ] {
-        flags.extend(items(&values[section][list]).iter().map(|it| quoted(flag, text(it))));
-    }
-    let mut nodes: Value =
-        ["nodes", "addons"].into_iter().filter_map(|key| Some((key, values.get(key)?.clone()))).collect();
-    // `pilothouse up` has no flag for the domain, but kubelets can keep it.
-    if let Some(domain) = values["network"].get("dnsDomain").filter(|it| *it != "cluster.local")
-        && nodes["nodes"]["kubeletConfiguration"]["clusterDomain"].is_null()
-    {
-        nodes["nodes"]["kubeletConfiguration"]["clusterDomain"] = domain.clone();
-    }
-    if nodes != json!({}) {
-        flags.push(quoted("node-settings", &nodes.to_string()));
-    }
-    printable(&flags.join(" "))
 }

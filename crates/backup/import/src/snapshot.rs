@@ -6,7 +6,7 @@ use pki_certificates::bundle_public_keys;
 use prost::Message;
 use serde_json::Value;
 
-use crate::report::{SERVING_CERTIFICATES, up_flags};
+use crate::report::SERVING_CERTIFICATES;
 use crate::setting::{Setting, items, keeping_values};
 use crate::{ConfigMaps, kubeadm};
 
@@ -44,16 +44,14 @@ pub enum Rejection {
     /// The values do not keep all settings.
     #[error(
         "the import would change settings of the old cluster: {changes}. To keep them, add these values and \
-         delete etcd's Pods: {values}. On one machine, purge and import again with: {flags}. To accept a change, \
-         add its name to import.acceptedChanges or --import-accept-change"
+         delete etcd's Pods: {values}. On one machine, purge and import again with them. To accept a change, \
+         add its name to import.acceptedChanges"
     )]
     Changes {
         /// Each change, starting with its name.
         changes: String,
         /// Chart values as JSON.
         values: String,
-        /// Flags of `pilothouse up`.
-        flags: String,
     },
 }
 
@@ -113,10 +111,9 @@ pub fn check_snapshot(
             others.len()
         );
     }
-    let [values, flags] = [keeping.to_string(), up_flags(&keeping)].map(|text| {
-        if text.len() > MAX_REMEDY_BYTES { "(see `pilothouse import-values`)".to_owned() } else { text }
-    });
-    Err(Rejection::Changes { changes, values, flags })
+    let values = Some(keeping.to_string()).filter(|it| it.len() <= MAX_REMEDY_BYTES);
+    let values = values.unwrap_or_else(|| "(see `pilothouse import-values`)".to_owned());
+    Err(Rejection::Changes { changes, values })
 }
 
 /// An API server stores protobuf, or JSON with `--storage-media-type`.

@@ -9,62 +9,30 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use backup_staging::Staging;
-use backup_store::{StoreArguments, StoreConfig, StoreUrl};
+use backup_store::StoreConfig;
 use base_names::{ReleaseObjects, restore};
-use base_telemetry::{LogArguments, error_chain};
+use base_telemetry::error_chain;
 use base_wait::Backoff;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
-use net_management_api::{ManagementApi, ManagementArguments, ManagementError, find, replace};
-use time::OffsetDateTime;
+use net_management_api::{ManagementAccess, ManagementApi, ManagementError, find, replace};
+use supervisor_config::{Config, required};
+use supervisor_runtime::{RuntimeError, instance_name, management_access};
 
-use crate::{Restore, RestoreError, Source, parse_time, target};
+use crate::{Restore, RestoreError, Source};
 
-/// The flags of `etcd-backup restore`.
-#[derive(Debug, clap::Args)]
+/// The validated settings of `etcd-backup restore`.
+#[derive(Debug)]
 pub struct RestoreCommand {
-    /// Name of the Helm release
-    #[arg(long, value_name = "NAME")]
     release: String,
-    /// Name of this Pod. Only the first etcd member restores the backup
-    #[arg(long, value_name = "NAME")]
     pod_name: String,
-    /// Volume of the etcd member, as in etcd-supervisor's --data-directory
-    #[arg(long, default_value = "/var/lib/etcd", value_name = "DIR")]
     data_directory: PathBuf,
-    /// Description of this restore. The certificate-authority accepts only keys with the same one
-    #[arg(long, value_name = "TEXT")]
+    /// The certificate authority accepts only keys with the same description.
     request: String,
-    /// File with the age identity that decrypts the backup
-    #[arg(long, value_name = "FILE", value_parser = base_telemetry::Unquoted(pki_age::identity_path))]
-    identity_file: PathBuf,
-    /// Cluster name or timeline ID. Required if the store holds several clusters
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<String>,
-    /// Restore the state at this RFC 3339 time [default: the latest state]
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    time: Option<OffsetDateTime>,
-    /// Restore the state at this etcd revision
-    #[arg(long, value_name = "NUMBER", conflicts_with = "time")]
-    revision: Option<i64>,
-    /// ID of the newest timeline. Required to restore an earlier timeline
-    #[arg(long, value_name = "ID")]
-    ignore_timeline: Option<String>,
-    /// Location of this release's own backups, which is checked for a later timeline
-    #[arg(long, value_name = "URL", value_parser = base_telemetry::Unquoted(str::parse::<StoreUrl>))]
-    backup_url: Option<StoreUrl>,
-    /// Like --store-credentials-dir, for --backup-url
-    #[arg(long, value_name = "DIR", requires = "backup_url")]
-    backup_credentials_dir: Option<PathBuf>,
-    /// Like --store-ca-file, for --backup-url
-    #[arg(long, value_name = "FILE", requires = "backup_url")]
-    backup_ca_file: Option<PathBuf>,
-    #[command(flatten)]
-    store: StoreArguments,
-    #[command(flatten)]
-    management: ManagementArguments,
-    #[command(flatten)]
-    logs: LogArguments,
+    source: Source,
+    /// This release's own store, which is checked for a later timeline.
+    backup: Option<StoreConfig>,
+    management: ManagementAccess,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -78,9 +46,27 @@ enum AttemptError {
 }
 
 impl RestoreCommand {
-    /// Returns once the backup is staged or no restore is needed. Fails only for invalid flags.
-    pub async fn execute(self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        self.logs.install()?;
+    /// Reads the sections `restore`, `backup`, `instance` and `management`.
+    pub fn new(config: &Config) -> Result<Self, RuntimeError> {
+        let restore = Source::read(config)?.zip(config.restore.request());
+        let (source, request) = required(restore, "restore.url", "the location of the backups")?;
+        Ok(Self {
+            release: required(
+                config.management.release.clone(),
+                "management.release",
+                "the name of the release",
+            )?,
+            pod_name: instance_name(config)?,
+            data_directory: config.instance.data_directory.clone(),
+            request,
+            source,
+            backup: StoreConfig::for_backup(config)?,
+            management: management_access(config),
+        })
+    }
+
+    /// Returns once the backup is staged or no restore is needed. Fails only outside a Pod.
+    pub async fn execute(self) -> Result<(), ManagementError> {
         let objects = ReleaseObjects::of(&self.release);
         // A member with data must be able to start while the management API is down.
         if self.pod_name != objects.etcd_member(0)
@@ -114,20 +100,10 @@ impl RestoreCommand {
             tracing::info!("the backup is already staged");
             return Ok(());
         }
-        let source = Source {
-            store: self.store.config(),
-            identity_file: self.identity_file.clone(),
-            cluster: self.cluster.clone(),
-            target: target(self.time, self.revision),
-            ignored_timeline: self.ignore_timeline.clone(),
-        };
-        let mut planned = Restore::plan(&source).await?;
-        let backup = self.backup_url.clone().map(|url| StoreConfig {
-            url,
-            credentials: self.backup_credentials_dir.clone(),
-            ca_file: self.backup_ca_file.clone(),
-        });
-        planned.check_destination(&format!("{}.{}", api.namespace(), self.release), backup.as_ref()).await?;
+        let mut planned = Restore::plan(&self.source).await?;
+        planned
+            .check_destination(&format!("{}.{}", api.namespace(), self.release), self.backup.as_ref())
+            .await?;
         tracing::info!(state = %planned, "downloading the backup");
         self.report(api, objects, &format!("downloading {planned}"), BTreeMap::new()).await?;
         planned.download(&self.data_directory).await?;

@@ -15,6 +15,7 @@ use backup_store::{
 };
 use base_fs::FileError;
 use pki_age::{AgeError, Identity, KeyBundle};
+use supervisor_config::{Config, ConfigError, parse, required};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -38,6 +39,28 @@ pub struct Source {
     pub ignored_timeline: Option<String>,
 }
 
+impl Source {
+    /// Returns the restore that the section `restore` describes, if it has a URL.
+    pub fn read(Config { restore, .. }: &Config) -> Result<Option<Self>, ConfigError> {
+        let Some(url) = &restore.url else { return Ok(None) };
+        Ok(Some(Self {
+            store: StoreConfig {
+                url: parse("restore.url", url)?,
+                credentials: restore.credentials_directory.clone(),
+                ca_file: restore.ca_file.clone(),
+            },
+            identity_file: required(
+                restore.identity_file.clone(),
+                "restore.identityFile",
+                "the file with the age identity",
+            )?,
+            cluster: restore.cluster.clone(),
+            target: target(restore.parsed_time()?, Some(restore.revision).filter(|it| *it != 0)),
+            ignored_timeline: restore.ignore_timeline.clone(),
+        }))
+    }
+}
+
 /// A backup cannot be restored.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
@@ -46,8 +69,8 @@ pub enum RestoreError {
     Store(#[from] StoreError),
     /// The store of the new control plane's own backups may hold later work.
     #[error(
-        "cannot check the backup location for later work; make it readable, or restore without backup.url or \
-         --backup-to and add that afterward"
+        "cannot check the backup location for later work; make it readable, or restore without backup.url \
+         and add that afterward"
     )]
     BackupStore(#[source] StoreError),
     /// The store does not hold the target.
@@ -192,7 +215,7 @@ impl Restore {
         Ok(())
     }
 
-    /// Stages the data on `volume`, which is the `--data-directory` of an etcd supervisor. After an
+    /// Stages the data on `volume`, which is the `instance.dataDirectory` of an etcd supervisor. After an
     /// error or an interruption, nothing is staged.
     ///
     /// If an object is unreadable, other objects restore the same state where they can.
@@ -286,8 +309,12 @@ pub fn target(time: Option<OffsetDateTime>, revision: Option<i64>) -> Target {
     time.map(Target::Time).or(revision.map(Target::Revision)).unwrap_or(Target::Latest)
 }
 
+/// A text is not an RFC 3339 time.
+#[derive(Debug, thiserror::Error)]
+#[error("expected a time with a zone, such as 2026-12-24T18:30:00Z")]
+pub struct InvalidTime;
+
 /// Parses an RFC 3339 time for a flag.
-pub fn parse_time(text: &str) -> Result<OffsetDateTime, &'static str> {
-    OffsetDateTime::parse(text, &Rfc3339)
-        .map_err(|_| "expected a time with a zone, such as 2026-12-24T18:30:00Z")
+pub fn parse_time(text: &str) -> Result<OffsetDateTime, InvalidTime> {
+    OffsetDateTime::parse(text, &Rfc3339).map_err(|_| InvalidTime)
 }

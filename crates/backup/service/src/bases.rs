@@ -50,7 +50,7 @@ pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str
         tokio::time::timeout(LOG_TIMEOUT, session.until_log(|log| log.watch().is_some())).await;
     let watch = session.log.borrow().watch().ok_or(Error::Interrupted)?;
     // After a linearizable read, the member has applied at least this revision.
-    let member = session.connect(service).await?;
+    let member = session.connect(&*service.environment).await?;
     let name = BaseName { start: member.revision(), began: whole_milliseconds(service.time().time) };
     let mut writer = service.store()?.write_base(&session.id, name, &service.identity).await?;
     tracing::info!(reason, revision = name.start, "taking a base");

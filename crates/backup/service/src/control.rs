@@ -125,7 +125,7 @@ async fn respond(service: &Service, request: Request) -> Response {
 
 async fn flush(service: &Service, session: &Session) -> Result<(String, bool), Error> {
     // The read is linearizable, so the revision covers every acknowledged write.
-    let revision = session.connect(service).await?.revision();
+    let revision = session.connect(&*service.environment).await?.revision();
     let target = Target::Revision(revision);
     let store = async {
         crate::keys::flush(service).await;

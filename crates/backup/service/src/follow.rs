@@ -47,7 +47,7 @@ pub(crate) async fn follow(service: &Service, session: &Session) {
 /// Returns `Ok` if the backlog is full.
 async fn follow_member(service: &Service, session: &Session) -> Result<(), Error> {
     let connected = service.now();
-    let member = session.connect(service).await?;
+    let member = session.connect(&*service.environment).await?;
     session.change_log(|log| log.etcd_has(member.revision(), connected));
     let follower = Follower { service, session, member: &*member, position: Cell::new(0) };
     tokio::select! {

@@ -13,6 +13,7 @@ use pki_certificates::PublishedGenerations;
 use tokio::time::Instant;
 
 use crate::error::Error;
+use crate::revocation::Revocation;
 use crate::service::{Service, Task, signed};
 use crate::session::Session;
 
@@ -23,30 +24,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a shutdown checks whether a revocation has been stored.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How far the backup has followed the admin kubeconfig number (ADR 35).
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Revocation {
-    /// The number that was last read from the published generations.
-    published: u64,
-    /// The number in the bundle that this process last confirmed.
-    stored: u64,
-}
-
-impl Revocation {
-    /// Whether a restore might make revoked kubeconfigs valid again. Number 1 revokes nothing.
-    fn is_pending(self) -> bool {
-        self.published > self.stored.max(1)
-    }
-
-    /// The text for `pilothouse status`, or `None` if nothing was ever revoked.
-    pub(crate) fn status(self) -> Option<String> {
-        if self.is_pending() {
-            return Some(format!("waiting to store admin kubeconfig number {}", self.published));
-        }
-        (self.stored > 1).then(|| format!("admin kubeconfig number {} is stored", self.stored))
-    }
-}
 
 /// Reads the published generations, named as in a bundle, and records the admin kubeconfig number.
 fn read_published(service: &Service) -> BTreeMap<String, u64> {
@@ -111,7 +88,7 @@ async fn store_bundle(
         let bundle = base64::engine::general_purpose::STANDARD.decode(&keys.bundle).ok();
         let bundle = bundle.filter(|_| keys.bundle_id.bytes().all(|byte| byte.is_ascii_hexdigit()));
         let bundle = bytes::Bytes::from(bundle.ok_or(Error::InvalidKeys("a malformed key bundle"))?);
-        let revision = session.connect(service).await?.revision();
+        let revision = session.connect(&*service.environment).await?.revision();
         let admin_kubeconfig =
             keys.generations.get(PublishedGenerations::ADMIN_KUBECONFIG).map_or(1, |it| *it.max(&1));
         let name = BundleName {

@@ -20,8 +20,10 @@ mod follow;
 mod keys;
 mod log;
 mod maintenance;
+mod open;
 mod process;
 mod report;
+mod revocation;
 mod schedule;
 mod service;
 mod session;
@@ -32,5 +34,4 @@ mod upload;
 mod verify;
 mod witness;
 
-pub use process::run;
 pub use service::Settings;

@@ -124,7 +124,7 @@ async fn delete_predecessors(verifier: &mut Verifier<'_>, cutoff: OffsetDateTime
     let current = session.timeline.borrow().info.clone();
     let base = retention::oldest_needed(&session.timeline.borrow(), cutoff).cloned();
     let Some(base) = base else { return Ok(()) };
-    let ancestors = session.connect(verifier.service).await?.names(ANCESTOR_PREFIX).await?;
+    let ancestors = session.connect(&*verifier.service.environment).await?.names(ANCESTOR_PREFIX).await?;
     for info in retention::predecessors(&current, &store.timelines().await?, &ancestors) {
         let mut modified = None;
         let old = store.scan(info, |_, time| modified = modified.max(Some(time))).await?;

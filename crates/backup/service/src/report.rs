@@ -8,7 +8,7 @@ use net_health::{BackupStatus, State};
 use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
 
-use crate::keys::Revocation;
+use crate::revocation::Revocation;
 use crate::schedule::base_is_missing;
 use crate::service::{Service, signed};
 use crate::session::{Coverage, Session};

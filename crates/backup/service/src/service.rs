@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::clock::{Clock, Moment, Reading};
 use crate::environment::Environment;
 use crate::error::Error;
-use crate::keys::Revocation;
+use crate::revocation::Revocation;
 use crate::session::Session;
 
 /// With jitter, the store is tried again at most 4 s after it has returned.

@@ -7,8 +7,7 @@ use base_names::timings::BACKUP_FLUSH_TIMEOUT;
 use tokio_util::sync::CancellationToken;
 
 use crate::service::{Service, Task};
-use crate::session::Session;
-use crate::{bases, follow, keys, maintenance, report, upload};
+use crate::{bases, follow, keys, maintenance, open, report, upload};
 
 pub(crate) async fn run(service: &Service, stop: &CancellationToken) {
     let shut_down = async {
@@ -25,7 +24,7 @@ pub(crate) async fn run(service: &Service, stop: &CancellationToken) {
 async fn run_sessions(service: &Service) -> std::convert::Infallible {
     let mut diverged = None;
     loop {
-        let open = async || Session::open(service, diverged.as_deref()).await;
+        let open = async || open::open(service, diverged.as_deref()).await;
         let session = Rc::new(service.retry(Task::Open, open).await);
         service.session.replace(Some(Rc::clone(&session)));
         let write = async {

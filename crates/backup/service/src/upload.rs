@@ -65,7 +65,7 @@ pub(crate) async fn checkpoint(service: &Service, session: &Session) -> Result<(
 /// Waits until the running tasks have stored everything that etcd has now.
 pub(crate) async fn flush(service: &Service, session: &Session) {
     let catch_up = async {
-        if let Ok(member) = session.connect(service).await {
+        if let Ok(member) = session.connect(&*service.environment).await {
             session.until_log(|log| log.has_received(member.revision())).await;
         }
     };

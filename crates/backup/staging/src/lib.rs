@@ -4,11 +4,15 @@
 //! The supervisor builds a cluster from that directory, so it needs neither an object store client
 //! nor age.
 
+mod snapshot_hash;
+
 use std::io::{self, BufRead, Read as _, Write};
 use std::path::{Path, PathBuf};
 
 use base_names::restore;
 use serde::{Deserialize, Serialize};
+
+pub use snapshot_hash::SnapshotHash;
 
 /// Runs one step of a restore, and logs its duration if it succeeds.
 pub async fn timed<T, E>(step: &str, work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
@@ -23,7 +27,7 @@ pub async fn timed<T, E>(step: &str, work: impl Future<Output = Result<T, E>>) -
 pub struct Staging(PathBuf);
 
 impl Staging {
-    /// Returns the directory on the volume given by etcd-supervisor's `--data-directory`.
+    /// Returns the directory on the volume given by etcd-supervisor's `instance.dataDirectory`.
     #[must_use]
     pub fn on_volume(volume: &Path) -> Self {
         Self(volume.join(restore::DIRECTORY))

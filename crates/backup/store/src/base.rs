@@ -1,14 +1,13 @@
 //! Streams a snapshot to and from the store, in a few megabytes of memory.
 
-use std::fmt::Write as _;
 use std::io::{self, BufRead, Read, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use backup_staging::SnapshotHash;
 use bytes::{Buf as _, Bytes};
 use futures_util::TryStreamExt as _;
 use object_store::MultipartUpload;
 use pki_age::{AgeError, Identity, StreamWriter};
-use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
 use crate::segment::COMPRESSION_LEVEL;
@@ -20,38 +19,6 @@ const PART_SIZE: usize = 5 << 20;
 const CHUNK_SIZE: usize = 256 << 10;
 /// Chunks that wait between the download, the decryption and the caller.
 const QUEUE_LENGTH: usize = 4;
-const HASH_SIZE: usize = 32;
-
-/// Checks the SHA-256 that etcd appends to a snapshot.
-#[derive(Debug, Default)]
-struct SnapshotHash {
-    hash: Sha256,
-    /// The last bytes, which are not hashed because they may be the hash.
-    tail: Vec<u8>,
-    size: u64,
-}
-
-impl SnapshotHash {
-    fn update(&mut self, chunk: &[u8]) {
-        self.size += chunk.len() as u64;
-        let (body, end) = chunk.split_at(chunk.len().saturating_sub(HASH_SIZE));
-        self.tail.extend_from_slice(end);
-        let content = self.tail.len().saturating_sub(HASH_SIZE);
-        self.hash.update(&self.tail[..content]);
-        self.hash.update(body);
-        self.tail.drain(..content);
-    }
-
-    /// Returns the size and the hash in hexadecimal, or `None` if the hash is wrong.
-    fn finish(&self) -> Option<(u64, String)> {
-        let hex = self.tail.iter().fold(String::new(), |mut hex, byte| {
-            // Writing to a String cannot fail.
-            let _ = write!(hex, "{byte:02x}");
-            hex
-        });
-        (self.hash.clone().finalize()[..] == self.tail[..]).then_some((self.size, hex))
-    }
-}
 
 /// The output of the encryption, which the encryptor does not give access to.
 #[derive(Clone, Default)]
@@ -299,25 +266,6 @@ fn decode(download: &mut Download, identity: &Identity, emit: impl Fn(Bytes) -> 
         let size = (&mut snapshot).take(CHUNK_SIZE as u64).read_to_end(&mut chunk).map_err(corrupt)?;
         if size == 0 || !emit(chunk.into()) {
             return Ok(());
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::collection::vec;
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn the_hash_does_not_depend_on_the_chunks(content in vec(any::<u8>(), 0..300), size in 1..99_usize, flip in 0..2_u8) {
-            let mut snapshot = [&content[..], &Sha256::digest(&content)].concat();
-            snapshot[0] ^= flip;
-            let mut hash = SnapshotHash::default();
-            snapshot.chunks(size).for_each(|chunk| hash.update(chunk));
-            prop_assert_eq!(hash.finish().is_some(), flip == 0);
         }
     }
 }

@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base_telemetry::{Unquoted, error_chain};
+use base_telemetry::error_chain;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, RetryConfig};
+use supervisor_config::{Config, ConfigError, parse};
 use url::Url;
 
 use crate::StoreUrl;
@@ -32,31 +33,15 @@ pub struct StoreConfig {
     pub ca_file: Option<PathBuf>,
 }
 
-/// The flags that select a store.
-#[derive(Debug, Clone, clap::Args)]
-#[command(next_help_heading = "Store")]
-pub struct StoreArguments {
-    /// Location of the backups: a directory, or an s3, gs or az URL with bucket and prefix
-    #[arg(long, env = "PILOTHOUSE_STORE_URL", value_name = "URL", value_parser = Unquoted(str::parse::<StoreUrl>))]
-    pub store_url: StoreUrl,
-    /// Directory with one file per credential, named like the provider's environment variable.
-    /// Omit it to use workload identity
-    #[arg(long, env = "PILOTHOUSE_STORE_CREDENTIALS_DIR", value_name = "DIR")]
-    pub store_credentials_dir: Option<PathBuf>,
-    /// PEM file with CA certificates to trust in addition to the public CAs
-    #[arg(long, env = "PILOTHOUSE_STORE_CA_FILE", value_name = "FILE")]
-    pub store_ca_file: Option<PathBuf>,
-}
-
-impl StoreArguments {
-    /// Returns the settings that the flags describe.
-    #[must_use]
-    pub fn config(&self) -> StoreConfig {
-        StoreConfig {
-            url: self.store_url.clone(),
-            credentials: self.store_credentials_dir.clone(),
-            ca_file: self.store_ca_file.clone(),
-        }
+impl StoreConfig {
+    /// Returns the store of the section `backup`, if it has one.
+    pub fn for_backup(Config { backup, .. }: &Config) -> Result<Option<Self>, ConfigError> {
+        let url = backup.url.as_ref().map(|it| parse("backup.url", it)).transpose()?;
+        Ok(url.map(|url| Self {
+            url,
+            credentials: backup.credentials_directory.clone(),
+            ca_file: backup.ca_file.clone(),
+        }))
     }
 }
 

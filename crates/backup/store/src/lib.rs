@@ -27,7 +27,7 @@ mod tests;
 
 pub use base::{BaseReader, BaseWriter};
 pub use catalog::{Base, BaseContext, BaseManifest, Catalog, Gap, Point, Range, Segment, Timeline};
-pub use connect::{StoreArguments, StoreConfig};
+pub use connect::StoreConfig;
 pub use error::StoreError;
 pub use fold::Fold;
 pub use layout::{

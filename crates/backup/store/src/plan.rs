@@ -100,7 +100,7 @@ pub enum PlanError {
     #[error(
         "this restore reads timeline {selected}, and would drop all work in timeline {other}. To get the latest \
          state, give no time, revision or timeline, and restore from the current backup. To drop that \
-         work, set restore.ignoreTimeline, or pass --restore-ignore-timeline={other}"
+         work, set restore.ignoreTimeline={other}"
     )]
     DropsWork { selected: String, other: String },
     /// The timeline has no base that can be restored.

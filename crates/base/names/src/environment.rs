@@ -1,6 +1,6 @@
 //! Names of environment variables. Secrets are never passed in the environment.
 
-/// The prefix of Pilothouse's variables. The flag `--some-flag` is also `PILOTHOUSE_SOME_FLAG`.
+/// The prefix of Pilothouse's variables. A child does not inherit them.
 pub const PREFIX: &str = "PILOTHOUSE_";
 /// The prefix of variables that etcd reads as flags.
 pub const ETCD_PREFIX: &str = "ETCD_";

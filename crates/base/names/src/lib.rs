@@ -15,7 +15,4 @@ pub mod timings;
 pub use component::{Component, Descriptor, ShutdownStage};
 pub use dns_label::is_dns_label;
 pub use objects::ReleaseObjects;
-pub use resource_name::ResourceName;
-
-/// The name of the KMS provider, unless the operator chooses one.
-pub const DEFAULT_KMS_NAME: &str = "kms";
+pub use resource_name::{InvalidResourceName, ResourceName};

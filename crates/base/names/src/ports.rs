@@ -2,8 +2,6 @@
 
 /// kube-apiserver's secure port.
 pub const KUBE_APISERVER: u16 = 6443;
-/// The port for kube-apiserver's clients if hibernation is on. The supervisor listens there.
-pub const KUBE_APISERVER_WAKE: u16 = 6444;
 /// etcd's gRPC client port.
 pub const ETCD_CLIENT: u16 = 2379;
 /// etcd's peer port.

@@ -17,15 +17,16 @@ impl ResourceName {
     }
 }
 
+/// A text is not the name of a resource.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("use a lowercase plural name without wildcards, such as configmaps or widgets.example.com")]
+pub struct InvalidResourceName;
+
 impl FromStr for ResourceName {
-    type Err = &'static str;
+    type Err = InvalidResourceName;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text.split('.').all(is_dns_label) {
-            Ok(Self(text.to_owned()))
-        } else {
-            Err("use a lowercase plural name without wildcards, such as configmaps or widgets.example.com")
-        }
+        if text.split('.').all(is_dns_label) { Ok(Self(text.to_owned())) } else { Err(InvalidResourceName) }
     }
 }
 

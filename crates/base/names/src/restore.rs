@@ -7,9 +7,6 @@ pub const SNAPSHOT: &str = "snapshot.db";
 /// The database of a member that has data, relative to its volume.
 pub const MEMBER_DATABASE: &str = "member-data/member/snap/db";
 
-/// The reason in the status of an etcd member that has no data to restore, or has rejected it.
-pub const AWAITED: &str = "a restore";
-
 /// The key of the operator's age identity in its Secret.
 pub const IDENTITY: &str = "identity";
 

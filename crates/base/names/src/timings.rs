@@ -18,3 +18,14 @@ pub const FIRST_COMPACTION: Duration = Duration::from_mins(10);
 /// The warning for a hibernation delay of at most [`FIRST_COMPACTION`].
 pub const COMPACTION_WARNING: &str = "with a hibernation delay of 10m or less, the API server may never run long \
                                       enough to compact etcd, and the database grows; use 15m or more";
+
+/// The shortest `etcd.updateSettleTime`. A former leader's supervisor may still evict a Pod after one
+/// status check and one management API call (5 s). The new leader's settle time starts when it is
+/// elected, so the two supervisors never evict at the same time.
+pub const MIN_UPDATE_SETTLE_TIME: Duration = Duration::from_secs(8);
+/// The shortest `etcd.defragmentation.settleTime`.
+///
+/// A former leader's supervisor may still send a request after
+/// two status checks of 2 s each. The new leader's period starts when it is elected, so the two
+/// supervisors never defragment at the same time.
+pub const MIN_DEFRAGMENTATION_SETTLE_TIME: Duration = Duration::from_secs(6);

@@ -7,16 +7,8 @@ use nix::sys::signal::Signal;
 use tokio::io::unix::AsyncFd;
 
 use crate::identity::{IdentityError, ProcessIdentity};
+use crate::pidfd::ChildExit;
 use crate::{orphans, pidfd};
-
-/// The exit status of a reaped child.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ChildExit {
-    /// The child exited with this code.
-    Exited(i32),
-    /// This signal terminated the child.
-    Signaled(i32),
-}
 
 /// The exit status of a child is unknown. The process itself is certainly gone.
 #[derive(Debug, thiserror::Error)]

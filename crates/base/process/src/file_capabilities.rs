@@ -27,11 +27,8 @@ mod tests {
     const KUBE_APISERVER_CAPABILITIES: [u32; 5] = [0x0200_0001, 1 << 10, 0, 0, 0];
 
     #[test]
+    #[ignore = "needs root: run by the install suite"]
     fn a_dropped_file_capability_is_named_in_the_error() {
-        if !nix::unistd::geteuid().is_root() {
-            // Only root can set file capabilities.
-            return;
-        }
         let directory = tempfile::tempdir().unwrap();
         let program = directory.path().join("kube-apiserver");
         // Copy in another process. Otherwise the children of concurrent tests would inherit a

@@ -17,10 +17,11 @@ mod signals;
 mod spawn;
 
 pub use capture::{CaptureError, Captured, capture};
-pub use child::{Child, ChildExit, WaitError};
+pub use child::{Child, WaitError};
 pub use identity::{IdentityError, ProcessHandle, ProcessIdentity, cpu_time};
 pub use nix::sys::signal::Signal;
 pub use orphans::kill_orphans;
+pub use pidfd::ChildExit;
 pub use relay::Relay;
 pub use signals::{InstalledSignals, SignalError, Signals};
 pub use spawn::{Output, Spawn, SpawnError, environment_variables};

@@ -9,7 +9,14 @@ use nix::sys::signal::Signal;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-use crate::ChildExit;
+/// The exit status of a reaped child.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChildExit {
+    /// The child exited with this code.
+    Exited(i32),
+    /// This signal terminated the child.
+    Signaled(i32),
+}
 
 /// Opens a close-on-exec pidfd for `pid`. Returns `None` if there is no such process.
 pub(crate) fn open(pid: i32) -> io::Result<Option<OwnedFd>> {

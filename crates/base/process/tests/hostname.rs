@@ -78,11 +78,8 @@ async fn a_child_with_a_hostname_dies_with_the_thread_that_spawned_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: run by the install suite"]
 async fn without_privileges_a_user_namespace_gives_the_hostname() {
-    if !nix::unistd::geteuid().is_root() {
-        // The tests above already ran without privileges.
-        return;
-    }
     // Run this test binary as the user `nobody`, from a directory that the user can read.
     let directory =
         tempfile::Builder::new().permissions(std::fs::Permissions::from_mode(0o755)).tempdir().unwrap();

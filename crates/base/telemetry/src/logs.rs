@@ -1,4 +1,4 @@
-//! The logging flags and the tracing subscriber that they configure.
+//! The logging settings and the tracing subscriber that they configure.
 
 use std::error::Error;
 use std::fs::File;
@@ -12,7 +12,8 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use crate::standard_error::StandardError;
 
 /// The format of log lines.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum LogFormat {
     /// Human-readable text.
     #[default]
@@ -21,38 +22,35 @@ pub enum LogFormat {
     Json,
 }
 
-/// The logging flags.
-#[derive(Debug, Clone, clap::Args)]
-#[command(next_help_heading = "Logging")]
-pub struct LogArguments {
-    /// Log format
-    #[arg(long, env = "PILOTHOUSE_LOG_FORMAT", value_enum, default_value_t)]
-    pub log_format: LogFormat,
-    /// Log level (error, warn, info, debug, trace), or a filter such as `info,net_proxy=debug`
-    #[arg(long, env = "PILOTHOUSE_LOG_LEVEL", default_value = "info", value_name = "FILTER")]
-    pub log_level: String,
+/// The section `logging` of the configuration.
+#[derive(Debug, Clone, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Logging {
+    /// The format of each line.
+    pub format: LogFormat,
+    /// A level, or a filter such as `info,net_proxy=debug`.
+    pub level: String,
 }
 
 /// Logging could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum TelemetryError {
     /// The filter is invalid.
-    #[error(
-        "invalid --log-level `{filter}`; use a level such as info, or a filter such as info,net_proxy=debug"
-    )]
-    Filter {
-        /// The value of the flag.
-        filter: String,
-        /// The parser's error.
-        #[source]
-        source: tracing_subscriber::filter::ParseError,
-    },
+    #[error("use a level such as info, or a filter such as info,net_proxy=debug")]
+    Filter,
     /// A subscriber is already installed.
     #[error("logging was set up twice")]
     Twice(#[source] tracing_subscriber::util::TryInitError),
 }
 
-impl LogArguments {
+impl Logging {
+    /// Checks the level. tracing would take a misspelled one for the name of a crate and log nothing.
+    pub fn check(&self) -> Result<(), TelemetryError> {
+        let mut levels = self.level.split(',').filter_map(|directive| directive.rsplit('=').next());
+        let are_known = levels.all(|it| ["off", "error", "warn", "info", "debug", "trace"].contains(&it));
+        if are_known { self.filter().map(drop) } else { Err(TelemetryError::Filter) }
+    }
+
     /// Installs the global subscriber, writing to standard error. Lines are dropped while the
     /// reader is stalled.
     pub fn install(&self) -> Result<(), TelemetryError> {
@@ -77,7 +75,7 @@ impl LogArguments {
             // full disk may lose log lines, but it must not kill a supervisor.
             .log_internal_errors(false)
             .with_ansi(false);
-        match self.log_format {
+        match self.format {
             LogFormat::Text => lines.finish().try_init(),
             LogFormat::Json => lines.json().flatten_event(true).with_current_span(false).finish().try_init(),
         }
@@ -87,8 +85,8 @@ impl LogArguments {
     fn filter(&self) -> Result<EnvFilter, TelemetryError> {
         // kube logs an error for every failed request, but waits poll often and report failures
         // themselves. The user's filter comes later and overrides this one.
-        EnvFilter::try_new(format!("kube_client::client::builder=off,{}", self.log_level))
-            .map_err(|source| TelemetryError::Filter { filter: self.log_level.clone(), source })
+        EnvFilter::try_new(format!("kube_client::client::builder=off,{}", self.level))
+            .map_err(|_| TelemetryError::Filter)
     }
 }
 

@@ -6,7 +6,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use base_telemetry::{LogArguments, LogFormat, print_stderr};
+use base_telemetry::{LogFormat, Logging, print_stderr};
 
 const IS_CHILD: &str = "PILOTHOUSE_TEST_IS_CHILD";
 
@@ -24,7 +24,7 @@ fn run(test: &str, stderr: impl Into<Stdio>) -> ExitStatus {
 fn is_child() -> bool {
     let is_child = std::env::var_os(IS_CHILD).is_some();
     if is_child {
-        LogArguments { log_format: LogFormat::Text, log_level: "info".to_owned() }.install().unwrap();
+        Logging { format: LogFormat::Text, level: "info".to_owned() }.install().unwrap();
     }
     is_child
 }

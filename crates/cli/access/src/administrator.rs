@@ -107,6 +107,17 @@ impl Administrator {
         self.client.clone()
     }
 
+    /// The URL of the API in the kubeconfigs that are issued.
+    #[must_use]
+    pub fn server(&self) -> &str {
+        &self.identity.server
+    }
+
+    /// Changes [`Self::server`]. The client keeps its connection.
+    pub fn set_server(&mut self, url: String) {
+        self.identity.server = url;
+    }
+
     fn new(identity: Identity, timeout: Duration, forward: Option<PortForward>) -> Result<Self, AccessError> {
         // Every API server certificate includes 127.0.0.1.
         let server =

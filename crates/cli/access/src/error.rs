@@ -73,7 +73,7 @@ fn as_flag_value(duration: Duration) -> String {
 }
 
 /// Awaits a request for at most `limit`. `action` completes the phrase "cannot".
-pub(crate) async fn request<T>(
+pub async fn request<T>(
     action: &str,
     limit: Duration,
     response: impl Future<Output = kube::Result<T>>,

@@ -7,5 +7,5 @@ mod port_forward;
 mod short_lived;
 
 pub use administrator::{AdminKubeconfig, Administrator};
-pub use error::AccessError;
+pub use error::{AccessError, request};
 pub use short_lived::MIN_TTL;

@@ -23,7 +23,7 @@ pub async fn ask_hosted(access: &Access, request: Request) -> Result<Response, B
 
     let arguments: &[&str] = match request {
         Request::List { json: false } => &["list"],
-        Request::List { json: true } => &["list", "--json"],
+        Request::List { json: true } => &["list", "--output=json"],
         Request::Verify => &["verify"],
         Request::Create => &["create"],
         Request::Flush => &["flush"],

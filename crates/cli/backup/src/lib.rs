@@ -42,7 +42,9 @@ pub enum BackupError {
         cause: String,
     },
     /// The release has no etcd-backup.
-    #[error("release {0} has no running etcd-backup; set the value backup.url, or read a store with --from")]
+    #[error(
+        "release {0} has no running etcd-backup; set the value backup.url (not possible with etcd.external), or read a store with --store-url"
+    )]
     NoPod(String),
     /// The release has not finished its first start.
     #[error(

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base_process::{ChildExit, Output, Spawn, SpawnError, WaitError};
 use net_health::HealthClientError;
+use supervisor_config::Document;
 
 use crate::cluster_name::ClusterName;
 use crate::display::{Display, Row};
@@ -24,8 +25,10 @@ use crate::status::collect_status;
 pub struct Daemon {
     /// The `pilothouse` binary.
     pub program: PathBuf,
-    /// The arguments of a foreground `up` that prints no progress.
+    /// The arguments of a foreground `up`.
     pub arguments: Vec<OsString>,
+    /// The values from those arguments. A pipe such as `/dev/stdin` cannot be read twice.
+    pub values: Document,
     /// The name of the control plane.
     pub name: ClusterName,
     /// The state directory.
@@ -99,8 +102,12 @@ pub async fn start_in_background(daemon: &Daemon, display: &mut Display) -> Resu
     base_fs::create_private_directory(&daemon.paths.instance(SELF))?;
     let log = daemon.paths.log(SELF);
     let begins_at = std::fs::metadata(&log).map_or(0, |metadata| metadata.len());
+    // The background process removes the file.
+    let values = daemon.paths.instance(SELF).join(format!("values-{}.json", std::process::id()));
+    base_fs::write_private(&values, serde_json::json!(daemon.values).to_string().as_bytes())?;
     let child = Spawn::new(&daemon.program)
         .arguments(&daemon.arguments)
+        .arguments([PathBuf::from("--background"), values])
         .output(Output::Append(log.clone()))
         .own_session()
         .death_signal(None)
@@ -171,6 +178,7 @@ mod tests {
         let daemon = Daemon {
             program: "/pilothouse".into(),
             arguments: Vec::new(),
+            values: Document::default(),
             name: "other".parse().unwrap(),
             paths: StatePaths::new("/state".into()).with_flags(" --name other".to_owned()),
             timeout: Duration::from_secs(1),

@@ -120,8 +120,7 @@ mod tests {
     use crate::Manifest;
 
     fn plan(paths: &StatePaths, api_servers: u32) -> Plan {
-        let mut manifest = Manifest::example();
-        manifest.settings.api_servers = api_servers;
+        let manifest = Manifest::with_values(&format!("apiServer: {{replicas: {api_servers}}}"));
         Plan::recorded(&manifest, paths)
     }
 

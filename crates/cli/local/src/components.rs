@@ -8,8 +8,8 @@ use base_names::Component;
 use base_process::{CaptureError, Spawn};
 use supervisor_flags::{EtcdVersion, KubernetesVersion, VersionError};
 
+use crate::manifest::Settings;
 use crate::plan::Plan;
-use crate::settings::Settings;
 
 /// A binary cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -61,12 +61,13 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 const UPSTREAM_REMEDY: &str = "--components needs supported versions of etcd, kube-apiserver, \
     kube-controller-manager and kube-scheduler; download them with `up --kubernetes VERSION`, or build them \
     with `cargo xtask components`";
-const CLOUD_REMEDY: &str = "set --cloud-controller-manager to the path of the binary, or to `none`";
+const CLOUD_REMEDY: &str = "set cloudControllerManager.command to the path of the binary";
 const SUPERVISOR_REMEDY: &str = "put it in the same directory as pilothouse, or set --supervisors";
 
 /// Checks the upstream binaries and returns the version of kube-apiserver.
 pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVersion, ComponentError> {
-    if let Some(path) = &settings.cloud_controller_manager {
+    let cloud = &settings.config().cloud_controller_manager;
+    if let Some(path) = cloud.command.as_ref().filter(|_| cloud.enabled) {
         check_executable(path, CLOUD_REMEDY)?;
     }
     let path = |component: Component| settings.components.join(component.name());
@@ -129,7 +130,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::settings::Requested;
+    use crate::manifest::Manifest;
 
     /// Creates scripts that answer `--version` like the upstream binaries.
     fn fakes(kubernetes: &str, scheduler: &str, etcd: &str) -> (TempDir, Settings) {
@@ -144,8 +145,7 @@ mod tests {
             base_fs::write_private(&path, format!("#!/bin/sh\necho '{output}'\n").as_bytes()).unwrap();
             fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
         }
-        let requested = Requested { components: Some(directory.path().to_owned()), ..Requested::default() };
-        let settings = requested.resolve(None).unwrap();
+        let settings = Settings { components: directory.path().to_owned(), ..Manifest::example().settings };
         (directory, settings)
     }
 
@@ -184,9 +184,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_missing_cloud_controller_manager_is_named() {
-        let (_directory, mut settings) = fakes(KUBERNETES, KUBERNETES, ETCD);
-        settings.cloud_controller_manager = Some("/nowhere/ccm".into());
+        let settings =
+            Manifest::with_values("cloudControllerManager: {enabled: true, command: /nowhere/ccm}").settings;
         let error = check_components(&settings).await.unwrap_err().to_string();
-        assert!(error.contains("/nowhere/ccm; set --cloud-controller-manager"), "{error}");
+        assert!(error.contains("/nowhere/ccm; set cloudControllerManager.command"), "{error}");
     }
 }

@@ -55,7 +55,10 @@ impl Row {
     pub(crate) fn from_view(instance: &Instance, view: &View) -> Self {
         let document = view.document.as_ref();
         let starting = document.filter(|it| matches!(it.state, State::Waiting | State::Starting));
-        let crash = starting.and_then(|it| it.details.get(LAST_CRASH_DETAIL)).map(String::as_str);
+        let crash = starting
+            .filter(|it| it.signals.crashed)
+            .and_then(|it| it.details.get(LAST_CRASH_DETAIL))
+            .map(String::as_str);
         let phase = match view.process {
             Process::BackingOff { .. } => Phase::Failed,
             Process::Stopping { .. } => Phase::Stopping,

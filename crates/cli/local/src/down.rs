@@ -133,7 +133,14 @@ async fn stop(
     let signal =
         |signal| holder.signal(signal).map_err(|source| DownError::Signal { pid: holder.pid(), source });
     signal(Signal::SIGTERM)?;
-    let timeout = SHUTDOWN_STAGES.into_iter().map(stop_timeout).sum::<Duration>() + MARGIN;
+    let longest = |stage| {
+        let instances = plan
+            .iter()
+            .flat_map(|it| &it.instances)
+            .filter(|it| it.component.descriptor().shutdown_stage == stage);
+        instances.map(|it| it.stop_timeout).fold(stop_timeout(stage), Duration::max)
+    };
+    let timeout = SHUTDOWN_STAGES.into_iter().map(longest).sum::<Duration>() + MARGIN;
     let wait = async {
         let (mut exited, mut has_exited) = (std::pin::pin!(holder.exited()), false);
         loop {

@@ -9,26 +9,28 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use backup_restore::{Restore, Source};
-use base_names::{Component, restore};
+use base_names::Component;
 use cli_download::Download;
 use etcd_client::GetOptions;
 use pki_authority::{BundlePair, ImportedKeys};
 use pki_certificates::{Authority, Profile, RuntimeDirectory};
+use serde_json::json;
+use supervisor_config::Document;
 
 use self::content::Content;
 use crate::display::{Phase, Row};
+use crate::manifest::Manifest;
 use crate::paths::StatePaths;
-use crate::plan::{Instance, Plan, PlanInputs, RunOptions};
+use crate::plan::{Instance, Plan};
 use crate::ports::{PortBlock, PortUse};
 use crate::runner::RunnerContext;
-use crate::settings::Requested;
 use crate::up::{Running, start};
 use crate::views::Views;
-use crate::{PrepareError, caller_tokens, components, port_check, prepare, status};
+use crate::{PrepareError, caller_tokens, components, instance_values, port_check, prepare, status};
 
 const NAME: &str = "drill";
 /// The backup does not say which quota its source had.
-const QUOTA_BYTES: u64 = 64 << 30;
+const QUOTA: &str = "64Gi";
 /// Keys per read. A value has at most 1.5 MiB by default.
 const PAGE: i64 = 128;
 
@@ -159,30 +161,12 @@ impl Drill {
         if let Some(download) = &self.download {
             Box::pin(download.run()).await?;
         }
-        let components = Some(self.components.clone());
-        let mut settings =
-            Requested { etcd_members: Some(1), components, ..Requested::default() }.resolve(None)?;
-        settings.restored = true;
-        // Without a configured subnet, etcd's supervisor accepts that of the backup.
-        let subnets = settings.service_subnets.drain(..);
-        let authority = subnets.map(|it| (Component::CertificateAuthority, format!("--service-subnet={it}")));
-        let etcd = [format!("--quota-backend-bytes={QUOTA_BYTES}"), "--defragment=never".to_owned()];
-        let etcd = etcd.into_iter().chain(self.kms_name.iter().map(|it| format!("--restore-kms-name={it}")));
-        let options = RunOptions {
-            supervisor_arguments: etcd.map(|it| (Component::Etcd, it)).chain(authority).collect(),
-            log_format: "text".to_owned(),
-            log_level: "info".to_owned(),
-            ..RunOptions::default()
-        };
-        let supervisors = &self.supervisors;
-        let mut plan = Plan::new(&PlanInputs {
-            name,
-            settings: &settings,
-            block,
-            paths,
-            supervisors,
-            options: &options,
-        });
+        let mut values = Document::default();
+        values.set("etcd", json!({"replicas": 1, "quota": QUOTA, "defragmentation": {"enabled": false}}));
+        // Without an expected subnet, etcd's supervisor accepts that of the backup.
+        values.set("restore", json!({"required": true, "expect": {"kmsName": self.kms_name}}));
+        let manifest = Manifest::new(name.clone(), block, self.components.clone(), values)?;
+        let mut plan = Plan::new(&manifest, paths, &self.supervisors);
         plan.instances.retain(|it| matches!(it.component, Component::CertificateAuthority | Component::Etcd));
         components::check_supervisors(&plan)?;
         for program in ["etcd", "etcdutl"] {
@@ -190,9 +174,7 @@ impl Drill {
         }
         base_fs::create_private_directory(paths.root())?;
         prepare::create_directories(paths)?;
-        for instance in &plan.instances {
-            base_fs::create_private_directory(&paths.instance(&instance.name))?;
-        }
+        instance_values::write(manifest.settings.values.for_supervisors()?, &manifest, &plan, paths)?;
         caller_tokens::enroll_all(&plan, paths)?;
         Ok(plan)
     }
@@ -206,7 +188,7 @@ async fn until_restored(plan: &Plan, views: &Views) -> Result<(), DrillError> {
         for (instance, view) in plan.instances.iter().filter_map(|it| Some((it, views.view(&it.name)?))) {
             let row = Row::from_view(instance, &view);
             let rejection =
-                view.document.filter(|it| it.reason == restore::AWAITED).and_then(|it| it.last_observation);
+                view.document.filter(|it| it.signals.awaits_restore).and_then(|it| it.last_observation);
             if let Some(reason) =
                 rejection.or_else(|| (row.phase == Phase::Failed).then(|| row.detail.clone()))
             {

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_telemetry::{LogArguments, TelemetryError};
+use base_telemetry::{Logging, TelemetryError};
 
 use crate::paths::{SELF, StatePaths};
 use crate::plan::Plan;
@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Sends the log of this process to its file in the state directory. The terminal shows progress.
-pub(crate) fn log_to_state_directory(arguments: &LogArguments, paths: &StatePaths) -> Result<(), LogError> {
+pub(crate) fn log_to_state_directory(arguments: &Logging, paths: &StatePaths) -> Result<(), LogError> {
     let path = paths.log(SELF);
     let opened = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
     Ok(arguments.install_to(opened.map_err(|source| LogError::Unwritable { path, source })?)?)

@@ -56,13 +56,13 @@ pub enum NodeError {
         name: String,
     },
     /// The output path exists and is not a directory of node credentials.
-    #[error("{} exists and holds no node credentials; set --output to a new directory", path.display())]
+    #[error("{} exists and holds no node credentials; name a new directory", path.display())]
     OutputTaken {
         /// The output directory.
         path: PathBuf,
     },
     /// Replacing the output directory would delete another file.
-    #[error("{} also holds {other}, which would be lost; move it, or use another --output", path.display())]
+    #[error("{} also holds {other}, which would be lost; move it, or name another directory", path.display())]
     OutputShared {
         /// The output directory.
         path: PathBuf,
@@ -144,8 +144,7 @@ pub async fn node_credentials(
     contents
         .push((node_files::CLUSTER_AUTHORITY.to_owned(), base_fs::read_limited(&bundle, MAX_BUNDLE_BYTES)?));
     let server = request.server.clone().unwrap_or_else(|| {
-        let address = manifest.settings.advertise_address.unwrap_or(crate::plan::LOOPBACK);
-        format!("https://{}", std::net::SocketAddr::new(address, manifest.settings.port))
+        manifest.settings.advertised().map_or(plan.server.clone(), |address| format!("https://{address}"))
     });
     contents.extend(kubeconfigs(name, &server, &caller.instance));
     Ok(replace_directory(&request.output, &contents)?)

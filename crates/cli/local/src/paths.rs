@@ -4,8 +4,6 @@ use std::path::{Path, PathBuf};
 
 use base_names::files;
 
-use crate::cluster_name::ClusterName;
-
 /// The paths in one state directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StatePaths {
@@ -31,12 +29,6 @@ impl StatePaths {
     #[must_use]
     pub fn command(&self, action: &str) -> String {
         format!("pilothouse {action}{}", self.flags)
-    }
-
-    /// Returns the default state directory of a name under `$XDG_STATE_HOME`.
-    #[must_use]
-    pub fn of_name(state_home: &Path, name: &ClusterName) -> Self {
-        Self::new(state_home.join("pilothouse").join(name.as_str()))
     }
 
     /// The state directory itself.
@@ -132,6 +124,12 @@ impl StatePaths {
     #[must_use]
     pub fn instance(&self, instance: &str) -> PathBuf {
         self.root.join(INSTANCES).join(instance)
+    }
+
+    /// The configuration of an instance. Each start of `up` writes it again.
+    #[must_use]
+    pub fn values(&self, instance: &str) -> PathBuf {
+        self.instance(instance).join("values.json")
     }
 
     /// The token with which an instance authenticates to the certificate authority.

@@ -5,46 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base_names::{Component, ShutdownStage};
+use supervisor_config::Config;
 
-use crate::cluster_name::ClusterName;
-use crate::command_lines;
+use crate::manifest::{Manifest, Settings};
 use crate::paths::StatePaths;
-use crate::ports::{PortBlock, PortUse};
-use crate::settings::Settings;
-use crate::state_directory::Manifest;
-
-/// The options of `up` that are not stored in the state directory.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RunOptions {
-    /// Extra arguments for the upstream binaries.
-    pub arguments: Vec<(Component, String)>,
-    /// Extra arguments for the Pilothouse binaries, each `--flag` or `--flag=value`.
-    pub supervisor_arguments: Vec<(Component, String)>,
-    /// Whether a Kubernetes version that is newer than the tested ones may run.
-    pub allow_untested_kubernetes: bool,
-    /// Certificate lifetimes as `PROFILE=DURATION`, for the certificate authority.
-    pub lifetimes: Vec<String>,
-    /// How long an old service account key stays trusted. Empty selects the default.
-    pub service_account_key_overlap: String,
-    /// How long old and new CAs overlap during a rotation. Empty selects the default.
-    pub certificate_authority_overlap: String,
-    /// The log format of all processes, `text` or `json`.
-    pub log_format: String,
-    /// The log level or filter of all processes.
-    pub log_level: String,
-}
-
-/// The inputs from which a [`Plan`] is built.
-#[derive(Debug, Clone)]
-pub(crate) struct PlanInputs<'a> {
-    pub(crate) name: &'a ClusterName,
-    pub(crate) settings: &'a Settings,
-    pub(crate) block: PortBlock,
-    pub(crate) paths: &'a StatePaths,
-    /// The directory of the Pilothouse binaries.
-    pub(crate) supervisors: &'a Path,
-    pub(crate) options: &'a RunOptions,
-}
+use crate::ports::PortUse;
 
 /// One supervisor or service process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,6 +26,10 @@ pub struct Instance {
     pub program: PathBuf,
     /// The arguments. They must not hold secrets, because other users can read them.
     pub arguments: Vec<String>,
+    /// The variables that it gets in addition to those of `pilothouse`.
+    pub environment: Vec<(String, String)>,
+    /// The time from SIGTERM until it is killed.
+    pub stop_timeout: Duration,
     /// The data directory, for an etcd member.
     pub data_directory: Option<PathBuf>,
 }
@@ -86,19 +55,19 @@ pub(crate) const SHUTDOWN_STAGES: [ShutdownStage; 5] = [
 ];
 
 /// Seconds for a controller to exit. Controllers exit at once or after their own 10-second timeout.
-pub(crate) const CONTROLLER_SHUTDOWN_TIMEOUT: u64 = 15;
-/// Seconds for kube-apiserver to exit. This covers its shutdown delay and watch grace period, but not
-/// the slowest requests, which are not worth waiting for on a local control plane.
-pub(crate) const APISERVER_SHUTDOWN_TIMEOUT: u64 = 30;
+const CONTROLLER_SHUTDOWN_TIMEOUT: u64 = 15;
+/// Seconds for kube-apiserver to exit after its shutdown delay. This does not cover the slowest
+/// requests, which are not worth waiting for on a local control plane.
+const APISERVER_SHUTDOWN_TIMEOUT: u64 = 30;
 /// Seconds for etcd to exit: 7 for open streams, 7 for the leadership transfer, and a margin.
-pub(crate) const ETCD_SHUTDOWN_TIMEOUT: u64 = 20;
+const ETCD_SHUTDOWN_TIMEOUT: u64 = 20;
 /// Seconds for which etcd's shutdown may be delayed. It is short because a user is waiting.
-pub(crate) const ETCD_MAX_SHUTDOWN_DELAY: u64 = 20;
+const ETCD_MAX_SHUTDOWN_DELAY: u64 = 20;
 /// Seconds that a supervisor gets in addition to the timeout of its child.
 const MARGIN: u64 = 5;
 
-/// Returns the time after which the supervisors of a stage are killed. It is longer than their own
-/// timeouts, so they normally exit first.
+/// Returns the least time after which the supervisors of a stage are killed. It is longer than their
+/// default timeouts, so they normally exit first.
 pub(crate) fn stop_timeout(stage: ShutdownStage) -> Duration {
     let seconds = match stage {
         ShutdownStage::Controllers => CONTROLLER_SHUTDOWN_TIMEOUT,
@@ -110,32 +79,44 @@ pub(crate) fn stop_timeout(stage: ShutdownStage) -> Duration {
     Duration::from_secs(seconds + MARGIN)
 }
 
+/// Returns the `maxShutdownDelay` and `shutdownTimeout` of a component. `None` is the supervisor's default.
+pub(crate) fn shutdown_timings(config: &Config, component: Component) -> (Option<Duration>, Duration) {
+    let (given, api, seconds) =
+        (config.supervision(component), &config.api_server.shutdown, Duration::from_secs);
+    let (delay, timeout) = match component {
+        Component::Etcd => (Some(seconds(ETCD_MAX_SHUTDOWN_DELAY)), seconds(ETCD_SHUTDOWN_TIMEOUT)),
+        Component::KubeApiserver => {
+            let drain = seconds(APISERVER_SHUTDOWN_TIMEOUT).max(api.watch_grace_period.0 + seconds(MARGIN));
+            (None, api.delay.map_or(drain, |it| it.0 + drain))
+        }
+        _ if component.has_child() => {
+            (given.leader_shutdown_delay.map(|it| it.0), seconds(CONTROLLER_SHUTDOWN_TIMEOUT))
+        }
+        _ => (None, Duration::ZERO),
+    };
+    (given.max_shutdown_delay.map(|it| it.0).or(delay), given.shutdown_timeout.map_or(timeout, |it| it.0))
+}
+
 impl Plan {
-    pub(crate) fn new(inputs: &PlanInputs<'_>) -> Self {
-        let settings = inputs.settings;
+    /// `supervisors` is the directory of the Pilothouse binaries.
+    pub(crate) fn new(manifest: &Manifest, paths: &StatePaths, supervisors: &Path) -> Self {
+        let settings = &manifest.settings;
         let instances = Component::ALL
             .into_iter()
-            .flat_map(|component| (0..count(settings, component)).map(move |ordinal| (component, ordinal)))
-            .map(|(component, ordinal)| instance(inputs, component, ordinal))
+            .flat_map(|component| {
+                (0..settings.values.replicas(component)).map(move |ordinal| (component, ordinal))
+            })
+            .map(|(component, ordinal)| instance(manifest, paths, supervisors, component, ordinal))
             .collect();
-        let mut proxy = vec![SocketAddr::new(LOOPBACK, settings.port)];
-        proxy.extend(settings.advertise_address.map(|address| SocketAddr::new(address, settings.port)));
+        let addresses = [LOOPBACK].iter().chain(&settings.config().advertise.endpoints.addresses);
+        let proxy = addresses.map(|address| SocketAddr::new(*address, settings.port())).collect();
         Self { instances, proxy, server: proxy_url(settings) }
     }
 
-    /// Rebuilds the plan of an existing control plane from its manifest.
-    ///
-    /// Names and listeners are exact. Programs and arguments can differ from those that are running.
+    /// Rebuilds the plan of an existing control plane. The programs have no directory.
     #[must_use]
     pub fn recorded(manifest: &Manifest, paths: &StatePaths) -> Self {
-        Self::new(&PlanInputs {
-            name: &manifest.name,
-            settings: &manifest.settings,
-            block: manifest.port_block,
-            paths,
-            supervisors: Path::new(""),
-            options: &RunOptions::default(),
-        })
+        Self::new(manifest, paths, Path::new(""))
     }
 
     /// Returns the instances of a component, or the instance with this name.
@@ -177,33 +158,39 @@ impl Instance {
 pub(crate) const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 pub(crate) fn proxy_url(settings: &Settings) -> String {
-    format!("https://{LOOPBACK}:{}", settings.port)
+    format!("https://{LOOPBACK}:{}", settings.port())
 }
 
-pub(crate) fn count(settings: &Settings, component: Component) -> u32 {
-    match component {
-        Component::CertificateAuthority | Component::ClusterBootstrap => 1,
-        Component::Etcd => settings.etcd_members,
-        Component::KubeApiserver => settings.api_servers,
-        Component::KubeControllerManager => settings.controller_managers,
-        Component::KubeScheduler => settings.schedulers,
-        Component::CloudControllerManager => settings.cloud_controller_managers(),
-        Component::EtcdBackup => u32::from(settings.backup.is_some()),
-        Component::Node | Component::Konnectivity => 0,
-    }
-}
-
-fn instance(inputs: &PlanInputs<'_>, component: Component, ordinal: u32) -> Instance {
+fn instance(
+    manifest: &Manifest,
+    paths: &StatePaths,
+    supervisors: &Path,
+    component: Component,
+    ordinal: u32,
+) -> Instance {
+    let settings = &manifest.settings;
     let listeners = PortUse::of(component)
         .map(|port_use| {
-            (port_use, SocketAddr::new(LOOPBACK, inputs.block.port(component, ordinal, port_use)))
+            (port_use, SocketAddr::new(LOOPBACK, manifest.port_block.port(component, ordinal, port_use)))
         })
         .collect();
     let name = component.instance(ordinal);
+    let mut arguments = vec!["run".to_owned(), "-f".to_owned(), paths.values(&name).display().to_string()];
+    if component.has_child() {
+        let child = match (component, &settings.config().cloud_controller_manager.command) {
+            (Component::CloudControllerManager, Some(program)) => program.clone(),
+            _ => settings.components.join(component.name()),
+        };
+        arguments.extend(["--".to_owned(), child.display().to_string()]);
+    }
+    let (delay, timeout) = shutdown_timings(settings.config(), component);
+    let longest_shutdown = delay.unwrap_or_default() + timeout + Duration::from_secs(MARGIN);
     Instance {
-        program: inputs.supervisors.join(component.supervisor()),
-        arguments: command_lines::arguments(inputs, component, ordinal),
-        data_directory: (component == Component::Etcd).then(|| inputs.paths.data(&name)),
+        program: supervisors.join(component.supervisor()),
+        arguments,
+        environment: settings.values.environment.get(&component).cloned().unwrap_or_default(),
+        stop_timeout: stop_timeout(component.descriptor().shutdown_stage).max(longest_shutdown),
+        data_directory: (component == Component::Etcd).then(|| paths.data(&name)),
         name,
         component,
         ordinal,

@@ -3,8 +3,6 @@
 use base_names::Component;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::max_replicas;
-
 /// The number of ports in a block. The current components use 108 of them.
 pub(crate) const BLOCK_SIZE: u16 = 200;
 /// The blocks lie above the common service ports and below the node ports, which start at 30000.
@@ -13,6 +11,16 @@ pub(crate) const HIGHEST: u16 = 29_999;
 const BLOCKS: u16 = (HIGHEST - LOWEST + 1) / BLOCK_SIZE;
 /// Every instance reserves one port for each [`PortUse`], whether it listens there or not.
 const PORTS_PER_INSTANCE: u32 = 4;
+
+/// Returns the largest number of replicas of a component. A block reserves ports for them all.
+pub(crate) fn max_replicas(component: Component) -> u32 {
+    match component {
+        Component::Etcd => 5,
+        Component::KubeApiserver => 8,
+        _ if component.has_child() => 4,
+        _ => 1,
+    }
+}
 
 /// The purpose of a port. The value is the port's offset among the ports of an instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

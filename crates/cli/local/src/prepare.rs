@@ -1,34 +1,38 @@
-//! The steps of `up` before the first supervisor starts: validating flags, downloading and checking
+//! The steps of `up` before the first supervisor starts: validating values, downloading and checking
 //! binaries, locking the state directory, stopping leftover processes, choosing ports and issuing
 //! tokens.
 
 use std::path::PathBuf;
 
 use base_fs::FileError;
+use base_names::Component;
 use base_names::timings::{COMPACTION_WARNING, FIRST_COMPACTION};
 use base_process::ProcessIdentity;
-use base_telemetry::LogArguments;
+use base_telemetry::print_stderr;
 use cli_download::{Download, DownloadError, Mirror, Release};
 use pki_authn::RegistryError;
+use serde_json::Value;
+use supervisor_config::{ConfigError, Document, ensure, parse};
+use supervisor_flags::KubernetesVersion;
 use supervisor_flags::skew::SkewCheck;
 use supervisor_store::{StoreError, VersionRecord};
 
-use crate::caller_tokens;
 use crate::cluster_name::ClusterName;
 use crate::components::{ComponentError, check_components, check_supervisors};
 use crate::display::Display;
-use crate::leftovers;
 use crate::log_files::{LogError, log_to_state_directory};
+use crate::manifest::{FORMAT_VERSION, Manifest, Settings};
 use crate::paths::{SELF, StatePaths};
 use crate::pid_file::PidFile;
-use crate::plan::{Plan, PlanInputs, RunOptions};
+use crate::plan::Plan;
 use crate::port_check::{self, PortError, Reservation};
 use crate::ports::{BLOCK_SIZE, HIGHEST, LOWEST, PortBlock};
-use crate::seed::{Seed, SeedError};
-use crate::settings::{OrNone, Requested, Settings, SettingsError};
-use crate::state_directory::{
-    FORMAT_VERSION, Manifest, StateDirectory, StateError, read_manifest, sibling_manifests,
-};
+use crate::seed::{self, SeedError};
+use crate::state_directory::{StateDirectory, StateError, read_manifest, sibling_manifests};
+use crate::values::{Values, make_paths_absolute};
+use crate::{caller_tokens, instance_values, leftovers, stores};
+
+const VERSION: &str = "kubernetesVersion";
 
 /// The arguments of `pilothouse up`.
 #[derive(Debug, Clone)]
@@ -37,19 +41,15 @@ pub struct UpRequest {
     pub name: ClusterName,
     /// The state directory.
     pub paths: StatePaths,
-    /// The flags that are stored in the state directory.
-    pub requested: Requested,
-    /// The flags that apply to this run only.
-    pub options: RunOptions,
+    /// The values to merge over the saved ones.
+    pub values: Document,
+    /// The directory of the upstream binaries. If `None`, `kubernetesVersion` is downloaded. Without that
+    /// key, an existing control plane keeps its binaries and a new one gets the default release.
+    pub components: Option<PathBuf>,
     /// The directory of the Pilothouse binaries.
     pub supervisors: PathBuf,
-    /// The release to download and run. If `None`, an existing control plane keeps its binaries and
-    /// a new one gets the default release.
-    pub kubernetes: Option<Release>,
     /// The mirror to download from.
     pub mirror: Option<Mirror>,
-    /// The backup or cluster that a new control plane starts from.
-    pub seed: Option<Seed>,
 }
 
 /// A control plane cannot be started.
@@ -58,9 +58,9 @@ pub enum PrepareError {
     /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
-    /// The flags are invalid.
+    /// A value is invalid.
     #[error(transparent)]
-    Settings(#[from] SettingsError),
+    Settings(#[from] ConfigError),
     /// The upstream binaries cannot be downloaded.
     #[error(transparent)]
     Download(#[from] DownloadError),
@@ -106,92 +106,121 @@ pub enum PrepareError {
 pub struct Prepared {
     pub(crate) directory: StateDirectory,
     pub(crate) manifest: Manifest,
+    /// The manifest from before this start.
+    pub(crate) previous: Option<Manifest>,
     pub(crate) plan: Plan,
     pub(crate) ports: Option<Reservation>,
 }
 
-/// Validates the flags and downloads the binaries if necessary, without touching the state directory.
+/// Validates the values, and returns those that a start would save, as YAML. Contacts and writes nothing.
+pub fn dry_run(request: &UpRequest) -> Result<String, PrepareError> {
+    let recorded = recorded(request)?;
+    let values = merged_values(request, recorded.as_ref())?;
+    print_notices(request, &values, recorded.is_some())?;
+    let saved = Value::Object(values.saved.0);
+    // JSON is valid YAML.
+    Ok(serde_saphyr::to_string(&saved).unwrap_or_else(|_| saved.to_string()))
+}
+
+/// Validates the values and downloads the binaries if necessary, without touching the state directory.
 ///
 /// `up --detach` calls this first, so that errors, warnings and download progress reach the terminal.
 pub async fn validate_and_download(request: &UpRequest) -> Result<(), PrepareError> {
-    let settings = resolve_settings(request, recorded(request)?.as_ref()).await?;
-    Box::pin(print_warnings(&settings, &request.options)).await;
-    if let Some(Seed::Import { pki, snapshot, .. }) = &request.seed {
-        crate::seed::import_keys(pki, snapshot.is_some(), &settings)?;
+    let recorded = recorded(request)?;
+    let settings = resolve_settings(request, recorded.as_ref()).await?;
+    print_notices(request, &settings.values, recorded.is_some())?;
+    Box::pin(warn_if_untested(&settings)).await;
+    if recorded.is_none() {
+        seed::import_keys(&settings)?;
     }
     Ok(())
 }
 
-/// Warns about settings that are allowed but risky.
-async fn print_warnings(settings: &Settings, options: &RunOptions) {
-    if settings.hibernate_after_seconds.is_some_and(|after| after <= FIRST_COMPACTION.as_secs()) {
-        base_telemetry::print_stderr(&format!("Warning: {COMPACTION_WARNING}."));
+/// Reports values that have no effect, and values that are allowed but risky.
+fn print_notices(request: &UpRequest, values: &Values, exists: bool) -> Result<(), ConfigError> {
+    let (config, unused) = (&values.config, values.without_effect(&request.values)?.join(", "));
+    if !unused.is_empty() {
+        print_stderr(&format!(
+            "Note: these values apply only to Pods, or to a feature that is off: {unused}."
+        ));
     }
+    if exists
+        && seed::is_requested(config)
+        && ["restore", "import"].iter().any(|key| request.values.get(key).is_some())
+    {
+        print_stderr(
+            "Note: the control plane already exists and keeps its data. Nothing is restored or imported.",
+        );
+    }
+    if !exists && config.import.snapshot_file.is_some() {
+        // Backups do not hold values, and the operator may never have typed this one.
+        print_stderr(&format!(
+            "Note: if you restore a backup of this control plane later, pass --set \
+             'apiServer.serviceAccountIssuers={{{}}}'. Otherwise existing tokens get 401.",
+            config.api_server.service_account_issuers.join(",")
+        ));
+    }
+    if !exists && config.etcd.external.is_shared() {
+        print_stderr(
+            "Note: by default, these API servers do not compact etcd. Run it with --auto-compaction-retention=5m.",
+        );
+    }
+    if config.hibernation.after.is_some_and(|after| after.0 <= FIRST_COMPACTION)
+        && !config.etcd.external.is_shared()
+    {
+        print_stderr(&format!("Warning: {COMPACTION_WARNING}."));
+    }
+    Ok(())
+}
+
+async fn warn_if_untested(settings: &Settings) {
     // `checked_settings` reports unusable binaries.
-    if options.allow_untested_kubernetes
+    if settings.config().allow_untested_kubernetes
         && let Ok(version) = check_components(settings).await
         && !version.is_tested()
     {
-        base_telemetry::print_stderr(&format!(
-            "Warning: Pilothouse has not been tested with Kubernetes {version}."
-        ));
+        print_stderr(&format!("Warning: Pilothouse has not been tested with Kubernetes {version}."));
     }
 }
 
 /// Prepares a control plane for [`up`](crate::up). Reports leftover processes on `display`.
 ///
-/// With `logs`, the process logs to the state directory, starting before a restore.
-pub async fn prepare(
-    request: UpRequest,
-    logs: Option<&LogArguments>,
-    display: &mut Display,
-) -> Result<Prepared, PrepareError> {
-    // Invalid flags or binaries must not leave a state directory behind.
+/// The process logs to the state directory, starting before a restore.
+pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepared, PrepareError> {
+    // Invalid values or binaries must not leave a state directory behind.
     let recorded = recorded(&request)?;
     let mut settings = checked_settings(&request, recorded.as_ref()).await?;
 
     let mut directory = StateDirectory::open_or_create(request.paths.clone(), &request.name)?;
-    if directory.manifest() != recorded.as_ref() {
+    let previous = directory.manifest().cloned();
+    if previous != recorded {
         // Another command changed the manifest before this one took the lock.
-        settings = checked_settings(&request, directory.manifest()).await?;
+        settings = checked_settings(&request, previous.as_ref()).await?;
     }
-    Box::pin(print_warnings(&settings, &request.options)).await;
+    print_notices(&request, &settings.values, previous.is_some())?;
+    Box::pin(warn_if_untested(&settings)).await;
     let paths = request.paths;
     create_directories(&paths)?;
     write_own_pid_file(&paths, false);
     leftovers::stop(&leftovers::find(&paths), &paths, |line| display.message(line)).await;
 
-    settings.restored |= request.seed.as_ref().is_some_and(Seed::has_data);
-    if let Some(Seed::Import { snapshot: Some(_), accepted_changes, .. }) = &request.seed {
-        settings.imported = true;
-        settings.accepted_changes.clone_from(accepted_changes);
-    }
     let (mut manifest, ports) = manifest(&directory, request.name, settings)?;
-    let plan = Plan::new(&PlanInputs {
-        name: &manifest.name,
-        settings: &manifest.settings,
-        block: manifest.port_block,
-        paths: &paths,
-        supervisors: &absolute(request.supervisors),
-        options: &request.options,
-    });
+    let plan = Plan::new(&manifest, &paths, &absolute(request.supervisors));
     check_supervisors(&plan)?;
     port_check::all_free(&plan)?;
-    logs.map(|logs| log_to_state_directory(logs, &paths)).transpose()?;
-    if let Some(seed) = &request.seed {
+    log_to_state_directory(&manifest.settings.config().logging, &paths)?;
+    let is_seeded = previous.is_none() && seed::is_requested(manifest.settings.config());
+    if is_seeded {
         let version = check_components(&manifest.settings).await?.into();
-        Box::pin(seed.write(&paths, &manifest.name.to_string(), &mut manifest.settings, version, display))
-            .await?;
+        Box::pin(seed::write(&paths, &mut manifest, version, display)).await?;
     }
+    instance_values::write(manifest.settings.values.for_supervisors()?, &manifest, &plan, &paths)?;
     directory.record(manifest.clone())?;
-    if request.seed.is_some() {
+    if is_seeded {
         base_fs::remove_file(&paths.purged())?;
     }
-    for instance in &plan.instances {
-        base_fs::create_private_directory(&paths.instance(&instance.name))?;
-    }
     caller_tokens::enroll_all(&plan, &paths)?;
-    Ok(Prepared { directory, manifest, plan, ports })
+    Ok(Prepared { directory, manifest, previous, plan, ports })
 }
 
 fn recorded(request: &UpRequest) -> Result<Option<Manifest>, StateError> {
@@ -202,52 +231,72 @@ fn recorded(request: &UpRequest) -> Result<Option<Manifest>, StateError> {
     }
 }
 
-/// Merges the flags with the stored settings, validates the result and then downloads missing
-/// binaries.
+/// Merges the given values over the saved ones, and validates the result.
+fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Values, PrepareError> {
+    let earlier = recorded.map(|known| &known.settings.values);
+    let mut document = earlier.map(|it| it.saved.clone()).unwrap_or_default();
+    if request.components.is_some() {
+        // The saved version describes the earlier binaries.
+        document.remove(VERSION);
+    }
+    document.merge(request.values.clone());
+    make_paths_absolute(&mut document, &absolute(".".into()));
+    let values = Values::checked(document)?;
+    if let Some(release) = release(&values.saved)? {
+        let version = KubernetesVersion::parse(&release.kubernetes())
+            .map_err(|error| ConfigError::new(VERSION, error))?;
+        check_tested(version, &values)?;
+    }
+    let own = values.environment.get(&Component::Etcd).into_iter().flatten().cloned();
+    let variables = base_process::environment_variables().chain(own);
+    supervisor_flags::with_etcd_environment(Vec::new(), &values.config.etcd.extra_args, variables)
+        .map_err(|error| ConfigError::new("etcd.extraEnv or the environment", error))?;
+    if let Some(earlier) = earlier {
+        if values.config.restore != earlier.config.restore || values.config.import != earlier.config.import {
+            return Err(SeedError::Exists(request.paths.clone()).into());
+        }
+        let purge = request.paths.command("down --purge");
+        let remedy = format!(
+            "omit the value, use another --name, or delete the control plane and its data with `{purge}`"
+        );
+        values.check_change(earlier, &remedy)?;
+    }
+    Ok(values)
+}
+
+/// Returns `kubernetesVersion`, if the user has set it.
+fn release(values: &Document) -> Result<Option<Release>, ConfigError> {
+    values.get(VERSION).and_then(Value::as_str).map(|text| parse(VERSION, text)).transpose()
+}
+
+fn check_tested(version: KubernetesVersion, values: &Values) -> Result<(), ConfigError> {
+    let problem = format!(
+        "Pilothouse has not been tested with Kubernetes {version}; use an older version, or set allowUntestedKubernetes=true"
+    );
+    ensure(version.is_tested() || values.config.allow_untested_kubernetes, VERSION, problem)
+}
+
+/// Validates the values, and then selects the binaries and downloads the missing ones.
 async fn resolve_settings(
     request: &UpRequest,
     recorded: Option<&Manifest>,
 ) -> Result<Settings, PrepareError> {
-    check_extra_settings(&request.options)?;
-    if request.seed.is_some() && recorded.is_some() {
-        return Err(SeedError::Exists(request.paths.clone()).into());
-    }
-    let mut requested = request.requested.clone();
-    for path in [&mut requested.api.jwt_authenticators, &mut requested.api.kms_socket] {
-        *path = path.take().map(|given| OrNone(given.0.map(absolute)));
-    }
-    requested.components = requested.components.map(absolute);
-    requested.cloud_controller_manager =
-        requested.cloud_controller_manager.map(|given| OrNone(given.0.map(absolute)));
-    // An existing control plane changes its version only on request.
-    if requested.components.is_some() || (recorded.is_some() && request.kubernetes.is_none()) {
-        return Ok(requested.resolve(recorded.map(|manifest| &manifest.settings))?);
+    let (values, requested) = (merged_values(request, recorded)?, release(&request.values)?);
+    // An existing control plane changes its binaries only on request.
+    let kept = recorded.map(|known| &known.settings).filter(|known| {
+        requested.is_none() || (release(&known.values.saved) == Ok(requested) && known.components.is_dir())
+    });
+    if let Some(components) = request.components.as_ref().or(kept.map(|known| &known.components)) {
+        return Ok(Settings { values, components: absolute(components.clone()) });
     }
     let download = Download {
-        release: request.kubernetes.unwrap_or_default(),
+        release: requested.unwrap_or_default(),
         mirror: request.mirror.clone(),
         cache: cli_download::cache_directory()?,
-        report: base_telemetry::print_stderr,
+        report: print_stderr,
     };
-    requested.components = Some(download.directory());
-    let settings = requested.resolve(recorded.map(|manifest| &manifest.settings))?;
     Box::pin(download.run()).await?;
-    Ok(settings)
-}
-
-/// Rejects the extra arguments and variables that a supervisor would reject after its start.
-fn check_extra_settings(options: &RunOptions) -> Result<(), SettingsError> {
-    for component in base_names::Component::ALL {
-        let given = options.arguments.iter().filter(|(it, _)| *it == component);
-        let given: Vec<String> = given.map(|(_, argument)| argument.clone()).collect();
-        let rejected = |error| SettingsError::Extra { component, error: Box::new(error) };
-        supervisor_flags::check_extra_arguments(component, &given).map_err(rejected)?;
-        if component == base_names::Component::Etcd {
-            let inherited = base_process::environment_variables();
-            supervisor_flags::with_etcd_environment(Vec::new(), &given, inherited).map_err(rejected)?;
-        }
-    }
-    Ok(())
+    Ok(Settings { values, components: download.directory() })
 }
 
 /// Resolves the settings and checks the binaries against the version skew policy.
@@ -259,14 +308,20 @@ async fn checked_settings(
     recorded: Option<&Manifest>,
 ) -> Result<Settings, PrepareError> {
     let settings = resolve_settings(request, recorded).await?;
-    let mut extra = request.options.arguments.iter().chain(&request.options.supervisor_arguments);
-    if let Some((component, argument)) = extra.find(|(it, _)| crate::plan::count(&settings, *it) == 0) {
-        return Err(SettingsError::NotRunning(*component, argument.clone()).into());
-    }
     let version = check_components(&settings).await?;
-    Box::pin(request.requested.backup.check(settings.backup.as_ref(), request.paths.root())).await?;
-    if !version.is_tested() && !request.options.allow_untested_kubernetes {
-        return Err(SettingsError::Untested(version).into());
+    check_tested(version, &settings.values)?;
+    let problem = format!(
+        "{} has Kubernetes {version}; use other binaries, or set this key to null",
+        settings.components.display()
+    );
+    ensure(
+        release(&settings.values.saved)?.is_none_or(|it| it.kubernetes() == version.to_string()),
+        VERSION,
+        problem,
+    )?;
+    // A known store is not checked, because the control plane must start while the store is away.
+    if recorded.is_none_or(|known| known.settings.config().backup.url != settings.config().backup.url) {
+        Box::pin(stores::check_backup(settings.config(), request.paths.root())).await?;
     }
     let previous = match recorded {
         Some(_) => VersionRecord::file(request.paths.version_record()).read().await?,
@@ -304,7 +359,8 @@ fn manifest(
             port_check::free_block(name.as_str(), &taken).ok_or(PrepareError::NoPorts)?;
         (block, Some(reservation))
     };
-    Ok((Manifest { format_version: FORMAT_VERSION, name, port_block, settings }, ports))
+    let restored_from = directory.manifest().and_then(|known| known.restored_from.clone());
+    Ok((Manifest { format_version: FORMAT_VERSION, name, port_block, settings, restored_from }, ports))
 }
 
 pub(crate) fn create_directories(paths: &StatePaths) -> Result<(), FileError> {
@@ -351,26 +407,15 @@ mod tests {
         UpRequest {
             name: "local".parse().unwrap(),
             paths: StatePaths::new(place.join("state")),
-            requested: Requested {
-                etcd_members: Some(etcd_members),
-                components: Some(place.join("components")),
-                ..Requested::default()
-            },
-            options: RunOptions::default(),
+            values: Document::parse(&format!("etcd: {{replicas: {etcd_members}}}"), "test").unwrap(),
+            components: Some(place.join("components")),
             supervisors: "/nowhere".into(),
-            kubernetes: None,
-            seed: None,
             mirror: Some("http://127.0.0.1:1".parse().unwrap()),
         }
     }
 
     fn recorded_by(request: &UpRequest) -> Manifest {
-        Manifest {
-            format_version: FORMAT_VERSION,
-            name: request.name.clone(),
-            port_block: PortBlock::candidates("local").next().unwrap(),
-            settings: request.requested.clone().resolve(None).unwrap(),
-        }
+        Manifest::with_values(&serde_json::to_string(&request.values).unwrap())
     }
 
     #[tokio::test]
@@ -384,9 +429,9 @@ mod tests {
             &parent.path().join("components"),
             &format!("mkdir -p {} && cp {} {}", state.display(), recorded.display(), manifest.display()),
         );
-        let error = prepare(request, None, &mut Display::quiet()).await.unwrap_err();
+        let error = prepare(request, &mut Display::quiet()).await.unwrap_err();
         assert!(
-            matches!(error, PrepareError::Settings(SettingsError::Immutable { flag: "--etcd", .. })),
+            error.to_string().starts_with("etcd.replicas: this control plane was created with 1"),
             "{error}"
         );
         assert_eq!(fs::read(manifest).unwrap(), fs::read(recorded).unwrap());
@@ -403,17 +448,33 @@ mod tests {
         }
         let mut request = request(parent.path(), 1);
         let error = checked_settings(&request, None).await.unwrap_err().to_string();
-        assert!(error.contains("1.99.0") && error.ends_with("--allow-untested-kubernetes"), "{error}");
-        request.options.allow_untested_kubernetes = true;
+        assert!(error.contains("1.99.0") && error.ends_with("allowUntestedKubernetes=true"), "{error}");
+        request.values.set("allowUntestedKubernetes", true);
         checked_settings(&request, None).await.unwrap();
     }
 
     #[tokio::test]
-    async fn an_argument_for_an_absent_component_is_rejected() {
-        let mut request = request(Path::new("/nowhere"), 1);
-        request.options.arguments.push((base_names::Component::CloudControllerManager, "--v=2".to_owned()));
+    async fn a_given_version_must_match_the_components_and_a_saved_one_is_replaced() {
+        let parent = TempDir::new().unwrap();
+        components(&parent.path().join("components"), "");
+        let mut request = request(parent.path(), 3);
+        checked_settings(&request, Some(&Manifest::with_values("kubernetesVersion: 1.36.3"))).await.unwrap();
+        request.values.set(VERSION, "1.36.3");
         let error = checked_settings(&request, None).await.unwrap_err().to_string();
-        assert!(error.starts_with("cloud-controller-manager does not run"), "{error}");
+        assert!(error.starts_with(VERSION) && error.contains("has Kubernetes 1.37.2"), "{error}");
+    }
+
+    #[test]
+    fn the_values_of_a_restore_may_be_repeated_but_not_changed() {
+        let restored = Manifest::with_values("restore: {url: /gone, identityFile: /gone}");
+        let mut request = request(Path::new("/nowhere"), 3);
+        request.values.merge(restored.settings.values.saved.clone());
+        merged_values(&request, Some(&restored)).unwrap();
+        request.values.set("restore.revision", 7);
+        for existing in [restored, Manifest::example()] {
+            let error = merged_values(&request, Some(&existing)).unwrap_err();
+            assert!(matches!(error, PrepareError::Seed(SeedError::Exists(_))), "{error}");
+        }
     }
 
     #[tokio::test]
@@ -426,12 +487,12 @@ mod tests {
         manifest["versions"] = serde_json::json!({ "kubernetes": "1.37.2", "etcd": "3.8.0" });
         base_fs::create_private_directory(request.paths.root()).unwrap();
         base_fs::write_private(&request.paths.manifest(), manifest.to_string().as_bytes()).unwrap();
-        let error = prepare(request.clone(), None, &mut Display::quiet()).await.unwrap_err();
+        let error = prepare(request.clone(), &mut Display::quiet()).await.unwrap_err();
         assert!(error.to_string().contains("/nowhere/"), "only the supervisors should be missing: {error}");
 
         let record = VersionRecord::file(request.paths.version_record());
         assert!(record.raise(supervisor_flags::Release::parse("1.38.0").unwrap()).await.unwrap());
-        let error = prepare(request, None, &mut Display::quiet()).await.unwrap_err().to_string();
+        let error = prepare(request, &mut Display::quiet()).await.unwrap_err().to_string();
         assert!(error.starts_with("cannot use the binaries in ") && error.contains("1.38.0"), "{error}");
     }
 }

@@ -94,19 +94,22 @@ async fn request_key(path: &Path, target: RotationTarget, number: u64) -> Result
     update_desired_keys(path, |desired| desired.with(target, number)).await
 }
 
+/// Reads the file of desired keys. An invalid file requests nothing: the certificate authority reports
+/// it and keeps the current keys.
+pub fn desired_keys(path: &Path) -> Result<DesiredKeys, FileError> {
+    match read_limited(path, MAX_BYTES) {
+        Err(error) if error.is_not_found() => Ok(DesiredKeys::default()),
+        content => Ok(serde_json::from_slice(&content?).unwrap_or_default()),
+    }
+}
+
 /// Updates the file of desired keys. The lock protects concurrent updates of other numbers.
 pub(crate) async fn update_desired_keys(
     path: &Path,
     update: impl FnOnce(DesiredKeys) -> DesiredKeys,
 ) -> Result<(), FileError> {
     let _held = FileLock::acquire_within(&path.with_extension("lock"), LOCK_TIMEOUT).await?;
-    let desired: DesiredKeys = match read_limited(path, MAX_BYTES) {
-        // An invalid file is replaced. The certificate authority reports it and keeps the current
-        // keys.
-        Ok(content) => serde_json::from_slice(&content).unwrap_or_default(),
-        Err(error) if error.is_not_found() => DesiredKeys::default(),
-        Err(error) => return Err(error),
-    };
+    let desired = desired_keys(path)?;
     // Numbers cannot fail to serialize.
     let content = serde_json::to_vec(&update(desired)).unwrap_or_default();
     write_private(path, &content)

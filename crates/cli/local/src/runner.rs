@@ -94,10 +94,10 @@ pub(crate) async fn run(instance: Rc<Instance>, context: RunnerContext, stop: St
 fn start(instance: &Instance, paths: &StatePaths) -> Result<Child, SpawnError> {
     let spawn = Spawn::new(&instance.program)
         .arguments(&instance.arguments)
-        // Supervisors read flags from these variables too, but the values are meant for `pilothouse`.
-        .withhold_environment(base_names::environment::PREFIX)
         .output(Output::Append(paths.log(&instance.name)))
         .death_signal(Some(Signal::SIGTERM));
+    let spawn =
+        instance.environment.iter().fold(spawn, |spawn, (name, value)| spawn.environment(name, value));
     #[cfg(test)]
     let spawn = spawn.allow_any_thread();
     match spawn.clone().hostname(&instance.name).start() {

@@ -6,46 +6,36 @@ use std::path::{Path, PathBuf};
 
 use backup_restore::{Restore, RestoreError, Source};
 use backup_staging::Staging;
+use backup_store::StoreConfig;
 use base_fs::FileError;
 use base_names::Component;
-use pki_authority::{BundlePair, ImportError, ImportedKeys, PROVIDED_FILES};
+use pki_authority::{BundlePair, ImportError, ImportedKeys, PROVIDED_FILES, ServedNames};
+use pki_certificates::{NamingSettings, Requester};
+use supervisor_config::{Config, ConfigError};
 use supervisor_flags::Release;
 use supervisor_flags::skew::{self, SkewCheck};
 use time::OffsetDateTime;
 
-use crate::backup_settings::BackupSettings;
 use crate::display::Display;
+use crate::manifest::{Manifest, Settings};
 use crate::paths::StatePaths;
-use crate::settings::Settings;
+use crate::stores;
 
 const MAX_PEM_BYTES: u64 = 256 * 1024;
-
-/// Where a new control plane gets its keys and data.
-#[derive(Debug, Clone)]
-pub enum Seed {
-    /// Keys and data from a backup.
-    Backup(Box<Source>),
-    /// Keys from a directory, and optionally data from an etcd snapshot.
-    Import {
-        /// A directory like kubeadm's `/etc/kubernetes/pki`.
-        pki: PathBuf,
-        /// A file written by `etcdctl snapshot save`.
-        snapshot: Option<PathBuf>,
-        /// The settings of the old cluster that may change.
-        accepted_changes: Vec<String>,
-    },
-}
 
 /// A control plane cannot be restored or imported. It was not created.
 #[derive(Debug, thiserror::Error)]
 pub enum SeedError {
     /// The state directory holds a control plane.
     #[error(
-        "the control plane in {} already exists, and nothing was changed; start it without the restore and import \
-         flags, use another --name, or delete it with `{}`",
+        "the control plane in {} already exists, and nothing was changed; omit the values `restore` and \
+         `import`, use another --name, or delete it with `{}`",
         .0.root().display(), .0.command("down --purge")
     )]
     Exists(StatePaths),
+    /// A value cannot be applied.
+    #[error(transparent)]
+    Settings(#[from] ConfigError),
     /// The backup cannot be read.
     #[error("cannot restore the backup")]
     Restore(#[from] RestoreError),
@@ -73,64 +63,58 @@ pub enum SeedError {
     File(#[from] FileError),
 }
 
-impl Seed {
-    /// Whether etcd starts with existing data.
-    #[must_use]
-    pub fn has_data(&self) -> bool {
-        !matches!(self, Self::Import { snapshot: None, .. })
-    }
+/// Returns whether a new control plane starts from a backup or from imported keys.
+pub(crate) fn is_requested(config: &Config) -> bool {
+    config.restore.url.is_some() || config.import.directory.is_some()
+}
 
-    /// Writes the keys and the version record, and stages the data for the first etcd member.
-    /// `version` is that of the API server binary.
-    ///
-    /// The purge marker is written first. If the caller does not get to record the manifest, the next
-    /// `up` therefore starts from an empty directory.
-    pub(crate) async fn write(
-        &self,
-        paths: &StatePaths,
-        name: &str,
-        settings: &mut Settings,
-        version: Release,
-        display: &mut Display,
-    ) -> Result<(), SeedError> {
-        base_fs::write_private(&paths.purged(), b"")?;
-        let volume = paths.data(&Component::Etcd.instance(0));
-        let keys = match self {
-            Self::Backup(source) => {
-                let mut restore = Restore::plan(source).await?;
-                let backup = settings.backup.as_ref().and_then(BackupSettings::store);
-                restore.check_destination(name, backup.as_ref()).await?;
-                let bundles = BundlePair {
-                    newest: &restore.newest_keys,
-                    at_target: &restore.target_keys,
-                    admin_kubeconfig: restore.admin_kubeconfig,
-                };
-                let (origin, subnets) = (restore.to_string(), &settings.service_subnets);
-                let keys = ImportedKeys::from_backup(bundles, &restore.identity, &origin, subnets)?;
-                if let Some(recorded) = &keys.kubernetes_version {
-                    check_version(version, recorded)?;
-                    base_fs::write_private(&paths.version_record(), recorded.as_bytes())?;
-                }
-                display.message(&format!("Restoring {restore}, with the cluster CA {}.", keys.fingerprint));
-                restore.download(&volume).await?;
-                let state = format!("{restore}, with the cluster CA {}", keys.fingerprint);
-                tracing::info!(state, "downloaded the backup");
-                settings.restored_from = Some(state);
-                keys
-            }
-            Self::Import { pki, snapshot, .. } => {
-                let keys = import_keys(pki, snapshot.is_some(), settings)?;
-                if let Some(path) = snapshot {
-                    let unreadable = |source| SeedError::Snapshot { path: path.clone(), source };
-                    let staging = Staging::on_volume(&volume);
-                    base_fs::create_private_directory(staging.directory())?;
-                    base_fs::copy_private(&staging.snapshot(), &mut File::open(path).map_err(unreadable)?)?;
-                }
-                keys
-            }
-        };
-        Ok(keys.write_directory(&paths.authority())?)
+/// Writes the keys and the version record, and stages the data for the first etcd member. `version` is
+/// that of the API server binary.
+///
+/// The purge marker is written first. If the caller does not get to record the manifest, the next `up`
+/// therefore starts from an empty directory.
+pub(crate) async fn write(
+    paths: &StatePaths,
+    manifest: &mut Manifest,
+    version: Release,
+    display: &mut Display,
+) -> Result<(), SeedError> {
+    base_fs::write_private(&paths.purged(), b"")?;
+    let (config, volume) = (manifest.settings.config(), paths.data(&Component::Etcd.instance(0)));
+    if let Some(keys) = import_keys(&manifest.settings)? {
+        if let Some(path) = &config.import.snapshot_file {
+            let unreadable = |source| SeedError::Snapshot { path: path.clone(), source };
+            let staging = Staging::on_volume(&volume);
+            base_fs::create_private_directory(staging.directory())?;
+            base_fs::copy_private(&staging.snapshot(), &mut File::open(path).map_err(unreadable)?)?;
+        }
+        return Ok(keys.write_directory(&paths.authority())?);
     }
+    let (Some(mut source), mut backup) = (Source::read(config)?, StoreConfig::for_backup(config)?) else {
+        return Ok(());
+    };
+    let _source_bundle = stores::trust(&mut source.store, config.restore.ca_bundle.as_deref())?;
+    let _backup_bundle =
+        backup.as_mut().map(|it| stores::trust(it, config.backup.ca_bundle.as_deref())).transpose()?;
+    let mut restore = Restore::plan(&source).await?;
+    restore.check_destination(manifest.name.as_str(), backup.as_ref()).await?;
+    let bundles = BundlePair {
+        newest: &restore.newest_keys,
+        at_target: &restore.target_keys,
+        admin_kubeconfig: restore.admin_kubeconfig,
+    };
+    let (origin, subnets) = (restore.to_string(), &config.network.service_subnets);
+    let keys = ImportedKeys::from_backup(bundles, &restore.identity, &origin, subnets)?;
+    if let Some(recorded) = &keys.kubernetes_version {
+        check_version(version, recorded)?;
+        base_fs::write_private(&paths.version_record(), recorded.as_bytes())?;
+    }
+    display.message(&format!("Restoring {restore}, with the cluster CA {}.", keys.fingerprint));
+    restore.download(&volume).await?;
+    let state = format!("{restore}, with the cluster CA {}", keys.fingerprint);
+    tracing::info!(state, "downloaded the backup");
+    manifest.restored_from = Some(state);
+    Ok(keys.write_directory(&paths.authority())?)
 }
 
 fn check_version(binary: Release, recorded: &str) -> Result<(), SeedError> {
@@ -142,18 +126,29 @@ fn check_version(binary: Release, recorded: &str) -> Result<(), SeedError> {
     }
 }
 
-/// Reads and checks the keys in the directory `pki`, and prints their warnings.
-pub(crate) fn import_keys(
-    pki: &Path,
-    with_snapshot: bool,
-    settings: &Settings,
-) -> Result<ImportedKeys, SeedError> {
-    let (names, now) = (crate::import::served_names(settings), OffsetDateTime::now_utc());
-    let keys = ImportedKeys::from_files(&read_pki(pki)?, with_snapshot, &names, None, now)?;
+/// Reads and checks the keys in `import.directory`, and prints their warnings. A restore has its own keys.
+pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>, SeedError> {
+    let Config { import, restore, network, .. } = settings.config();
+    let (Some(pki), None) = (&import.directory, &restore.url) else { return Ok(None) };
+    let naming = NamingSettings {
+        service_subnets: network.service_subnets.clone(),
+        cluster_domain: network.dns_domain.clone(),
+        extra_names: settings.certificate_names(),
+        konnectivity_names: Vec::new(),
+    };
+    let mut names = ServedNames::default();
+    for component in Component::ALL {
+        for ordinal in 0..settings.values.replicas(component) {
+            names.add(component, Requester { instance: &component.instance(ordinal), names: &[] }, &naming);
+        }
+    }
+    let with_snapshot = import.snapshot_file.is_some();
+    let keys =
+        ImportedKeys::from_files(&read_pki(pki)?, with_snapshot, &names, None, OffsetDateTime::now_utc())?;
     for warning in &keys.warnings {
         base_telemetry::print_stderr(&format!("Warning: {warning}."));
     }
-    Ok(keys)
+    Ok(Some(keys))
 }
 
 fn read_pki(directory: &Path) -> Result<BTreeMap<String, String>, FileError> {

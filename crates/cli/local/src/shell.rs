@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::manifest::Manifest;
 use crate::paths::StatePaths;
 use crate::plan::proxy_url;
-use crate::state_directory::Manifest;
 
 /// Returns the `export` lines that put `kubectl` and `pilothouse` on the `PATH` and set `KUBECONFIG`.
 #[must_use]
@@ -28,13 +28,12 @@ pub(crate) fn ready_message(manifest: &Manifest, paths: &StatePaths) -> String {
         commands.push("kubectl get namespaces".to_owned());
     }
     commands.push(paths.command("status"));
-    let backup = if manifest.settings.backup.is_some() {
+    let backup = if manifest.settings.config().backup.url.is_some() {
         ""
     } else {
-        "\nBackups are off. Turn them on with --backup-to."
+        "\nBackups are off. Turn them on with backup.url."
     };
     let restored = manifest
-        .settings
         .restored_from
         .as_ref()
         .map_or_else(String::new, |it| format!("\nIt was restored from {it}.{backup}"));

@@ -7,44 +7,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use base_fs::{FileError, FileLock};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::cluster_name::ClusterName;
+use crate::manifest::{FORMAT_VERSION, Manifest};
 use crate::paths::{LOCK, MANIFEST, PURGED, StatePaths};
 use crate::plan::Plan;
-use crate::ports::PortBlock;
-use crate::settings::Settings;
-
-/// The version of the state directory layout that this code supports.
-pub const FORMAT_VERSION: u32 = 1;
-
-/// The content of `pilothouse.json`, which identifies a state directory.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Manifest {
-    /// The [`FORMAT_VERSION`] with which the directory was created.
-    pub format_version: u32,
-    /// The name of the control plane.
-    pub name: ClusterName,
-    /// The ports of the instances.
-    pub port_block: PortBlock,
-    /// The settings from the last `up`.
-    pub settings: Settings,
-}
-
-#[cfg(test)]
-impl Manifest {
-    /// Returns the manifest of a control plane named `local` with the default settings.
-    pub(crate) fn example() -> Self {
-        let requested = crate::Requested { components: Some("/components".into()), ..Default::default() };
-        Self {
-            format_version: FORMAT_VERSION,
-            name: "local".parse().unwrap(),
-            port_block: PortBlock::candidates("local").next().unwrap(),
-            settings: requested.resolve(None).unwrap(),
-        }
-    }
-}
 
 /// A locked state directory. Dropping it releases the lock.
 #[derive(Debug)]
@@ -274,8 +242,8 @@ struct ManifestHead {
     name: String,
 }
 
-/// A manifest has about 1 KiB.
-const MAX_MANIFEST_BYTES: u64 = 256 * 1024;
+/// A manifest holds the values, which Helm limits to 1 MiB. Indentation adds to that.
+const MAX_MANIFEST_BYTES: u64 = 16 << 20;
 
 fn lock(paths: &StatePaths) -> Result<FileLock, StateError> {
     FileLock::acquire(&paths.lock()).map_err(|error| match error {
@@ -298,6 +266,13 @@ fn reject_foreign(paths: &StatePaths) -> Result<(), StateError> {
         !expected.contains(&entry.path()) && !entry.file_name().to_string_lossy().starts_with(&staged)
     });
     if foreign { Err(StateError::Foreign { root: paths.root().to_owned() }) } else { Ok(()) }
+}
+
+/// Returns the parent of the default state directories, if `XDG_STATE_HOME` or `HOME` is set.
+#[must_use]
+pub fn state_root() -> Option<PathBuf> {
+    let set = |variable| std::env::var_os(variable).and_then(|value| std::path::absolute(value).ok());
+    Some(set("XDG_STATE_HOME").or_else(|| Some(set("HOME")?.join(".local/state")))?.join("pilothouse"))
 }
 
 #[cfg(test)]

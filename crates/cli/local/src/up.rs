@@ -17,10 +17,11 @@ use crate::cluster_name::ClusterName;
 use crate::display::{Display, Row};
 use crate::paths::{SELF, StatePaths};
 use crate::pid_file::PidFile;
-use crate::plan::{Instance, LOOPBACK, Plan, SHUTDOWN_STAGES, stop_timeout};
+use crate::plan::{Instance, LOOPBACK, Plan, SHUTDOWN_STAGES};
 use crate::ports::PortUse;
 use crate::prepare::{Prepared, write_own_pid_file};
 use crate::runner::{self, RunnerContext, Stop};
+use crate::state_directory::StateError;
 use crate::views::Views;
 use crate::{admin_kubeconfig, caller_tokens, log_files, shell, status};
 
@@ -39,13 +40,18 @@ pub enum UpError {
     #[error(transparent)]
     Probes(#[from] HealthClientError),
     /// A supervisor rejected its configuration.
-    #[error("{instance} rejected its configuration, so the control plane was stopped:\n{message}")]
+    #[error("{instance} rejected its configuration, so the control plane was stopped:\n{message}\n{values}")]
     Rejected {
         /// The name of the instance.
         instance: String,
         /// The supervisor's error message.
         message: String,
+        /// Says which values the next start uses.
+        values: &'static str,
     },
+    /// The earlier values cannot be saved again.
+    #[error(transparent)]
+    State(#[from] StateError),
 }
 
 pub(crate) struct Running {
@@ -58,13 +64,13 @@ pub(crate) struct Running {
 ///
 /// Must run in a `LocalSet` on the main thread.
 pub async fn up(prepared: Prepared, signals: &Signals, display: &mut Display) -> Result<(), UpError> {
-    let Prepared { directory, manifest, plan, ports: _reserved } = prepared;
+    let Prepared { mut directory, manifest, previous, plan, ports: _reserved } = prepared;
     let paths = directory.paths().clone();
     let views = Views::new(&plan.instances);
     let stop_proxy = CancellationToken::new();
     let mut tasks = JoinSet::new();
     let direct = |instance: &Instance| instance.listener(PortUse::Secure);
-    if manifest.settings.hibernate_after_seconds.is_some() {
+    if manifest.settings.config().hibernation.after.is_some() {
         let ports = manifest.port_block;
         let waking = |instance: &Instance| SocketAddr::new(LOOPBACK, ports.wake_port(instance.ordinal));
         let internal = [SocketAddr::new(LOOPBACK, ports.internal_proxy_port())];
@@ -91,7 +97,7 @@ pub async fn up(prepared: Prepared, signals: &Signals, display: &mut Display) ->
         }
         if !announced && let Some(instance) = views.config_rejected() {
             // Read the message now. A restart during the shutdown would remove it.
-            break Some(UpError::Rejected { message: error_message(&paths, &views, &instance), instance });
+            break Some((error_message(&paths, &views, &instance), instance));
         }
         tokio::select! {
             _ = changes.changed() => {}
@@ -106,7 +112,13 @@ pub async fn up(prepared: Prepared, signals: &Signals, display: &mut Display) ->
     stop_proxy.cancel();
     tasks.shutdown().await;
     PidFile::remove(&paths, SELF);
-    rejected.map_or(Ok(()), Err)
+    let Some((message, instance)) = rejected else { return Ok(()) };
+    let values = match previous {
+        Some(previous) => directory.record(previous).map(|()| "The saved values are unchanged.")?,
+        // etcd may already have data that depends on them.
+        None => "The values of this first start are saved. Correct a key with --set, or set it to null.",
+    };
+    Err(UpError::Rejected { instance, message, values })
 }
 
 /// Waits for the next change. Unlike `changed`, it never completes after the sender is dropped.
@@ -160,7 +172,7 @@ async fn start_proxy(
 pub(crate) fn start(instance: &Instance, context: &RunnerContext) -> Running {
     let instance = Rc::new(instance.clone());
     let stop = CancellationToken::new();
-    let timeout = stop_timeout(instance.component.descriptor().shutdown_stage);
+    let timeout = instance.stop_timeout;
     let runner = tokio::task::spawn_local(runner::run(
         Rc::clone(&instance),
         context.clone(),

@@ -9,6 +9,9 @@ mod error;
 mod rows;
 mod statusz;
 
-pub use access::{Access, Connection, ObjectName, ObjectNameError, describe as describe_kube_error};
+pub use access::{
+    Access, Connection, KubeconfigSource, ObjectName, ObjectNameError, describe as describe_kube_error,
+};
 pub use control_plane::HostedControlPlane;
 pub use error::HostedError;
+pub use rows::main_container;

@@ -9,7 +9,8 @@ mod row;
 mod table;
 
 pub use hosted::{
-    Access, Connection, HostedControlPlane, HostedError, ObjectName, ObjectNameError, describe_kube_error,
+    Access, Connection, HostedControlPlane, HostedError, KubeconfigSource, ObjectName, ObjectNameError,
+    describe_kube_error, main_container,
 };
-pub use row::InstanceStatus;
+pub use row::{ControlPlaneStatus, InstanceStatus};
 pub use table::table;

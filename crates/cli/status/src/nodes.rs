@@ -1,12 +1,10 @@
 //! Summarizes the hosted cluster's nodes and their konnectivity agents. No I/O.
 
 use base_names::Component;
-use net_health::{AGENTS_DETAIL, State};
+use net_health::State;
 
 use crate::row::InstanceStatus;
 
-/// The detail in which cluster-bootstrap reports `READY/TOTAL`.
-const NODES_DETAIL: &str = "nodes";
 const NO_AGENT: &str = "No agent is connected, so logs, exec, webhooks and aggregated APIs fail.";
 
 /// Returns the lines that follow the table. They are empty if there is nothing to report.
@@ -15,17 +13,9 @@ pub(crate) fn summary(statuses: &[InstanceStatus]) -> String {
     if api_servers().next().is_some() && api_servers().all(|it| it.state == State::Asleep.to_string()) {
         return "\nThe control plane is asleep. The next connection to its API wakes it.\n".to_owned();
     }
-    let details = |component: Component, key: &'static str| {
-        let instances = statuses.iter().filter(move |status| status.component == component);
-        instances.filter_map(move |status| status.details.get(key))
-    };
-    let nodes = details(Component::ClusterBootstrap, NODES_DETAIL).find_map(|nodes| {
-        let (ready, total) = nodes.split_once('/')?;
-        Some((ready.parse::<u32>().ok()?, total.parse::<u32>().ok()?))
-    });
+    let nodes = statuses.iter().find_map(|it| it.signals.nodes).map(|it| (it.ready, it.total));
     // Every agent connects to every server.
-    let agents =
-        details(Component::Konnectivity, AGENTS_DETAIL).filter_map(|agents| agents.parse::<u32>().ok()).max();
+    let agents = statuses.iter().filter_map(|it| it.signals.agents).max();
     let counts = match (nodes, agents) {
         (None | Some((_, 0)), None) => return String::new(),
         (Some((ready, total)), None) => format!("Nodes: {ready} of {total} ready."),
@@ -50,28 +40,26 @@ pub(crate) fn summary(statuses: &[InstanceStatus]) -> String {
 mod tests {
     use super::*;
 
-    fn summary_of(nodes: &str, agents: &[&str]) -> String {
-        let row = |component, key: &str, value: &str| InstanceStatus {
-            details: [(key.to_owned(), value.to_owned())].into(),
+    fn summary_of(ready: usize, total: usize, agents: &[u32]) -> String {
+        let row = |component, nodes, agents| InstanceStatus {
+            signals: net_health::Signals { agents, nodes, ..Default::default() },
             ..InstanceStatus::new("pod", component, "Running", "")
         };
-        let servers = agents.iter().map(|agents| row(Component::Konnectivity, AGENTS_DETAIL, agents));
-        summary(&servers.chain([row(Component::ClusterBootstrap, NODES_DETAIL, nodes)]).collect::<Vec<_>>())
+        let servers = agents.iter().map(|agents| row(Component::Konnectivity, None, Some(*agents)));
+        let bootstrap = row(Component::ClusterBootstrap, Some(net_health::NodeCount { ready, total }), None);
+        summary(&servers.chain([bootstrap]).collect::<Vec<_>>())
     }
 
     #[test]
     fn nodes_and_agents_are_counted() {
-        assert_eq!(
-            summary_of("2/3", &["0", "2"]),
-            "\nNodes: 2 of 3 ready. Konnectivity agents: 2 connected.\n"
-        );
-        assert_eq!(summary_of("1/1", &[]), "\nNodes: 1 of 1 ready.\n");
-        assert_eq!(summary_of("0/0", &[]), "");
+        assert_eq!(summary_of(2, 3, &[0, 2]), "\nNodes: 2 of 3 ready. Konnectivity agents: 2 connected.\n");
+        assert_eq!(summary_of(1, 1, &[]), "\nNodes: 1 of 1 ready.\n");
+        assert_eq!(summary_of(0, 0, &[]), "");
     }
 
     #[test]
     fn the_remedy_for_missing_agents_depends_on_the_nodes() {
-        assert!(summary_of("0/0", &["0"]).contains("join-command"));
-        assert!(summary_of("2/2", &["0"]).contains("konnectivity-agent Pods"));
+        assert!(summary_of(0, 0, &[0]).contains("join-command"));
+        assert!(summary_of(2, 2, &[0]).contains("konnectivity-agent Pods"));
     }
 }

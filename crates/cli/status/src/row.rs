@@ -5,11 +5,33 @@ use std::path::PathBuf;
 
 use base_names::Component;
 use net_health::{
-    ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, LAST_CRASH_DETAIL, RotationStatus, State,
-    StatusDocument,
+    ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, LAST_CRASH_DETAIL, RotationStatus,
+    Signals, State, StatusDocument,
 };
 use serde::Serialize;
 use time::OffsetDateTime;
+
+/// The status of all instances of a control plane.
+#[derive(Debug)]
+pub struct ControlPlaneStatus {
+    /// A row for each existing or missing instance, and for each workload that is rolling out.
+    pub instances: Vec<InstanceStatus>,
+    /// The desired replica counts. Entries of the same component add up.
+    pub replicas: Vec<(Component, usize)>,
+}
+
+impl ControlPlaneStatus {
+    /// Returns the rows of a component.
+    pub fn of(&self, component: Component) -> impl Iterator<Item = &InstanceStatus> {
+        self.instances.iter().filter(move |it| it.component == component)
+    }
+
+    /// Returns the desired number of instances of a component.
+    #[must_use]
+    pub fn desired(&self, component: Component) -> usize {
+        self.replicas.iter().filter(|(it, _)| *it == component).map(|(_, count)| count).sum()
+    }
+}
 
 /// One instance, as printed by `pilothouse status -o json`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -51,6 +73,9 @@ pub struct InstanceStatus {
     pub node: Option<String>,
     /// The instance's certificates.
     pub certificates: Vec<CertificateStatus>,
+    /// The problems of certificate and key files that the instance does not use.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rejected_files: Vec<String>,
     /// The generation in use of each shared key set.
     pub key_generations: BTreeMap<String, u64>,
     /// The versions in use of each CA.
@@ -62,7 +87,9 @@ pub struct InstanceStatus {
     /// The state of the backup. Only etcd-backup reports it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
-    /// Component-specific details.
+    /// The facts on which other processes act.
+    pub signals: Signals,
+    /// Component-specific text for people.
     pub details: BTreeMap<String, String>,
 }
 
@@ -92,10 +119,12 @@ impl InstanceStatus {
             data_directory: None,
             node: None,
             certificates: Vec::new(),
+            rejected_files: Vec::new(),
             key_generations: BTreeMap::new(),
             authorities: BTreeMap::new(),
             rotations: Vec::new(),
             backup: None,
+            signals: Signals::default(),
             details: BTreeMap::new(),
         }
     }
@@ -105,13 +134,15 @@ impl InstanceStatus {
     #[must_use]
     pub fn unexplained_crash(&self) -> Option<&str> {
         let is_starting = [State::Waiting, State::Starting].iter().any(|it| it.to_string() == self.state);
-        self.details.get(LAST_CRASH_DETAIL).map(String::as_str).filter(|_| is_starting)
+        self.details
+            .get(LAST_CRASH_DETAIL)
+            .map(String::as_str)
+            .filter(|_| self.signals.crashed && is_starting)
     }
 
     /// Overwrites the row's fields with those from the supervisor's status document.
     #[must_use]
     pub fn reported_by(self, document: StatusDocument) -> Self {
-        let leader = document.leads();
         let reason = if document.ready || document.not_ready_reason.is_empty() {
             document.reason
         } else {
@@ -123,25 +154,26 @@ impl InstanceStatus {
             reason,
             since: Some(document.since),
             last_observation: document.last_observation,
-            leader,
+            leader: document.signals.leader,
             pid: document.pid,
             supervisor_pid: Some(document.supervisor_pid),
             restarts: document.restarts,
             certificates: document.certificates,
+            rejected_files: document.rejected_files.into_values().collect(),
             key_generations: document.key_generations,
             authorities: document.authorities,
             rotations: document.rotations,
             backup: document.backup,
+            signals: document.signals,
             details: document.details,
             ..self
         };
-        let alarm = reported.details.get(ALARM_DETAIL).map(|alarm| format!("etcd rejects writes: {alarm}"));
-        match alarm {
-            // Readiness probes check only reads. The observation of an earlier wait is unrelated.
-            Some(reason) if reported.ready => {
-                Self { ready: false, reason, last_observation: None, ..reported }
-            }
-            _ => reported,
+        if !(reported.ready && reported.signals.rejects_writes) {
+            return reported;
         }
+        // Readiness probes check only reads. The observation of an earlier wait is unrelated.
+        let alarm = reported.details.get(ALARM_DETAIL).map_or("an alarm is raised", String::as_str);
+        let reason = format!("etcd rejects writes: {alarm}");
+        Self { ready: false, reason, last_observation: None, ..reported }
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::io::Write as _;
 
-use net_health::{HIBERNATION_DETAIL, IDLE, RESTART_DETAIL, SLOW_DETAIL, State};
+use net_health::{HIBERNATION_DETAIL, RESTART_DETAIL, State};
 use tabwriter::TabWriter;
 use time::OffsetDateTime;
 
@@ -63,7 +63,7 @@ fn reason(status: &InstanceStatus, now: OffsetDateTime) -> String {
         }
         _ => status.reason.clone(),
     };
-    if let Some(off) = status.details.get(LEASE_RELEASE).filter(|clearing| clearing.starts_with("off")) {
+    if let Some(off) = status.details.get(LEASE_RELEASE) {
         // Writing to a String cannot fail.
         let _ = write!(reason, "; lease release is {off}");
     }
@@ -72,17 +72,20 @@ fn reason(status: &InstanceStatus, now: OffsetDateTime) -> String {
     }
     // A waking instance is ready too, and its reason already says what it does.
     let is_awake = status.ready && status.state == State::Running.to_string();
-    if let Some(need) = status.details.get(HIBERNATION_DETAIL).filter(|it| is_awake && *it != IDLE) {
+    if let Some(need) = status.details.get(HIBERNATION_DETAIL).filter(|_| is_awake) {
         let _ = write!(reason, "; awake: {need}");
     }
-    if let Some(slow) = status.details.get(SLOW_DETAIL).filter(|_| status.ready) {
-        let _ = write!(reason, "; {slow}");
+    if status.ready && status.signals.slow {
+        reason.push_str("; it is slow to respond, and stays ready unless another replica is faster");
     }
-    if let Some(agents) = status.details.get(net_health::AGENTS_DETAIL) {
+    if let Some(agents) = status.signals.agents {
         let _ = write!(reason, "; agents: {agents}");
     }
     if let Some(waits) = status.details.get(RESTART_DETAIL) {
         let _ = write!(reason, "; restart pending {waits}");
+    }
+    if let Some(problem) = status.rejected_files.first().filter(|it| !reason.contains(*it)) {
+        let _ = write!(reason, "; {problem}");
     }
     let mut due = status.certificates.iter().filter(|certificate| certificate.renew_at <= now);
     if let Some((profile, why)) = due.find_map(|leaf| Some((&leaf.profile, leaf.last_failure.as_ref()?))) {

@@ -1,52 +1,34 @@
 //! The settings of an etcd supervisor.
 
-use std::net::IpAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use etcd_planner::DefragmentationPolicy;
+use base_names::Component;
 use net_health::ReloadBehavior::{NeedsRestart, OwnClient, Reloads};
 use pki_certificates::{Authority, Profile};
+use supervisor_config::process::{Location, Replica};
+use supervisor_config::{Config, ConfigError, ensure, required};
 use supervisor_lifecycle::{CleanExits, Configuration};
-use supervisor_runtime::Credentials;
+use supervisor_runtime::{Context, Credentials, RuntimeError};
 
-use crate::cluster::MemberSource;
+use crate::cluster::{KnownMember, MemberSource, StatefulSetMembers};
 use crate::record::RecordStore;
 
-/// Settings of one member.
+/// Where a member finds its peers and the cluster record.
 #[derive(Debug, Clone)]
 pub struct EtcdConfiguration {
-    /// The volume, which holds etcd's data directory and the supervisor's own files.
-    pub data_directory: PathBuf,
-    /// The cluster record, shared by all members' supervisors.
-    pub cluster_record: RecordStore,
-    /// The desired members, including this one.
-    pub members: MemberSource,
-    /// The address on which etcd listens.
-    pub listen_address: IpAddr,
-    /// Port of etcd's own HTTP endpoints.
-    pub http_port: u16,
-    /// The database size at which etcd rejects writes. `None` selects etcd's default.
-    pub quota_backend_bytes: Option<u64>,
-    /// How long a Pod must remain the next one to update before it is evicted. See
-    /// [`DEFAULT_SETTLE_TIME`](etcd_planner::DEFAULT_SETTLE_TIME).
-    pub update_settle_time: Duration,
-    /// When to defragment. With `None`, members are defragmented only once they reach the quota.
-    pub defragmentation: Option<DefragmentationPolicy>,
-    /// Whether to wait for a backup or snapshot where an empty cluster would be bootstrapped.
-    pub await_restore: bool,
-    /// The first Service subnet, as Kubernetes prints it. A snapshot with another one is rejected.
-    pub restore_service_subnet: Option<String>,
-    /// With `await_restore`, the name of the API servers' KMS provider, if they have one. Other
-    /// control planes do not pass it, because a change would replace all members.
-    pub restore_kms_name: Option<String>,
-    /// If the first snapshot is from an imported cluster, the chart values to compare it with.
-    pub import_values: Option<serde_json::Value>,
+    cluster_record: Location,
+    members: Members,
+}
+
+#[derive(Debug, Clone)]
+enum Members {
+    Listed(Vec<KnownMember>),
+    StatefulSet { name: String, peer_domain: String },
 }
 
 /// The certificates that etcd needs. It reloads certificates on each handshake, but reads trust
 /// bundles only at startup.
-pub const CREDENTIALS: Credentials = Credentials {
+pub(crate) const CREDENTIALS: Credentials = Credentials {
     certificates: &[
         (Profile::EtcdServer, Reloads),
         (Profile::EtcdPeer, Reloads),
@@ -61,10 +43,46 @@ pub const CREDENTIALS: Credentials = Credentials {
 pub(crate) const STARTUP_TIMEOUT: Duration = Duration::from_mins(30);
 
 impl EtcdConfiguration {
+    pub(crate) fn read(config: &Config) -> Result<Self, ConfigError> {
+        let peer = config.peer(Component::Etcd);
+        let members = if let Some(name) = peer.stateful_set {
+            let service =
+                required(peer.service, "peers.etcd.service", "the DNS name of the headless Service")?;
+            Members::StatefulSet { name, peer_domain: service.0.to_string() }
+        } else {
+            ensure(
+                !peer.replicas.is_empty(),
+                "peers.etcd",
+                "set `statefulSet` and `service`, or list `replicas`",
+            )?;
+            Members::Listed(peer.replicas.into_iter().map(listed_member).collect::<Result<_, _>>()?)
+        };
+        let meaning = "a file or ConfigMap that all members share";
+        let cluster_record = required(config.state.cluster_record.clone(), "state.clusterRecord", meaning)?;
+        Ok(Self { cluster_record, members })
+    }
+
+    pub(crate) fn record(&self, context: &Context) -> Result<RecordStore, RuntimeError> {
+        Ok(match &self.cluster_record {
+            Location::Object(name) => RecordStore::config_map(context.management.api()?, name),
+            Location::Path(file) => RecordStore::file(file),
+        })
+    }
+
+    pub(crate) fn members(&self, context: &Context) -> Result<MemberSource, RuntimeError> {
+        Ok(match self.members.clone() {
+            Members::Listed(members) => MemberSource::Listed(members),
+            Members::StatefulSet { name, peer_domain } => MemberSource::StatefulSet(StatefulSetMembers {
+                api: context.management.api()?,
+                name,
+                peer_domain,
+            }),
+        })
+    }
+
     /// The default lifecycle settings. The shutdown delay, the shutdown and the final leader check
     /// fit into the Pod's grace period of 120 s.
-    #[must_use]
-    pub fn policy() -> Configuration {
+    pub(crate) fn lifecycle() -> Configuration {
         let mut policy = Configuration::new(CleanExits::EXIT_ZERO_OR_SIGTERM);
         let timings = &mut policy.timings;
         timings.max_shutdown_delay = Duration::from_secs(85);
@@ -76,13 +94,22 @@ impl EtcdConfiguration {
     }
 }
 
+fn listed_member(replica: Replica) -> Result<KnownMember, ConfigError> {
+    Ok(KnownMember {
+        health_url: replica.health_url(),
+        peer_url: required(replica.peer_url, "peers.etcd.replicas[].peerURL", "https://HOST:PORT")?,
+        client_url: required(replica.url, "peers.etcd.replicas[].url", "https://HOST:PORT")?,
+        name: replica.name,
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn startup_timeout_covers_the_largest_database_on_a_slow_disk() {
-        let mib_per_second = 8 * 1024 / EtcdConfiguration::policy().timings.startup_timeout.as_secs();
+        let mib_per_second = 8 * 1024 / EtcdConfiguration::lifecycle().timings.startup_timeout.as_secs();
         assert!(mib_per_second < 5, "{mib_per_second}");
     }
 

@@ -36,7 +36,12 @@ const CORRUPT_SINGLE_MEMBER: &str = "CORRUPT; the alarm was restored with the da
 
 /// Runs until it is dropped.
 pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>, restarts: RestartRequester) {
-    let policy = member.configuration.defragmentation;
+    let given = &member.config.etcd.defragmentation;
+    let policy = given.enabled.then_some(etcd_planner::DefragmentationPolicy {
+        free_percent: given.min_free_percent,
+        free_bytes: given.min_free_bytes.0,
+        stable_period: given.settle_time.0,
+    });
     let line = |key, log_message| StatusLine::new(&member.status, key, log_message);
     let now = Instant::now();
     let mut manager = SpaceManager {

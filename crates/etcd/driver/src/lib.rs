@@ -30,7 +30,7 @@ mod supervisor;
 mod volume;
 
 pub use cluster::{KnownMember, MemberSource, StatefulSetMembers};
-pub use configuration::{CREDENTIALS, EtcdConfiguration};
+pub use configuration::EtcdConfiguration;
 pub use recovery::{DEFAULT_BUMP_REVISION, RecoverCommand, Snapshot};
 pub use snapshot::SnapshotCommand;
 pub use supervisor::EtcdSupervisor;

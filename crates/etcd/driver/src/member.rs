@@ -3,12 +3,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base_telemetry::error_chain;
 use etcd_api::RejoinLock;
 use net_health::{HealthClient, StatusRegistry};
 use pki_certificates::{Authority, Profile};
+use supervisor_config::Config;
 use supervisor_runtime::{Context, RuntimeError};
 
 use crate::cluster::{Addresses, DesiredMembers, KnownMember, LocalEtcd, PeerStatusPublisher, Peers};
@@ -24,7 +26,7 @@ pub(crate) const RECORD_TIMEOUT: Duration = Duration::from_secs(6);
 /// The member that this supervisor runs.
 pub(crate) struct Member {
     pub(crate) name: String,
-    pub(crate) configuration: EtcdConfiguration,
+    pub(crate) config: Arc<Config>,
     pub(crate) addresses: Addresses,
     pub(crate) status: StatusRegistry,
     pub(crate) peer_status: PeerStatusPublisher,
@@ -44,9 +46,10 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    pub(crate) fn new(configuration: EtcdConfiguration, context: &Context) -> Result<Self, RuntimeError> {
-        let desired = Rc::new(DesiredMembers::new(configuration.members.clone(), &context.instance)?);
-        let addresses = Addresses::new(desired.me(), configuration.listen_address, configuration.http_port)?;
+    pub(crate) fn new(configuration: &EtcdConfiguration, context: &Context) -> Result<Self, RuntimeError> {
+        let config = Arc::clone(&context.config);
+        let desired = Rc::new(DesiredMembers::new(configuration.members(context)?, &context.instance)?);
+        let addresses = Addresses::new(desired.me(), config.listen_address, config.instance.ports.etcd_http)?;
         let client_tls = context.paths.tls_files(Profile::EtcdMemberClient, Authority::Etcd);
         let peer_tls = context.paths.tls_files(Profile::EtcdPeer, Authority::EtcdPeer);
         Ok(Self {
@@ -54,8 +57,8 @@ impl Member {
             addresses,
             status: context.registry.clone(),
             peer_status: PeerStatusPublisher::new(context.registry.clone()),
-            volume: VolumeFiles::new(configuration.data_directory.clone()),
-            record: configuration.cluster_record.clone(),
+            volume: VolumeFiles::new(config.instance.data_directory.clone()),
+            record: configuration.record(context)?,
             etcd: LocalEtcd::new(addresses, client_tls.clone(), peer_tls),
             peers: Peers::new(Rc::clone(&desired), client_tls, HealthClient::new(PEER_STATUS_TIMEOUT)?),
             desired,
@@ -63,7 +66,7 @@ impl Member {
             rejoin_lock: RefCell::default(),
             version: Cell::default(),
             crashes: RefCell::default(),
-            configuration,
+            config,
         })
     }
 

@@ -81,8 +81,13 @@ pub enum InvalidRecord {
     )]
     Damaged(serde_json::Error),
     /// The text is JSON of something else.
-    #[error("{0}; check --cluster-record or --cluster-record-config-map")]
+    #[error("{0}; check state.clusterRecord")]
     Foreign(String),
+    /// The API servers wrote the record (ADR 54).
+    #[error(
+        "this control plane has its data in an external etcd, and cannot switch; set etcd.external again"
+    )]
+    External,
     /// A newer version of Pilothouse wrote the record in this format.
     #[error("it has format {0} and this version reads format {FORMAT_VERSION}; use the newer version")]
     Newer(u64),
@@ -100,6 +105,9 @@ impl Record for ClusterRecord {
 
     fn parse(bytes: &[u8]) -> Result<Self, InvalidRecord> {
         let value: Value = serde_json::from_slice(bytes).map_err(InvalidRecord::Damaged)?;
+        if value.get("externalOwner").is_some() {
+            return Err(InvalidRecord::External);
+        }
         let foreign = |reason: &str| InvalidRecord::Foreign(reason.to_owned());
         let format = value.get("formatVersion").ok_or_else(|| foreign("it has no formatVersion"))?;
         let found = format.as_u64().ok_or_else(|| foreign("its formatVersion is not a number"))?;

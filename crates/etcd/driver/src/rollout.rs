@@ -40,7 +40,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         child: &child,
         set,
         started: now,
-        planner: RolloutPlanner::new(member.configuration.update_settle_time),
+        planner: RolloutPlanner::new(member.config.etcd.update_settle_time.0),
         next_read: Some(now),
         next_peer_check: now,
         updating: false,
@@ -103,7 +103,7 @@ impl Rollout<'_> {
     /// Called while the member is not known to lead, so that a new leader waits the full settle
     /// time.
     fn reset(&mut self) {
-        self.planner = RolloutPlanner::new(self.member.configuration.update_settle_time);
+        self.planner = RolloutPlanner::new(self.member.config.etcd.update_settle_time.0);
         self.next_read = Some(Instant::now());
         self.updating = false;
         self.update_status.clear();
@@ -153,7 +153,7 @@ impl Rollout<'_> {
         let object = match member.desired.refresh_from(set).await {
             (Lookup::Included | Lookup::Excluded(_), Some(object)) => object,
             (lookup, _) => {
-                self.planner = RolloutPlanner::new(member.configuration.update_settle_time);
+                self.planner = RolloutPlanner::new(member.config.etcd.update_settle_time.0);
                 self.next_read = Some(Instant::now() + RETRY_INTERVAL);
                 if let Lookup::Unknown(reason) | Lookup::NoMembers(reason) = lookup {
                     self.update_status.set(&format!("paused: cannot read {}: {reason}", set.describe()));

@@ -4,18 +4,18 @@
 //! of the Pod. The format is that of `etcdctl snapshot save`: the database followed by its SHA-256.
 
 use std::fs::File;
-use std::io::{self, IsTerminal as _, Write};
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
+use backup_staging::SnapshotHash;
 use base_telemetry::{error_chain, print_stderr};
 use etcd_api::{EtcdError, MemberClient};
 use net_tls::TlsError;
 use pki_certificates::{Authority, Profile};
-use sha2::{Digest as _, Sha256};
 use supervisor_runtime::Paths;
 use tokio::io::AsyncWriteExt as _;
 
-const CHECKSUM_BYTES: usize = 32;
+const CHECKSUM_BYTES: u64 = 32;
 /// The size of a database is a multiple of this (`hasChecksum` in etcdutl).
 const SECTOR_BYTES: u64 = 512;
 
@@ -64,13 +64,13 @@ impl SnapshotCommand {
             return Err(SaveError::Terminal);
         }
         let mut stream = self.client().await?.snapshot().await?;
-        let (mut output, mut verifier) = (tokio::io::stdout(), Verifier::default());
+        let (mut output, mut hash) = (tokio::io::stdout(), SnapshotHash::default());
         while let Some(chunk) = stream.next().await? {
-            verifier.update(&chunk);
+            hash.update(&chunk);
             output.write_all(&chunk).await.map_err(SaveError::Output)?;
         }
         output.flush().await.map_err(SaveError::Output)?;
-        verifier.finish().map_err(|source| SaveError::Invalid { endpoint: self.endpoint, source })
+        verify(&hash).map_err(|source| SaveError::Invalid { endpoint: self.endpoint, source })
     }
 
     async fn client(&self) -> Result<MemberClient, SaveError> {
@@ -93,55 +93,25 @@ pub(crate) enum InvalidSnapshot {
     Damaged,
 }
 
-/// Verifies a snapshot that arrives in chunks.
-#[derive(Debug, Default)]
-struct Verifier {
-    hash: Sha256,
-    /// The last bytes so far, which may turn out to be the checksum.
-    tail: Vec<u8>,
-    size: u64,
-}
-
-impl Verifier {
-    fn update(&mut self, chunk: &[u8]) {
-        self.size += chunk.len() as u64;
-        self.tail.extend_from_slice(chunk);
-        let content = self.tail.len().saturating_sub(CHECKSUM_BYTES);
-        self.hash.update(&self.tail[..content]);
-        self.tail.drain(..content);
+/// Returns the size of the snapshot in bytes.
+fn verify(hash: &SnapshotHash) -> Result<u64, InvalidSnapshot> {
+    if hash.size <= CHECKSUM_BYTES || hash.size % SECTOR_BYTES != CHECKSUM_BYTES {
+        return Err(InvalidSnapshot::Truncated(hash.size));
     }
-
-    /// Returns the size of the snapshot in bytes.
-    fn finish(self) -> Result<u64, InvalidSnapshot> {
-        let size = self.size;
-        if size <= CHECKSUM_BYTES as u64 || size % SECTOR_BYTES != CHECKSUM_BYTES as u64 {
-            return Err(InvalidSnapshot::Truncated(size));
-        }
-        if self.hash.finalize().as_slice() == self.tail { Ok(size) } else { Err(InvalidSnapshot::Damaged) }
-    }
-}
-
-impl Write for Verifier {
-    fn write(&mut self, chunk: &[u8]) -> io::Result<usize> {
-        self.update(chunk);
-        Ok(chunk.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+    hash.finish().map(|(size, _)| size).ok_or(InvalidSnapshot::Damaged)
 }
 
 /// Verifies a snapshot file and returns its size in bytes. Blocks.
 pub(crate) fn verify_file(path: &Path) -> io::Result<Result<u64, InvalidSnapshot>> {
-    let mut verifier = Verifier::default();
-    io::copy(&mut File::open(path)?, &mut verifier)?;
-    Ok(verifier.finish())
+    let mut hash = SnapshotHash::default();
+    io::copy(&mut File::open(path)?, &mut hash)?;
+    Ok(verify(&hash))
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use sha2::{Digest as _, Sha256};
 
     use super::*;
 
@@ -183,14 +153,14 @@ mod tests {
         #[test]
         fn chunk_boundaries_do_not_matter(sizes in prop::collection::vec(0..700_usize, 0..40)) {
             let valid = valid_snapshot();
-            let (mut verifier, mut rest) = (Verifier::default(), valid.as_slice());
+            let (mut hash, mut rest) = (SnapshotHash::default(), valid.as_slice());
             for size in sizes {
                 let (chunk, after) = rest.split_at(size.min(rest.len()));
-                verifier.update(chunk);
+                hash.update(chunk);
                 rest = after;
             }
             let truncated = !rest.is_empty();
-            prop_assert_eq!(verifier.finish().is_err(), truncated);
+            prop_assert_eq!(verify(&hash).is_err(), truncated);
         }
     }
 }

@@ -28,6 +28,9 @@ impl StatusLine {
             return;
         }
         self.registry.detail(self.key, text);
+        if self.key == net_health::ALARM_DETAIL {
+            self.registry.signal(|it| it.rejects_writes = !text.is_empty());
+        }
         if !text.is_empty() && self.is_warning {
             tracing::warn!(status = text, "{}", self.log_message);
         } else if !text.is_empty() {
@@ -63,7 +66,8 @@ mod tests {
         let mut alarm = StatusLine::new(&registry, "alarm", "etcd rejects writes").warning();
         alarm.set("NOSPACE");
         assert_eq!(registry.document().details["alarm"], "NOSPACE");
+        assert!(registry.document().signals.rejects_writes);
         drop(alarm);
-        assert!(registry.document().details.is_empty());
+        assert!(registry.document().details.is_empty() && !registry.document().signals.rejects_writes);
     }
 }

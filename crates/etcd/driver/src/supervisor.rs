@@ -4,17 +4,19 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use base_fs::FileLock;
+use base_names::Component;
 use base_names::environment::NO_PROXY;
 use base_process::ChildExit;
 use base_wait::{Progress, Silent};
+use supervisor_config::Config;
 use supervisor_lifecycle::{ChildCommand, Health, PrepareError, Supervised};
 use supervisor_probes::preflight::{UpstreamBinary, wait_for_port};
-use supervisor_runtime::{Context, RuntimeError};
+use supervisor_runtime::{Context, Credentials, RuntimeError, SupervisedComponent};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::child::Child;
-use crate::configuration::EtcdConfiguration;
+use crate::configuration::{CREDENTIALS, EtcdConfiguration};
 use crate::member::{Member, unix_time};
 use crate::membership::{self, Start, shutdown, version};
 use crate::recovery::{self, Recovery};
@@ -36,9 +38,29 @@ pub struct EtcdSupervisor {
     restart_to_leave: Cell<bool>,
 }
 
+impl SupervisedComponent for EtcdConfiguration {
+    type Supervised = EtcdSupervisor;
+
+    fn new(_component: Component, config: &Config) -> Result<Self, RuntimeError> {
+        Ok(Self::read(config)?)
+    }
+
+    fn credentials(&self) -> Credentials {
+        CREDENTIALS
+    }
+
+    fn policy(&self) -> supervisor_lifecycle::Configuration {
+        Self::lifecycle()
+    }
+
+    fn supervised(self, context: Context) -> Result<EtcdSupervisor, RuntimeError> {
+        EtcdSupervisor::new(&self, context)
+    }
+}
+
 impl EtcdSupervisor {
     /// Validates the configuration. Does not start etcd.
-    pub fn new(configuration: EtcdConfiguration, context: Context) -> Result<Self, RuntimeError> {
+    fn new(configuration: &EtcdConfiguration, context: Context) -> Result<Self, RuntimeError> {
         Ok(Self {
             binary: UpstreamBinary::new(context.child.program.clone()),
             member: Rc::new(Member::new(configuration, &context)?),
@@ -176,10 +198,6 @@ impl Supervised for EtcdSupervisor {
         restart
     }
 
-    async fn shutdown_is_futile(&self) -> String {
-        std::future::pending().await
-    }
-
     fn record_exit(&self, description: &str) {
         self.child().exit.replace(description.to_owned());
     }
@@ -187,7 +205,8 @@ impl Supervised for EtcdSupervisor {
     async fn on_exit(&self, exit: ChildExit, stopping: bool) {
         let (member, child) = (&self.member, self.child());
         drop(self.tasks.take());
-        for key in ["clusterId", "memberId", "leader", "learner", "members"] {
+        member.status.signal(|it| it.leader = None);
+        for key in ["clusterId", "memberId", "learner", "members"] {
             member.status.detail(key, "");
         }
         member.peer_status.update(|status| {

@@ -12,23 +12,11 @@ use std::time::Duration;
 
 use crate::MemberId;
 use crate::quorum::has_quorum;
+use base_names::timings::MIN_DEFRAGMENTATION_SETTLE_TIME;
 
-/// The default reclaimable share of the file that triggers defragmentation. It matches etcd's alert
-/// `etcdDatabaseHighFragmentationRatio` (contrib/mixin). `OpenShift`'s cluster-etcd-operator uses
-/// 45%.
-pub const DEFAULT_MIN_FREE_PERCENT: u8 = 50;
-/// The default minimum gain. etcd's alert and cluster-etcd-operator also use 100 MiB.
-pub const DEFAULT_MIN_FREE_BYTES: u64 = 100 * MIB;
-/// The default time that all members must be serving before each defragmentation, which blocks the
-/// member's clients. cluster-etcd-operator waits 36 s between members.
-pub const DEFAULT_STABLE_PERIOD: Duration = Duration::from_secs(30);
 /// Disk space needed in addition to the new file. etcd crashes if it cannot allocate the next
 /// segment of its write-ahead log (64 MB).
 pub const DISK_RESERVE: u64 = 100 * MIB;
-/// The shortest allowed stable period. A former leader's supervisor may still send a request after
-/// two status checks of 2 s each. The new leader's period starts when it is elected, so the two
-/// supervisors never defragment at the same time.
-pub const MIN_STABLE_PERIOD: Duration = Duration::from_secs(6);
 /// The stable period during a NOSPACE alarm, when members that do not serve are skipped. A former
 /// leader may be defragmenting such a member: its request takes up to 5 s to arrive, and the
 /// member's supervisor reports it up to 4 s later.
@@ -61,16 +49,6 @@ pub struct DefragmentationPolicy {
     pub free_bytes: u64,
     /// How long all members must be serving before each defragmentation.
     pub stable_period: Duration,
-}
-
-impl Default for DefragmentationPolicy {
-    fn default() -> Self {
-        Self {
-            free_percent: DEFAULT_MIN_FREE_PERCENT,
-            free_bytes: DEFAULT_MIN_FREE_BYTES,
-            stable_period: DEFAULT_STABLE_PERIOD,
-        }
-    }
 }
 
 /// The database and disk sizes that the leader's supervisor observed.
@@ -297,7 +275,7 @@ impl Defragmenter {
         let period = if view.writes_stopped {
             NOSPACE_STABLE_PERIOD
         } else {
-            self.policy.map_or(MIN_STABLE_PERIOD, |it| it.stable_period)
+            self.policy.map_or(MIN_DEFRAGMENTATION_SETTLE_TIME, |it| it.stable_period)
         };
         let text = format!(
             "next: {}{}, after {} members have been serving for {}s",
@@ -415,8 +393,8 @@ impl Candidate<'_> {
         let name = &self.member.name;
         if self.member.disk_free_bytes.is_none() {
             return format!(
-                "next: {name}, waiting for its supervisor to report free disk space (with --member, also set \
-                 --peer-health)"
+                "next: {name}, waiting for its supervisor to report free disk space (in peers.etcd.replicas, set \
+                 `health`)"
             );
         }
         // Round up, so that the status does not change with every write.

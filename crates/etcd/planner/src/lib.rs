@@ -17,9 +17,8 @@ mod shutdown;
 mod startup;
 
 pub use defragmentation::{
-    COMPACTION_INTERVAL, DEFAULT_MIN_FREE_BYTES, DEFAULT_MIN_FREE_PERCENT, DEFAULT_STABLE_PERIOD,
-    DISK_RESERVE, DatabaseSpace, DefragmentationAction, DefragmentationPlan, DefragmentationPolicy,
-    Defragmenter, MIN_STABLE_PERIOD, MemberSpace, NEAR_QUOTA_FREE_PERCENT, NEAR_QUOTA_PERCENT,
+    COMPACTION_INTERVAL, DISK_RESERVE, DatabaseSpace, DefragmentationAction, DefragmentationPlan,
+    DefragmentationPolicy, Defragmenter, MemberSpace, NEAR_QUOTA_FREE_PERCENT, NEAR_QUOTA_PERCENT,
     STILL_FULL_PERCENT, SpaceView, has_disk_space,
 };
 pub use ids::{ClusterId, MemberId};
@@ -30,13 +29,13 @@ pub use observation::{
 };
 pub use preconditions::{ShutdownStep, needs_disk_space, plan_shutdown_step};
 pub use rollout::{
-    DEFAULT_SETTLE_TIME, EvictionReason, EvictionTarget, MIN_SETTLE_TIME, PodState, RolloutMember,
-    RolloutPlan, RolloutPlanner, RolloutView,
+    EvictionReason, EvictionTarget, PodState, RolloutMember, RolloutPlan, RolloutPlanner, RolloutView,
 };
 pub use scale_down::{
     Leaving, LeavingView, MemberRole, Removal, SurplusMember, SurplusView, plan_leave, plan_removal,
 };
 pub use shutdown::{
-    ELECTION_GRACE_PERIOD, LocalState, PeerIntent, PeerState, ShutdownDecision, check_restart, plan_shutdown,
+    ELECTION_GRACE_PERIOD, LocalState, PeerIntent, PeerState, QuorumAtRisk, ShutdownDecision, check_restart,
+    plan_shutdown,
 };
 pub use startup::{CRASH_LOOP_RETRY_INTERVAL, CRASH_LOOP_THRESHOLD, QuarantineReason, Step, next_step};

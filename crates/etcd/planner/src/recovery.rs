@@ -15,23 +15,12 @@ use crate::ClusterId;
 use crate::observation::{Data, PeerVolume};
 use crate::quorum::has_quorum;
 
+pub use self::steps::RecoverySource;
 pub use content::{KmsPlugin, UnreadableSecrets, service_subnet_rejection};
 pub use report::report;
 pub use revision::first_revision;
 pub use steps::{Phase, RecordState, RecoveryProgress, RecoveryStep, Verdict, next_recovery_step};
 pub use validation::{Rejection, validate};
-
-/// The data that the new cluster starts with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum RecoverySource {
-    /// The local member's data.
-    OwnData,
-    /// A snapshot file.
-    Snapshot,
-    /// No data: all members bootstrap an empty cluster.
-    Nothing,
-}
 
 /// An operator's request for a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

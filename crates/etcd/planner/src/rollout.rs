@@ -7,14 +7,6 @@ use std::time::Duration;
 
 use crate::quorum::{has_quorum, quorum};
 
-/// The shortest allowed settle time. A former leader's supervisor may still evict a Pod after one
-/// status check and one management API call (5 s). The new leader's settle time starts when it is
-/// elected, so the two supervisors never evict at the same time.
-pub const MIN_SETTLE_TIME: Duration = Duration::from_secs(8);
-/// The default settle time. DNS may return a replaced member's old address for 30 s. API servers
-/// must know one new address when the last of three members stops, which is two settle times later.
-pub const DEFAULT_SETTLE_TIME: Duration = Duration::from_secs(15);
-
 /// The rollout state that the leader's supervisor observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RolloutView {

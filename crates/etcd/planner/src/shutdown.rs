@@ -102,15 +102,27 @@ pub fn plan_shutdown(me: &str, own: LocalState, peers: &[PeerState]) -> Shutdown
     };
     match enough_remain(own.voters, peers, remaining) {
         Ok(()) => ShutdownDecision::Proceed,
-        Err(why) => ShutdownDecision::Delay(why),
+        Err(risk) => ShutdownDecision::Delay(risk.to_string()),
     }
 }
 
-/// Checks that the cluster keeps quorum during a voluntary restart, and returns the reason if not.
+/// The cluster would lose quorum if this member stopped.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "quorum needs {needed} members, but only {remaining} would remain{}{}",
+    if missing.is_empty() { "" } else { "; waiting for " }, missing.join(", ")
+)]
+pub struct QuorumAtRisk {
+    needed: usize,
+    remaining: usize,
+    missing: Vec<String>,
+}
+
+/// Checks that the cluster keeps quorum during a voluntary restart.
 ///
 /// This is stricter than [`plan_shutdown`], because no grace period limits the wait. Peers that are
 /// unresponsive, stopping or restarting never count toward quorum.
-pub fn check_restart(own: LocalState, peers: &[PeerState]) -> Result<(), String> {
+pub fn check_restart(own: LocalState, peers: &[PeerState]) -> Result<(), QuorumAtRisk> {
     // A member without quorum cannot break it.
     if !own.serves || waiting_is_futile(own, peers) {
         return Ok(());
@@ -127,19 +139,13 @@ fn enough_remain(
     voters: usize,
     peers: &[PeerState],
     remains: impl Fn(&PeerState) -> bool,
-) -> Result<(), String> {
+) -> Result<(), QuorumAtRisk> {
     let (remaining, missing): (Vec<_>, Vec<_>) = peers.iter().partition(|peer| remains(peer));
     if has_quorum(remaining.len(), voters) {
         return Ok(());
     }
-    let missing: Vec<&str> = missing.iter().map(|peer| peer.name.as_str()).collect();
-    let waiting =
-        if missing.is_empty() { String::new() } else { format!("; waiting for {}", missing.join(", ")) };
-    Err(format!(
-        "quorum needs {} members, but only {} would remain{waiting}",
-        quorum(voters),
-        remaining.len()
-    ))
+    let missing = missing.iter().map(|peer| peer.name.clone()).collect();
+    Err(QuorumAtRisk { needed: quorum(voters), remaining: remaining.len(), missing })
 }
 
 #[cfg(test)]

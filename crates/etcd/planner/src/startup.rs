@@ -4,13 +4,17 @@
 
 mod damage;
 mod rejoin;
+mod step;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
+use self::step::wait;
+use crate::ClusterId;
 use crate::observation::{Data, ListedMember, Observation, PeerVolume, Quorum, Record, RecordEntry};
-use crate::{ClusterId, MemberId};
+
+pub use self::step::{QuarantineReason, Step};
 
 /// After this many consecutive crashes, the member is in a crash loop. By default, the supervisor
 /// exits after the same number of crashes.
@@ -18,84 +22,20 @@ pub const CRASH_LOOP_THRESHOLD: u32 = 5;
 /// The time between starts in a crash loop.
 pub const CRASH_LOOP_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The next startup step. After any step except `Start*`, `Wait` and `Fail`, observe and plan
-/// again.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
-    /// Query the peers, then plan again with the result.
-    QueryPeers,
-    /// Delete the volume's ID and identity, create the data directory, and write a new random ID.
-    /// In this order, an interrupted preparation is repeated.
-    PrepareVolume,
-    /// Write a new random ID to a volume that has data.
-    WriteVolumeId,
-    /// Create the record with all desired members as initial members, unless it exists.
-    CreateRecord,
-    /// Re-create a lost record, with all desired members marked as started.
-    RewriteRecord,
-    /// Write the local member's entry with its volume ID, marked as not started.
-    WriteRecordEntry,
-    /// Delete the files of a start that never participated in the cluster.
-    ClearLeftovers,
-    /// Rename the data directory. Keep only the latest quarantined directory and the data of
-    /// abandoned clusters. For [`QuarantineReason::Corrupt`], record that this was done.
-    QuarantineData(QuarantineReason),
-    /// Try to take the rejoin lock, which lets one member rejoin at a time.
-    TakeRejoinLock,
-    /// Release the rejoin lock.
-    ReleaseRejoinLock,
-    /// Remove the local member's old entry from the cluster.
-    RemoveSelf(MemberId),
-    /// Add the local member as a learner, and write its new identity to the volume.
-    AddSelfAsLearner,
-    /// Start with cluster state `new`, using the record's initial members and token.
-    StartNew,
-    /// Start with the existing data.
-    StartExisting,
-    /// Delete the identity, which is valid for one start only. Then start without data, with
-    /// cluster state `existing` and these members (name, peer URL), which include the local member.
-    StartJoining(Vec<(String, String)>),
-    /// Wait, then plan again.
-    Wait {
-        /// Completes "waiting for ...".
-        waiting_for: String,
-        /// The observed state, and what an operator can do if it persists.
-        detail: String,
-    },
-    /// Fail with a configuration error.
-    Fail {
-        /// What is wrong.
-        problem: String,
-        /// What the operator can do.
-        remedy: String,
-    },
-}
-
-/// Why data is quarantined. The planner never deletes data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum QuarantineReason {
-    /// The cluster no longer lists the member that owns the data.
-    Removed,
-    /// etcd keeps crashing and reports damaged data, and a healthy quorum can provide a new copy.
-    Corrupt,
-    /// A recovery has replaced the data's cluster. Serving the data would create a second cluster.
-    Abandoned,
-}
-
 /// Decides the next step.
 #[must_use]
 pub fn next_step(view: &Observation) -> Step {
     if let Some(identity) = view.volume.identity.as_ref().filter(|identity| identity.name != view.me) {
         return Step::Fail {
             problem: format!("the volume holds the data of member {}, not of {}", identity.name, view.me),
-            remedy: "give each member its own --data-directory, or set --instance-name to the member that owns this volume".into(),
+            remedy: "give each member its own instance.dataDirectory, or set instance.name to the member that owns this volume".into(),
         };
     }
     if view.desired_self().is_none() {
         let names: Vec<&str> = view.desired.iter().map(|member| member.name.as_str()).collect();
         return Step::Fail {
             problem: format!("{} is not in the member list ({})", view.me, names.join(", ")),
-            remedy: "add it with --member NAME=PEER_URL,CLIENT_URL, or correct --instance-name".into(),
+            remedy: "add it to peers.etcd.replicas, or correct instance.name".into(),
         };
     }
     if view.volume.data == Data::Present { with_data(view) } else { without_data(view) }
@@ -170,10 +110,10 @@ fn as_initial_member(view: &Observation, my_url: &str, mine: Option<&RecordEntry
         Some(line) if line.started || line.volume_id != view.volume.id => rejoin::rejoin(view),
         _ if configured != my_url => Step::Fail {
             problem: format!(
-                "the peer URL of {} is {my_url} in the cluster record, but {configured} in --member",
+                "the peer URL of {} is {my_url} in the cluster record, but {configured} in peers.etcd.replicas",
                 view.me
             ),
-            remedy: "use the recorded URL in --member until the cluster is bootstrapped".into(),
+            remedy: "use the recorded URL in peers.etcd.replicas until the cluster is bootstrapped".into(),
         },
         None => Step::WriteRecordEntry,
         Some(_) => bootstrap(view),
@@ -224,10 +164,6 @@ fn without_record(view: &Observation) -> Step {
 
 fn initial_peer_url<'a>(initial_members: &'a [(String, String)], name: &str) -> Option<&'a str> {
     initial_members.iter().find(|(member, _)| member == name).map(|(_, url)| url.as_str())
-}
-
-fn wait(waiting_for: impl Into<String>, detail: impl Into<String>) -> Step {
-    Step::Wait { waiting_for: waiting_for.into(), detail: detail.into() }
 }
 
 fn wait_for_own_cluster(view: &Observation, quorum: &Quorum, mine: ClusterId) -> Step {

@@ -14,22 +14,26 @@ use base_wait::{Pace, Progress, Silent, wait_for};
 use net_health::HealthClient;
 use net_proxy::Proxy;
 use pki_certificates::{Authority, Profile};
+use supervisor_config::process::Location;
 use supervisor_flags::{Release, kube_apiserver};
 use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
+use supervisor_probes::health::HealthProbe;
 use supervisor_probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
 use supervisor_runtime::{Context, Fence, HIBERNATION_POLL_INTERVAL, RuntimeError};
+use supervisor_store::VersionRecord;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::ApiserverConfiguration;
 use crate::config_files::{ConfigFiles, RenderError};
+use crate::configuration::ApiserverConfiguration;
 use crate::direct_hosts::direct_hosts;
 use crate::drain::no_quorum;
 use crate::egress::{Egress, Peers};
 use crate::etcd_read::{EtcdCluster, EtcdQuorum};
+use crate::external_etcd::ExternalEtcd;
 use crate::first_start::FirstStart;
-use crate::flags::flags;
+use crate::flags::{external_etcd_arguments, flags};
 use crate::health::Probes;
 use crate::hibernation::Hibernator;
 use crate::reload::ReloadTracker;
@@ -43,6 +47,7 @@ pub struct Apiserver {
     binary: UpstreamBinary,
     /// etcd, over the same path that the child uses.
     etcd: EtcdQuorum,
+    external: Option<Rc<ExternalEtcd>>,
     fence: Option<Fence>,
     first_start: FirstStart,
     config_files: ConfigFiles,
@@ -65,17 +70,30 @@ pub struct Apiserver {
 impl Apiserver {
     /// Creates the hooks and starts polling etcd's members. Must be called in a `LocalSet`. Fails
     /// if a proxy cannot be started.
-    pub fn new(configuration: ApiserverConfiguration, context: Context) -> Result<Self, RuntimeError> {
+    pub(crate) fn new(configuration: ApiserverConfiguration, context: Context) -> Result<Self, RuntimeError> {
         let paths = &context.paths;
         let etcd_client = paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
         let serving = Rc::default();
-        let proxy = configuration.etcd.proxy(&etcd_client, Rc::clone(&serving), context.registry.clone())?;
+        let external = Some(&context.config.etcd.external).filter(|it| it.is_enabled());
+        let proxy = match external {
+            // The child would verify the members' certificates for the proxy's address, 127.0.0.1.
+            Some(_) => None,
+            None => configuration.etcd.proxy(&etcd_client, Rc::clone(&serving), context.registry.clone())?,
+        };
         let front_proxy = paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::Cluster);
         let supervisors = HealthClient::new(SUPERVISOR_TIMEOUT)?;
-        let base =
-            format!("https://{}", local_address(configuration.bind_address, configuration.secure_port));
+        let base = format!(
+            "https://{}",
+            local_address(configuration.listen_address.ip(), configuration.listen_address.port())
+        );
+        let record = context.config.state.version_record.as_ref();
         let upgrades = Upgrades {
-            record: configuration.version_record.clone(),
+            record: match record {
+                Some(Location::Object(name)) => {
+                    Some(VersionRecord::config_map(context.management.api()?, name))
+                }
+                other => other.and_then(Location::path).map(VersionRecord::file),
+            },
             serving: configuration.serving_api_servers.clone(),
             supervisors: configuration.api_server_supervisors.clone(),
             health: supervisors.clone(),
@@ -92,16 +110,20 @@ impl Apiserver {
             proxy: proxy.as_ref().map(Proxy::watch),
             display_name: configuration.etcd.to_string(),
             files: etcd_client,
+            prefix: external.map(|it| format!("{}/", it.prefix())).unwrap_or_default(),
         };
-        let own = std::net::SocketAddr::new(configuration.advertise_address, configuration.secure_port);
+        let external =
+            external.map(|_| ExternalEtcd::new(etcd.clone(), &context).map(Rc::new)).transpose()?;
+        let own =
+            std::net::SocketAddr::new(configuration.advertise_address, configuration.listen_address.port());
         let peers = Peers { name: configuration.api_server_supervisors.clone(), own };
-        let hibernate =
-            |settings| Hibernator::start(settings, configuration.listen_address(), &context.registry);
+        let hibernate = |after| Hibernator::start(after, configuration.listen_address, &context);
         Ok(Self {
-            hibernator: configuration.hibernation.as_ref().map(hibernate).transpose()?,
+            hibernator: context.config.hibernation.after.map(hibernate).transpose()?,
             _egress: Egress::start(&configuration.egress, peers, paths, &context.registry)?,
             _key_scan: crate::key_scan::start(
                 etcd.clone(),
+                external.clone(),
                 Rc::clone(&serving),
                 context.published.clone(),
                 context.registry.clone(),
@@ -109,18 +131,21 @@ impl Apiserver {
             upgrades: Rc::new(upgrades),
             recording: Recording::default(),
             binary: UpstreamBinary::new(context.child.program.clone()),
-            fence: configuration
-                .fence_config_map
-                .as_ref()
-                .map(|name| Fence::new(&context, name))
-                .transpose()?,
+            fence: record.and_then(Location::object).map(|name| Fence::new(&context, &name)).transpose()?,
             first_start: FirstStart::new(etcd.clone(), &context.instance),
             _cluster_id_poller: proxy
                 .is_none()
                 .then(|| etcd.clone().poll_cluster_id(Rc::clone(&serving), context.registry.clone())),
-            probes: Probes::new(&base, &front_proxy, etcd.clone(), supervisors, &context),
+            probes: Probes::new(
+                &base,
+                |url| HealthProbe::privileged(url, front_proxy.clone()),
+                etcd.clone(),
+                supervisors,
+                &context,
+            ),
             etcd,
-            config_files: ConfigFiles::new(paths, configuration.files.clone()),
+            external,
+            config_files: ConfigFiles::new(paths, configuration.files()),
             loaded: ReloadTracker::new(&base, front_proxy, context.registry.clone(), context.events.clone()),
             prepared_with: Cell::new(None),
             serving,
@@ -133,7 +158,8 @@ impl Apiserver {
     async fn validated(&self) -> Result<Validated, PrepareError> {
         let flags = flags(&self.configuration, &self.etcd.endpoints, &self.context.paths);
         let extra_arguments = &self.context.child.extra_arguments;
-        let render = |version| kube_apiserver(version, &flags, extra_arguments);
+        let all = external_etcd_arguments(&self.context.config.etcd.external, extra_arguments);
+        let render = |version| kube_apiserver(version, &flags, &all);
         // Silent, so that the status shows the concurrent wait for etcd.
         Ok(self.binary.validate(render, extra_arguments, &Silent).await?)
     }
@@ -153,7 +179,12 @@ impl Supervised for Apiserver {
         }
         retry_while_disk_full(progress, || self.config_files.refresh(), RenderError::is_disk_full).await?;
         let mut etcd = self.etcd.clone();
-        let quorum = async { Ok(wait_for(&mut etcd, Pace::EAGER, progress).await) };
+        let quorum = async {
+            Ok(match &self.external {
+                Some(external) => external.until_usable(progress).await,
+                None => wait_for(&mut etcd, Pace::EAGER, progress).await,
+            })
+        };
         let (validated, cluster) = tokio::try_join!(self.validated(), quorum)?;
         self.prepared_with.set(Some(cluster));
         self.serving.set(Some(cluster));
@@ -162,7 +193,7 @@ impl Supervised for Apiserver {
             () = self.upgrades.until_allowed(version, progress) => {}
             () = self.loaded.follow(&self.config_files) => {}
         }
-        wait_for_port(self.configuration.listen_address(), progress).await?;
+        wait_for_port(self.configuration.listen_address, progress).await?;
         self.first_start.wait_for_lock(cluster, progress).await;
         self.recording.begin(&self.upgrades, version);
         // The keys may have changed during the waits.
@@ -193,10 +224,6 @@ impl Supervised for Apiserver {
             hibernator.gate.open();
         }
         health
-    }
-
-    async fn can_restart(&self) -> Result<(), String> {
-        Ok(())
     }
 
     async fn delay_shutdown(&self, _progress: &dyn Progress) {}

@@ -53,13 +53,13 @@ impl RenderError {
 
 /// The operator's settings for the generated files.
 #[derive(Debug, Clone, Default)]
-pub struct FileSettings {
+pub(crate) struct FileSettings {
     /// A JSON list of entries for the `jwt` list of the `AuthenticationConfiguration`.
-    pub jwt_authenticators: Option<PathBuf>,
+    pub(crate) jwt_authenticators: Option<PathBuf>,
     /// Whether anonymous requests may read the discovery documents of the ServiceAccount issuer.
-    pub anonymous_issuer_discovery: bool,
+    pub(crate) anonymous_issuer_discovery: bool,
     /// What is encrypted in etcd, and how.
-    pub encryption: EncryptionSettings,
+    pub(crate) encryption: EncryptionSettings,
 }
 
 /// The generated files and their sources.
@@ -195,7 +195,9 @@ impl From<RenderError> for PrepareError {
             RenderError::Keys { .. } | RenderError::Generation { .. } => {
                 "restore the certificate authority's encryption keys"
             }
-            RenderError::Jwt { .. } => "correct the file given with --jwt-authenticators",
+            RenderError::Jwt { .. } => {
+                "correct apiServer.jwtAuthenticators, or the file in apiServer.jwtAuthenticatorsFile"
+            }
         };
         Self {
             what: "cannot write a configuration file of kube-apiserver".to_owned(),
@@ -261,6 +263,6 @@ mod tests {
         );
         base_fs::write_public(&jwt, b"{}").unwrap();
         let error = PrepareError::from(config_files.render_authentication().unwrap_err());
-        assert!(error.remedy.contains("--jwt-authenticators"));
+        assert!(error.remedy.contains("apiServer.jwtAuthenticators"));
     }
 }

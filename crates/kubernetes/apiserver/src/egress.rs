@@ -21,19 +21,18 @@ use net_health::StatusRegistry;
 use pki_certificates::{Authority, Profile};
 use serde_json::json;
 use supervisor_runtime::{Paths, ReplicaService, RuntimeError};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
+use tokio::io::{AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use self::destination::{connect_target, is_listed};
+use self::relay::read_head;
 use self::servers::Servers;
 
 /// The `EgressSelectorConfiguration`, in the configuration directory.
 pub(crate) const EGRESS_CONFIGURATION: &str = "egress.json";
-/// The longest request or response head. Real ones have fewer than 400 bytes.
-const MAX_HEAD: usize = 4096;
 /// The timeout for a direct connection, which equals that of the konnectivity server.
 const DIRECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most tunnels at a time. Each uses two file descriptors and about 50 KiB. Tenants control the
@@ -43,11 +42,11 @@ const ESTABLISHED: &[u8] = b"HTTP/1.1 200 OK\r\n\r\n";
 
 /// Where kube-apiserver's outgoing connections go.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct EgressSettings {
+pub(crate) struct EgressSettings {
     /// The supervisors of the konnectivity servers. If empty, kube-apiserver connects directly.
-    pub konnectivity_supervisors: Vec<ReplicaService>,
+    pub(crate) konnectivity_supervisors: Vec<ReplicaService>,
     /// The webhooks and collectors of the operator, which are dialed from the API server's network.
-    pub direct: Vec<ReplicaService>,
+    pub(crate) direct: Vec<ReplicaService>,
 }
 
 impl EgressSettings {
@@ -126,7 +125,7 @@ impl Egress {
             let listener = listen(&socket).map_err(|error| {
                 RuntimeError::setting(
                     format!("cannot listen on {}: {error}", socket.display()),
-                    "use a writable --runtime-directory whose path has at most 70 characters",
+                    "use a writable instance.runtimeDirectory whose path has at most 70 characters",
                 )
             })?;
             listeners.spawn_local(serve(listener, selection, Rc::clone(&router)));
@@ -205,18 +204,6 @@ async fn connect_directly(mut client: UnixStream, target: &str) -> io::Result<()
 async fn reject(client: &mut UnixStream, why: &str) -> io::Result<()> {
     let why: String = why.chars().filter(|character| matches!(character, ' '..='~')).take(300).collect();
     client.write_all(format!("HTTP/1.1 503 {why}\r\nContent-Length: 0\r\n\r\n").as_bytes()).await
-}
-
-/// Reads an HTTP head. Single bytes are read, so that the tunnel's data stays in the stream.
-async fn read_head(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<String> {
-    let mut head = Vec::new();
-    while !head.ends_with(b"\r\n\r\n") {
-        if head.len() == MAX_HEAD {
-            return Err(io::Error::other("the HTTP head is too long"));
-        }
-        head.push(stream.read_u8().await?);
-    }
-    Ok(String::from_utf8_lossy(&head).into_owned())
 }
 
 #[cfg(test)]

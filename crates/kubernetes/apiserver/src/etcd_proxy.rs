@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use net_health::StatusRegistry;
-use net_proxy::{BackendState, Backends, DisconnectAfter, Proxy, Resolved, resolve_all};
+use net_proxy::{BackendState, Backends, DisconnectAfter, LookupError, Proxy, Resolved, resolve_all};
 use net_tls::{TlsFiles, etcd_client_for_address};
 use supervisor_runtime::{ReplicaService, RuntimeError};
 
@@ -29,12 +29,12 @@ const TERMINATING_IDLE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The addresses of etcd.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EtcdMembers {
+pub(crate) struct EtcdMembers {
     /// Client URLs: one per member, or one for all of them.
-    pub endpoints: Vec<String>,
+    pub(crate) endpoints: Vec<String>,
     /// A name with one address per member. Certificates are verified for the host of the single
     /// endpoint.
-    pub replicas: Option<ReplicaService>,
+    pub(crate) replicas: Option<ReplicaService>,
 }
 
 impl fmt::Display for EtcdMembers {
@@ -55,15 +55,8 @@ impl EtcdMembers {
         serving: Rc<Cell<Option<EtcdCluster>>>,
         registry: StatusRegistry,
     ) -> Result<Option<Proxy>, RuntimeError> {
-        match (&self.replicas, self.endpoints.len()) {
-            (None, 0 | 1) => return Ok(None),
-            (Some(_), count) if count != 1 => {
-                return Err(RuntimeError::setting(
-                    format!("--etcd-members needs exactly one --etcd-endpoint, but there are {count} URLs"),
-                    "pass one URL for all members, or remove --etcd-members",
-                ));
-            }
-            _ => {}
+        if self.replicas.is_none() && self.endpoints.len() <= 1 {
+            return Ok(None);
         }
         let members = MemberBackends {
             members: self.clone(),
@@ -90,20 +83,15 @@ impl Backends for MemberBackends {
     type Backend = String;
     type Connection = Member;
 
-    async fn resolve(&self) -> Result<Resolved<String>, String> {
+    async fn resolve(&self) -> Result<Resolved<String>, LookupError> {
         let mut lookups = Vec::new();
         for endpoint in &self.members.endpoints {
-            let (host, listed) = host_of(endpoint).map_err(|error| error.to_string())?;
+            let (host, listed) = host_of(endpoint).map_err(Box::from)?;
             let name = self.members.replicas.clone().unwrap_or(listed);
-            lookups.push((host, async move {
-                let mut addresses =
-                    name.resolve().await.map_err(|error| base_telemetry::error_chain(&error))?;
-                if self.members.replicas.is_none() {
-                    // One endpoint is one member, however many addresses its host has.
-                    addresses.truncate(1);
-                }
-                Ok(addresses)
-            }));
+            // One endpoint is one member, however many addresses its host has.
+            let limit = if self.members.replicas.is_some() { usize::MAX } else { 1 };
+            let lookup = async move { name.resolve().await.map(|all| all.into_iter().take(limit).collect()) };
+            lookups.push((host, lookup));
         }
         // A deleted Pod has no address, and the remaining members may have a quorum.
         resolve_all(lookups).await
@@ -127,7 +115,7 @@ impl Backends for MemberBackends {
             Ok(member) => member,
             Err(error) => return (BackendState::Unresponsive(base_telemetry::error_chain(&error)), None),
         };
-        match linearizable_read(&mut member.client).await {
+        match linearizable_read(&mut member.client, "").await {
             Ok(header) => {
                 self.serving.set(Some(header.cluster));
                 let response = if member.leads(header.term).await {
@@ -231,21 +219,18 @@ mod tests {
         let why = MemberBackends { members, files: files(), registry: registry(), serving: Rc::default() }
             .resolve()
             .await;
-        assert!(why.unwrap_err().contains("has no address yet"));
+        assert!(why.unwrap_err().to_string().contains("has no address yet"));
     }
 
     #[tokio::test]
     async fn members_of_a_service_are_verified_for_the_endpoints_host() {
-        let mut members = EtcdMembers {
+        let members = EtcdMembers {
             endpoints: vec!["https://demo-etcd.n.svc:2379".into()],
             replicas: Some("127.0.0.7:2379".parse().unwrap()),
         };
         assert_eq!(members.to_string(), "127.0.0.7:2379");
         let expected = [("127.0.0.7:2379".parse().unwrap(), "demo-etcd.n.svc".to_owned())];
         assert_eq!(found(members.clone()).await, expected);
-        members.endpoints.push("https://other:2379".into());
-        let error = members.proxy(&files(), Rc::default(), registry()).unwrap_err().to_string();
-        assert!(error.contains("2 URLs") && error.contains("remove --etcd-members"), "{error}");
     }
 
     #[test]

@@ -13,9 +13,6 @@ use net_tls::{TlsFiles, etcd_client};
 use tokio::task::{JoinSet, spawn_local};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Any key works, because a linearizable read confirms the quorum first. This one is outside the
-/// API servers' prefix.
-const KEY: &str = "pilothouse/linearizable-read";
 /// Poll interval for the cluster ID, which changes only when an operator runs a recovery.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -32,6 +29,12 @@ pub(crate) enum EtcdError {
     Request(#[from] etcd_client::Error),
     #[error("etcd's response has no header")]
     NoHeader,
+    #[error("{0}")]
+    NoMember(String),
+    #[error(
+        "etcd.external.prefix is not known to hold this control plane's data; see the API servers' status"
+    )]
+    NotOwned,
 }
 
 /// etcd, as the API server reaches it.
@@ -43,23 +46,50 @@ pub(crate) struct EtcdQuorum {
     /// The address for status messages.
     pub(crate) display_name: String,
     pub(crate) files: TlsFiles,
+    /// The start of all keys that the supervisor may use. Either it ends with a slash, or it is empty
+    /// because the whole etcd belongs to this control plane.
+    pub(crate) prefix: String,
 }
 
 impl EtcdQuorum {
+    /// Returns one of the supervisor's own keys. No resource uses it, because a custom group has a dot.
+    pub(crate) fn key(&self, name: &str) -> String {
+        format!("{}pilothouse/{name}", self.prefix)
+    }
+
+    /// Returns the endpoints for a new client, which would otherwise also use members that are down.
+    pub(crate) async fn working_endpoints(&self) -> Result<Vec<String>, EtcdError> {
+        if self.endpoints.len() == 1 {
+            return Ok(self.endpoints.clone());
+        }
+        Ok(vec![self.first_response().await.map_err(EtcdError::NoMember)?.0])
+    }
+
+    pub(crate) async fn client(&self) -> Result<etcd_client::Client, EtcdError> {
+        Ok(etcd_client(&self.working_endpoints().await?, &self.files).await?)
+    }
+
+    pub(crate) async fn read(&self) -> Result<EtcdCluster, String> {
+        self.first_response().await.map(|(_, cluster)| cluster)
+    }
+
     /// Reads from all endpoints and returns the first success, or a status message with all
     /// failures. Clients are new each time, because certificates may have been renewed.
-    pub(crate) async fn read(&self) -> Result<EtcdCluster, String> {
+    pub(crate) async fn first_response(&self) -> Result<(String, EtcdCluster), String> {
         let mut reads = JoinSet::new();
         for endpoint in &self.endpoints {
-            let (endpoint, files) = (endpoint.clone(), self.files.clone());
+            let (endpoint, files, prefix) = (endpoint.clone(), self.files.clone(), self.prefix.clone());
             reads.spawn(async move {
-                read_from(&endpoint, &files).await.map_err(|why| format!("{endpoint}: {why}"))
+                read_from(&endpoint, &files, &prefix)
+                    .await
+                    .map_err(|why| format!("{endpoint}: {why}"))
+                    .map(|it| (endpoint, it))
             });
         }
         let mut failures = Vec::new();
         while let Some(finished) = reads.join_next().await {
             match finished {
-                Ok(Ok(cluster)) => return Ok(cluster),
+                Ok(Ok(response)) => return Ok(response),
                 Ok(Err(failure)) => failures.push(failure),
                 Err(error) => failures.push(error.to_string()),
             }
@@ -69,7 +99,7 @@ impl EtcdQuorum {
     }
 
     /// Keeps `serving` updated with the responding cluster until the handle is dropped. Must be
-    /// called in a `LocalSet`, and only if there is no proxy, which means a single endpoint.
+    /// called in a `LocalSet`, and only if there is no proxy.
     pub(crate) fn poll_cluster_id(
         self,
         serving: Rc<Cell<Option<EtcdCluster>>>,
@@ -83,10 +113,10 @@ impl EtcdQuorum {
                 registry.until_awake().await;
                 let client = match kept.take() {
                     Some(client) => Ok(client),
-                    None => etcd_client(&self.endpoints, &self.files).await,
+                    None => self.client().await,
                 };
                 if let Ok(mut client) = client
-                    && let Ok(header) = linearizable_read(&mut client).await
+                    && let Ok(header) = linearizable_read(&mut client, &self.prefix).await
                 {
                     serving.set(Some(header.cluster));
                     kept = Some(client);
@@ -96,9 +126,9 @@ impl EtcdQuorum {
     }
 }
 
-async fn read_from(endpoint: &str, files: &TlsFiles) -> Result<EtcdCluster, EtcdError> {
+async fn read_from(endpoint: &str, files: &TlsFiles, prefix: &str) -> Result<EtcdCluster, EtcdError> {
     let mut client = etcd_client(&[endpoint.to_owned()], files).await?;
-    linearizable_read(&mut client).await.map(|header| header.cluster)
+    linearizable_read(&mut client, prefix).await.map(|header| header.cluster)
 }
 
 /// The header of a linearizable read.
@@ -109,8 +139,12 @@ pub(crate) struct ReadHeader {
     pub(crate) term: u64,
 }
 
-pub(crate) async fn linearizable_read(client: &mut etcd_client::Client) -> Result<ReadHeader, EtcdError> {
-    let response = client.get(KEY, None).await?;
+pub(crate) async fn linearizable_read(
+    client: &mut etcd_client::Client,
+    prefix: &str,
+) -> Result<ReadHeader, EtcdError> {
+    // The key need not exist, because etcd confirms the quorum first.
+    let response = client.get(format!("{prefix}pilothouse/linearizable-read"), None).await?;
     let header = response.header().ok_or(EtcdError::NoHeader)?;
     Ok(ReadHeader { cluster: EtcdCluster(header.cluster_id()), term: header.raft_term() })
 }
@@ -148,7 +182,7 @@ mod tests {
     async fn errors_have_the_same_wording_as_in_the_etcd_supervisor() {
         // This port is closed.
         let client = etcd_client::Client::connect(["http://127.0.0.1:1"], None);
-        let error = linearizable_read(&mut client.await.unwrap()).await.unwrap_err();
+        let error = linearizable_read(&mut client.await.unwrap(), "").await.unwrap_err();
         assert_eq!(error.to_string(), "Unavailable: Connection refused (os error 111)");
     }
 }

@@ -7,16 +7,15 @@ use std::time::Duration;
 
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use etcd_client::{Client, Compare, CompareOp, PutOptions, Txn, TxnOp};
-use net_tls::etcd_client;
 use supervisor_probes::health::HealthResponse;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum};
 
-/// A key outside the API servers' prefix. With an etcd lease, it names the lock holder. Without a
+/// One of the supervisor's own keys. With an etcd lease, it names the lock holder. Without a
 /// lease, it marks etcd as initialized.
-const KEY: &str = "pilothouse/first-start";
+const KEY: &str = "first-start";
 /// The value of the key once etcd is initialized.
 const INITIALIZED: &str = "an API server has been ready";
 /// The /readyz check that passes once Service IPs and ports are initialized.
@@ -83,10 +82,10 @@ impl FirstStart {
     }
 
     async fn try_proceed(&self) -> Result<CheckResult<()>, EtcdError> {
-        let mut client = client(&self.etcd).await?;
-        let found = client.get(KEY, None).await?;
+        let mut client = self.etcd.client().await?;
+        let found = client.get(self.etcd.key(KEY), None).await?;
         let Some(entry) = found.kvs().first() else {
-            return Ok(if try_lock(&mut client, &self.instance).await? {
+            return Ok(if try_lock(&mut client, &self.etcd.key(KEY), &self.instance).await? {
                 CheckResult::Met(())
             } else {
                 CheckResult::NotYet("another API server has just started".to_owned())
@@ -117,10 +116,10 @@ fn has_allocated(readyz: &HealthResponse) -> bool {
 }
 
 /// Tries to acquire the lock. Returns `false` if another API server holds it.
-async fn try_lock(client: &mut Client, instance: &str) -> Result<bool, EtcdError> {
+async fn try_lock(client: &mut Client, key: &str, instance: &str) -> Result<bool, EtcdError> {
     let lease = client.lease_grant(LOCK_TTL_SECONDS.into(), None).await?.id();
-    let put = TxnOp::put(KEY, instance, Some(PutOptions::new().with_lease(lease)));
-    let free = Compare::create_revision(KEY, CompareOp::Equal, 0);
+    let put = TxnOp::put(key, instance, Some(PutOptions::new().with_lease(lease)));
+    let free = Compare::create_revision(key, CompareOp::Equal, 0);
     let taken = client.txn(Txn::new().when([free]).and_then([put])).await?;
     if taken.succeeded() {
         tracing::info!("initializing etcd; the other API servers wait for this one");
@@ -133,12 +132,8 @@ async fn try_lock(client: &mut Client, instance: &str) -> Result<bool, EtcdError
 
 /// Marks etcd as initialized, permanently.
 async fn mark_initialized(etcd: &EtcdQuorum) -> Result<EtcdCluster, EtcdError> {
-    let response = client(etcd).await?.put(KEY, INITIALIZED, None).await?;
+    let response = etcd.client().await?.put(etcd.key(KEY), INITIALIZED, None).await?;
     Ok(EtcdCluster(response.header().ok_or(EtcdError::NoHeader)?.cluster_id()))
-}
-
-async fn client(etcd: &EtcdQuorum) -> Result<Client, EtcdError> {
-    Ok(etcd_client(&etcd.endpoints, &etcd.files).await?)
 }
 
 struct MayStart<'a>(&'a FirstStart);

@@ -1,7 +1,10 @@
 //! Builds the inputs of kube-apiserver's command line from settings and paths. No I/O.
 
 use pki_certificates::{Authority, Profile, SharedKeySet};
-use supervisor_flags::{ApiserverFlags, EtcdClientFiles, RequestHeader, ServiceAccountFiles, TlsServerFiles};
+use supervisor_config::values::ExternalEtcd;
+use supervisor_flags::{
+    ApiserverFlags, EtcdClientFiles, RequestHeader, ServiceAccountFiles, TlsServerFiles, flag_value,
+};
 use supervisor_runtime::Paths;
 
 use crate::ApiserverConfiguration;
@@ -24,11 +27,11 @@ pub(crate) fn flags(
             certificate: etcd.certificate,
             key: etcd.key,
         },
-        bind_address: configuration.bind_address,
-        secure_port: configuration.secure_port,
+        bind_address: configuration.listen_address.ip(),
+        secure_port: configuration.listen_address.port(),
         advertise_address: configuration.advertise_address,
         service_subnets: configuration.service_subnets.clone(),
-        service_account_issuers: configuration.service_account_issuers.clone(),
+        service_account_issuers: configuration.values.service_account_issuers.clone(),
         service_account: ServiceAccountFiles {
             verification_keys: paths.shared_key(SharedKeySet::ServiceAccount, SharedKeySet::VERIFY),
             signing_key: paths.shared_key(SharedKeySet::ServiceAccount, SharedKeySet::SIGNING),
@@ -51,8 +54,22 @@ pub(crate) fn flags(
             .is_tunneled()
             .then(|| paths.configuration(EGRESS_CONFIGURATION)),
         shutdown_delay: configuration.shutdown_delay,
-        watch_grace_period: configuration.watch_grace_period,
-        send_retry_after: configuration.send_retry_after,
-        goaway_chance: configuration.goaway_chance,
+        watch_grace_period: configuration.values.shutdown.watch_grace_period.0,
+        send_retry_after: configuration.values.shutdown.send_retry_after,
+        goaway_chance: Some(configuration.values.goaway_chance)
+            .filter(|it| *it > 0.0 && !configuration.is_single),
     }
+}
+
+/// Returns the `user`'s extra arguments, and those for a shared etcd.
+pub(crate) fn external_etcd_arguments(etcd: &ExternalEtcd, user: &[String]) -> Vec<String> {
+    let mut arguments = user.to_vec();
+    if etcd.is_shared() {
+        arguments.push(format!("--etcd-prefix={}", etcd.prefix()));
+        // Compaction affects all prefixes. It needs etcd's root role, and a key outside the prefix.
+        if flag_value(user, "etcd-compaction-interval").is_none() {
+            arguments.push("--etcd-compaction-interval=0s".to_owned());
+        }
+    }
+    arguments
 }

@@ -6,8 +6,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use net_health::{HealthClient, SLOW_DETAIL, StatusRegistry};
-use net_tls::TlsFiles;
+use net_health::{HealthClient, StatusRegistry};
 use supervisor_lifecycle::Health;
 use supervisor_probes::health::{HealthProbe, HealthResponse};
 use supervisor_runtime::{Context, Replicas};
@@ -54,14 +53,14 @@ impl Probes {
     /// Returns the probes of the API server at the URL `base`.
     pub(crate) fn new(
         base: &str,
-        front_proxy: &TlsFiles,
+        probe: impl Fn(String) -> HealthProbe,
         etcd: EtcdQuorum,
         supervisors: HealthClient,
         context: &Context,
     ) -> Self {
         Self {
-            livez: HealthProbe::privileged(format!("{base}/livez?exclude=etcd"), front_proxy.clone()),
-            readyz: HealthProbe::privileged(format!("{base}/readyz"), front_proxy.clone()),
+            livez: probe(format!("{base}/livez?exclude=etcd")),
+            readyz: probe(format!("{base}/readyz")),
             livez_passed: Cell::new(None),
             readiness: RefCell::default(),
             began: Instant::now(),
@@ -83,7 +82,7 @@ impl Probes {
         self.readiness.take();
         self.etcd_read.take();
         self.last_slow.take();
-        self.registry.detail(SLOW_DETAIL, "");
+        self.registry.signal(|it| it.slow = false);
     }
 
     /// Polls the child once. Also returns the response of /readyz, if one has arrived. Must be
@@ -120,7 +119,7 @@ impl Probes {
             self.report_slow();
         } else if self.last_slow.get().is_some_and(|at| at.elapsed() >= SLOW_FOR) {
             self.last_slow.take();
-            self.registry.detail(SLOW_DETAIL, "");
+            self.registry.signal(|it| it.slow = false);
         }
         let alive = alive.unwrap_or_else(|| Err("/livez is slow to respond".to_owned()));
         (Health { alive, ready: verdict.readiness(another_is_responsive) }, readyz)
@@ -147,8 +146,7 @@ impl Probes {
 
     fn report_slow(&self) {
         self.last_slow.set(Some(Instant::now()));
-        self.registry
-            .detail(SLOW_DETAIL, "it is slow to respond, and stays ready unless another replica is faster");
+        self.registry.signal(|it| it.slow = true);
     }
 
     async fn another_is_responsive(&self) -> bool {

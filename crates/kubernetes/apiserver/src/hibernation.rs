@@ -10,28 +10,16 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 use base_names::timings::{COMPACTION_WARNING, FIRST_COMPACTION};
-use net_health::{HIBERNATION_DETAIL, IDLE, StatusRegistry, WAKE_PORT_DETAIL};
+use net_health::{HIBERNATION_DETAIL, StatusRegistry};
 use net_proxy::Gate;
 use pki_certificates::PublishedGenerations;
+use supervisor_config::Period;
 use supervisor_probes::preflight::local_address;
-use supervisor_runtime::{
-    Activity, HIBERNATION_POLL_INTERVAL, Hibernation, HibernationArguments, RuntimeError,
-};
+use supervisor_runtime::{Activity, Context, HIBERNATION_POLL_INTERVAL, Hibernation, RuntimeError};
 use tokio::time::Instant;
 
 use self::idleness::Idleness;
 use crate::upgrade::Recording;
-
-/// The settings of hibernation.
-#[derive(Debug, Clone)]
-pub struct HibernationSettings {
-    /// The time without clients after which the API server stops.
-    pub after: Duration,
-    /// The port for clients.
-    pub wake_port: u16,
-    /// The supervisors of all API servers, including this one.
-    pub replicas: HibernationArguments,
-}
 
 /// The hibernation of one API server.
 #[derive(Debug)]
@@ -49,30 +37,31 @@ pub(crate) struct Hibernator {
 impl Hibernator {
     /// Listens for the clients of the API server at `server`. Must be called in a `LocalSet`.
     pub(crate) fn start(
-        settings: &HibernationSettings,
+        Period(after): Period,
         server: SocketAddr,
-        registry: &StatusRegistry,
+        context: &Context,
     ) -> Result<Self, RuntimeError> {
-        if settings.after <= FIRST_COMPACTION {
+        let registry = &context.registry;
+        if after <= FIRST_COMPACTION && !context.config.etcd.external.is_shared() {
             tracing::warn!("{COMPACTION_WARNING}");
         }
-        let address = SocketAddr::new(server.ip(), settings.wake_port);
+        let address = SocketAddr::new(server.ip(), context.config.instance.ports.wake);
         let (local, counter) = (local_address(server.ip(), server.port()), registry.clone());
         let gate = TcpListener::bind(address)
             .and_then(|listener| Gate::start(listener, local, move || counter.wake_timed_out()))
             .map_err(|error| {
                 RuntimeError::setting(
                     format!("cannot listen on {address}: {error}"),
-                    "use a free --wake-port",
+                    "set instance.ports.wake to a free port",
                 )
             })?;
-        registry.detail(WAKE_PORT_DETAIL, &settings.wake_port.to_string());
+        registry.signal(|it| it.wake_port = Some(address.port()));
         Ok(Self {
             gate,
-            replicas: Hibernation::new(&settings.replicas, registry)?,
+            replicas: Hibernation::new(context)?,
             registry: registry.clone(),
             began: Instant::now(),
-            idleness: RefCell::new(Idleness::new(settings.after)),
+            idleness: RefCell::new(Idleness::new(after)),
             last_unready: Cell::default(),
             version_is_recorded: Cell::new(false),
         })
@@ -100,6 +89,7 @@ impl Hibernator {
             why = self.replicas.until_wake(|| false) => why,
         };
         self.registry.detail(HIBERNATION_DETAIL, &why);
+        self.registry.signal(|it| it.idle = false);
         why
     }
 
@@ -130,7 +120,8 @@ impl Hibernator {
         let mut idleness = self.idleness.borrow_mut();
         idleness.busy(needed_at);
         let is_idle = idleness.is_idle(now);
-        self.registry.detail(HIBERNATION_DETAIL, if is_idle { IDLE } else { &need });
+        self.registry.detail(HIBERNATION_DETAIL, if is_idle { "" } else { &need });
+        self.registry.signal(|it| it.idle = is_idle);
         is_idle
     }
 

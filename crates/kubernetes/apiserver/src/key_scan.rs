@@ -14,6 +14,7 @@ use pki_certificates::PublishedGenerations;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum};
+use crate::external_etcd::ExternalEtcd;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A scan that takes longer continues with a new connection.
@@ -31,6 +32,7 @@ const MAX_SHOWN_KEY: usize = 400;
 /// `published`. Must be called in a `LocalSet`.
 pub(crate) fn start(
     etcd: EtcdQuorum,
+    external: Option<Rc<ExternalEtcd>>,
     serving: Rc<Cell<Option<EtcdCluster>>>,
     published: PathBuf,
     registry: StatusRegistry,
@@ -51,12 +53,12 @@ pub(crate) fn start(
             // A recovery creates another cluster, and can bring old values back.
             let current = (generation, serving.get());
             if subject.replace(current) != Some(current) {
-                scan = Some(Scan::new(&request.encryption_keys));
+                scan = Some(Scan::new(&request.encryption_keys, &etcd.prefix));
                 registry.key_generation(PublishedGenerations::SCANNED, 0);
                 report("a scan of etcd for objects that need the old key");
             }
             let Some(running) = &mut scan else { continue };
-            match tokio::time::timeout(ATTEMPT_TIMEOUT, running.advance(&etcd)).await {
+            match tokio::time::timeout(ATTEMPT_TIMEOUT, running.advance(&etcd, external.as_deref())).await {
                 Ok(Ok(None)) if serving.get() == current.1 => {
                     tracing::info!(generation, "no object in etcd needs the old encryption key");
                     registry.key_generation(PublishedGenerations::SCANNED, generation);
@@ -66,7 +68,7 @@ pub(crate) fn start(
                 Ok(Ok(Some(key))) => report(&format!(
                     "{key} in etcd, which needs the old key. If this lasts, make the API servers serve its \
                      resource (check `served` in its CRD, and --runtime-config), and list the resource in \
-                     apiServer.encryption.resources or --encrypted-resource"
+                     apiServer.encryption.resources"
                 )),
                 Ok(Err(error)) => report(&format!("a scan of etcd, which failed: {error}")),
                 Ok(Ok(None)) | Err(_) => report("a slow scan of etcd for objects that need the old key"),
@@ -81,15 +83,21 @@ struct Scan {
     old_prefixes: Vec<String>,
     /// The first etcd key that has not passed the check.
     next: Vec<u8>,
+    /// The end of the range, exclusive. For etcd, a zero byte means no limit.
+    end: Vec<u8>,
     /// Kept until it fails, because the scan may wait for one object for days.
     client: Option<KvClient>,
 }
 
 impl Scan {
     /// All of `key_names` but the first are about to be removed.
-    fn new(key_names: &[String]) -> Self {
+    fn new(key_names: &[String], prefix: &str) -> Self {
         let old = key_names.iter().skip(1).map(|name| format!("k8s:enc:secretbox:v1:{name}:"));
-        Self { old_prefixes: old.collect(), next: vec![0], client: None }
+        // `0` is the byte after `/`.
+        let (next, end) = prefix
+            .strip_suffix('/')
+            .map_or((vec![0], vec![0]), |it| (prefix.into(), format!("{it}0").into()));
+        Self { old_prefixes: old.collect(), next, end, client: None }
     }
 
     fn needs_old_key(&self, value: &[u8]) -> bool {
@@ -97,11 +105,15 @@ impl Scan {
     }
 
     /// Returns the next etcd key whose value needs an old key, or `None` at the end. Cancel-safe.
-    async fn advance(&mut self, etcd: &EtcdQuorum) -> Result<Option<String>, EtcdError> {
+    async fn advance(
+        &mut self,
+        etcd: &EtcdQuorum,
+        external: Option<&ExternalEtcd>,
+    ) -> Result<Option<String>, EtcdError> {
         let mut client = if let Some(client) = self.client.take() {
             client
         } else {
-            let client = etcd_client_without_timeout(&etcd.endpoints, &etcd.files).await?;
+            let client = etcd_client_without_timeout(&etcd.working_endpoints().await?, &etcd.files).await?;
             client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES)
         };
         loop {
@@ -110,8 +122,16 @@ impl Scan {
                 self.client = Some(client);
                 return Ok(Some(self.next[..self.next.len().min(MAX_SHOWN_KEY)].escape_ascii().to_string()));
             }
-            let keys = GetOptions::new().with_from_key().with_keys_only().with_limit(KEYS_PER_REQUEST);
+            let keys =
+                GetOptions::new().with_range(self.end.clone()).with_keys_only().with_limit(KEYS_PER_REQUEST);
             let keys = client.get(self.next.clone(), Some(keys)).await?;
+            // A wrong prefix, or an etcd that has lost the data, would look clean.
+            if let Some(external) = external
+                && !external.is_owned(&mut client).await?
+            {
+                self.next = etcd.prefix.clone().into();
+                return Err(EtcdError::NotOwned);
+            }
             if keys.kvs().is_empty() {
                 return Ok(None);
             }
@@ -137,7 +157,7 @@ mod tests {
 
     #[test]
     fn only_values_of_a_key_that_is_about_to_be_removed_count() {
-        let scan = Scan::new(&["key10".to_owned(), "key1".to_owned()]);
+        let scan = Scan::new(&["key10".to_owned(), "key1".to_owned()], "");
         assert!(scan.needs_old_key(b"k8s:enc:secretbox:v1:key1:\xff"));
         for value in ["k8s:enc:secretbox:v1:key10:a", "k8s:enc:kms:v2:key1:a", "k8s\0plain", ""] {
             assert!(!scan.needs_old_key(value.as_bytes()), "{value}");

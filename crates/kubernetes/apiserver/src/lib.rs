@@ -3,6 +3,7 @@
 //! The child starts once etcd has a quorum and the version skew rules allow it. An etcd outage
 //! never fails its liveness. Its drain is cut short if etcd has no quorum.
 
+mod adopted;
 mod component;
 mod config_files;
 mod configuration;
@@ -11,20 +12,18 @@ mod drain;
 mod egress;
 mod etcd_proxy;
 mod etcd_read;
+mod external_etcd;
 mod first_start;
 mod flags;
 mod health;
 mod hibernation;
 mod key_scan;
 mod liveness;
+mod mode;
 mod readiness;
 mod reload;
 mod upgrade;
 
 pub use component::Apiserver;
-pub use config_files::FileSettings;
-pub use configuration::{ApiserverConfiguration, CREDENTIALS};
-pub use egress::EgressSettings;
-pub use etcd_proxy::EtcdMembers;
-pub use hibernation::HibernationSettings;
-pub use supervisor_flags::{EncryptionSettings, KmsPlugin};
+pub use configuration::ApiserverConfiguration;
+pub use mode::Mode;

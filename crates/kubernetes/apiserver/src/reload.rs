@@ -270,7 +270,7 @@ mod tests {
             registry.clone(),
             PodEvents::disabled(Component::KubeApiserver),
         );
-        let config_files = ConfigFiles::new(&paths, crate::FileSettings::default());
+        let config_files = ConfigFiles::new(&paths, crate::config_files::FileSettings::default());
         let rotation = async {
             for generation in [1, 2, 3] {
                 let key = r#"[{"name":"key","secret":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}]"#;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base_fs::{read_limited, write_private};
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
-use net_health::{HealthClient, StatusRegistry, VERSION_DETAIL};
+use net_health::{HealthClient, StatusRegistry};
 use net_tls::TlsFiles;
 use supervisor_flags::Release;
 use supervisor_flags::skew::SkewCheck;
@@ -71,7 +71,7 @@ impl Recording {
 impl Upgrades {
     /// Waits until the version `own` may start.
     pub(crate) async fn until_allowed(&self, own: Release, progress: &dyn Progress) {
-        self.registry.detail(VERSION_DETAIL, &own.to_string());
+        self.registry.signal(|it| it.kubernetes_version = Some(own.to_string()));
         wait_for(&mut Allowed { upgrades: self, own }, Pace::EAGER, progress).await;
     }
 
@@ -148,7 +148,10 @@ impl Upgrades {
         let Some(supervisors) = &self.supervisors else { return Ok(()) };
         for address in supervisors.resolve().await.map_err(|error| base_telemetry::error_chain(&error))? {
             let Ok(document) = self.health.status(&format!("http://{address}")).await else { continue };
-            let version = document.details.get(VERSION_DETAIL).and_then(|text| Release::parse(text).ok());
+            if !document.signals.are_known() {
+                return Err(format!("the status of {} has an unknown version", document.name));
+            }
+            let version = document.signals.kubernetes_version.and_then(|text| Release::parse(&text).ok());
             if let Some(older) = version.filter(|version| version.minor() < common.minor()) {
                 return Err(format!("{} still runs {older}", document.name));
             }
@@ -289,10 +292,12 @@ mod tests {
             (StatusRegistry::new("old-one", Component::KubeApiserver, "0"), CancellationToken::new());
         let assertions = async {
             assert_eq!(upgrades.none_is_older(release("1.37.2")).await, Ok(()), "no version is reported yet");
-            registry.detail(VERSION_DETAIL, "1.36.3");
+            registry.signal(|it| it.kubernetes_version = Some("1.36.3".to_owned()));
             let why = upgrades.none_is_older(release("1.37.2")).await.unwrap_err();
             assert_eq!(why, "old-one still runs 1.36.3");
             assert_eq!(upgrades.none_is_older(release("1.36.9")).await, Ok(()));
+            registry.signal(|it| it.version += 1);
+            assert!(upgrades.none_is_older(release("1.36.9")).await.is_err(), "it may be older");
             stop.cancel();
         };
         tokio::join!(server.serve(registry.clone(), stop.clone()), assertions);

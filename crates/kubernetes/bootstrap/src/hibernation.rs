@@ -6,12 +6,12 @@ use std::path::Path;
 
 use base_names::files;
 use net_health::{State, StatusDocument, StatusRegistry};
-use pki_certificates::{NodesOnOldAuthority, PublishedGenerations, bundle_fingerprints};
+use pki_certificates::{PublishedGenerations, bundle_fingerprints};
 use supervisor_runtime::Hibernation;
 
 /// Runs `work` whenever the control plane is awake. `published` is the directory of the published
 /// generations, and `bundle` the file of the cluster CA's trust bundle.
-pub async fn while_awake<T>(
+pub(crate) async fn while_awake<T>(
     hibernation: &Hibernation,
     registry: &StatusRegistry,
     published: &Path,
@@ -38,7 +38,7 @@ pub async fn while_awake<T>(
 /// Returns whether a revocation or a rotation waits for the instance with this status.
 fn is_awaited(status: &StatusDocument, published: &PublishedGenerations, authorities: &[String]) -> bool {
     let lacks = |name: &str, generation| status.key_generations.get(name).copied() < generation;
-    let nodes = status.details.get(NodesOnOldAuthority::DETAIL).and_then(|it| NodesOnOldAuthority::parse(it));
+    let nodes = status.signals.nodes_on_old_authority.as_ref();
     lacks(PublishedGenerations::ADMIN_KUBECONFIG, published.admin_kubeconfig)
         || lacks(PublishedGenerations::REWRITTEN, published.rewrite_stored)
         || matches!(authorities, [_, .., new] if nodes.is_none_or(|it| it.new_authority != *new))
@@ -47,6 +47,7 @@ fn is_awaited(status: &StatusDocument, published: &PublishedGenerations, authori
 #[cfg(test)]
 mod tests {
     use base_names::Component;
+    use net_health::NodesOnOldAuthority;
 
     use super::*;
 
@@ -66,8 +67,8 @@ mod tests {
         assert_eq!(all(), [true; 3]);
         registry.key_generation(PublishedGenerations::ADMIN_KUBECONFIG, 2);
         registry.key_generation(PublishedGenerations::REWRITTEN, 3);
-        let report = NodesOnOldAuthority { new_authority: "b".to_owned(), nodes: String::new() };
-        registry.detail(NodesOnOldAuthority::DETAIL, &report.to_string());
+        let report = NodesOnOldAuthority { new_authority: "b".to_owned(), count: 0, names: String::new() };
+        registry.signal(|it| it.nodes_on_old_authority = Some(report));
         assert_eq!(all(), [false; 3]);
     }
 }

@@ -3,15 +3,19 @@
 //! An object is deleted only to change an immutable field, or if Pilothouse manages it and no
 //! longer needs it.
 
+pub(crate) mod desired;
+pub(crate) mod drift;
+mod subset;
+
 use std::time::Duration;
 
 use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::core::{GroupVersionKind, Status};
-use net_tls::{TlsError, TlsFiles, kubernetes_client, watching_client};
+use net_tls::{TlsError, TlsFiles, kube_cause, kubernetes_client, watching_client};
 use tokio::time::{Instant, timeout_at};
 
-use crate::subset::contains_fields;
-use crate::{Desired, Resource};
+use self::desired::{Desired, Resource};
+use self::subset::contains_fields;
 
 /// The server-side apply field manager.
 const FIELD_MANAGER: &str = "pilothouse-cluster-bootstrap";
@@ -20,14 +24,14 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Applies desired objects to the hosted cluster.
 #[derive(Debug, Clone)]
-pub struct Reconciler {
+pub(crate) struct Reconciler {
     server: String,
     files: TlsFiles,
 }
 
 /// The result of reconciling one object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// The object was already correct.
     Unchanged,
     /// The object was missing.
@@ -38,7 +42,7 @@ pub enum Outcome {
 
 /// A failed round.
 #[derive(Debug, thiserror::Error)]
-pub enum ReconcileError {
+pub(crate) enum ReconcileError {
     /// The client's TLS files are unusable.
     #[error("cannot create a client for the API server")]
     Client(#[source] TlsError),
@@ -85,13 +89,13 @@ impl ReconcileError {
 impl Reconciler {
     /// Returns a reconciler for the API server at `server`, with the identity in `files`.
     #[must_use]
-    pub fn new(server: String, files: TlsFiles) -> Self {
+    pub(crate) fn new(server: String, files: TlsFiles) -> Self {
         Self { server, files }
     }
 
     /// Reconciles all objects in order. Each round has a new client, because the certificate may
     /// have been renewed.
-    pub async fn round(&self, list: &[Desired]) -> Result<Vec<Outcome>, ReconcileError> {
+    pub(crate) async fn round(&self, list: &[Desired]) -> Result<Vec<Outcome>, ReconcileError> {
         let client = kubernetes_client(&self.server, None, &self.files).map_err(ReconcileError::Client)?;
         self.round_with(&client, list).await
     }
@@ -104,12 +108,9 @@ impl Reconciler {
         serde_json::to_value(live).is_ok_and(|live| contains_fields(&live, &desired.body))
     }
 
-    /// Resolves when the objects may need another round, and after a minute at the latest.
-    pub(crate) async fn until_drift(&self, list: &[Desired]) {
-        // The next round reports why no client can be created.
-        if let Ok(client) = watching_client(&self.server, &self.files) {
-            crate::drift::until_drift(&client, list).await;
-        }
+    /// Returns a client without a read timeout.
+    pub(crate) fn watching_client(&self) -> Result<kube::Client, TlsError> {
+        watching_client(&self.server, &self.files)
     }
 
     /// An object that is rejected, for example by an admission webhook, does not block the others.
@@ -144,7 +145,7 @@ impl Reconciler {
         let failed = |source| ReconcileError::Request {
             server: self.server.clone(),
             object: desired.describe(),
-            source: cause(source),
+            source: kube_cause(source),
         };
         let malformed = |source| ReconcileError::Object { object: desired.describe(), source };
         let api = api(client, desired);
@@ -217,15 +218,6 @@ pub(crate) fn api(client: &kube::Client, desired: &Desired) -> Api<DynamicObject
     }
 }
 
-/// Unwraps a kube error, whose own message repeats that of its cause.
-pub(crate) fn cause(error: kube::Error) -> Box<dyn std::error::Error + Send + Sync> {
-    match error {
-        kube::Error::Service(cause) => cause,
-        kube::Error::Api(status) => status,
-        other => Box::new(other),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::cell::RefCell;
@@ -236,7 +228,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::HostedObjects;
+    use crate::control_plane::objects::HostedObjects;
     use crate::fake_api_server::{against, rejection, unused_files};
 
     const REJECTED: &str = "pilothouse:cluster-admins";

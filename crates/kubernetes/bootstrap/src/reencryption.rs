@@ -2,6 +2,8 @@
 //! encryption key. Each object is written back unchanged, which makes the API server encrypt it
 //! with the current key or KMS plugin.
 
+mod resources;
+
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,11 +15,10 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams, PostParams};
 use kube::core::PartialObjectMeta;
 use net_health::StatusRegistry;
-use net_tls::{TlsFiles, kubernetes_client};
+use net_tls::{TlsFiles, kube_cause, kubernetes_client};
 use pki_certificates::PublishedGenerations;
 
-use crate::reconcile::cause;
-use crate::{ReconcileError, encrypted_resources};
+use crate::reconcile::ReconcileError;
 
 /// Poll interval for a request from the certificate authority.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +41,7 @@ const DETAIL: &str = "reencryptingSecrets";
 
 /// Re-encrypts all Secrets on request.
 #[derive(Debug)]
-pub struct Reencryptor {
+pub(crate) struct Reencryptor {
     server: String,
     identity: TlsFiles,
     published: PathBuf,
@@ -67,18 +68,23 @@ impl Reencryptor {
     /// Returns a re-encryptor for the API server at `server`. The certificate authority publishes
     /// its requests in the directory `published`.
     #[must_use]
-    pub fn new(server: String, identity: TlsFiles, published: PathBuf, registry: StatusRegistry) -> Self {
+    pub(crate) fn new(
+        server: String,
+        identity: TlsFiles,
+        published: PathBuf,
+        registry: StatusRegistry,
+    ) -> Self {
         Self { server, identity, published, registry, resources: Vec::new() }
     }
 
     /// Also re-encrypts the objects of these resources.
     #[must_use]
-    pub fn with_resources(self, resources: Vec<ResourceName>) -> Self {
+    pub(crate) fn with_resources(self, resources: Vec<ResourceName>) -> Self {
         Self { resources, ..self }
     }
 
     /// Runs forever. The future can be dropped at any time, and the next process starts a new pass.
-    pub async fn run(&self) {
+    pub(crate) async fn run(&self) {
         let mut in_progress = None;
         let mut backoff = Backoff::new(POLL_INTERVAL, MAX_BACKOFF);
         let mut recorded = self.resources.is_empty();
@@ -127,7 +133,7 @@ impl Reencryptor {
     async fn until_outdated(&self, pass: &Pass) {
         while self.requested() == Some(pass.generation) {
             if let Ok(client) = kubernetes_client(&self.server, None, &self.identity)
-                && let Ok(served) = encrypted_resources::served(&client, &self.resources).await
+                && let Ok(served) = resources::served(&client, &self.resources).await
                 && served.iter().any(|resource| !pass.resources.contains(resource))
             {
                 return;
@@ -138,7 +144,7 @@ impl Reencryptor {
 
     async fn record_resources(&self) -> Option<()> {
         let client = kubernetes_client(&self.server, None, &self.identity).ok()?;
-        encrypted_resources::record(&client, &self.resources).await.ok()
+        resources::record(&client, &self.resources).await.ok()
     }
 
     fn requested(&self) -> Option<u64> {
@@ -151,9 +157,8 @@ impl Reencryptor {
     async fn reencrypt(&self, pass: &mut Pass) -> Result<(), ReconcileError> {
         let client = kubernetes_client(&self.server, None, &self.identity).map_err(ReconcileError::Client)?;
         if !pass.listed {
-            let others = encrypted_resources::served(&client, &self.resources).await;
-            let failed =
-                |source| self.failed(format!("the resources in {}", encrypted_resources::RECORD), source);
+            let others = resources::served(&client, &self.resources).await;
+            let failed = |source| self.failed(format!("the resources in {}", resources::RECORD), source);
             pass.resources.truncate(1);
             pass.resources.extend(others.map_err(failed)?);
         }
@@ -238,7 +243,7 @@ impl Reencryptor {
     }
 
     fn failed(&self, object: String, source: kube::Error) -> ReconcileError {
-        ReconcileError::Request { server: self.server.clone(), object, source: cause(source) }
+        ReconcileError::Request { server: self.server.clone(), object, source: kube_cause(source) }
     }
 }
 

@@ -5,19 +5,21 @@ use std::time::Duration;
 
 use crate::lease::LeaderLease;
 use base_fs::{FileError, write_private};
+use base_names::Component;
 use base_names::environment::NO_PROXY;
 use base_wait::{CheckResult, Condition as _, Pace, Progress, Silent, wait_for};
 use net_proxy::Proxy;
 use net_tls::TlsFiles;
 use pki_certificates::Authority;
 use pki_certificates::kubeconfig::{CredentialPaths, Server, render_with_files};
+use supervisor_config::Config;
 use supervisor_flags::{KubernetesVersion, Release};
 use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use supervisor_probes::api_servers::{ApiServer, ApiServerSupervisors, url_host};
 use supervisor_probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
-use supervisor_runtime::{Context, Hibernation, RuntimeError};
+use supervisor_runtime::{Context, Credentials, Hibernation, RuntimeError, SupervisedComponent};
 
 use crate::api_server::{NewEnoughApiServers, ReadyApiServer, any_remains};
 use crate::configuration::KUBECONFIG;
@@ -52,6 +54,26 @@ pub struct Controller {
     proxy: Option<Proxy>,
 }
 
+impl SupervisedComponent for ControllerConfiguration {
+    type Supervised = Controller;
+
+    fn new(component: Component, config: &Config) -> Result<Self, RuntimeError> {
+        Self::read(component, config)
+    }
+
+    fn credentials(&self) -> Credentials {
+        self.kind.credentials()
+    }
+
+    fn policy(&self) -> supervisor_lifecycle::Configuration {
+        self.kind.policy()
+    }
+
+    fn supervised(self, context: Context) -> Result<Controller, RuntimeError> {
+        Controller::new(self, context)
+    }
+}
+
 impl Controller {
     /// Creates the hooks and starts polling the Lease and the API servers. Must be called in a
     /// `LocalSet`. Fails if the API server proxy cannot be started.
@@ -79,7 +101,7 @@ impl Controller {
         );
         let leadership = Rc::new(Leadership::new(lease, context.registry.clone(), &context.instance));
         Ok(Self {
-            hibernation: Hibernation::new(&configuration.hibernation, &context.registry)?,
+            hibernation: Hibernation::new(&context)?,
             binary: UpstreamBinary::new(context.child.program.clone()),
             probes: Probes::new(kind, &base, &bundle),
             _observation: Rc::clone(&leadership).observe(),
@@ -195,7 +217,7 @@ impl Supervised for Controller {
         let ((arguments, version), ()) = tokio::try_join!(self.validated(), ready)?;
         if let Some(version) = version {
             let own = Release::from(version);
-            self.context.registry.detail(net_health::VERSION_DETAIL, &own.to_string());
+            self.context.registry.signal(|it| it.kubernetes_version = Some(own.to_string()));
             let mut servers = NewEnoughApiServers {
                 servers: &self.configuration.serving_api_servers,
                 supervisors: &self.supervisors,
@@ -221,20 +243,12 @@ impl Supervised for Controller {
         tokio::join!(self.probes.poll(), self.restart_if_locked_out()).0
     }
 
-    async fn can_restart(&self) -> Result<(), String> {
-        Ok(())
-    }
-
     fn leader_restart_delay(&self) -> Duration {
         self.configuration.leader_shutdown_delay
     }
 
     async fn delay_shutdown(&self, progress: &dyn Progress) {
         self.leadership.delay_if_leader(self.configuration.leader_shutdown_delay, progress).await;
-    }
-
-    async fn shutdown_is_futile(&self) -> String {
-        std::future::pending().await
     }
 
     async fn until_sleep(&self) -> String {

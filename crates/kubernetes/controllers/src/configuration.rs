@@ -3,14 +3,16 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use base_names::{Component, ports};
 use pki_certificates::{Authority, SharedKeySet};
+use supervisor_config::{Config, ensure};
 use supervisor_flags::{
     ArgumentError, CloudControllerManagerFlags, ControllerManagerFlags, KubernetesVersion,
     LeaderElectedFlags, RequestHeader, SchedulerFlags, TlsServerFiles, cloud_controller_manager,
     kube_controller_manager, kube_scheduler,
 };
 use supervisor_probes::api_servers::ServingApiServers;
-use supervisor_runtime::{HibernationArguments, Paths};
+use supervisor_runtime::{Paths, RuntimeError};
 
 use crate::Kind;
 
@@ -38,14 +40,47 @@ pub struct ControllerConfiguration {
     pub cluster_name: Option<String>,
     /// Time the leader delays its shutdown.
     pub leader_shutdown_delay: Duration,
-    /// The API servers with which the component sleeps.
-    pub hibernation: HibernationArguments,
 }
 
 /// Name of the rendered kubeconfig.
 pub(crate) const KUBECONFIG: &str = "kubeconfig";
 
 impl ControllerConfiguration {
+    pub(crate) fn read(component: Component, config: &Config) -> Result<Self, RuntimeError> {
+        let (api_server, servers) =
+            (config.url_of(Component::KubeApiserver)?, config.peer(Component::KubeApiserver));
+        let health_ports: Vec<_> = servers.supervisors().iter().map(|it| it.port).collect();
+        let is_complete = health_ports.is_empty() || health_ports.len() == servers.urls().len();
+        ensure(
+            is_complete,
+            "peers.kube-apiserver.replicas",
+            "give every replica a `url` and a `health` address",
+        )?;
+        let listen_address = config.secure_address(component.descriptor().ports[0].1);
+        Ok(Self {
+            kind: match component {
+                Component::KubeControllerManager => Kind::ControllerManager,
+                Component::KubeScheduler => Kind::Scheduler,
+                _ => Kind::CloudControllerManager,
+            },
+            serving_api_servers: match servers.service_at(ports::KUBE_APISERVER) {
+                Some(service) => ServingApiServers::service(service.into(), &api_server)?,
+                None => ServingApiServers::Listed(servers.urls()),
+            },
+            api_server,
+            api_server_health_ports: health_ports,
+            bind_address: listen_address.ip(),
+            secure_port: listen_address.port(),
+            pod_subnets: config.network.pod_subnets.iter().map(ToString::to_string).collect(),
+            service_subnets: config.network.service_subnets.iter().map(ToString::to_string).collect(),
+            cluster_name: config.cluster_name.clone(),
+            leader_shutdown_delay: config
+                .supervision(component)
+                .leader_shutdown_delay
+                .map_or(Duration::ZERO, |it| it.0),
+        })
+    }
+
     /// Returns the listen address and port.
     #[must_use]
     pub fn listen_address(&self) -> SocketAddr {

@@ -62,7 +62,7 @@ impl Leadership {
     fn is_settled_leader(&self) -> bool {
         let document = self.registry.document();
         let renewed = matches!(self.restore.get(), RestoreDetector::Renewed(_));
-        renewed && document.ready && document.leads() == Some(true)
+        renewed && document.ready && document.signals.leader == Some(true)
     }
 
     async fn poll(&self) {
@@ -76,7 +76,7 @@ impl Leadership {
             Err(error) => {
                 tracing::debug!(error = error_chain(&error), "cannot read the leader Lease");
                 // Unknown, not false: the child may still lead.
-                self.registry.detail("leader", "");
+                self.registry.signal(|it| it.leader = None);
             }
         }
     }
@@ -89,7 +89,7 @@ impl Leadership {
             // The replicas may share this hostname, so the Lease does not identify the leader.
             (None, Some(_)) => None,
         };
-        self.registry.detail("leader", leader.map_or("", |leads| if leads { "true" } else { "false" }));
+        self.registry.signal(|it| it.leader = leader);
         self.registry.detail("leaseHolder", holder.unwrap_or_default());
     }
 
@@ -100,7 +100,7 @@ impl Leadership {
     /// place is not delayed here: it has already waited, and it holds the restart lock.
     pub(crate) async fn delay_if_leader(&self, max_wait: Duration, progress: &dyn Progress) {
         let document = self.registry.document();
-        if document.state == State::Draining && document.leads() == Some(true) && !max_wait.is_zero() {
+        if document.state == State::Draining && document.signals.leader == Some(true) && !max_wait.is_zero() {
             progress.waiting("the standby replicas to shut down first", None);
             tokio::time::sleep(max_wait).await;
         }
@@ -161,16 +161,16 @@ mod tests {
         let lease = LeaderLease::new("https://127.0.0.1:1".to_owned(), None, files, "kube-system", "any");
         let registry = StatusRegistry::new("scheduler-0", Component::KubeScheduler, "1");
         let leadership = Leadership::new(lease, registry.clone(), "scheduler-0");
-        let took = async |leads: &str, max_wait| {
-            registry.detail("leader", leads);
+        let took = async |leads: Option<bool>, max_wait| {
+            registry.signal(|it| it.leader = leads);
             let began = Instant::now();
             leadership.delay_if_leader(Duration::from_secs(max_wait), &Silent).await;
             began.elapsed().as_secs()
         };
         registry.enter(State::Restarting, "to load keys");
-        assert_eq!(took("true", 8).await, 0);
+        assert_eq!(took(Some(true), 8).await, 0);
         registry.enter(State::Draining, "shutdown requested");
-        assert_eq!([took("true", 8).await, took("true", 0).await], [8, 0]);
-        assert_eq!([took("false", 8).await, took("", 8).await], [0, 0]);
+        assert_eq!([took(Some(true), 8).await, took(Some(true), 0).await], [8, 0]);
+        assert_eq!([took(Some(false), 8).await, took(None, 8).await], [0, 0]);
     }
 }

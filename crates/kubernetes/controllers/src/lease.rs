@@ -13,10 +13,11 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, PostParams};
-use net_tls::{TlsError, TlsFiles, kubernetes_client};
+use net_tls::{TlsError, TlsFiles, kube_cause, kubernetes_client};
+
+use self::holder::released;
 
 pub(crate) use holder::is_held_by_host;
-use holder::released;
 pub(crate) use hostname::own_hostname;
 
 /// One component's Lease, accessed with that component's client certificate.
@@ -119,7 +120,11 @@ impl LeaderLease {
             if !is_authenticated(&source) {
                 self.client.borrow_mut().take();
             }
-            LeaseError::Request { server: self.server.clone(), lease: self.describe(), source: cause(source) }
+            LeaseError::Request {
+                server: self.server.clone(),
+                lease: self.describe(),
+                source: kube_cause(source),
+            }
         })
     }
 
@@ -135,15 +140,6 @@ fn holder_of(lease: &Lease) -> &str {
 /// Returns whether the API server authenticated the client. An expired certificate gets 401.
 fn is_authenticated(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code != 401)
-}
-
-/// Unwraps a kube error, whose own message repeats that of its cause.
-fn cause(error: kube::Error) -> Box<dyn std::error::Error + Send + Sync> {
-    match error {
-        kube::Error::Service(cause) => cause,
-        kube::Error::Api(status) => status,
-        other => Box::new(other),
-    }
 }
 
 #[cfg(test)]

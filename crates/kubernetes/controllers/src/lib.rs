@@ -4,7 +4,6 @@
 //! child exits, the supervisor releases its leader Lease.
 
 mod api_server;
-mod arguments;
 mod component;
 mod configuration;
 mod health;
@@ -16,7 +15,6 @@ mod restore;
 mod scheduler_configuration;
 mod shutdown;
 
-pub use arguments::LeaderElectedArguments;
 pub use component::Controller;
 pub use configuration::ControllerConfiguration;
 pub use kind::Kind;

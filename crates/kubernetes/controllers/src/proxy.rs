@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use net_health::{State, StatusDocument, StatusRegistry};
-use net_proxy::{BackendState, Backends, DisconnectAfter, Resolved, resolve_all};
+use net_proxy::{BackendState, Backends, DisconnectAfter, LookupError, Resolved, resolve_all};
 use net_tls::TlsFiles;
 use supervisor_probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
 use supervisor_probes::health::{HealthProbe, HealthResponse};
@@ -44,9 +44,9 @@ impl Backends for ApiServerBackends {
     type Backend = ApiServer;
     type Connection = Rc<BackendProbe>;
 
-    async fn resolve(&self) -> Result<Resolved<ApiServer>, String> {
-        let servers = self.servers.list().await.map_err(|error| base_telemetry::error_chain(&error))?;
-        let address = async |server: &ApiServer| Ok(vec![server.address().await?]);
+    async fn resolve(&self) -> Result<Resolved<ApiServer>, LookupError> {
+        let servers = self.servers.list().await.map_err(Box::from)?;
+        let address = async |server: &ApiServer| server.address().await.map(|it| vec![it]);
         resolve_all(servers.iter().map(|server| (server.clone(), address(server)))).await
     }
 
@@ -106,7 +106,7 @@ fn backend_state(
 #[cfg(test)]
 mod tests {
     use base_names::Component;
-    use net_health::{SLOW_DETAIL, StatusRegistry};
+    use net_health::StatusRegistry;
 
     use super::*;
 
@@ -128,7 +128,7 @@ mod tests {
         registry.readiness(Ok(()));
         assert_eq!(of(HealthResponse::Other(403)), BackendState::Serving);
         assert_eq!(of(HealthResponse::TimedOut), BackendState::Serving);
-        registry.detail(SLOW_DETAIL, "slow");
+        registry.signal(|it| it.slow = true);
         assert!(matches!(of(HealthResponse::Other(403)), BackendState::Unresponsive(_)));
         registry.enter(State::Draining, "stop requested");
         assert!(matches!(of(HealthResponse::Other(403)), BackendState::NotServing(_)));
@@ -149,6 +149,6 @@ mod tests {
         let there = "https://127.0.0.1:6443";
         let expected = ("127.0.0.1:6443".parse().unwrap(), ApiServer::At(there.into()));
         assert_eq!(find(&[&gone, there]).await.unwrap().replicas, [expected]);
-        assert!(find(&[&gone, &gone]).await.unwrap_err().contains("has no address"));
+        assert!(find(&[&gone, &gone]).await.unwrap_err().to_string().contains("has no address"));
     }
 }

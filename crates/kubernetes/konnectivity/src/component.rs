@@ -8,22 +8,26 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use base_fs::{FileError, write_private};
+use base_names::Component;
 use base_names::environment::NO_PROXY;
 use base_names::ports;
 use base_wait::{CheckResult, Condition, Pace, Progress, Silent, wait_for};
 use futures_util::future::join_all;
-use net_health::{AGENTS_DETAIL, DRAINING_DETAIL, HealthClient, State};
+use net_health::{HealthClient, State};
 use pki_certificates::kubeconfig::{CredentialPaths, Server, render_with_files};
 use pki_certificates::{Authority, Profile};
+use supervisor_config::Config;
 use supervisor_flags::{KonnectivityFlags, TlsServerFiles, client_go_environment, konnectivity_server};
 use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use supervisor_probes::preflight::{
     BinaryError, UpstreamBinary, local_address, retry_while_disk_full, wait_for_port,
 };
-use supervisor_runtime::{Context, Hibernation, ReplicaService, RuntimeError};
+use supervisor_runtime::{
+    Context, Credentials, Hibernation, ReplicaService, RuntimeError, SupervisedComponent,
+};
 
-use crate::KonnectivityConfiguration;
 use crate::agents::AgentCounter;
+use crate::configuration::{CREDENTIALS, KonnectivityConfiguration, policy};
 use crate::handover::{Schedule, can_take_over};
 
 const KUBECONFIG: &str = "kubeconfig";
@@ -43,13 +47,37 @@ pub struct Konnectivity {
     agents: Cell<u32>,
 }
 
+impl SupervisedComponent for KonnectivityConfiguration {
+    type Supervised = Konnectivity;
+
+    fn new(component: Component, config: &Config) -> Result<Self, RuntimeError> {
+        let supervisors = config.peer(component).supervisors().into_iter().map(Into::into).collect();
+        Ok(Self { api_server: config.url_of(Component::KubeApiserver)?, supervisors })
+    }
+
+    fn credentials(&self) -> Credentials {
+        CREDENTIALS
+    }
+
+    fn policy(&self) -> supervisor_lifecycle::Configuration {
+        policy()
+    }
+
+    fn supervised(self, context: Context) -> Result<Konnectivity, RuntimeError> {
+        Konnectivity::new(self, context)
+    }
+}
+
 impl Konnectivity {
     /// Creates the hooks. Fails if no HTTP client can be created.
     pub fn new(configuration: KonnectivityConfiguration, context: Context) -> Result<Self, RuntimeError> {
         Ok(Self {
-            hibernation: Hibernation::new(&configuration.hibernation, &context.registry)?,
+            hibernation: Hibernation::new(&context)?,
             binary: UpstreamBinary::new(context.child.program.clone()),
-            counter: AgentCounter::new(local_address(configuration.bind_address, ports::KONNECTIVITY_HTTP))?,
+            counter: AgentCounter::new(local_address(
+                context.config.listen_address,
+                ports::KONNECTIVITY_HTTP,
+            ))?,
             supervisors: HealthClient::new(SUPERVISOR_TIMEOUT)?,
             agents: Cell::new(0),
             configuration,
@@ -61,7 +89,7 @@ impl Konnectivity {
         let paths = &self.context.paths;
         let tunnel = paths.tls_files(Profile::KonnectivityTunnelServing, Authority::FrontProxy);
         let agents = paths.tls_files(Profile::KonnectivityAgentServing, Authority::Cluster);
-        let bind_address = self.configuration.bind_address;
+        let bind_address = self.context.config.listen_address;
         KonnectivityFlags {
             bind_address,
             admin_address: local_address(bind_address, 0).ip(),
@@ -73,7 +101,7 @@ impl Konnectivity {
             agent_certificate: agents.certificate,
             agent_key: agents.key,
             kubeconfig: paths.configuration(KUBECONFIG),
-            replicas: self.configuration.replicas,
+            replicas: self.context.config.konnectivity.replicas,
         }
     }
 
@@ -103,7 +131,7 @@ impl Konnectivity {
                 if agents == 0 { "no agent is connected" } else { "agents are connected" }
             );
         }
-        self.context.registry.detail(AGENTS_DETAIL, &agents.to_string());
+        self.context.registry.signal(|it| it.agents = Some(agents));
     }
 
     /// Returns the agent count of each other server that is not stopping.
@@ -112,7 +140,10 @@ impl Konnectivity {
         let status = async |address| self.supervisors.status(&format!("http://{address}")).await;
         let documents = join_all(resolved.into_iter().flatten().flatten().map(status)).await;
         let others = documents.into_iter().flatten().filter(|other| other.name != self.context.instance);
-        others.filter(|other| other.state == State::Running).filter_map(|other| other.agents()).collect()
+        others
+            .filter(|other| other.state == State::Running)
+            .filter_map(|other| other.signals.agents)
+            .collect()
     }
 }
 
@@ -140,7 +171,7 @@ impl Supervised for Konnectivity {
         self.binary.validate_flags(&arguments, extra_arguments, &Silent).await?;
         // The server keeps running without its tunnel or health port if that port is in use.
         for port in [ports::KONNECTIVITY_TUNNEL, ports::KONNECTIVITY_AGENT, ports::KONNECTIVITY_HTTP] {
-            wait_for_port(SocketAddr::new(self.configuration.bind_address, port), progress).await?;
+            wait_for_port(SocketAddr::new(self.context.config.listen_address, port), progress).await?;
         }
         let mut environment = client_go_environment(|name| std::env::var_os(name).is_some());
         // The server connects only to the API servers.
@@ -151,10 +182,6 @@ impl Supervised for Konnectivity {
     async fn health(&self) -> Health {
         let responds = self.counter.poll().await.map(|agents| self.set_agents(agents));
         Health { alive: responds.clone(), ready: responds }
-    }
-
-    async fn can_restart(&self) -> Result<(), String> {
-        Ok(())
     }
 
     async fn delay_shutdown(&self, progress: &dyn Progress) {
@@ -169,13 +196,9 @@ impl Supervised for Konnectivity {
         {
             tracing::warn!(waited = ?schedule.takeover, "no other konnectivity server has taken over; stopping anyway");
         }
-        self.context.registry.detail(DRAINING_DETAIL, "true");
+        self.context.registry.signal(|it| it.draining = true);
         progress.waiting("the API servers to move their connections to another konnectivity server", None);
         tokio::time::sleep(schedule.drain).await;
-    }
-
-    async fn shutdown_is_futile(&self) -> String {
-        std::future::pending().await
     }
 
     async fn until_sleep(&self) -> String {
@@ -188,6 +211,6 @@ impl Supervised for Konnectivity {
 
     async fn on_exit(&self, _exit: ChildExit, _stopping: bool) {
         self.set_agents(0);
-        self.context.registry.detail(DRAINING_DETAIL, "");
+        self.context.registry.signal(|it| it.draining = false);
     }
 }

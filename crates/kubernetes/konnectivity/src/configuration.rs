@@ -1,31 +1,24 @@
 //! The settings, credentials and timeouts of a konnectivity server.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use net_health::ReloadBehavior::{NeedsRestart, ReloadsLate};
 use pki_certificates::{Authority, Profile};
 use supervisor_lifecycle::{CleanExits, Configuration};
-use supervisor_runtime::{Credentials, HibernationArguments, ReplicaService};
+use supervisor_runtime::{Credentials, ReplicaService};
 
 /// The settings of one konnectivity server.
 #[derive(Debug, Clone)]
 pub struct KonnectivityConfiguration {
     /// The URL of the API servers, which review the agents' tokens and store the servers' Leases.
     pub api_server: String,
-    /// The listen address of all ports.
-    pub bind_address: IpAddr,
-    /// The number of servers. An agent connects to at least this many.
-    pub replicas: u32,
     /// The supervisors of all servers, ready or not. May include this one.
     pub supervisors: Vec<ReplicaService>,
-    /// The API servers with which the component sleeps.
-    pub hibernation: HibernationArguments,
 }
 
 /// The certificates of a konnectivity server. The server reads its serving certificates and trust
 /// bundles only at startup.
-pub const CREDENTIALS: Credentials = Credentials {
+pub(crate) const CREDENTIALS: Credentials = Credentials {
     certificates: &[
         (Profile::KonnectivityClient, ReloadsLate),
         (Profile::KonnectivityAgentServing, NeedsRestart),
@@ -36,8 +29,7 @@ pub const CREDENTIALS: Credentials = Credentials {
 };
 
 /// Returns the supervision defaults. On SIGTERM the server only deletes its Lease and exits.
-#[must_use]
-pub fn policy() -> Configuration {
+pub(crate) fn policy() -> Configuration {
     let mut policy = Configuration::new(CleanExits::EXIT_ZERO_OR_SIGTERM);
     policy.timings.shutdown_timeout = Duration::from_secs(10);
     policy

@@ -11,4 +11,4 @@ mod configuration;
 mod handover;
 
 pub use component::Konnectivity;
-pub use configuration::{CREDENTIALS, KonnectivityConfiguration, policy};
+pub use configuration::KonnectivityConfiguration;

@@ -49,27 +49,8 @@ pub const ALARM_DETAIL: &str = "alarm";
 /// is ready.
 pub const LAST_CRASH_DETAIL: &str = "lastCrash";
 
-/// The key in `details` that is present while an API server responds slowly.
-pub const SLOW_DETAIL: &str = "slow";
-
-/// The key in `details` with the Kubernetes version of the child.
-pub const VERSION_DETAIL: &str = "kubernetesVersion";
-
-/// The key in `details` with the number of agents that are connected to a konnectivity server.
-pub const AGENTS_DETAIL: &str = "agents";
-
-/// The key in `details` that is present while a konnectivity server must get no new tunnels.
-pub const DRAINING_DETAIL: &str = "draining";
-
-/// The key in `details` that says what keeps an API server awake, or else holds [`IDLE`]. It is
-/// present only if hibernation is on.
+/// The key in `details` that says what keeps an API server awake.
 pub const HIBERNATION_DETAIL: &str = "hibernation";
-
-/// The value of [`HIBERNATION_DETAIL`] while nothing keeps the API server awake.
-pub const IDLE: &str = "idle";
-
-/// The key in `details` with the port on which a connection wakes an API server.
-pub const WAKE_PORT_DETAIL: &str = "wakePort";
 
 /// How a component loads a renewed certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -189,6 +170,89 @@ pub struct BackupStatus {
     pub uploads: u64,
 }
 
+/// The number of nodes in the hosted cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeCount {
+    /// The nodes whose `Ready` condition is true.
+    pub ready: usize,
+    /// All nodes.
+    pub total: usize,
+}
+
+/// The nodes that a CA rotation waits for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NodesOnOldAuthority {
+    /// The fingerprint of the new cluster CA.
+    pub new_authority: String,
+    /// The number of nodes that have not moved to the new CA.
+    pub count: usize,
+    /// The names of the first few of those nodes, for a status message.
+    pub names: String,
+}
+
+/// The facts on which other processes act. A reader ignores unknown fields, and takes a missing field
+/// as false or null.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts in a fixed format")]
+pub struct Signals {
+    /// The format version, currently 1. It rises when the type or meaning of a signal changes, or the
+    /// meaning of `keyGenerations` or `authorities`. Readers of another version use none of them
+    /// ([ADR 55](../decisions/0055-type-what-crosses-a-boundary.md)).
+    pub version: u32,
+    /// Whether the instance is the leader. Null if the component has no leader or it is unknown.
+    pub leader: Option<bool>,
+    /// The Kubernetes version of the child, such as `1.37.2`.
+    pub kubernetes_version: Option<String>,
+    /// Whether the child has crashed, and no later child has been ready.
+    pub crashed: bool,
+    /// Whether the child must restart to load new certificates or keys, and is waiting to do so.
+    pub restart_pending: bool,
+    /// Whether the other replicas must postpone planned restarts. Used only without
+    /// `state.restartLock`.
+    pub claims_restart: bool,
+    /// Whether an alarm makes etcd reject writes. Only the leader reports it.
+    pub rejects_writes: bool,
+    /// The number of etcd members, including learners. Valid only while `leader` is true.
+    pub members: Option<usize>,
+    /// The number of voting etcd members. Valid only while `leader` is true.
+    pub voters: Option<usize>,
+    /// Whether an etcd member has no data to restore, or has rejected it.
+    pub awaits_restore: bool,
+    /// Whether an API server has responded slowly in the last few seconds.
+    pub slow: bool,
+    /// Whether hibernation is on and nothing keeps this API server awake.
+    pub idle: bool,
+    /// The port on which a connection wakes an API server.
+    pub wake_port: Option<u16>,
+    /// The number of agents that are connected to a konnectivity server.
+    pub agents: Option<u32>,
+    /// Whether a konnectivity server must get no new tunnels.
+    pub draining: bool,
+    /// The nodes of the hosted cluster. Only cluster-bootstrap reports them.
+    pub nodes: Option<NodeCount>,
+    /// The progress of the nodes during a CA rotation. Only cluster-bootstrap reports it.
+    pub nodes_on_old_authority: Option<NodesOnOldAuthority>,
+}
+
+impl Signals {
+    /// The version that this release writes and reads.
+    pub const VERSION: u32 = 1;
+
+    /// Returns false if the instance wrote another version. No signal is set in that case.
+    #[must_use]
+    pub fn are_known(&self) -> bool {
+        self.version == Self::VERSION
+    }
+
+    /// Accepts any value, because a reader could take an unreadable document for a dead instance.
+    fn read<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = serde_json::Value::deserialize(deserializer)?;
+        Ok(Self::deserialize(value).ok().filter(Self::are_known).unwrap_or_default())
+    }
+}
+
 /// The status of an instance and its child process.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -225,10 +289,15 @@ pub struct StatusDocument {
     /// The instance's certificates. The certificate authority also lists its CAs, such as
     /// `ca-cluster`.
     pub certificates: Vec<CertificateStatus>,
+    /// For each name in `credentials.files` whose files are not used, the file, its problem and the
+    /// remedy. The child keeps the last valid copies. Omitted if empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rejected_files: BTreeMap<String, String>,
     /// For each set of shared keys, the generation that the instance has loaded.
     pub key_generations: BTreeMap<String, u64>,
     /// For each CA, the CA certificates that the instance uses. The map key is the CA's name, or
-    /// `CA/CONSUMER` if the consumer is not the child, as in `cluster/kubeconfig`. Omitted if empty.
+    /// `CA/CONSUMER` if the consumer is not the child, as in `cluster/kubeconfig`. A CA that
+    /// comes from files is listed as `files/CA`, and no rotation waits for it. Omitted if empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub authorities: BTreeMap<String, AuthorityInUse>,
     /// The rotations of shared keys and CAs. Only the certificate authority reports them.
@@ -237,8 +306,11 @@ pub struct StatusDocument {
     /// The state of the backup. Only etcd-backup reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
-    /// Component-specific details, such as the etcd member ID or whether this replica is the
-    /// leader.
+    /// The facts on which other instances and `pilothouse` base their decisions.
+    #[serde(default, deserialize_with = "Signals::read")]
+    pub signals: Signals,
+    /// Component-specific text for people, such as the etcd member ID. Keys and wording can change
+    /// in any release.
     pub details: BTreeMap<String, String>,
     /// A versioned document through which the replicas of a component coordinate. Only etcd has
     /// one.
@@ -247,6 +319,14 @@ pub struct StatusDocument {
 }
 
 impl StatusDocument {
+    /// Returns the fingerprints in the loaded trust bundle of a CA, whatever its source is.
+    #[must_use]
+    pub fn trusted(&self, authority: &str) -> Option<&Vec<String>> {
+        let in_use =
+            self.authorities.get(authority).or_else(|| self.authorities.get(&format!("files/{authority}")));
+        in_use.map(|in_use| &in_use.trusted)
+    }
+
     /// Returns whether the instance is ready, and is not asleep or waking.
     #[must_use]
     pub fn is_serving(&self) -> bool {
@@ -256,19 +336,6 @@ impl StatusDocument {
     /// Returns whether the instance is serving and has not been slow recently.
     #[must_use]
     pub fn is_responsive(&self) -> bool {
-        self.is_serving() && !self.details.contains_key(SLOW_DETAIL)
-    }
-
-    /// Returns the number of agents of a konnectivity server.
-    #[must_use]
-    pub fn agents(&self) -> Option<u32> {
-        self.details.get(AGENTS_DETAIL)?.parse().ok()
-    }
-
-    /// Returns whether the instance is the leader of its component. Returns `None` if the component
-    /// has no leader or the leader is unknown.
-    #[must_use]
-    pub fn leads(&self) -> Option<bool> {
-        self.details.get("leader").map(|leads| leads == "true")
+        self.is_serving() && self.signals.are_known() && !self.signals.slow
     }
 }

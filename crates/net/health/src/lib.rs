@@ -14,9 +14,9 @@ mod server;
 
 pub use client::{HealthClient, HealthClientError};
 pub use document::{
-    AGENTS_DETAIL, ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, DRAINING_DETAIL,
-    HIBERNATION_DETAIL, IDLE, LAST_CRASH_DETAIL, RESTART_DETAIL, ReloadBehavior, RotationStatus, SLOW_DETAIL,
-    State, StatusDocument, VERSION_DETAIL, WAKE_PORT_DETAIL,
+    ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, HIBERNATION_DETAIL, LAST_CRASH_DETAIL,
+    NodeCount, NodesOnOldAuthority, RESTART_DETAIL, ReloadBehavior, RotationStatus, Signals, State,
+    StatusDocument,
 };
 pub use registry::{MAX_READINESS_AGE, StatusRegistry};
 pub use server::{BindError, HealthServer};

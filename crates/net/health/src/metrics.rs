@@ -116,6 +116,14 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
         renewal,
     );
 
+    let rejected = Gauge::<i64>::default();
+    rejected.set(i64::try_from(document.rejected_files.len()).unwrap_or(i64::MAX));
+    registry.register(
+        "rejected_files",
+        "Number of certificates, trust bundles and keys whose files are missing or rejected",
+        rejected,
+    );
+
     let generations = Family::<KeySetLabel, Gauge>::default();
     for (name, generation) in &document.key_generations {
         generations

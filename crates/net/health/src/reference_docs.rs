@@ -108,7 +108,7 @@ fn json_type(rust: &str) -> String {
     match rust {
         "String" | "Component" => "string".into(),
         "bool" => "boolean".into(),
-        "u32" | "u64" => "integer".into(),
+        "u16" | "u32" | "u64" | "usize" => "integer".into(),
         "f64" => "number".into(),
         "OffsetDateTime" => "RFC 3339 time".into(),
         "serde_json::Value" => "object".into(),

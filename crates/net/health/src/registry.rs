@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::document::{
-    AuthorityInUse, BackupStatus, CertificateStatus, RotationStatus, State, StatusDocument,
+    AuthorityInUse, BackupStatus, CertificateStatus, RotationStatus, Signals, State, StatusDocument,
 };
 
 /// A readiness result that is older than this counts as not ready.
@@ -53,6 +53,8 @@ impl StatusRegistry {
             supervisor_pid: std::process::id(),
             restarts: 0,
             wake_timeouts: 0,
+            rejected_files: std::collections::BTreeMap::new(),
+            signals: Signals { version: Signals::VERSION, ..Signals::default() },
             certificates: Vec::new(),
             key_generations: std::collections::BTreeMap::new(),
             authorities: std::collections::BTreeMap::new(),
@@ -170,6 +172,20 @@ impl StatusRegistry {
         leaf.map_or(Ok(()), |leaf| leaf.check_validity(OffsetDateTime::now_utc()))
     }
 
+    /// Sets or clears the problem of the files for the credential `name`, and logs a new one.
+    pub fn rejected_file(&self, name: &str, problem: Option<&str>) {
+        let Some(problem) = problem else { return drop(self.lock().document.rejected_files.remove(name)) };
+        let previous = self.lock().document.rejected_files.insert(name.to_owned(), problem.to_owned());
+        if previous.as_deref() != Some(problem) {
+            tracing::warn!(name, problem, "a credential file is not used");
+        }
+    }
+
+    /// Changes the facts on which other processes act. `change` must not use the registry.
+    pub fn signal(&self, change: impl FnOnce(&mut Signals)) {
+        change(&mut self.lock().document.signals);
+    }
+
     /// Records which generation of a shared key set is in use.
     pub fn key_generation(&self, name: &str, generation: u64) {
         self.lock().document.key_generations.insert(name.to_owned(), generation);
@@ -200,7 +216,7 @@ impl StatusRegistry {
         reason.clone_into(&mut self.lock().document.reason);
     }
 
-    /// Sets a component-specific detail. An empty value removes it.
+    /// Sets a detail for people to read. An empty value removes it.
     pub fn detail(&self, name: &str, value: &str) {
         let mut inner = self.lock();
         if value.is_empty() {
@@ -284,12 +300,48 @@ mod tests {
     }
 
     #[test]
+    fn signals_are_read_only_in_the_known_version() {
+        use serde_json::{Value, json};
+        let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
+        registry.enter(State::Running, "ready");
+        registry.readiness(Ok(()));
+        let read = |signals: Option<Value>| {
+            let mut fields = json!(registry.document()).as_object().unwrap().clone();
+            fields.remove("signals");
+            fields.extend(signals.map(|it| ("signals".to_owned(), it)));
+            serde_json::from_value::<StatusDocument>(fields.into()).unwrap()
+        };
+        let extended = read(Some(json!({"version": 1, "idle": true, "addedLater": []})));
+        assert!(extended.signals.idle && extended.is_responsive());
+        let others = [json!({"version": 2, "idle": true}), json!({"version": 1, "idle": "yes"}), json!(7)];
+        for document in others.map(Some).into_iter().chain([None]).map(read) {
+            assert_eq!(document.signals, Signals::default());
+            // A slow API server must not leave its Service because of this replica.
+            assert!(document.is_serving() && !document.is_responsive());
+        }
+    }
+
+    /// Other releases read these names and types. A change other than an addition needs a new version.
+    #[test]
+    fn version_1_of_the_signals_is_stable() {
+        let written = serde_json::json!({
+            "version": Signals::VERSION, "leader": true, "kubernetesVersion": "1.37.2", "crashed": true,
+            "restartPending": true, "claimsRestart": true, "rejectsWrites": true, "awaitsRestore": true,
+            "slow": true, "idle": true, "wakePort": 6444, "agents": 2, "draining": true,
+            "nodes": {"ready": 1, "total": 2},
+            "nodesOnOldAuthority": {"newAuthority": "ab", "count": 1, "names": "node-1"},
+        });
+        let signals: Signals = serde_json::from_value(written.clone()).unwrap();
+        assert_eq!(serde_json::json!(signals), written);
+    }
+
+    #[test]
     fn a_slow_instance_still_serves() {
         let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
         registry.enter(State::Running, "ready");
         registry.readiness(Ok(()));
         assert!(registry.document().is_responsive());
-        registry.detail(crate::SLOW_DETAIL, "true");
+        registry.signal(|it| it.slow = true);
         assert!(registry.document().is_serving() && !registry.document().is_responsive());
     }
 

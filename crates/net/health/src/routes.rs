@@ -113,7 +113,7 @@ mod tests {
     #[tokio::test]
     async fn the_status_document_round_trips_through_json() {
         let registry = registry();
-        registry.detail("leader", "true");
+        registry.signal(|it| it.leader = Some(true));
         registry.key_generation("service-account", 3);
         let json = serde_json::to_vec(&registry.document()).unwrap();
         let read: StatusDocument = serde_json::from_slice(&json).unwrap();

@@ -22,7 +22,9 @@ pub struct HealthServer {
 
 /// The health server cannot bind its address.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot serve health endpoints on {address}; set --health-address to a free address")]
+#[error(
+    "cannot serve health endpoints on {address}; set instance.ports.health to a free port, or correct listenAddress"
+)]
 pub struct BindError {
     /// The requested address.
     pub address: SocketAddr,

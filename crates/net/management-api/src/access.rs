@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base_fs::FileIdentity;
-use clap::Args;
 use net_tls::bearer_client;
 use tokio::time::Instant;
 
@@ -16,21 +15,13 @@ use crate::breaker::Breaker;
 const HOST: &str = "KUBERNETES_SERVICE_HOST";
 const PORT: &str = "KUBERNETES_SERVICE_PORT";
 
-/// The flags for access to the management cluster.
-#[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Management cluster")]
-pub struct ManagementArguments {
-    /// URL of the management cluster's API server [default: from the Pod's environment]
-    #[arg(long, env = "PILOTHOUSE_MANAGEMENT_API_SERVER", value_name = "URL")]
-    pub management_api_server: Option<String>,
-    /// Directory with the Pod's ServiceAccount credentials: token, ca.crt and namespace
-    #[arg(
-        long,
-        env = "PILOTHOUSE_MANAGEMENT_CREDENTIALS",
-        default_value = "/var/run/secrets/kubernetes.io/serviceaccount",
-        value_name = "DIR"
-    )]
-    pub management_credentials: PathBuf,
+/// How to reach the management cluster.
+#[derive(Debug, Clone)]
+pub struct ManagementAccess {
+    /// The URL of its API server. `None` selects the one in the Pod's environment.
+    pub url: Option<String>,
+    /// The directory with the Pod's `token`, `ca.crt` and `namespace`.
+    pub credentials: PathBuf,
 }
 
 /// A client for one namespace of the management cluster. Clones are cheap and share connections.
@@ -55,15 +46,15 @@ struct Cached {
     from: Option<FileIdentity>,
 }
 
-impl ManagementArguments {
+impl ManagementAccess {
     /// Creates a client without sending a request.
     pub fn connect(&self) -> Result<ManagementApi, ManagementError> {
         let server = self
-            .management_api_server
+            .url
             .clone()
             .or_else(|| from_environment(&std::env::var(HOST).ok()?, &std::env::var(PORT).ok()?))
             .ok_or(ManagementError::NoServer)?;
-        let file = |name: &str| self.management_credentials.join(name);
+        let file = |name: &str| self.credentials.join(name);
         let namespace = read_namespace(&file("namespace"))?;
         let (authority, token) = (file("ca.crt"), file("token"));
         let from = FileIdentity::of(&authority);
@@ -164,9 +155,9 @@ mod tests {
     #[test]
     fn missing_credentials_error_names_the_directory() {
         let directory = tempfile::tempdir().unwrap();
-        let arguments = ManagementArguments {
-            management_api_server: Some("https://10.96.0.1:443".into()),
-            management_credentials: directory.path().to_owned(),
+        let arguments = ManagementAccess {
+            url: Some("https://10.96.0.1:443".into()),
+            credentials: directory.path().to_owned(),
         };
         let error = arguments.connect().unwrap_err().to_string();
         assert!(error.contains(directory.path().to_str().unwrap()), "{error}");

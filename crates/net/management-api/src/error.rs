@@ -11,11 +11,11 @@ pub(crate) const EVICT: &str = "evict";
 #[derive(Debug, thiserror::Error)]
 pub enum ManagementError {
     /// Neither the flag nor the environment names an API server.
-    #[error("cannot find the management cluster's API server outside a Pod; set --management-api-server")]
+    #[error("cannot find the management cluster's API server outside a Pod; set management.url")]
     NoServer,
     /// The credentials directory is incomplete.
     #[error(
-        "cannot read the Pod's namespace from {}; mount a projected volume with token, ca.crt and namespace there, or set --management-credentials",
+        "cannot read the Pod's namespace from {}; mount a projected volume with token, ca.crt and namespace there, or set management.credentialsDirectory",
         path.display()
     )]
     Namespace {

@@ -12,7 +12,7 @@ mod follow;
 mod object;
 mod service;
 
-pub use access::{ManagementApi, ManagementArguments};
+pub use access::{ManagementAccess, ManagementApi};
 pub use error::{ManagementError, RecentFailure};
 pub use event::{PodReference, create_warning_event};
 pub use evict::{Evicted, evict};

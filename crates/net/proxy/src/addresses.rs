@@ -21,12 +21,26 @@ pub struct Resolved<B> {
     pub unanswered: Vec<B>,
 }
 
+/// The addresses of backends are unknown.
+#[derive(Debug, thiserror::Error)]
+pub enum LookupError {
+    /// The lookup took too long.
+    #[error("no name server answered within {0:?}")]
+    Timeout(Duration),
+    /// The resolver's own error.
+    #[error(transparent)]
+    Failed(#[from] Box<dyn std::error::Error + Send + Sync>),
+}
+
 /// Runs all lookups and returns the results in the same order. Fails only if a lookup failed and no
-/// address was found. The error is a status text.
-pub async fn resolve_all<B, L>(lookups: impl IntoIterator<Item = (B, L)>) -> Result<Resolved<B>, String>
+/// address was found.
+pub async fn resolve_all<B, L, E>(
+    lookups: impl IntoIterator<Item = (B, L)>,
+) -> Result<Resolved<B>, LookupError>
 where
     B: Clone + Debug,
-    L: Future<Output = Result<Vec<SocketAddr>, String>>,
+    L: Future<Output = Result<Vec<SocketAddr>, E>>,
+    E: std::error::Error + Send + Sync + 'static,
 {
     let limited = async |(backend, lookup)| (backend, timeout(LOOKUP_TIMEOUT, lookup).await);
     let (mut replicas, mut unanswered, mut missing) = (Vec::new(), Vec::new(), None);
@@ -36,13 +50,13 @@ where
                 replicas.extend(addresses.into_iter().map(|address| (address, backend.clone())));
                 continue;
             }
-            Ok(Err(why)) => why,
+            Ok(Err(why)) => LookupError::Failed(why.into()),
             Err(_elapsed) => {
                 unanswered.push(backend.clone());
-                format!("no name server answered within {LOOKUP_TIMEOUT:?}")
+                LookupError::Timeout(LOOKUP_TIMEOUT)
             }
         };
-        tracing::debug!(?backend, reason = why, "cannot resolve backend");
+        tracing::debug!(?backend, reason = %why, "cannot resolve backend");
         missing = Some(why);
     }
     missing.filter(|_| replicas.is_empty()).map_or(Ok(Resolved { replicas, unanswered }), Err)
@@ -58,7 +72,7 @@ mod tests {
     use crate::monitor::PROBE_TIMEOUT;
 
     /// Resolves after the given milliseconds, or never.
-    async fn lookup(after: Option<u64>) -> Result<Vec<SocketAddr>, String> {
+    async fn lookup(after: Option<u64>) -> std::io::Result<Vec<SocketAddr>> {
         match after {
             Some(after) => sleep(Duration::from_millis(after)).await,
             None => pending().await,
@@ -69,8 +83,8 @@ mod tests {
     /// Returns the numbers (from 1) of the resolved backends and of those that timed out.
     async fn found(answers: &[Option<u64>]) -> Result<[Vec<usize>; 2], String> {
         let lookups = (1..).zip(answers.iter().copied().map(lookup));
-        let found =
-            timeout(PROBE_TIMEOUT, resolve_all(lookups)).await.expect("before the proxy's timeout")?;
+        let found = timeout(PROBE_TIMEOUT, resolve_all(lookups)).await.expect("before the proxy's timeout");
+        let found = found.map_err(|error| error.to_string())?;
         Ok([found.replicas.into_iter().map(|(_, replica)| replica).collect(), found.unanswered])
     }
 

@@ -13,7 +13,7 @@ mod spares;
 mod watch_handle;
 
 pub use accept::accept_connections;
-pub use addresses::{Resolved, resolve_all};
+pub use addresses::{LookupError, Resolved, resolve_all};
 pub use balancer::Balancer;
 pub use forward::{keep_alive_slowly, serve};
 pub use gate::{Clients, Gate, wake};

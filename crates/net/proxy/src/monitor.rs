@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::addresses::Resolved;
+use crate::addresses::{LookupError, Resolved};
 use crate::failures::ConnectFailures;
 use crate::forward::serve_with;
 use crate::pool::{BackendState, DisconnectAfter, Pool, Routing};
@@ -49,8 +49,8 @@ pub trait Backends {
     /// The state that is reused between probes of a backend.
     type Connection: Clone;
 
-    /// Resolves the current backends. The error is a status text.
-    fn resolve(&self) -> impl Future<Output = Result<Resolved<Self::Backend>, String>>;
+    /// Resolves the current backends.
+    fn resolve(&self) -> impl Future<Output = Result<Resolved<Self::Backend>, LookupError>>;
 
     /// Resolves once the proxy has a client. Probes and lookups wait for this.
     fn until_needed(&self) -> impl Future<Output = ()> {
@@ -205,8 +205,8 @@ pub(crate) async fn run_monitor<B: Backends>(
 }
 
 impl<B: Backends> Monitor<'_, B> {
-    fn found(&mut self, found: Result<Resolved<B::Backend>, String>) {
-        match found {
+    fn found(&mut self, found: Result<Resolved<B::Backend>, LookupError>) {
+        match found.map_err(|error| base_telemetry::error_chain(&error)) {
             Ok(Resolved { replicas, unanswered }) => {
                 self.known.retain(|_, backend| unanswered.contains(backend));
                 self.known.extend(replicas.into_iter().map(|(address, backend)| (address, Rc::new(backend))));
@@ -331,11 +331,9 @@ fn pause(awaits_leader: bool, outage: Option<Duration>, open: bool) -> Duration 
     }
 }
 
-async fn resolve<B: Backends>(backends: &B) -> Result<Resolved<B::Backend>, String> {
+async fn resolve<B: Backends>(backends: &B) -> Result<Resolved<B::Backend>, LookupError> {
     backends.until_needed().await;
-    timeout(PROBE_TIMEOUT, backends.resolve())
-        .await
-        .unwrap_or_else(|_elapsed| Err(format!("no name server answered within {PROBE_TIMEOUT:?}")))
+    timeout(PROBE_TIMEOUT, backends.resolve()).await.unwrap_or(Err(LookupError::Timeout(PROBE_TIMEOUT)))
 }
 
 fn set<T: PartialEq>(sender: &watch::Sender<T>, now: T) {

@@ -77,3 +77,13 @@ fn client(
     configuration.default_retry = false;
     kube::Client::try_from(configuration).map_err(|error| failed(Box::new(error)))
 }
+
+/// Unwraps a kube error, whose own message repeats that of its cause.
+#[must_use]
+pub fn kube_cause(error: kube::Error) -> Box<dyn std::error::Error + Send + Sync> {
+    match error {
+        kube::Error::Service(cause) => cause,
+        kube::Error::Api(status) => status,
+        other => Box::new(other),
+    }
+}

@@ -17,7 +17,8 @@ pub use cached::CachedClient;
 pub use etcd::{etcd_client, etcd_client_for_address, etcd_client_without_timeout};
 pub use files::{TlsError, TlsFiles, TlsMaterial};
 #[cfg(feature = "kubernetes")]
-pub use kubernetes::{bearer_client, kubernetes_client, watching_client};
+pub use kubernetes::{bearer_client, kube_cause, kubernetes_client, watching_client};
 pub use rustls_configuration::{
     client_configuration, http_client, http_client_for_address, install_provider, server_configuration,
+    unverified_probe_client, verify_server,
 };

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 
 use crate::files::{TlsError, TlsFiles, read};
 
@@ -33,6 +33,26 @@ pub fn client_configuration(authority: &Path, identity: Option<&TlsFiles>) -> Re
             builder.with_client_auth_cert(chain, key).map_err(|source| TlsError::Rustls { origin, source })
         }
     }
+}
+
+/// Verifies a server's chain at the time `now`, as the clients of this crate do. Names are not checked.
+pub fn verify_server(chain_pem: &[u8], bundle_pem: &[u8], now: SystemTime) -> Result<(), TlsError> {
+    let (origin, mut roots) = ("the certificate", RootCertStore::empty());
+    roots.add_parsable_certificates(certificates(bundle_pem, "the trust bundle")?);
+    let chain = certificates(chain_pem, origin)?;
+    let now = UnixTime::since_unix_epoch(now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
+    let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms.all;
+    rustls::server::ParsedCertificate::try_from(&chain[0])
+        .and_then(|leaf| {
+            rustls::client::verify_server_cert_signed_by_trust_anchor(
+                &leaf,
+                &roots,
+                &chain[1..],
+                now,
+                algorithms,
+            )
+        })
+        .map_err(|source| TlsError::Rustls { origin: origin.to_owned(), source })
 }
 
 /// Creates a server configuration that does not request client certificates.
@@ -70,6 +90,25 @@ pub fn http_client_for_address(
     address: SocketAddr,
 ) -> Result<reqwest::Client, TlsError> {
     http_client_builder(authority, identity, timeout)?.resolve(name, address).build().map_err(TlsError::Http)
+}
+
+/// Like [`http_client`], but does not verify the server, as the kubelet's probes do not. Use it only
+/// for health checks of the own child, and send no secrets.
+pub fn unverified_probe_client(
+    identity: Option<&TlsFiles>,
+    timeout: Duration,
+) -> Result<reqwest::Client, TlsError> {
+    let mut builder = reqwest::Client::builder().tls_danger_accept_invalid_certs(true).http1_only();
+    if let Some(files) = identity {
+        let pem = [read(&files.certificate)?, read(&files.key)?].join(&b'\n');
+        builder = builder.identity(reqwest::Identity::from_pem(&pem).map_err(TlsError::Http)?);
+    }
+    builder
+        .timeout(timeout)
+        .redirect(reqwest::redirect::Policy::none())
+        .no_proxy()
+        .build()
+        .map_err(TlsError::Http)
 }
 
 fn http_client_builder(

@@ -8,6 +8,7 @@ mod error;
 mod issuers;
 mod jwt;
 mod published_keys;
+mod timing;
 mod token_review;
 
 #[cfg(test)]
@@ -25,17 +26,16 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::decision::{Expected, ObservedPod, ObservedServiceAccount, check_claims, check_objects};
-pub use self::error::TokenError;
 use self::issuers::Issuers;
 use self::jwt::{Claims, UnverifiedToken};
 use self::published_keys::PublishedKeys;
-pub use self::published_keys::PublishedKeysError;
+use self::timing::AUTHN_TIMEOUT;
 use self::token_review::{check_review, review};
 use crate::rate_limit::RateLimit;
 use crate::{Authenticator, AuthnError, Caller};
 
-/// Timeout for authenticating one request. Must be shorter than the client's timeout of 4 s.
-const AUTHN_TIMEOUT: Duration = Duration::from_secs(3);
+pub use self::error::TokenError;
+pub use self::published_keys::PublishedKeysError;
 
 /// How the signature of a `ServiceAccount` token is verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

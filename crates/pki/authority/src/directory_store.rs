@@ -296,7 +296,7 @@ pub enum StateError {
     },
     /// The whole directory belongs to another control plane.
     #[error(
-        "{} does not contain the certificate in {}: these keys belong to another control plane; correct --state-directory, or remove the published file if the keys are correct",
+        "{} does not contain the certificate in {}: these keys belong to another control plane; correct state.authority.directory, or remove the published file if the keys are correct",
         published.display(), certificate.display()
     )]
     Foreign {

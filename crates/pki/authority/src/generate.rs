@@ -1,5 +1,7 @@
 //! Generates CAs and shared keys, and the manifest that lists the keys of a new control plane.
 
+mod error;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -13,8 +15,9 @@ use time::OffsetDateTime;
 use time::macros::datetime;
 
 use crate::key_set_id::KeySetId;
-use crate::rotation::encryption_name;
-use crate::{StateError, token_key};
+use crate::token_key;
+
+pub use self::error::GenerateError;
 
 /// Ten years of 365 days.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
@@ -33,35 +36,6 @@ pub(crate) const FORMAT_VERSION: u32 = 1;
 pub(crate) const MANIFEST: &str = "manifest.json";
 /// The key length of secretbox in bytes.
 const ENCRYPTION_KEY_LENGTH: usize = 32;
-
-/// A key or certificate cannot be generated.
-#[derive(Debug, thiserror::Error)]
-pub enum GenerateError {
-    /// Generating a key pair or signing failed.
-    #[error("cannot generate {target}")]
-    Key {
-        /// The key or CA.
-        target: String,
-        /// The cause.
-        #[source]
-        source: rcgen::Error,
-    },
-    /// The clock is certainly wrong. The message has only dates, so that it stays the same across
-    /// retries and is logged once.
-    #[error(
-        "cannot create a CA: this machine's clock says {}, but this release was built after {}; correct the clock",
-        now.date(), at_least.date()
-    )]
-    Clock {
-        /// The local time.
-        now: OffsetDateTime,
-        /// The earliest plausible time.
-        at_least: OffsetDateTime,
-    },
-    /// The system's random number generator failed.
-    #[error("cannot generate an encryption key: the random number generator failed")]
-    Randomness,
-}
 
 /// Checksums of the initial keys. Used to detect missing, damaged or swapped keys.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -108,7 +82,7 @@ pub(crate) const STORED_SETS: [SharedKeySet; 2] = [SharedKeySet::ServiceAccount,
 pub(crate) fn generate_files(
     now: OffsetDateTime,
     tokens: Option<TokenAlgorithm>,
-) -> Result<Vec<(String, Vec<u8>)>, StateError> {
+) -> Result<Vec<(String, Vec<u8>)>, GenerateError> {
     let mut files = Vec::new();
     for authority in Authority::ALL {
         let (certificate, key) = generate_authority(authority, now)?;
@@ -201,4 +175,9 @@ pub(crate) fn new_encryption_keys(name: String) -> Result<SharedKeys, GenerateEr
 pub(crate) fn json(value: &impl Serialize) -> Vec<u8> {
     // Serializing strings, numbers and maps cannot fail.
     serde_json::to_vec_pretty(value).unwrap_or_default()
+}
+
+/// The name of an encryption key. kube-apiserver prefixes every encrypted object with it.
+pub(crate) fn encryption_name(key: u64) -> String {
+    format!("key{key}")
 }

@@ -3,6 +3,7 @@
 //! The result has a new manifest that names its origin. Every key set carries its own checksum, as
 //! it would after a rotation, so both stores read it without special cases.
 
+mod error;
 mod provided;
 mod provided_ca;
 #[cfg(test)]
@@ -11,24 +12,23 @@ mod tests;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use base_fs::{FileError, create_directory_once};
+use base_fs::create_directory_once;
 use ipnet::IpNet;
-use pki_age::{AgeError, Identity};
+use pki_age::Identity;
 use pki_certificates::{Authority, SharedKeySet, sha256_hex};
 use time::OffsetDateTime;
 
-pub use self::provided::PROVIDED_FILES;
-pub(crate) use self::provided::has_cluster_key;
-pub use self::provided_ca::ServedNames;
-use crate::GenerateError;
 use crate::backup::BundledKeys;
 use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json, stored_file};
 use crate::key_set_id::KeySetId;
-use crate::keys::SigningAuthority;
+use crate::keys::{IMPORTED, SigningAuthority};
 use crate::rotation::{Rotation, Stage, StoredKeys};
 
-/// The origin of keys that the operator provided.
-pub(crate) const IMPORTED: &str = "import";
+pub use self::error::ImportError;
+pub use self::provided::PROVIDED_FILES;
+pub(crate) use self::provided::has_cluster_key;
+pub use self::provided_ca::ServedNames;
+
 /// The origin of provided keys whose cluster's snapshot is imported too.
 const IMPORTED_WITH_SNAPSHOT: &str = "import with snapshot";
 
@@ -69,45 +69,6 @@ pub struct BundlePair<'a> {
     pub at_target: &'a [u8],
     /// The highest admin kubeconfig number of any timeline. It can exceed that of both bundles.
     pub admin_kubeconfig: u64,
-}
-
-/// Keys cannot be restored or imported. Nothing was stored.
-#[derive(Debug, thiserror::Error)]
-pub enum ImportError {
-    /// The identity is wrong, or the bundle is damaged.
-    #[error("cannot decrypt the key bundle")]
-    Decrypt(#[from] AgeError),
-    /// The bundle has another format.
-    #[error("cannot use the key bundle: {0}; restore it with the Pilothouse release that wrote it")]
-    Bundle(String),
-    /// Existing Services would have addresses outside the range.
-    #[error(
-        "the backup has the Service subnet {backup}, but {given} is configured; set \
-         network.serviceSubnets, or --service-subnet on one machine, to {backup}"
-    )]
-    ServiceSubnet {
-        /// The first subnet of the backup.
-        backup: IpNet,
-        /// The first configured subnet.
-        given: IpNet,
-    },
-    /// A provided file is missing or unusable.
-    #[error("cannot import {file}: {problem}")]
-    Provided {
-        /// The name of the file.
-        file: &'static str,
-        /// The defect and its remedy.
-        problem: String,
-    },
-    /// The remaining keys cannot be generated.
-    #[error(transparent)]
-    Generate(#[from] GenerateError),
-    /// The directory cannot be written.
-    #[error(transparent)]
-    File(#[from] FileError),
-    /// The directory is not empty.
-    #[error("{0} already holds keys; restore or import only into a new control plane")]
-    Exists(String),
 }
 
 impl ImportedKeys {

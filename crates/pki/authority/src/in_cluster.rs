@@ -4,16 +4,18 @@
 //! authenticate with `ServiceAccount` tokens. If the management API is down or an RBAC permission
 //! is missing, the replica waits and reports the reason.
 
-mod addresses;
-mod import;
+pub(crate) mod addresses;
+pub(crate) mod import;
 mod kubeconfig_secret;
 mod metrics_secret;
 mod name_probe;
 mod ownership;
 mod readiness;
 mod reconcile;
+mod release;
 mod rotation_backend;
 mod secret_contents;
+mod secret_error;
 mod secret_plan;
 mod secret_reconciler;
 mod secret_store;
@@ -25,38 +27,35 @@ use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
-use base_names::{Component, ReleaseObjects};
+use base_names::Component;
 use base_wait::{Backoff, Pace, jitter, wait_for};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service};
 use net_health::{HealthClient, StatusRegistry};
-use net_management_api::{Followed, ManagementApi, ManagementArguments, follow};
-use pki_authn::{ServiceAccountCallers, TokenVerification};
-use pki_certificates::{InvalidName, Profile, PublishedGenerations, SubjectAltName, pod_names};
+use net_management_api::{Followed, follow};
+use pki_authn::ServiceAccountCallers;
+use pki_certificates::{InvalidName, Profile, SubjectAltName, pod_names};
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-pub use self::addresses::{AddressError, ExternalAddress};
 use self::addresses::{Addresses, load_balancer_names, reachable_names};
-pub use self::import::KeySource;
 use self::ownership::Owner;
 use self::readiness::Reports;
 use self::reconcile::{RESYNC_INTERVAL, ReconcileError, Triggers, reconcile_forever};
+use self::release::{LONGEST_RETRY, Release};
 use self::rotation_backend::{ClusterBackend, FRESH_FOR};
 use self::secret_store::{OpenedSecrets, SecretStore};
 use self::startup::{AuthenticationWorks, KeysOpened, ServiceRead, StatusProgress};
 use crate::backup::{Bundler, VersionRecord};
+use crate::listener::{CHECK_INTERVAL, ServeError, serving_reason, sign};
 use crate::rotation::Rotations;
-use crate::server::{CHECK_INTERVAL, ServeError, ServerSettings, serving_reason, sign};
 use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
-use crate::trust_version::TrustVersion;
+use crate::settings::{ReleaseSettings, ServerSettings};
 use crate::{AuthorityKeys, IssueError, Signer, SigningService};
 
 /// Timeout for a Pod's `/statusz`, which is served from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// The longest pause between attempts of a task that readiness depends on, before jitter.
-const LONGEST_RETRY: Duration = Duration::from_secs(10);
 /// The probe timeout allows for reading seven Secrets, at up to 5 s each.
 const PACE: Pace = Pace {
     first: Duration::from_millis(100),
@@ -64,60 +63,6 @@ const PACE: Pace = Pace {
     probe_timeout: Duration::from_secs(35),
     ..Pace::DEFAULT
 };
-
-/// Settings for running in a management cluster.
-#[derive(Debug, Clone)]
-pub struct ReleaseSettings {
-    /// The names of the release's objects.
-    pub objects: ReleaseObjects,
-    /// How to connect to the management cluster.
-    pub management: ManagementArguments,
-    /// The UID of this Pod.
-    pub pod_uid: String,
-    /// Whether the keys are kept when the release is uninstalled.
-    pub keep_state: bool,
-    /// Where the keys of a new release come from. `None` generates them.
-    pub key_source: Option<KeySource>,
-    /// How the tokens of Pods are verified.
-    pub token_verification: TokenVerification,
-    /// Whether to keep a client certificate for Prometheus in a Secret.
-    pub metrics_client: bool,
-    /// Addresses of the API servers for external clients. The admin kubeconfig uses the first.
-    pub external_addresses: Vec<ExternalAddress>,
-    /// The port of the API servers' Service and of its load balancer.
-    pub service_port: u16,
-    /// The Service through which agents reach the konnectivity servers, if its address is not known
-    /// in advance.
-    pub konnectivity_service: Option<String>,
-}
-
-/// State that the tasks of one replica share.
-#[derive(Debug)]
-struct Release {
-    api: ManagementApi,
-    objects: ReleaseObjects,
-    creator: String,
-    key_source: Option<KeySource>,
-    metrics_client: bool,
-    token_algorithm: Option<pki_certificates::TokenAlgorithm>,
-    owner: Owner,
-    addresses: Addresses,
-    konnectivity_service: Option<String>,
-    reports: Reports,
-    health: HealthClient,
-    /// The generations that this replica publishes.
-    published: RefCell<PublishedGenerations>,
-    /// Whether the Secrets are older than the published generations. Rotations then pause, because
-    /// a new stage would reuse a generation number with different keys.
-    rolled_back: Cell<bool>,
-    /// Wakes the kubeconfig reconciler when the address or the CAs may have changed.
-    kubeconfig_due: Notify,
-    /// Wakes the reconciler of the metrics client's Secret when the CAs may have changed.
-    metrics_client_due: Notify,
-    /// Wakes the self-check after a request to the management API has failed.
-    self_check_due: Notify,
-    trust_version: Rc<TrustVersion>,
-}
 
 pub(crate) async fn serve_release(
     listener: TcpListener,

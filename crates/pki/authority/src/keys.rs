@@ -15,10 +15,12 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::generate::{EncryptionKey, Manifest};
-use crate::import::IMPORTED;
 use crate::issuer::Issuer;
 use crate::key_set_id::KeySetId;
 use crate::rotation::StoredKeys;
+
+/// The origin of keys that the operator provided.
+pub(crate) const IMPORTED: &str = "import";
 
 /// Whether opening the keys created them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

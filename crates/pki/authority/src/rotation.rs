@@ -18,9 +18,8 @@ pub use driver::RotationSettings;
 pub(crate) use driver::{RotationBackend, Rotations, StoreError};
 pub(crate) use instance_status::InstanceStatus;
 pub(crate) use local_backend::LocalBackend;
-pub use local_backend::{InvalidInstance, PlannedInstance};
+pub use local_backend::PlannedInstance;
 pub(crate) use planner::{Position, Stage};
 pub(crate) use stored::{Checkpoint, Rotation, StoredKeys};
-pub(crate) use transition::encryption_name;
 #[cfg(test)]
 pub(crate) use transition::next_stage;

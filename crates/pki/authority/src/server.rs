@@ -1,108 +1,25 @@
 //! Starts the certificate-authority and runs its tasks until shutdown.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::rc::Rc;
-use std::time::Duration;
 
-use net_health::{HealthClientError, State, StatusRegistry};
-use net_http::Limits;
-use net_management_api::ManagementError;
-use pki_authn::{Authenticator, EmbeddedCallers};
-use pki_certificates::{NamingSettings, SubjectAltName};
+use net_health::StatusRegistry;
+use pki_authn::EmbeddedCallers;
+use pki_certificates::SubjectAltName;
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::backup::{Bundler, VersionRecord};
-use crate::directory_store::{PublishError, StateError, publish_bundles};
-use crate::in_cluster::{ReleaseSettings, serve_release};
+use crate::directory_store::publish_bundles;
+use crate::in_cluster::serve_release;
 use crate::keys::{AuthorityKeys, Origin};
-use crate::lifetimes::Lifetimes;
-use crate::rotation::{LocalBackend, PlannedInstance, RotationSettings, Rotations};
+use crate::listener::{CHECK_INTERVAL, ServeError, serving_reason, sign};
+use crate::rotation::{LocalBackend, Rotations};
 use crate::service::SigningService;
-use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
+use crate::serving_certificate::ServingCertificate;
+use crate::settings::{Directories, Environment, ServerSettings};
 use crate::signer::Signer;
-
-/// How often the serving certificate, the published bundles and readiness are checked. Readiness
-/// becomes stale after 2 s.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Settings of the certificate-authority.
-#[derive(Debug, Clone)]
-pub struct ServerSettings {
-    /// The instance name.
-    pub instance: String,
-    /// Where the certificate-authority runs.
-    pub environment: Environment,
-    /// The address of the HTTPS API.
-    pub listen_address: SocketAddr,
-    /// The names in API server certificates.
-    pub naming: NamingSettings,
-    /// Certificate lifetimes.
-    pub lifetimes: Lifetimes,
-    /// Rotation of shared keys and CAs.
-    pub rotation: RotationSettings,
-    /// The keys to which key bundles are encrypted. Empty if backups are not configured.
-    pub backup_recipients: Vec<pki_age::Recipient>,
-}
-
-/// Determines where keys are stored, how callers authenticate and where bundles are published.
-#[derive(Debug, Clone)]
-pub enum Environment {
-    /// On one machine.
-    Directories(Directories),
-    /// In a management cluster.
-    Release(Box<ReleaseSettings>),
-}
-
-/// The directories of a control plane on one machine.
-#[derive(Debug, Clone)]
-pub struct Directories {
-    /// Directory of CA keys and shared keys (0700).
-    pub state: PathBuf,
-    /// Directory of the caller registry (0700).
-    pub callers: PathBuf,
-    /// Directory for trust bundles.
-    pub publish: PathBuf,
-    /// File with the requested key numbers.
-    pub desired_keys: Option<PathBuf>,
-    /// The instances that must confirm each rotation stage.
-    pub instances: Vec<PlannedInstance>,
-    /// The admin kubeconfig, which must be updated in each stage of a CA rotation.
-    pub kubeconfig: Option<PathBuf>,
-    /// The version record, which key bundles include.
-    pub version_record: Option<PathBuf>,
-}
-
-/// The certificate-authority cannot start.
-#[derive(Debug, thiserror::Error)]
-pub enum ServeError {
-    /// The CA keys cannot be used.
-    #[error(transparent)]
-    State(#[from] StateError),
-    /// The trust bundles cannot be published.
-    #[error(transparent)]
-    Publish(#[from] PublishError),
-    /// The serving certificate cannot be issued.
-    #[error(transparent)]
-    ServingCertificate(#[from] ServingCertificateError),
-    /// The client for polling instances cannot be created.
-    #[error(transparent)]
-    Health(#[from] HealthClientError),
-    /// The settings for the management API are invalid.
-    #[error(transparent)]
-    Management(#[from] ManagementError),
-    /// The address is in use or not local.
-    #[error("cannot listen on {address}; set --listen-address to a free local address")]
-    Listen {
-        /// The address.
-        address: SocketAddr,
-        /// The cause.
-        #[source]
-        source: std::io::Error,
-    },
-}
 
 /// Binds the listen address and serves until `stop` is canceled. Runs on the calling thread.
 pub async fn serve(
@@ -189,35 +106,6 @@ async fn serve_directories(
         () = serving => Ok(()),
         never = publishing => never,
         never = rotations.run() => match never {},
-    }
-}
-
-/// The status reason of a healthy replica.
-pub(crate) fn serving_reason(address: SocketAddr) -> String {
-    format!("serving on https://{address}")
-}
-
-/// Serves the API until `stop` is canceled, and renews the serving certificate.
-pub(crate) async fn sign<I: Authenticator + 'static>(
-    listener: TcpListener,
-    service: SigningService<I>,
-    mut cert: ServingCertificate,
-    address: SocketAddr,
-    registry: StatusRegistry,
-    stop: CancellationToken,
-) {
-    let handler = move |request| service.clone().handle(request);
-    let serving = net_http::serve(listener, Some(cert.source()), Limits::default(), handler, stop);
-    registry.enter(State::Running, &serving_reason(address));
-    let renewing = async {
-        loop {
-            cert.renew_if_due(OffsetDateTime::now_utc());
-            base_wait::next_tick(CHECK_INTERVAL).await;
-        }
-    };
-    tokio::select! {
-        () = serving => {}
-        () = renewing => {}
     }
 }
 

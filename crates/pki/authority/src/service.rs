@@ -285,13 +285,13 @@ impl<I: Authenticator> SigningService<I> {
 
 /// Maximum logged length of a client-supplied method or path. No valid path is longer.
 const MAX_LOGGED_LENGTH: usize = 100;
-const UNKNOWN_REMEDY: &str = "check that --caller-token-file holds a token of this control plane";
+const UNKNOWN_REMEDY: &str = "check that credentials.tokenFile holds a token of this control plane";
 const POD_REMEDY: &str = "send the current token that kubelet mounts into a Pod of this release";
 const REVIEW_REMEDY: &str = "if kubelet mounted this token, the management cluster's published keys cannot verify its tokens: set certificateAuthority.tokenReview.enabled";
 const EXPIRED_REMEDY: &str =
     "check that `pilothouse up`, which renews tokens, is running and that the clock is correct";
 const FORBIDDEN_REMEDY: &str = "use the token of the component that needs it";
-const RECIPIENT_REMEDY: &str = "set --backup-recipient on the certificate-authority";
+const RECIPIENT_REMEDY: &str = "set backup.recipients on the certificate-authority";
 const RETRY_REMEDY: &str = "retry later; see the certificate-authority's log and /statusz for the cause";
 
 fn segments(request: &Request) -> Vec<&str> {

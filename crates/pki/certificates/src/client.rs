@@ -88,7 +88,7 @@ pub enum RequestError {
     },
     /// The response is not in the format of the certificate-authority.
     #[error(
-        "unexpected response (HTTP {status}) from {url}; check that --authority-url points to the certificate-authority"
+        "unexpected response (HTTP {status}) from {url}; check that peers.certificate-authority.url points to the certificate-authority"
     )]
     UnexpectedResponse {
         /// The request URL.

@@ -3,7 +3,7 @@
 //! Changes are sent over a channel. The receiver decides whether to restart the child.
 
 mod conditions;
-mod outbox;
+pub(crate) mod outbox;
 mod state;
 
 use std::path::PathBuf;
@@ -11,20 +11,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base_fs::FileError;
-use base_wait::{Backoff, Pace, Progress, wait_for};
+use base_wait::{Backoff, CheckResult, Condition, Pace, Progress, wait_for};
 use net_health::{ReloadBehavior, StatusRegistry};
 use time::OffsetDateTime;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::conditions::{BundlePublished, CertificateIssued, KeysReceived};
+use self::conditions::{BundlePublished, KeysReceived};
 use self::outbox::Outbox;
 use self::state::CertificateState;
 use crate::store::MAX_FILE_SIZE;
 use crate::{
     Authority, AuthorityClient, CertificateInfo, NewCertificate, Observed, ParseError, Profile,
-    RenewalDecision, RenewalReason, RequestError, RequiredKeys, RuntimeDirectory, SharedKeySet, evaluate,
+    RenewalDecision, RenewalReason, RequestError, RequiredKeys, RuntimeDirectory, evaluate,
 };
+
+pub use self::outbox::{Change, Changed};
 
 /// How often expiry times and the published bundles are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,26 +60,6 @@ pub struct RenewerConfig {
     /// The trust bundles that the child reads, and how it reloads them. The bundles of the CAs that
     /// sign the required certificates are always copied.
     pub bundles: Vec<(Authority, ReloadBehavior)>,
-}
-
-/// A change to the files in the runtime directory.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Change {
-    /// The item that changed.
-    pub what: Changed,
-    /// How the child loads the change.
-    pub reload: ReloadBehavior,
-}
-
-/// An item in the runtime directory that has changed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Changed {
-    /// A certificate was replaced.
-    Certificate(Profile),
-    /// A trust bundle was replaced.
-    Bundle(Authority),
-    /// A new generation of a shared key set changed a file that the child reads.
-    Keys(SharedKeySet),
 }
 
 /// A permanent failure of the [`CertificateRenewer`].
@@ -464,5 +446,27 @@ impl CertificateRenewer {
         if let Some(status) = cert.status() {
             self.status_registry.certificate(status);
         }
+    }
+}
+
+/// A usable certificate has been issued.
+struct CertificateIssued<'a> {
+    profile: Profile,
+    renewer: &'a CertificateRenewer,
+    /// A certificate from an earlier attempt that is not valid yet by the local clock.
+    early: Option<NewCertificate>,
+    reason: String,
+}
+
+impl Condition for CertificateIssued<'_> {
+    type Output = (NewCertificate, CertificateInfo);
+
+    fn awaits(&self) -> String {
+        format!("the certificate {} from the certificate-authority ({})", self.profile, self.reason)
+    }
+
+    async fn check(&mut self) -> CheckResult<(NewCertificate, CertificateInfo)> {
+        let issued = self.renewer.issue(self.profile, &mut self.early).await;
+        issued.map_or_else(|error| CheckResult::NotYet(error.to_string()), CheckResult::Met)
     }
 }

@@ -16,6 +16,20 @@ const DEBOUNCE: Duration = Duration::from_secs(2);
 /// loading new certificates.
 const FILE_LOCK_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
+/// A restart lock was not acquired.
+#[derive(Debug, thiserror::Error)]
+pub enum LockError {
+    /// The replica with this name holds the lock.
+    #[error("{0} is restarting its child")]
+    Held(String),
+    /// The lock file cannot be used.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The holder is unknown, for this reason.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
 /// A lock that serializes restarts across the replicas of a component.
 pub trait RestartLock {
     /// Held from before the child's SIGTERM until the child is ready again. Dropping the guard
@@ -28,9 +42,8 @@ pub trait RestartLock {
     /// How long a replica waits before it restarts without the lock. `None` waits forever.
     fn timeout(&self) -> Option<Duration>;
 
-    /// Acquires the lock if it is free. The error is a status line that names the holder, or says
-    /// why the holder is unknown.
-    fn try_acquire(&mut self) -> impl Future<Output = Result<Self::Guard, String>>;
+    /// Acquires the lock if it is free.
+    fn try_acquire(&mut self) -> impl Future<Output = Result<Self::Guard, LockError>>;
 }
 
 /// Waits 2 s for further changes, then acquires the lock.
@@ -79,16 +92,16 @@ impl RestartLock for FileRestartLock {
         Some(FILE_LOCK_TIMEOUT)
     }
 
-    async fn try_acquire(&mut self) -> Result<FileLock, String> {
+    async fn try_acquire(&mut self) -> Result<FileLock, LockError> {
         if let Some(directory) = self.lock_file.parent() {
-            base_fs::create_private_directory(directory).map_err(|error| error.to_string())?;
+            base_fs::create_private_directory(directory)?;
         }
         match FileLock::acquire(&self.lock_file) {
             Ok(lock) => Ok(lock),
             Err(FileError::Locked { holder: Some(pid), .. }) => {
-                Err(format!("process {pid} is restarting its child"))
+                Err(LockError::Held(format!("process {pid}")))
             }
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.into()),
         }
     }
 }
@@ -107,7 +120,7 @@ impl<T: RestartLock> Condition for LockAcquired<'_, T> {
     async fn check(&mut self) -> CheckResult<T::Guard> {
         match self.lock.try_acquire().await {
             Ok(guard) => CheckResult::Met(guard),
-            Err(message) => CheckResult::NotYet(message),
+            Err(error) => CheckResult::NotYet(error.to_string()),
         }
     }
 }

@@ -104,30 +104,3 @@ impl DesiredKeys {
             .fold(first, |desired, target| desired.with(target, self.of(target).max(other.of(target))))
     }
 }
-
-/// What cluster-bootstrap reports during a CA rotation, as the text `FINGERPRINT: NODES`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodesOnOldAuthority {
-    /// The fingerprint of the new cluster CA.
-    pub new_authority: String,
-    /// The nodes that have not moved to it, for a status message. Empty if there are none.
-    pub nodes: String,
-}
-
-impl NodesOnOldAuthority {
-    /// The key in the `details` of `/statusz`.
-    pub const DETAIL: &str = "nodesWithoutNewCA";
-
-    /// Parses the text that `Display` writes.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        let (new_authority, nodes) = text.split_once(':')?;
-        Some(Self { new_authority: new_authority.to_owned(), nodes: nodes.trim().to_owned() })
-    }
-}
-
-impl fmt::Display for NodesOnOldAuthority {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}: {}", self.new_authority, self.nodes)
-    }
-}

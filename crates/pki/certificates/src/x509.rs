@@ -153,7 +153,7 @@ fn signer(certificate: &X509Certificate<'_>, bundle_pem: &[u8]) -> Result<Option
 }
 
 /// x509-parser does not verify signatures with P-521.
-fn is_signed_by(certificate: &X509Certificate<'_>, authority: &X509Certificate<'_>) -> bool {
+pub(crate) fn is_signed_by(certificate: &X509Certificate<'_>, authority: &X509Certificate<'_>) -> bool {
     let key = authority.public_key();
     certificate.verify_signature(Some(key)).is_ok()
         || UnparsedPublicKey::new(&ECDSA_P521_SHA512_ASN1, &key.subject_public_key.data)
@@ -187,11 +187,11 @@ fn contents(certificate: &X509Certificate<'_>) -> Result<CertificateContents, Pa
     })
 }
 
-fn common_name(name: &x509_parser::x509::X509Name<'_>) -> String {
+pub(crate) fn common_name(name: &x509_parser::x509::X509Name<'_>) -> String {
     name.iter_common_name().next().and_then(|name| name.as_str().ok()).unwrap_or_default().to_owned()
 }
 
-fn subject_alt_name(name: &GeneralName<'_>) -> Result<SubjectAltName, ParseError> {
+pub(crate) fn subject_alt_name(name: &GeneralName<'_>) -> Result<SubjectAltName, ParseError> {
     match name {
         GeneralName::DNSName(name) => Ok(SubjectAltName::Dns((*name).to_owned())),
         GeneralName::IPAddress(bytes) => {

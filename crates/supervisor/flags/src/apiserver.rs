@@ -86,21 +86,16 @@ pub struct ApiserverFlags {
 }
 
 pub(crate) const RESERVED_SERVICE_SUBNET: Reservation =
-    Reservation::because("several components must agree on it")
-        .value("network.serviceSubnets")
-        .flag("--service-subnet");
+    Reservation::because("several components must agree on it").value("network.serviceSubnets");
 const ADDRESS: &str = "probes and other replicas must reach the API server there";
 const RESERVED_ISSUER: Reservation = Reservation::because("the supervisor derives other flags from it")
-    .value("apiServer.serviceAccountIssuers")
-    .flag("--service-account-issuer");
+    .value("apiServer.serviceAccountIssuers");
 const RESERVED_JWT: Reservation =
     Reservation::because("the supervisor generates the AuthenticationConfiguration")
-        .value("apiServer.jwtAuthenticators")
-        .flag("--jwt-authenticators");
+        .value("apiServer.jwtAuthenticators");
 const RESERVED_ENCRYPTION: Reservation =
     Reservation::because("the supervisor generates the EncryptionConfiguration")
-        .value("apiServer.encryption")
-        .flag("--encrypted-resource or --kms-socket");
+        .value("apiServer.encryption");
 const RESERVED_DRAIN: Reservation = Reservation::because("the shutdown timeout depends on it");
 const RESERVED_REQUEST_TIMEOUT: Reservation =
     Reservation::because("encryption key rotation and the shutdown timeout depend on its value");
@@ -108,30 +103,14 @@ const RESERVED_REQUEST_TIMEOUT: Reservation =
 const RESERVED: Reserved = &[
     (
         "etcd-servers",
-        Reservation::because("the API server must use the control plane's own etcd")
-            .supervisor("--etcd-endpoint"),
+        Reservation::because("the supervisor probes the same etcd").value("etcd.external.endpoints"),
     ),
     ("etcd-cafile", FILE),
     ("etcd-certfile", FILE),
     ("etcd-keyfile", FILE),
-    (
-        "bind-address",
-        Reservation::because(ADDRESS)
-            .value("listenAddress")
-            .up("--advertise-address")
-            .supervisor("--bind-address"),
-    ),
-    (
-        "secure-port",
-        Reservation::because(ADDRESS)
-            .value("apiServer.service.port")
-            .up("--port")
-            .supervisor("--secure-port"),
-    ),
-    (
-        "advertise-address",
-        Reservation::because(ADDRESS).value("apiServer.externalAddresses").flag("--advertise-address"),
-    ),
+    ("bind-address", Reservation::because(ADDRESS).value("listenAddress")),
+    ("secure-port", Reservation::because(ADDRESS).value("apiServer.service.port")),
+    ("advertise-address", Reservation::because(ADDRESS).value("apiServer.externalAddresses")),
     (
         "endpoint-reconciler-type",
         Reservation::because("cluster-bootstrap manages the endpoints of the `kubernetes` Service"),
@@ -159,26 +138,13 @@ const RESERVED: Reserved = &[
     (
         "anonymous-auth",
         Reservation::because("anonymous requests are already limited to health checks and cluster-info")
-            .value("apiServer.anonymousIssuerDiscovery")
-            .flag("--anonymous-issuer-discovery"),
+            .value("apiServer.anonymousIssuerDiscovery"),
     ),
     ("oidc-*", RESERVED_JWT),
     ("encryption-provider-config", RESERVED_ENCRYPTION),
     ("encryption-provider-config-automatic-reload", RESERVED_ENCRYPTION),
-    (
-        "shutdown-delay-duration",
-        RESERVED_DRAIN
-            .value("apiServer.shutdown.delay")
-            .up("--supervisor-argument kube-apiserver=--shutdown-delay=DURATION")
-            .supervisor("--shutdown-delay"),
-    ),
-    (
-        "shutdown-watch-termination-grace-period",
-        RESERVED_DRAIN
-            .value("apiServer.shutdown.watchGracePeriod")
-            .up("--supervisor-argument kube-apiserver=--watch-grace-period=DURATION")
-            .supervisor("--watch-grace-period"),
-    ),
+    ("shutdown-delay-duration", RESERVED_DRAIN.value("apiServer.shutdown.delay")),
+    ("shutdown-watch-termination-grace-period", RESERVED_DRAIN.value("apiServer.shutdown.watchGracePeriod")),
     ("request-timeout", RESERVED_REQUEST_TIMEOUT),
 ];
 
@@ -186,7 +152,7 @@ const RESERVED: Reserved = &[
 const EGRESS_FLAG: &str = "egress-selector-config-file";
 const RESERVED_EGRESS: Reservation =
     Reservation::because("the supervisor generates the EgressSelectorConfiguration for konnectivity")
-        .supervisor("--direct-egress");
+        .value("apiServer.directEgress");
 
 pub(crate) const RULES: Rules = Rules {
     reserved: &[RESERVED],

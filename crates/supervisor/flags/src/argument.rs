@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::reserved::{self, Interface, Reservation, Reserved};
+use crate::reserved::{self, Reservation, Reserved};
 
 /// A rejected extra argument.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -14,7 +14,7 @@ pub enum ArgumentError {
         argument: String,
     },
     /// A flag that only the supervisor may set.
-    #[error("{}", self.explain(Interface::Supervisor))]
+    #[error("--{flag} is not allowed as an extra argument: {reservation}")]
     Reserved {
         /// The flag's name without dashes.
         flag: String,
@@ -22,7 +22,7 @@ pub enum ArgumentError {
         reservation: Reservation,
     },
     /// An environment variable that stands for a reserved flag.
-    #[error("{}", self.explain(Interface::Supervisor))]
+    #[error("the environment variable {name} is not allowed: {reservation}")]
     ReservedVariable {
         /// The variable's name.
         name: String,
@@ -39,22 +39,6 @@ pub enum ArgumentError {
         /// The flag's name without dashes.
         flag: String,
     },
-}
-
-impl ArgumentError {
-    /// Returns the message with a remedy for a user of `interface`.
-    #[must_use]
-    pub fn explain(&self, interface: Interface) -> String {
-        match self {
-            Self::Reserved { flag, reservation } => {
-                format!("--{flag} is not allowed as an extra argument: {}", reservation.explain(interface))
-            }
-            Self::ReservedVariable { name, reservation } => {
-                format!("the environment variable {name} is not allowed: {}", reservation.explain(interface))
-            }
-            Self::NotAFlag { .. } | Self::Conflict { .. } => self.to_string(),
-        }
-    }
 }
 
 /// The merge rules of a component. By default, a user's flag replaces the supervisor's.
@@ -152,8 +136,14 @@ pub(crate) fn entries(user: &[String], flag: &str) -> Result<Vec<String>, Argume
     Ok(values.flat_map(|value| value.split(',')).map(|entry| entry.trim().to_owned()).collect())
 }
 
-/// Parses `--flag=value`, `--flag value`, `--flag` and Go's single-dash forms.
-pub(crate) fn parse(user: &[String]) -> Result<Vec<(String, Option<String>)>, ArgumentError> {
+/// Returns the value of the last occurrence of `flag`, which is given without dashes.
+#[must_use]
+pub fn flag_value(user: &[String], flag: &str) -> Option<String> {
+    parse(user).ok()?.into_iter().rfind(|(name, _)| name == flag)?.1
+}
+
+/// Parses `--flag=value`, `--flag value`, `--flag` and Go's single-dash forms into names and values.
+pub fn parse(user: &[String]) -> Result<Vec<(String, Option<String>)>, ArgumentError> {
     let mut flags: Vec<(String, Option<String>)> = Vec::new();
     for argument in user {
         let Some(stripped) = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-')) else {
@@ -186,7 +176,7 @@ mod tests {
 
     const RULES: Rules = Rules {
         reserved: &[
-            &[("etcd-servers", Reservation::because("it is ours").supervisor("--etcd-endpoint"))],
+            &[("etcd-servers", Reservation::because("it is ours").value("etcd.external.endpoints"))],
             &[("oidc-*", reserved::FILE)],
         ],
         extended: &["enable-admission-plugins"],
@@ -260,7 +250,7 @@ mod tests {
         }
         assert_eq!(
             join(&["--etcd-servers=x"]).unwrap_err().to_string(),
-            "--etcd-servers is not allowed as an extra argument: it is ours; set the supervisor's --etcd-endpoint instead"
+            "--etcd-servers is not allowed as an extra argument: it is ours; set etcd.external.endpoints instead"
         );
     }
 

@@ -42,12 +42,7 @@ const RESERVED: Reserved = &[
     ("service-account-private-key-file", FILE),
     ("cluster-signing-cert-file", RESERVED_SIGNING),
     ("cluster-signing-key-file", RESERVED_SIGNING),
-    (
-        "cluster-cidr",
-        Reservation::because("several components must agree on it")
-            .value("network.podSubnets")
-            .flag("--pod-subnet"),
-    ),
+    ("cluster-cidr", Reservation::because("several components must agree on it").value("network.podSubnets")),
     ("service-cluster-ip-range", RESERVED_SERVICE_SUBNET),
 ];
 

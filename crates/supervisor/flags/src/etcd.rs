@@ -63,17 +63,13 @@ const RESERVED_CLUSTER: Reservation = Reservation::because(
     "the supervisor chooses how this member starts, from the cluster record and the live member list",
 );
 const RESERVED_ADDRESS: Reservation =
-    Reservation::because("the supervisors and the API servers must reach the member there")
-        .supervisor("--member, --listen-address or --http-port");
+    Reservation::because("the supervisors and the API servers must reach the member there");
 
 pub(crate) const RESERVED: Reserved = &[
-    ("name", Reservation::because("the member has the name of its instance").supervisor("--instance-name")),
+    ("name", Reservation::because("the member has the name of its instance")),
     (
         "data-dir",
-        Reservation::because("the supervisor inspects the data before each start")
-            .value("etcd.storage")
-            .up("--state-dir")
-            .supervisor("--data-directory"),
+        Reservation::because("the supervisor inspects the data before each start").value("etcd.storage"),
     ),
     (
         "wal-dir",
@@ -81,12 +77,7 @@ pub(crate) const RESERVED: Reserved = &[
             "the write-ahead log must stay in the data directory, so that a lost or moved volume is detected",
         ),
     ),
-    (
-        "config-file",
-        Reservation::because("etcd would ignore every other argument")
-            .value("etcd.extraArgs")
-            .up("--etcd-argument"),
-    ),
+    ("config-file", Reservation::because("etcd would ignore every other argument").value("etcd.extraArgs")),
     ("listen-peer-urls", RESERVED_ADDRESS),
     ("initial-advertise-peer-urls", RESERVED_ADDRESS),
     ("listen-client-urls", RESERVED_ADDRESS),
@@ -96,13 +87,7 @@ pub(crate) const RESERVED: Reserved = &[
     ("discovery*", RESERVED_CLUSTER),
     ("force-new-cluster", RESERVED_CLUSTER),
     ("strict-reconfig-check", Reservation::because("without it, a membership change can break the quorum")),
-    (
-        "quota-backend-bytes",
-        Reservation::because("defragmentation depends on it")
-            .value("etcd.quota")
-            .up("--supervisor-argument etcd=--quota-backend-bytes=BYTES")
-            .supervisor("--quota-backend-bytes"),
-    ),
+    ("quota-backend-bytes", Reservation::because("defragmentation depends on it").value("etcd.quota")),
     ("cert-file", FILE),
     ("key-file", FILE),
     ("client-cert-file", FILE),

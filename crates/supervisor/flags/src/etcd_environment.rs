@@ -54,7 +54,6 @@ pub fn with_etcd_environment(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Interface;
 
     fn with(name: &str, value: &str) -> Result<String, ArgumentError> {
         let arguments = ["--log-format=json", "--feature-gates=A=true"].map(str::to_owned).to_vec();
@@ -80,7 +79,7 @@ mod tests {
     #[test]
     fn reserved_and_conflicting_variables_are_rejected() {
         let error = with("ETCD_QUOTA_BACKEND_BYTES", "1").unwrap_err();
-        assert!(error.explain(Interface::Chart).ends_with("set etcd.quota instead"), "{error}");
+        assert!(error.to_string().ends_with("set etcd.quota instead"), "{error}");
         assert!(matches!(with("ETCD_CONFIG_FILE", "/a"), Err(ArgumentError::ReservedVariable { .. })));
         assert!(matches!(with("ETCD_SNAPSHOT_COUNT", "2"), Err(ArgumentError::Conflict { .. })));
     }

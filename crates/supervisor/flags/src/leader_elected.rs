@@ -40,8 +40,7 @@ pub struct LeaderElectedFlags {
 }
 
 const RESERVED_API_SERVER: Reservation =
-    Reservation::because("the component must use the control plane's own API servers")
-        .supervisor("--api-server");
+    Reservation::because("the component must use the control plane's own API servers");
 const RESERVED_LISTEN: Reservation = Reservation::because("the supervisor probes the component there");
 const RESERVED_LEASE: Reservation = Reservation::because(
     "the supervisor releases the default leader Lease when the component exits, so all replicas must use it",
@@ -53,8 +52,8 @@ pub(crate) const RESERVED: Reserved = &[
     ("master", RESERVED_API_SERVER),
     ("authentication-kubeconfig", RESERVED_API_SERVER),
     ("authorization-kubeconfig", RESERVED_API_SERVER),
-    ("bind-address", RESERVED_LISTEN.value("listenAddress").supervisor("--bind-address")),
-    ("secure-port", RESERVED_LISTEN.supervisor("--secure-port")),
+    ("bind-address", RESERVED_LISTEN.value("listenAddress")),
+    ("secure-port", RESERVED_LISTEN),
     ("tls-cert-file", FILE),
     ("tls-private-key-file", FILE),
     ("cert-dir", FILE),

@@ -12,6 +12,7 @@ mod controller_manager;
 mod encryption;
 mod etcd;
 mod etcd_environment;
+mod extra_arguments;
 mod konnectivity;
 mod leader_elected;
 mod peer_proxy;
@@ -21,7 +22,7 @@ pub mod skew;
 mod version;
 
 pub use apiserver::{ApiserverFlags, EtcdClientFiles, ServiceAccountFiles, kube_apiserver};
-pub use argument::ArgumentError;
+pub use argument::{ArgumentError, flag_value, parse as parse_flags};
 pub use authentication::{ANONYMOUS_PATHS, authentication_configuration};
 pub use client_go::client_go_environment;
 pub use cloud_controller_manager::{CloudControllerManagerFlags, cloud_controller_manager};
@@ -32,8 +33,9 @@ pub use encryption::{
 };
 pub use etcd::{EtcdFlags, InitialClusterState, TlsServerFiles, etcd};
 pub use etcd_environment::{EtcdCommand, with_etcd_environment};
+pub use extra_arguments::{check_extra_arguments, reserved_flags};
 pub use konnectivity::{KonnectivityFlags, konnectivity_server};
 pub use leader_elected::{LeaderElectedFlags, RequestHeader};
-pub use reserved::{Interface, Reservation, check_extra_arguments, reserved_flags};
+pub use reserved::Reservation;
 pub use scheduler::{SchedulerFlags, kube_scheduler};
 pub use version::{EtcdVersion, KubernetesVersion, Release, VersionError};

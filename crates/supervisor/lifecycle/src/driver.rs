@@ -117,6 +117,7 @@ impl Reporter<'_> {
         self.state.set(state);
         if state == State::Running {
             self.registry.detail(LAST_CRASH_DETAIL, "");
+            self.registry.signal(|it| it.crashed = false);
         }
         self.registry.enter(state, reason);
     }
@@ -366,6 +367,7 @@ impl<'a, S: Supervised> Driver<'a, S> {
         } else {
             self.supervised.record_exit(&description);
             self.reporter.registry.detail(LAST_CRASH_DETAIL, &description);
+            self.reporter.registry.signal(|it| it.crashed = true);
         }
         self.machine.explain_exit(error);
         if was_delayed && self.supervised.restart_after_crash(exit) {

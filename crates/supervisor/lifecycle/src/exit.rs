@@ -102,8 +102,8 @@ These are the exit codes of the supervisors, `certificate-authority` and `cluste
 |---|---|
 | 0 | A requested stop finished cleanly, or a one-shot command succeeded. |
 | {unexpected_zero} | A general failure. Also used if the child kept exiting with code 0 without a stop request. |
-| 2 | The command line is invalid. |
-| {EXIT_CODE_CONFIG} | The settings are invalid, and a restart would fail again (`EX_CONFIG`). In a Pod, the supervisor first reports the reason on `/statusz` and as an Event for five minutes. |
+| 2 | A flag or subcommand is unknown or incomplete. |
+| {EXIT_CODE_CONFIG} | The settings are invalid, and a restart would fail again (`EX_CONFIG`). An invalid [key](configuration.md) fails `run` and `check` at once. If the child's binary or arguments are rejected in a Pod, the supervisor first reports the reason on `/statusz` and as an Event for five minutes. |
 | {EXIT_CODE_CANNOT_EXECUTE} | The child's binary cannot be executed. |
 | {EXIT_CODE_NOT_FOUND} | The child's binary does not exist. |
 | {EXIT_CODE_INTERRUPTED} | A one-shot command was interrupted. |

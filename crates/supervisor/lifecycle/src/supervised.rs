@@ -61,7 +61,9 @@ pub trait Supervised {
     ///
     /// Called before an optional restart is requested. [`Supervised::delay_shutdown`] checks again
     /// when the restart begins.
-    fn can_restart(&self) -> impl Future<Output = Result<(), String>>;
+    fn can_restart(&self) -> impl Future<Output = Result<(), String>> {
+        std::future::ready(Ok(()))
+    }
 
     /// Returns how long a leader lets the other replicas restart first, if it cannot query their
     /// progress.
@@ -85,7 +87,9 @@ pub trait Supervised {
     }
 
     /// Resolves with a reason if waiting for the child to exit after SIGTERM becomes futile.
-    fn shutdown_is_futile(&self) -> impl Future<Output = String>;
+    fn shutdown_is_futile(&self) -> impl Future<Output = String> {
+        std::future::pending()
+    }
 
     /// Resolves with a reason once the child is not needed. The driver then sends SIGTERM before any
     /// other task runs.

@@ -49,8 +49,10 @@ impl ServingApiServers {
         match url.as_ref().and_then(reqwest::Url::domain) {
             Some(name) => Ok(Self::Service { replicas, server_name: name.to_owned() }),
             None => Err(RuntimeError::setting(
-                format!("--api-server {api_server} has no DNS name to verify the replicas' certificates for"),
-                "use the form https://NAME:PORT, or list the API servers with --serving-api-server",
+                format!(
+                    "peers.kube-apiserver.url {api_server} has no DNS name to verify the replicas' certificates for"
+                ),
+                "use the form https://NAME:PORT, or list the API servers in peers.kube-apiserver.replicas",
             )),
         }
     }
@@ -93,19 +95,17 @@ impl ApiServer {
         }
     }
 
-    /// Resolves the address. The error is a status message.
-    pub async fn address(&self) -> Result<SocketAddr, String> {
-        let url = match self {
+    /// Resolves the address.
+    pub async fn address(&self) -> Result<SocketAddr, ResolveError> {
+        let text = match self {
             Self::Replica { address, .. } => return Ok(*address),
-            Self::At(url) => reqwest::Url::parse(url).map_err(|error| format!("{url}: {error}"))?,
+            Self::At(url) => url,
         };
-        let (Some(host), Some(port)) = (url.host_str(), url.port_or_known_default()) else {
-            return Err(format!("{url} has no host"));
-        };
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let found = tokio::net::lookup_host((host, port)).await;
-        let mut found = found.map_err(|error| format!("{host} has no address: {error}"))?;
-        found.next().ok_or_else(|| format!("{host} has no address"))
+        let missing = |cause| ResolveError::NoAddress(text.clone(), cause);
+        let url = reqwest::Url::parse(text).map_err(|error| missing(Some(std::io::Error::other(error))))?;
+        let (host, port) = url.host_str().zip(url.port_or_known_default()).ok_or_else(|| missing(None))?;
+        let found = tokio::net::lookup_host((host.trim_matches(['[', ']']), port)).await;
+        found.map_err(|error| missing(Some(error)))?.next().ok_or_else(|| missing(None))
     }
 
     /// Returns the URL to dial. Unlike [`Self::url`], it contains the address.

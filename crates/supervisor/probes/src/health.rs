@@ -2,11 +2,11 @@
 
 mod response;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use net_tls::{CachedClient, TlsFiles, http_client};
+use net_tls::{CachedClient, TlsFiles, http_client, unverified_probe_client};
 use reqwest::RequestBuilder;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -31,9 +31,20 @@ pub struct HealthProbe {
 /// How a probe authenticates.
 #[derive(Debug)]
 enum Caller {
-    Anonymous { authority: PathBuf },
+    Anonymous {
+        authority: PathBuf,
+    },
     Privileged(TlsFiles),
-    Client { files: TlsFiles, server: ApiServer, timeout: Duration },
+    /// `next` is the index of the identity to use. One past the end is anonymous.
+    Adopted {
+        identities: Vec<TlsFiles>,
+        next: Cell<usize>,
+    },
+    Client {
+        files: TlsFiles,
+        server: ApiServer,
+        timeout: Duration,
+    },
 }
 
 impl HealthProbe {
@@ -48,6 +59,13 @@ impl HealthProbe {
     #[must_use]
     pub fn privileged(url: String, front_proxy: TlsFiles) -> Self {
         Self::of(url, Caller::Privileged(front_proxy))
+    }
+
+    /// Returns a probe of a local API server whose CA, names and authentication are unknown. After
+    /// each 401, it tries the next of `identities`, or none.
+    #[must_use]
+    pub fn adopted(url: String, identities: Vec<TlsFiles>) -> Self {
+        Self::of(url, Caller::Adopted { identities, next: Cell::new(0) })
     }
 
     /// Returns a probe of `server`'s /readyz with a client certificate and a request `timeout`.
@@ -69,7 +87,7 @@ impl HealthProbe {
             None => match self.client().await {
                 Ok(client) => {
                     let request = match self.caller {
-                        Caller::Privileged(_) => privileged(client.get(&self.url)),
+                        Caller::Privileged(_) | Caller::Adopted { .. } => privileged(client.get(&self.url)),
                         Caller::Anonymous { .. } | Caller::Client { .. } => client.get(&self.url),
                     };
                     AbortOnDropHandle::new(tokio::spawn(send(request)))
@@ -78,7 +96,15 @@ impl HealthProbe {
             },
         };
         match tokio::time::timeout(wait, &mut in_progress).await {
-            Ok(Ok(response)) => Some(response),
+            Ok(Ok(response)) => {
+                if let (Caller::Adopted { identities, next }, HealthResponse::Other(401)) =
+                    (&self.caller, &response)
+                {
+                    next.set((next.get() + 1) % (identities.len() + 1));
+                    self.client.take();
+                }
+                Some(response)
+            }
             Ok(Err(_canceled)) => Some(HealthResponse::Unreachable("the request was canceled".to_owned())),
             Err(_elapsed) => {
                 *self.in_progress.borrow_mut() = Some(in_progress);
@@ -97,10 +123,14 @@ impl HealthProbe {
         let cached = self.client.take();
         let files = match &self.caller {
             Caller::Anonymous { authority } => vec![authority.as_path()],
+            Caller::Adopted { identities, .. } => identities.iter().flat_map(TlsFiles::paths).collect(),
             Caller::Privileged(files) | Caller::Client { files, .. } => files.paths().to_vec(),
         };
         let make = async || match &self.caller {
             Caller::Anonymous { authority } => http_client(authority, None, REQUEST_TIMEOUT),
+            Caller::Adopted { identities, next } => {
+                unverified_probe_client(identities.get(next.get()), REQUEST_TIMEOUT)
+            }
             Caller::Privileged(files) => http_client(&files.authority, Some(files), REQUEST_TIMEOUT),
             Caller::Client { files, server, timeout } => server.client(files, *timeout),
         };

@@ -1,65 +1,38 @@
-//! The `main` function of every supervisor and service, with the subcommands `run` and `install`.
+//! The `main` function of every supervisor and service, with the subcommands `run`, `check` and `install`.
 
 use std::future::Future;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base_names::Component;
 use base_process::{InstalledSignals, Signals};
 use base_telemetry::error_chain;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use supervisor_lifecycle::{EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED, Supervised};
+use supervisor_config::{Config, ConfigError, ValueArguments};
+use supervisor_lifecycle::{EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED};
 use tokio::task::LocalSet;
-use tokio_util::sync::CancellationToken;
 
-use crate::Credentials;
-use crate::arguments::{CommonArguments, SupervisionArguments};
-use crate::context::Context;
+use crate::component::{Service, SupervisedComponent};
+use crate::context::ChildBinary;
 use crate::error::RuntimeError;
 use crate::run::{run_service, run_supervisor};
+use crate::settings::Settings;
 
 /// Time that blocking threads get at exit. Long enough to write a small file.
 const THREAD_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// A component with an upstream child process. Implemented by the flags of its supervisor.
-pub trait SupervisedComponent: Args {
-    /// The component.
-    const COMPONENT: Component;
-    /// The first line of `--help`.
-    const ABOUT: &'static str;
-    /// The component-specific hooks that the lifecycle calls.
-    type Supervised: Supervised;
+/// The keys that apply to an adopted kube-apiserver.
+#[rustfmt::skip]
+const ADOPTED_KEYS: &[&str] = &[
+    "logging", "listenAddress", "featureGates", "management", "state.restartLock", "peers.kube-apiserver",
+    "instance.name", "instance.addresses", "instance.podUID", "instance.ports.health",
+    "instance.runtimeDirectory", "instance.terminationMessagePath",
+    "apiServer.certSANs", "apiServer.extraArgs", "apiServer.minRestartDelay", "apiServer.supervision",
+];
 
-    /// Returns the certificates, keys and trust bundles that the component needs.
-    fn credentials(&self) -> Credentials;
-
-    /// Returns the default timeouts and the exit statuses that count as clean.
-    fn policy(&self) -> supervisor_lifecycle::Configuration;
-
-    /// Creates the lifecycle hooks. The certificates may not exist yet.
-    fn supervised(self, context: Context) -> Result<Self::Supervised, RuntimeError>;
-}
-
-/// A Pilothouse service without a child process. Implemented by the flags of its binary.
-pub trait Service: Args {
-    /// The component.
-    const COMPONENT: Component;
-    /// The first line of `--help`.
-    const ABOUT: &'static str;
-
-    /// Returns the certificates, keys and trust bundles that the service needs.
-    fn credentials(&self) -> Credentials;
-
-    /// Runs until `stop` is canceled. The certificates exist. An error terminates the process.
-    fn serve(
-        self,
-        context: Context,
-        stop: CancellationToken,
-    ) -> impl Future<Output = Result<(), RuntimeError>>;
-}
-
-/// One-shot subcommands that a binary has in addition to `run` and `install`.
+/// One-shot subcommands that a binary has in addition to `run`, `check` and `install`.
 pub trait ExtraCommand: Subcommand {
     /// Runs the subcommand and returns the exit code. A shutdown signal drops the future.
     fn execute(self) -> impl Future<Output = Result<u8, FatalError>>;
@@ -89,6 +62,8 @@ struct CommandLine<R: Args, C: Subcommand> {
 enum Action<R: Args, C: Subcommand> {
     /// Run the component until SIGTERM or SIGINT
     Run(Box<R>),
+    /// Validate the arguments of `run` without starting anything. Exits with 78 if they are invalid
+    Check(Box<R>),
     /// Copy this binary into DIR, so that an init container can add it to an unmodified image
     Install {
         /// Destination directory
@@ -100,60 +75,93 @@ enum Action<R: Args, C: Subcommand> {
 }
 
 #[derive(Debug, Args)]
-struct SupervisorRun<A: Args> {
+struct SupervisorArguments {
+    /// Path of the upstream binary, followed by extra flags for it
+    #[arg(last = true, required = true, value_name = "CHILD [FLAGS]")]
+    child: Vec<String>,
     #[command(flatten)]
-    component: A,
-    #[command(flatten)]
-    common: CommonArguments,
-    #[command(flatten)]
-    supervision: SupervisionArguments,
+    values: ValueArguments,
 }
 
-#[derive(Debug, Args)]
-struct ServiceRun<A: Args> {
-    #[command(flatten)]
-    component: A,
-    #[command(flatten)]
-    common: CommonArguments,
-}
-
-/// Runs a supervisor. Call this from `main`.
+/// Runs a supervisor. Call this from `main`. `about` is the first line of `--help`.
 #[must_use]
-pub fn supervisor_main<A: SupervisedComponent>() -> ExitCode {
-    supervisor_main_with::<A, NoExtraCommand>()
+pub fn supervisor_main<A: SupervisedComponent, C: ExtraCommand>(
+    component: Component,
+    about: &'static str,
+) -> ExitCode {
+    let check = |SupervisorArguments { child, values }, will_run: bool| {
+        let mut words = child.into_iter();
+        let (program, given): (_, Vec<_>) = (words.next().unwrap_or_default().into(), words.collect());
+        let mut config = load_config(component, &values, &given)?;
+        let extra_arguments = [config.child_arguments(component), given].concat();
+        if config.adopts(component, &extra_arguments) {
+            Arc::make_mut(&mut config).api_server.extra_args.clone_from(&extra_arguments);
+        } else if !will_run {
+            // `run` rejects these arguments later, when it can report them on /statusz and in an Event.
+            config.validate_arguments(component, &extra_arguments)?;
+        }
+        let own = A::new(component, &config)?;
+        let settings = Settings::new(component, &config, &own.credentials(), own.files())?;
+        Ok((own, config, settings, ChildBinary { program, extra_arguments }))
+    };
+    process_main::<_, C, _, RuntimeError>(
+        component,
+        about,
+        check,
+        async |(own, config, settings, child), signals| {
+            // Unboxed, this future exceeds the compiler's limit for type layouts.
+            Box::pin(run_supervisor(own, config, settings, child, signals)).await
+        },
+    )
 }
 
-/// Runs a supervisor that has extra subcommands. Call this from `main`.
+/// Runs a service. Call this from `main`. `about` is the first line of `--help`.
 #[must_use]
-pub fn supervisor_main_with<A: SupervisedComponent, C: ExtraCommand>() -> ExitCode {
-    process_main::<SupervisorRun<A>, C, _, _>(A::COMPONENT, A::ABOUT, async |run, signals| {
-        // Unboxed, this future exceeds the compiler's limit for type layouts.
-        Box::pin(run_supervisor(run.component, run.common, run.supervision, signals)).await
-    })
+pub fn service_main<A: Service, C: ExtraCommand>(component: Component, about: &'static str) -> ExitCode {
+    let check = |values: ValueArguments, _will_run| {
+        let config = load_config(component, &values, &[])?;
+        let own = A::new(&config)?;
+        let settings = Settings::new(component, &config, &own.credentials(), None)?;
+        Ok((own, settings, config))
+    };
+    process_main::<_, C, _, RuntimeError>(
+        component,
+        about,
+        check,
+        async |(own, settings, config), signals| Box::pin(run_service(own, config, settings, signals)).await,
+    )
 }
 
-/// Runs a service. Call this from `main`.
-#[must_use]
-pub fn service_main<A: Service>() -> ExitCode {
-    service_main_with::<A, NoExtraCommand>()
+/// Reads and validates the configuration of a process. `arguments` are those after its child's path.
+pub fn load_config(
+    component: Component,
+    values: &ValueArguments,
+    arguments: &[String],
+) -> Result<Arc<Config>, ConfigError> {
+    let document = values.document()?;
+    if let Some(key) = document.pod_only_keys()?.first() {
+        return Err(ConfigError::new(key, "only the Pilothouse chart can apply this key; remove it"));
+    }
+    let config = Config::new(&document)?;
+    let arguments = [&config.child_arguments(component), arguments].concat();
+    if let Some(key) = document.key_outside(ADOPTED_KEYS).filter(|_| config.adopts(component, &arguments)) {
+        return Err(ConfigError::new(
+            key,
+            "an API server with --etcd-servers keeps its own flags; use a flag instead",
+        ));
+    }
+    config.validate_for(component, &arguments)?;
+    Ok(Arc::new(config))
 }
 
-/// Runs a service that has extra subcommands. Call this from `main`.
-#[must_use]
-pub fn service_main_with<A: Service, C: ExtraCommand>() -> ExitCode {
-    process_main::<ServiceRun<A>, C, _, _>(A::COMPONENT, A::ABOUT, async |run, signals| {
-        Box::pin(run_service(run.component, run.common, signals)).await
-    })
-}
-
-/// Runs a binary that does not use the common flags. `run` returns the exit code.
-pub fn process_main<R, C, E, F>(component: Component, about: &'static str, run: F) -> ExitCode
-where
-    R: Args,
-    C: ExtraCommand,
-    E: From<RuntimeError> + Into<FatalError>,
-    F: AsyncFnOnce(R, Signals) -> Result<u8, E>,
-{
+/// Runs a binary. `check` turns its arguments into settings, and is told whether `run` will follow.
+/// `run` returns the exit code.
+pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<FatalError>>(
+    component: Component,
+    about: &'static str,
+    check: impl FnOnce(R, bool) -> Result<S, RuntimeError>,
+    run: impl AsyncFnOnce(S, Signals) -> Result<u8, E>,
+) -> ExitCode {
     // First, because PID 1 has no default handlers and would lose a signal during flag parsing.
     let signals = match InstalledSignals::install() {
         Ok(signals) => signals,
@@ -170,28 +178,19 @@ where
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
-    match action {
-        Action::Install { directory } => {
-            match base_fs::install_running_binary(&directory, component.supervisor()) {
-                Ok(_path) => ExitCode::SUCCESS,
-                Err(error) => report_fatal(component, &error),
-            }
-        }
+    net_tls::install_provider();
+    let result: Result<u8, FatalError> = match action {
+        Action::Install { directory } => base_fs::install_running_binary(&directory, component.supervisor())
+            .map(|_path| 0)
+            .map_err(Into::into),
+        Action::Check(arguments) => check(*arguments, false).map(|_settings| 0).map_err(Into::into),
         Action::Run(arguments) => {
-            net_tls::install_provider();
-            match block_on(signals, async |signals| run(*arguments, signals).await) {
-                Ok(code) => ExitCode::from(code),
-                Err(error) => report_fatal(component, error.into().as_ref()),
-            }
+            block_on(signals, async |signals| run(check(*arguments, true)?, signals).await)
+                .map_err(Into::into)
         }
-        Action::Extra(command) => {
-            net_tls::install_provider();
-            match block_on(signals, async |signals| execute(command, signals).await) {
-                Ok(code) => ExitCode::from(code),
-                Err(error) => report_fatal(component, error.as_ref()),
-            }
-        }
-    }
+        Action::Extra(command) => block_on(signals, async |signals| execute(command, signals).await),
+    };
+    result.map_or_else(|error| report_fatal(component, error.as_ref()), ExitCode::from)
 }
 
 async fn execute<C: ExtraCommand>(command: C, signals: Signals) -> Result<u8, FatalError> {

@@ -1,18 +1,21 @@
 //! The handles and paths that the runtime passes to a component.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base_names::files;
 use net_health::{ReloadBehavior, StatusRegistry};
-use net_management_api::{ManagementApi, ManagementArguments};
 use net_tls::TlsFiles;
-use pki_certificates::{Authority, AuthorityClient, Profile, RequiredKeys, RuntimeDirectory, SharedKeySet};
+use pki_certificates::{
+    Authority, AuthorityClient, Changed, Profile, RequiredKeys, RuntimeDirectory, SharedKeySet,
+};
+use supervisor_config::Config;
 use supervisor_lifecycle::RestartReason;
 use tokio::sync::mpsc;
 
-use crate::{PodEvents, Replicas, RuntimeError};
+use crate::management::Management;
+use crate::{PodEvents, Replicas};
 
 /// The certificates, shared keys and trust bundles that a component needs before it can start, and
 /// how it reloads each of them.
@@ -26,9 +29,21 @@ pub struct Credentials {
     pub bundles: &'static [(Authority, ReloadBehavior)],
 }
 
+impl Credentials {
+    pub(crate) fn items(&self) -> impl Iterator<Item = (Changed, ReloadBehavior)> {
+        let certificates = self.certificates.iter().map(|(it, reload)| (Changed::Certificate(*it), *reload));
+        let bundles = self.bundles.iter().map(|(it, reload)| (Changed::Bundle(*it), *reload));
+        certificates
+            .chain(bundles)
+            .chain(self.shared_keys.iter().map(|it| (Changed::Keys(it.set), it.reload)))
+    }
+}
+
 /// The environment of one instance of a component.
 #[derive(Debug, Clone)]
 pub struct Context {
+    /// The validated configuration.
+    pub config: Arc<Config>,
     /// The Pod's name, or the name that `pilothouse up` assigned.
     pub instance: String,
     /// The status that the health endpoints serve.
@@ -37,15 +52,15 @@ pub struct Context {
     pub paths: Paths,
     /// Access to the management cluster.
     pub management: Management,
-    /// The client of the certificate authority.
-    pub authority: Arc<AuthorityClient>,
+    /// The client of the certificate authority, if there is one.
+    pub authority: Option<Arc<AuthorityClient>>,
     /// Reports rejected settings as Events.
     pub events: PodEvents,
     /// The directory in which the certificate authority publishes, or a mirror of its ConfigMap.
     pub published: PathBuf,
     /// The upstream binary and the operator's flags for it.
     pub child: ChildBinary,
-    /// The other replicas of the component. Empty for a service.
+    /// The other replicas of the component.
     pub replicas: Replicas,
     /// Longest time to delay shutdown.
     pub max_shutdown_delay: Duration,
@@ -65,31 +80,8 @@ impl RestartRequester {
     }
 }
 
-/// A shared client of the management cluster, created on first use. A local control plane has no
-/// management cluster and never creates it.
-#[derive(Debug, Clone)]
-pub struct Management {
-    arguments: ManagementArguments,
-    api: Arc<OnceLock<ManagementApi>>,
-}
-
-impl Management {
-    pub(crate) fn new(arguments: ManagementArguments) -> Self {
-        Self { arguments, api: Arc::default() }
-    }
-
-    /// Returns the client without contacting the cluster. The error names the missing setting.
-    pub fn api(&self) -> Result<ManagementApi, RuntimeError> {
-        if let Some(api) = self.api.get() {
-            return Ok(api.clone());
-        }
-        let api = self.arguments.connect()?;
-        Ok(self.api.get_or_init(|| api).clone())
-    }
-}
-
-/// The upstream binary and the operator's flags for it, as given after `--`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The upstream binary and the operator's flags for it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChildBinary {
     /// The program.
     pub program: PathBuf,
@@ -135,6 +127,19 @@ impl Paths {
     #[must_use]
     pub fn shared_key(&self, set: SharedKeySet, file: &str) -> PathBuf {
         self.runtime.shared_key(set, file)
+    }
+
+    /// All files of a certificate, trust bundle or key set. A private key comes last.
+    #[must_use]
+    pub fn files(&self, item: Changed) -> Vec<PathBuf> {
+        match item {
+            Changed::Certificate(profile) => {
+                let files = self.runtime.certificate(profile);
+                vec![files.certificate, files.key]
+            }
+            Changed::Bundle(authority) => vec![self.trust(authority)],
+            Changed::Keys(set) => set.files().iter().map(|file| self.shared_key(set, file)).collect(),
+        }
     }
 
     /// A generated configuration file.

@@ -15,6 +15,9 @@ pub enum RuntimeError {
         #[source]
         source: Option<Box<dyn std::error::Error + Send + Sync>>,
     },
+    /// A key is unknown, missing or invalid.
+    #[error(transparent)]
+    Config(#[from] supervisor_config::ConfigError),
     /// Logging cannot be set up.
     #[error(transparent)]
     Telemetry(#[from] base_telemetry::TelemetryError),
@@ -30,7 +33,7 @@ pub enum RuntimeError {
     /// Certificates cannot be obtained.
     #[error(transparent)]
     Certificates(#[from] pki_certificates::RenewerError),
-    /// A flag needs the management cluster, and no client can be created.
+    /// A setting needs the management cluster, and no client can be created.
     #[error(transparent)]
     Management(#[from] net_management_api::ManagementError),
     /// Signal handlers could not be installed.

@@ -8,14 +8,12 @@ use std::future::pending;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use clap::Args;
-use net_health::{
-    HIBERNATION_DETAIL, HealthClient, IDLE, State, StatusDocument, StatusRegistry, WAKE_PORT_DETAIL,
-};
+use base_names::Component;
+use net_health::{HealthClient, State, StatusDocument, StatusRegistry};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use crate::{ReplicaService, RuntimeError};
+use crate::{Context, ReplicaService, RuntimeError};
 
 /// How often the API servers' supervisors are asked. An API server needs longer than this to start.
 pub const HIBERNATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,15 +22,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long addresses are reused while all of them respond. A new API server is noticed this late.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
 const ASLEEP: &str = "the API servers are idle";
-
-/// The flag of every component that hibernates.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
-pub struct HibernationArguments {
-    /// Headless Service and health port of all API server supervisors, ready or not, or the health
-    /// address of each (repeatable). This instance sleeps while all of them are idle
-    #[arg(long, env = "PILOTHOUSE_HIBERNATE_WITH", value_name = "HOST:PORT", value_delimiter = ',')]
-    pub hibernate_with: Vec<ReplicaService>,
-}
 
 /// What the API servers' supervisors say together.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,10 +39,9 @@ type Responses = Vec<(SocketAddr, Option<StatusDocument>)>;
 
 impl Activity {
     fn of(responses: &Responses) -> Self {
-        // In every other state the detail may be outdated.
+        // In every other state the signal may be outdated.
         let is_idle = |document: &StatusDocument| {
-            matches!(document.state, State::Running | State::Asleep)
-                && document.details.get(HIBERNATION_DETAIL).is_some_and(|it| it == IDLE)
+            matches!(document.state, State::Running | State::Asleep) && document.signals.idle
         };
         match responses.iter().filter_map(|(_, it)| it.as_ref()).find(|it| !is_idle(it)) {
             Some(busy) => Self::Busy(busy.name.clone()),
@@ -75,11 +63,12 @@ pub struct Hibernation {
 }
 
 impl Hibernation {
-    /// Returns the view of the instance that reports to `registry`. Without the flag, it sends no
-    /// requests and the instance never sleeps.
-    pub fn new(arguments: &HibernationArguments, registry: &StatusRegistry) -> Result<Self, RuntimeError> {
+    /// Returns the view of this instance. Without hibernation, it sends no requests, and
+    /// the instance never sleeps.
+    pub fn new(Context { config, registry, .. }: &Context) -> Result<Self, RuntimeError> {
+        let supervisors = config.hibernates().then(|| config.peer(Component::KubeApiserver).supervisors());
         Ok(Self {
-            supervisors: arguments.hibernate_with.clone(),
+            supervisors: supervisors.into_iter().flatten().map(Into::into).collect(),
             client: HealthClient::new(REQUEST_TIMEOUT)?,
             registry: registry.clone(),
             addresses: RefCell::default(),
@@ -160,7 +149,7 @@ impl Hibernation {
 /// Counts as a client of every API server, because one of them may be unable to start.
 async fn wake(responses: &Responses) {
     for (address, document) in responses {
-        let port = document.as_ref().and_then(|it| it.details.get(WAKE_PORT_DETAIL)?.parse().ok());
+        let port = document.as_ref().and_then(|it| it.signals.wake_port);
         let Some(address) = port.map(|port| SocketAddr::new(address.ip(), port)) else { continue };
         if !matches!(timeout(REQUEST_TIMEOUT, net_proxy::wake(address)).await, Ok(Ok(()))) {
             tracing::warn!(%address, "cannot wake the API server; check the NetworkPolicies");
@@ -174,23 +163,32 @@ mod tests {
 
     use super::*;
 
-    fn activity(replicas: &[Option<(State, &str)>]) -> Activity {
-        let document = |(state, detail)| {
+    fn activity(replicas: &[Option<(State, bool)>]) -> Activity {
+        let document = |(state, idle)| {
             let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
             registry.enter(state, "test");
-            registry.detail(HIBERNATION_DETAIL, detail);
+            registry.signal(|it| it.idle = idle);
             registry.document()
         };
         Activity::of(&replicas.iter().map(|it| (([127, 0, 0, 1], 1).into(), it.map(document))).collect())
     }
 
     #[test]
+    fn an_unknown_version_keeps_the_control_plane_awake() {
+        let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
+        registry.enter(State::Running, "test");
+        registry.signal(|it| (it.idle, it.version) = (true, 2));
+        let received = serde_json::from_value(serde_json::json!(registry.document())).unwrap();
+        let responses = vec![(([127, 0, 0, 1], 1).into(), Some(received))];
+        assert_eq!(Activity::of(&responses), Activity::Busy("api".to_owned()));
+    }
+
+    #[test]
     fn sleep_needs_every_answer_and_a_wake_needs_one() {
-        let (idle, asleep) = (Some((State::Running, IDLE)), Some((State::Asleep, IDLE)));
+        let (idle, asleep) = (Some((State::Running, true)), Some((State::Asleep, true)));
         assert_eq!(activity(&[idle, asleep]), Activity::Idle);
         assert_eq!([activity(&[]), activity(&[idle, None])], [Activity::Unknown, Activity::Unknown]);
-        // The second replica has hibernation turned off.
-        for busy in [(State::Running, "a client"), (State::Running, ""), (State::Draining, IDLE)] {
+        for busy in [(State::Running, false), (State::Draining, true)] {
             assert_eq!(activity(&[None, asleep, Some(busy)]), Activity::Busy("api".to_owned()));
         }
     }

@@ -7,6 +7,7 @@ mod keys;
 use std::time::Duration;
 
 use net_health::StatusRegistry;
+use pki_certificates::Authority;
 
 use self::authorities::LoadedAuthorities;
 pub(crate) use self::authorities::bundle_on_disk;
@@ -41,6 +42,12 @@ impl Loaded {
             authorities: LoadedAuthorities::for_service(credentials, paths.clone(), registry.clone()),
             registry: registry.clone(),
         }
+    }
+
+    /// Names the CAs that come from the certificate authority. The others come from files.
+    pub(crate) fn with_issued(mut self, issued: &[Authority]) -> Self {
+        self.authorities.issued = issued.to_vec();
+        self
     }
 
     /// Marks the files on disk as loaded. Call this while no child runs: the next child reads these

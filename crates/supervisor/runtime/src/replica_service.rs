@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
+use supervisor_config::HostPort;
+
 const DNS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `HOST:PORT`, where the host has one address per replica.
@@ -41,6 +43,13 @@ impl FromStr for ReplicaService {
             Some((host, port)) if port > 0 && !host.contains('/') => Ok(Self { host: host.to_owned(), port }),
             _ => Err(InvalidReplicaService),
         }
+    }
+}
+
+impl From<HostPort> for ReplicaService {
+    fn from(HostPort { host, port }: HostPort) -> Self {
+        let host = host.to_string();
+        Self { host: if host.contains(':') { format!("[{host}]") } else { host }, port }
     }
 }
 

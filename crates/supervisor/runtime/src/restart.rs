@@ -4,6 +4,7 @@
 //! for a quorum or is the last ready replica. If the lifecycle postpones a restart, it is requested
 //! again.
 
+pub(crate) mod claim;
 pub(crate) mod lease;
 pub(crate) mod lock;
 pub(crate) mod peers;
@@ -77,6 +78,7 @@ impl<'a> PendingStatus<'a> {
     }
 
     fn set(&self, why: &str) {
+        self.registry.signal(|it| it.restart_pending = true);
         self.registry.detail(RESTART_DETAIL, &format!("to load {}, waiting: {why}", self.pending));
     }
 }
@@ -92,6 +94,7 @@ impl Progress for PendingStatus<'_> {
 
 impl Drop for PendingStatus<'_> {
     fn drop(&mut self) {
+        self.registry.signal(|it| it.restart_pending = false);
         self.registry.detail(RESTART_DETAIL, "");
     }
 }
@@ -230,7 +233,8 @@ impl<S: Supervised> Restarter<'_, S> {
 
     async fn allowed(&self, pending: &PendingRestart, monitor: &mut PeerMonitor) -> Result<(), String> {
         let document = self.registry.document();
-        let defers_to_peers = document.leads() == Some(true) && pending.since.elapsed() < MAX_LEADER_WAIT;
+        let defers_to_peers =
+            document.signals.leader == Some(true) && pending.since.elapsed() < MAX_LEADER_WAIT;
         let expected = if defers_to_peers { pending.trusted(&self.paths) } else { Trusted::new() };
         let others = monitor.poll(&expected).await;
         let in_leader_delay =
@@ -273,19 +277,11 @@ mod tests {
             std::future::pending().await
         }
 
-        async fn can_restart(&self) -> Result<(), String> {
-            Ok(())
-        }
-
         fn leader_restart_delay(&self) -> Duration {
             Duration::from_secs(8)
         }
 
         async fn delay_shutdown(&self, _: &dyn Progress) {}
-
-        async fn shutdown_is_futile(&self) -> String {
-            std::future::pending().await
-        }
 
         async fn on_exit(&self, _: ChildExit, _: bool) {}
     }
@@ -376,12 +372,10 @@ mod tests {
         let restarter = restarter(directory.path(), directory.path().join("lock"), &registry);
         let mut monitor = PeerMonitor::new(Replicas::Listed(Vec::new()), restarter.health.clone());
         let pending = PendingRestart::by(&BUNDLE).unwrap();
-        for (later, leads, may) in
-            [(0, "false", true), (0, "true", false), (7, "true", false), (1, "true", true)]
-        {
+        for (later, leads, may) in [(0, false, true), (0, true, false), (7, true, false), (1, true, true)] {
             tokio::time::advance(Duration::from_secs(later)).await;
             registry.readiness(Ok(()));
-            registry.detail("leader", leads);
+            registry.signal(|it| it.leader = Some(leads));
             assert_eq!(
                 restarter.allowed(&pending, &mut monitor).await.is_ok(),
                 may,

@@ -1,31 +1,40 @@
 //! The sequence of a supervisor or service process: set up logging and health endpoints, obtain
 //! certificates, run the child or the service, return the exit code.
 
+use std::convert::Infallible;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base_process::Signals;
 use base_wait::{Pace, Progress, wait_for};
 use net_health::{HealthClient, HealthServer, State, StatusRegistry};
 use net_management_api::PodReference;
-use pki_certificates::{CertificateRenewer, FileRestartLock, RenewerConfig};
+use pki_certificates::{
+    Authority, AuthorityClient, CertificateRenewer, Change, Changed, FileRestartLock, RenewerConfig,
+    RuntimeDirectory,
+};
+use supervisor_config::Config;
+use supervisor_config::process::Location;
 use supervisor_lifecycle::{Configuration, RestartReason};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::Credentials;
-use crate::arguments::{AuthorityArguments, CommonArguments, SupervisionArguments};
 use crate::child::ManagedChild;
-use crate::command_line::{Service, SupervisedComponent};
-use crate::context::{ChildBinary, Context, Management, Paths, RestartRequester};
+use crate::component::{Service, SupervisedComponent};
+use crate::context::{ChildBinary, Context, Paths, RestartRequester};
 use crate::error::RuntimeError;
+use crate::files::FileSource;
 use crate::loaded::Loaded;
+use crate::management::Management;
 use crate::pod_events::PodEvents;
 use crate::restart::Restarter;
+use crate::restart::claim::ClaimLock;
 use crate::restart::lease::LeaseLock;
 use crate::restart::lock::AnyRestartLock;
-use crate::restart::peers::Replicas;
+use crate::settings::{Settings, lifecycle, management_access};
 use crate::trust_mirror::TrustMirror;
 
 /// Subdirectory of the runtime directory that mirrors the trust ConfigMap.
@@ -46,7 +55,8 @@ struct Process {
     context: Context,
     /// Restart requests from the component. Unused by a service.
     restart_requests: mpsc::Receiver<RestartReason>,
-    renewer: CertificateRenewer,
+    renewer: Option<CertificateRenewer>,
+    files: FileSource,
     mirror: Option<TrustMirror>,
     tasks: JoinSet<()>,
     stop: CancellationToken,
@@ -54,68 +64,66 @@ struct Process {
 
 impl Process {
     async fn set_up(
-        common: &CommonArguments,
-        component: base_names::Component,
+        config: Arc<Config>,
+        Settings { component, instance, authority, files, replicas }: Settings,
         credentials: Credentials,
         child: ChildBinary,
-        pod_uid: Option<&str>,
         max_shutdown_delay: Duration,
     ) -> Result<Self, RuntimeError> {
-        common.logs.install()?;
-        let instance = common.instance()?;
+        config.logging.install()?;
         let registry = StatusRegistry::new(&instance, component, base_telemetry::VERSION);
         tracing::info!(%component, instance, version = base_telemetry::VERSION, "started");
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
-        let health = HealthServer::bind(common.health_address).await?;
+        let health = HealthServer::bind(config.health_address()).await?;
         tasks.spawn_local(health.serve(registry.clone(), stop.clone()));
-        let root = &common.runtime_directory;
+        let root = &config.instance.runtime_directory;
         base_fs::prepare_volume_directory(root)?;
         for directory in [&root.join(base_names::files::CONFIGURATION), &root.join(PUBLISHED)] {
             base_fs::create_private_directory(directory)?;
         }
-        let management = Management::new(common.management.clone());
-        let (published_trust, mirror) = match &common.authority.trust_config_map {
-            Some(name) => {
-                let directory = root.join(PUBLISHED);
-                let authority = pki_certificates::AuthorityClient::new(
-                    &common.authority.authority_url,
-                    &common.authority.caller_token_file,
-                    directory.join(pki_certificates::Authority::Internal.bundle()),
-                );
-                let mirror = TrustMirror::start(
+        let management = Management::new(management_access(&config));
+        let (mut published, mut mirror) = (root.join(PUBLISHED), None);
+        match &authority {
+            Some((url, Location::Object(name))) => {
+                let bundle = published.join(Authority::Internal.bundle());
+                let client = AuthorityClient::new(url, &config.credentials.token_file, bundle);
+                mirror = Some(TrustMirror::start(
                     management.api()?,
                     name,
-                    directory.clone(),
-                    authority,
+                    published.clone(),
+                    client,
                     registry.clone(),
-                );
-                (directory, Some(mirror))
+                ));
             }
-            // clap requires one of the two flags.
-            None => (common.authority.trust_directory.clone().unwrap_or_default(), None),
-        };
-        let renewer = CertificateRenewer::new(
-            RenewerConfig {
+            Some((_, Location::Path(directory))) => published.clone_from(directory),
+            None => {}
+        }
+        RuntimeDirectory::new(root).create()?;
+        let files = FileSource::new(files, &credentials, root, registry.clone());
+        let renewer = authority.map(|(authority_url, _)| {
+            let mut settings = RenewerConfig {
                 instance: instance.clone(),
-                authority_url: common.authority.authority_url.clone(),
-                caller_token_file: common.authority.caller_token_file.clone(),
-                published_trust: published_trust.clone(),
+                authority_url,
+                caller_token_file: config.credentials.token_file.clone(),
+                published_trust: published.clone(),
                 runtime_directory: root.clone(),
                 certificates: credentials.certificates.to_vec(),
                 shared_keys: credentials.shared_keys.to_vec(),
                 bundles: credentials.bundles.to_vec(),
-            },
-            registry.clone(),
-        );
+            };
+            settings.certificates.retain(|(profile, _)| !files.provides(Changed::Certificate(*profile)));
+            settings.bundles.retain(|(authority, _)| !files.provides(Changed::Bundle(*authority)));
+            CertificateRenewer::new(settings, registry.clone())
+        });
         let paths = Paths::new(root.clone());
-        let pod = pod_uid.map(|uid| PodReference { name: instance.clone(), uid: uid.to_owned() });
+        let pod = config.instance.pod_uid.clone().map(|uid| PodReference { name: instance.clone(), uid });
         let events = PodEvents::new(pod.map(|pod| (management.clone(), pod)), component);
-        let published = published_trust;
         let (restart_requester, restart_requests) = mpsc::channel(4);
         let restart_requester = RestartRequester(restart_requester);
         let context = Context {
-            authority: renewer.client(),
+            config,
+            authority: renewer.as_ref().map(CertificateRenewer::client),
             instance,
             registry,
             paths,
@@ -123,29 +131,38 @@ impl Process {
             events,
             published,
             child,
-            replicas: Replicas::Listed(Vec::new()),
+            replicas,
             max_shutdown_delay,
             restart_requester,
         };
-        Ok(Self { context, restart_requests, renewer, mirror, tasks, stop })
+        Ok(Self { context, restart_requests, renewer, files, mirror, tasks, stop })
     }
 
     /// Obtains all credentials. Returns `false` if a shutdown signal arrives first.
-    async fn bootstrap(&self, signals: &Signals) -> Result<bool, RuntimeError> {
+    async fn bootstrap(&mut self, signals: &Signals) -> Result<bool, RuntimeError> {
         let progress = StatusProgress { registry: &self.context.registry, state: State::Bootstrapping };
         let obtain = async {
-            if let Some(mirror) = &self.mirror {
-                wait_for(&mut mirror.holds(self.renewer.bundles()), MIRROR_PACE, &progress).await;
+            wait_for(&mut self.files, Pace::DEFAULT, &progress).await;
+            if let Some(renewer) = &self.renewer {
+                if let Some(mirror) = &self.mirror {
+                    wait_for(&mut mirror.holds(renewer.bundles()), MIRROR_PACE, &progress).await;
+                }
+                renewer.obtain(&progress).await?;
             }
-            self.renewer.obtain(&progress).await
+            Ok(true)
         };
         tokio::select! {
-            obtained = obtain => obtained.map(|()| true).map_err(RuntimeError::from),
+            obtained = obtain => obtained,
             signal = signals.stop_requested() => {
                 self.context.registry.enter(State::Stopped, &format!("{signal} during startup"));
                 Ok(false)
             }
         }
+    }
+
+    /// The CAs that come from the certificate authority.
+    fn issued(&self) -> &[Authority] {
+        self.renewer.as_ref().map_or(&[], CertificateRenewer::bundles)
     }
 
     /// Stops the health server.
@@ -159,22 +176,21 @@ impl Process {
 
 pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     component: A,
-    common: CommonArguments,
-    supervision: SupervisionArguments,
+    config: Arc<Config>,
+    settings: Settings,
+    child: ChildBinary,
     signals: Signals,
 ) -> Result<u8, RuntimeError> {
-    let configuration = supervision.apply_to(component.policy());
-    let child = supervision.child_binary();
-    let pod = supervision.pod_uid.as_deref();
+    let name = settings.component;
+    let configuration = lifecycle(component.policy(), name, &config);
     let max_shutdown_delay = configuration.timings.max_shutdown_delay;
     let mut process =
-        Process::set_up(&common, A::COMPONENT, component.credentials(), child, pod, max_shutdown_delay)
-            .await?;
+        Process::set_up(config, settings, component.credentials(), child, max_shutdown_delay).await?;
     if !process.bootstrap(&signals).await? {
         process.shut_down().await;
         return Ok(0);
     }
-    let code = supervise(component, &mut process, &common, &supervision, configuration, &signals).await;
+    let code = supervise(component, &mut process, name, configuration, &signals).await;
     let stays = process.context.events.is_enabled()
         && matches!(code, Ok(supervisor_lifecycle::EXIT_CODE_CONFIG) | Err(_));
     let stop_requested = stays && linger_with_error(&process.context, code.as_ref().err(), &signals).await;
@@ -197,18 +213,14 @@ async fn linger_with_error(context: &Context, error: Option<&RuntimeError>, sign
 async fn supervise<A: SupervisedComponent>(
     component: A,
     process: &mut Process,
-    common: &CommonArguments,
-    supervision: &SupervisionArguments,
+    name: base_names::Component,
     configuration: Configuration,
     signals: &Signals,
 ) -> Result<u8, RuntimeError> {
-    process.context.replicas = match &supervision.replica_service {
-        Some(service) => Replicas::Service { service: service.clone(), own: common.pod_address.clone() },
-        None => Replicas::Listed(supervision.replica_health.clone()),
-    };
     let context = &process.context;
     let (credentials, registry) = (component.credentials(), context.registry.clone());
-    let in_use = Rc::new(Loaded::for_child(&credentials, &context.paths, &registry));
+    let in_use =
+        Rc::new(Loaded::for_child(&credentials, &context.paths, &registry).with_issued(process.issued()));
     let supervised = ManagedChild {
         component: component.supervised(context.clone())?,
         in_use: Rc::clone(&in_use),
@@ -220,7 +232,7 @@ async fn supervise<A: SupervisedComponent>(
     let restarts = std::mem::replace(&mut process.restart_requests, mpsc::channel(1).1);
     let restarter = Restarter {
         component: &supervised,
-        lock: restart_lock(&common.authority, A::COMPONENT, process)?,
+        lock: restart_lock(name, process)?,
         replicas: process.context.replicas.clone(),
         paths: process.context.paths.clone(),
         registry: process.context.registry.clone(),
@@ -230,37 +242,53 @@ async fn supervise<A: SupervisedComponent>(
         supervisor_lifecycle::run(&supervised, configuration, &process.context.registry, signals, restarts);
     tokio::select! {
         report = run => Ok(report.code),
-        never = process.renewer.run(changes) => match never {},
+        never = renew(process.renewer.as_ref(), &mut process.files, changes) => match never {},
         () = restarter.follow(receiver, restart) => Ok(1),
         () = in_use.follow() => Ok(1),
     }
 }
 
-fn restart_lock(
-    authority: &AuthorityArguments,
-    component: base_names::Component,
-    process: &Process,
-) -> Result<AnyRestartLock, RuntimeError> {
-    if let Some(name) = &authority.restart_lease {
-        let owners = process.mirror.as_ref().map(TrustMirror::owners);
-        let context = &process.context;
-        let lock = LeaseLock::new(context.management.api()?, name, &context.instance, component, owners);
-        return Ok(AnyRestartLock::Lease(Box::new(lock)));
+/// Keeps the credentials from both sources current.
+async fn renew(
+    renewer: Option<&CertificateRenewer>,
+    files: &mut FileSource,
+    changes: mpsc::Sender<Change>,
+) -> Infallible {
+    let Some(renewer) = renewer else { return files.run(changes).await };
+    tokio::select! {
+        never = renewer.run(changes.clone()) => never,
+        never = files.run(changes) => never,
     }
-    Ok(match &authority.restart_lock_directory {
-        Some(directory) => AnyRestartLock::File(FileRestartLock::new(directory.join(component.name()))),
-        None => AnyRestartLock::None,
+}
+
+fn restart_lock(component: base_names::Component, process: &Process) -> Result<AnyRestartLock, RuntimeError> {
+    let context = &process.context;
+    Ok(match &context.config.state.restart_lock {
+        Some(Location::Object(name)) => {
+            let owners = process.mirror.as_ref().map(TrustMirror::owners);
+            let lock = LeaseLock::new(context.management.api()?, name, &context.instance, component, owners);
+            AnyRestartLock::Lease(Box::new(lock))
+        }
+        Some(Location::Path(directory)) => {
+            AnyRestartLock::File(FileRestartLock::new(directory.join(component.name())))
+        }
+        None => AnyRestartLock::Claim(ClaimLock {
+            replicas: context.replicas.clone(),
+            health: HealthClient::new(Duration::from_secs(2))?,
+            registry: context.registry.clone(),
+        }),
     })
 }
 
 pub(crate) async fn run_service<S: Service>(
     service: S,
-    common: CommonArguments,
+    config: Arc<Config>,
+    settings: Settings,
     signals: Signals,
 ) -> Result<u8, RuntimeError> {
-    let child = ChildBinary { program: std::path::PathBuf::new(), extra_arguments: Vec::new() };
     let credentials = service.credentials();
-    let process = Process::set_up(&common, S::COMPONENT, credentials, child, None, Duration::ZERO).await?;
+    let mut process =
+        Process::set_up(config, settings, credentials, ChildBinary::default(), Duration::ZERO).await?;
     if !process.bootstrap(&signals).await? {
         process.shut_down().await;
         return Ok(0);
@@ -270,7 +298,8 @@ pub(crate) async fn run_service<S: Service>(
     let cancel = stop.clone();
     let registry = process.context.registry.clone();
     let (changes, mut receiver) = mpsc::channel(16);
-    let in_use = Loaded::for_service(&credentials, &process.context.paths, &registry);
+    let in_use =
+        Loaded::for_service(&credentials, &process.context.paths, &registry).with_issued(process.issued());
     let serve = service.serve(process.context.clone(), stop);
     let watch = async {
         let signal = signals.stop_requested().await;
@@ -283,7 +312,7 @@ pub(crate) async fn run_service<S: Service>(
     let served = tokio::select! {
         served = serve => served,
         () = watch => Ok(()),
-        never = process.renewer.run(changes) => match never {},
+        never = renew(process.renewer.as_ref(), &mut process.files, changes) => match never {},
         () = discard => Ok(()),
         () = in_use.follow() => Ok(()),
     };

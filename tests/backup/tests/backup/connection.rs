@@ -13,7 +13,7 @@ const EMPTY: &str = "no backup";
 async fn assert_list(url: &str, expected: &str, configure: impl Fn(Spawn) -> Spawn) {
     let backups = Backups::at(url.to_owned());
     let spawn = Spawn::new(binary("pilothouse"))
-        .arguments(["backup", "list", "--from", url, "--credentials"])
+        .arguments(["backup", "list", "--store-url", url, "--credentials"])
         .arguments([backups.credentials()]);
     let captured = capture(&configure(spawn).allow_any_thread(), TIMEOUT).await.unwrap();
     let output = String::from_utf8([captured.stdout, captured.stderr].concat()).unwrap();

@@ -11,7 +11,7 @@ use crate::{BACKUP, TIMEOUT, start};
 async fn drill(backups: &Backups, arguments: &[&str], signal: Option<Signal>) -> (i32, String) {
     let (scratch, log) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
     let mut process = Spawn::new(binary("pilothouse"))
-        .arguments(["backup", "drill", "--timeout=3m", "--from", &backups.url, "--identity"])
+        .arguments(["backup", "drill", "--timeout=3m", "--store-url", &backups.url, "--identity"])
         .arguments([backups.identity_file()])
         .arguments(arguments)
         .environment("TMPDIR", scratch.path())
@@ -56,7 +56,7 @@ async fn flush(plane: &ControlPlane) -> (String, i64) {
 async fn a_drill_decrypts_every_secret_and_changes_nothing() {
     let backups = Backups::in_directory();
     // Only a flush can store a change in time.
-    let own = ["--service-subnet=10.7.0.0/16", "--supervisor-argument=etcd-backup=--max-upload-delay=1h"];
+    let own = ["--set=network.serviceSubnets={10.7.0.0/16}", "--set=backup.maxUploadDelay=1h"];
     let mut source = start(&backups, &[&SMALLEST[..], &own].concat()).await;
     let admin = client(&source.kubeconfig()).await;
     create_secret(&admin, "default", "in-the-base").await;

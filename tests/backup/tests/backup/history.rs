@@ -88,7 +88,7 @@ async fn inject_faults(plane: &ControlPlane, random: &mut XorShiftRng) {
 async fn random_targets_equal_the_source_after_crashes_and_a_clone_shares_the_prefix() {
     let server = StoreServer::start().await;
     let backups = Backups::at(server.url("history"));
-    let quick = ["--etcd=3", "--supervisor-argument=etcd-backup=--max-upload-delay=500ms"];
+    let quick = ["--etcd=3", "--set=backup.maxUploadDelay=500ms"];
     let plane = start(&backups, &[&SMALLEST[1..], &quick].concat()).await;
     let (mut etcd, mut random, is_done) = (plane.etcd().await, seeded(), Cell::new(false));
     let mut fault_random = XorShiftRng::seed_from_u64(random.random());
@@ -128,7 +128,7 @@ async fn random_targets_equal_the_source_after_crashes_and_a_clone_shares_the_pr
     println!("{} revisions compared", last - range.from.revision);
 
     let target = random.random_range(i64::midpoint(range.from.revision, last)..last);
-    let (flags, at) = (backups.restore_flags(), format!("--restore-revision={target}"));
+    let (flags, at) = (backups.restore_flags(), format!("--set=restore.revision={target}"));
     let clone =
         start(&backups, &[&SMALLEST[..], &flags.each_ref().map(String::as_str), &[&at]].concat()).await;
     let mut cloned = clone.etcd().await;

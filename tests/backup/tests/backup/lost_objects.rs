@@ -9,7 +9,7 @@ use crate::outages::put;
 use crate::state::{assert_same, read};
 use crate::{BACKUP, TIMEOUT, start};
 
-pub(crate) const FREQUENT_ROUNDS: &str = "--supervisor-argument=etcd-backup=--verify-interval=2s";
+pub(crate) const FREQUENT_ROUNDS: &str = "--set=backup.verifyInterval=2s";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_base_and_lost_keys_are_reported_and_block_no_restore() {

@@ -113,8 +113,8 @@ async fn an_outage_is_harmless_or_reported_as_a_gap() {
 async fn a_rotation_waits_for_the_store_and_retention_keeps_the_last_base() {
     let mut server = StoreServer::start().await;
     let backups = Backups::at(server.url("retention"));
-    let quick = ["--backup-retention=1s", "--supervisor-argument=etcd-backup=--verify-interval=5s"];
-    let delay = ["--supervisor-argument=etcd-backup=--max-upload-delay=100ms"];
+    let quick = ["--set=backup.retention=1s", "--set=backup.verifyInterval=5s"];
+    let delay = ["--set=backup.maxUploadDelay=100ms"];
     let mut plane = start(&backups, &[&SMALLEST[..], &quick, &delay].concat()).await;
     let mut etcd = plane.etcd().await;
     let timeline = async || backups.catalog().await.timelines.remove(0);
@@ -193,7 +193,7 @@ async fn volumes_that_were_set_back_begin_a_new_timeline() {
 
     // Without a backup, etcd passes the stored revision with other content.
     test_harness::shell(&format!("rm -r {data} && mv {data}.old {data}")).await;
-    plane.set_arguments(&["--backup-to=none", "--hibernate-after=none"]);
+    plane.set_arguments(&["--set=backup=null,hibernation=null"]);
     plane.start();
     plane.until_ready(TIMEOUT).await;
     let mut etcd = plane.etcd().await;

@@ -9,7 +9,7 @@ use crate::outages::put;
 use crate::state::read;
 use crate::{BACKUP, TIMEOUT, start};
 
-pub(crate) const HIBERNATE: &str = "--hibernate-after=8s";
+pub(crate) const HIBERNATE: &str = "--set=hibernation.after=8s";
 
 pub(crate) async fn until_asleep(plane: &ControlPlane) {
     plane
@@ -21,7 +21,7 @@ pub(crate) async fn until_asleep(plane: &ControlPlane) {
 
 /// Prepares a control plane that restores `time`, and backs up to the same store.
 fn restoring(backups: &Backups, time: OffsetDateTime, more: &[&str]) -> ControlPlane {
-    let (flags, time) = (backups.restore_flags(), format!("--restore-time={}", rfc3339(time)));
+    let (flags, time) = (backups.restore_flags(), format!("--set=restore.time={}", rfc3339(time)));
     backups.source(&[&SMALLEST[..], &flags.each_ref().map(String::as_str), &[&time], more].concat())
 }
 
@@ -42,7 +42,7 @@ async fn a_restore_time_that_stays_in_the_settings_drops_no_work_and_no_revocati
 
     let later = backups.catalog().await.timelines.pop().unwrap().id;
     restoring(&backups, time, &[]).assert_start_fails(&["would drop all work", &later]).await;
-    let ignore = ["--restore-ignore-timeline", &later];
+    let ignore = ["--set", &format!("restore.ignoreTimeline={later}")];
     let mut plane = restoring(&backups, time, &ignore);
     plane.start();
     plane.until_ready(TIMEOUT).await;

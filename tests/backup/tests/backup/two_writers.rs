@@ -19,16 +19,15 @@ async fn overlapping_segments_of_two_writers_restore_the_same_history() {
     let first = plane.instance(BACKUP).await;
     let line = std::fs::read_to_string(format!("/proc/{}/cmdline", first.supervisor_pid.unwrap())).unwrap();
     let mut line: Vec<String> = line.split_terminator('\0').map(str::to_owned).collect();
-    let [address, directory] = ["--health-address", "--runtime-directory"]
-        .map(|flag| line.iter().position(|word| word == flag).unwrap() + 1);
-    line[address] = format!("127.0.0.1:{}", free_port());
+    line.push(format!("--set=instance.ports.health={}", free_port()));
+    let directory = plane.state_directory().join("instances").join(BACKUP).join("runtime");
     // On one machine, the host name and the runtime directory identify the control plane. Like a
     // second Pod, this writer has its own directory at the same path.
     let runtime = tempfile::tempdir().unwrap();
     let second = Spawn::new("/usr/bin/unshare")
         .arguments(["--map-root-user", "--mount", "/bin/sh", "-c"])
         .arguments([r#"/bin/mount --bind "$0" "$1" && shift && chmod 700 "$0" && exec "$@""#])
-        .arguments([runtime.path().to_str().unwrap(), &line[directory]])
+        .arguments([runtime.path(), &directory])
         .arguments(&line)
         .hostname(BACKUP)
         .death_signal(Some(Signal::SIGKILL));

@@ -14,7 +14,7 @@ use crate::bare::{Bare, CONTROLLERS};
 /// Starts a control plane with one replica of each component that soon falls asleep. The delay lets
 /// its controllers finish their start after each wake.
 pub(super) async fn start_sleeper() -> ControlPlane {
-    ControlPlane::ready(&[SMALLEST.as_slice(), &["--hibernate-after=5s"]].concat()).await
+    ControlPlane::ready(&[SMALLEST.as_slice(), &["--set=hibernation.after=5s"]].concat()).await
 }
 
 /// Whether the API servers and the controllers have stopped.

@@ -21,11 +21,9 @@ use crate::timeout::with_timeout;
 use crate::usage::{self, Process, Usage};
 
 /// With the default limits of 20 and 50 requests per second, both sides would be equally slow.
-const UNTHROTTLED: [&str; 4] = [
-    "--kube-controller-manager-argument=--kube-api-qps=1000",
-    "--kube-controller-manager-argument=--kube-api-burst=1000",
-    "--kube-scheduler-argument=--kube-api-qps=1000",
-    "--kube-scheduler-argument=--kube-api-burst=1000",
+const UNTHROTTLED: [&str; 2] = [
+    "--set=controllerManager.extraArgs={--kube-api-qps=1000,--kube-api-burst=1000}",
+    "--set=scheduler.extraArgs={--kube-api-qps=1000,--kube-api-burst=1000}",
 ];
 /// The duration of one round with the default options on two cores.
 const TYPICAL_ROUND: Duration = Duration::from_secs(200);

@@ -25,7 +25,7 @@ const LOG_VALUE_SIZE: usize = 1024;
 /// How often each key of the log is written.
 const WRITES_PER_KEY: usize = 10;
 const PREFIX: &str = "/benchmark/";
-const QUOTA: &str = "--supervisor-argument=etcd=--quota-backend-bytes=8589934592";
+const QUOTA: &str = "--set=etcd.quota=8Gi";
 /// The round-trip time to a store in a neighboring region.
 const LATENCY: Duration = Duration::from_millis(30);
 /// Timeout for a start or a restore on two busy cores.

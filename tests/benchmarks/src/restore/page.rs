@@ -52,7 +52,7 @@ The base takes {stored:.0} MiB in the store. Each revision of the log has {LOG_V
 of its keys {WRITES_PER_KEY} times. Values are random hexadecimal digits. {writer} wrote the backup.
 Meanwhile, etcd-backup's own memory peaked at {memory:.0} MiB, sampled every 50 ms. The target is at most 64 MiB.
 
-A restore is timed from `pilothouse up --restore-from` until its one etcd member is ready. The baseline
+A restore is timed from the start of `pilothouse up` until its one etcd member is ready. The baseline
 starts from a compacted and defragmented snapshot of the final state, and ends with the first
 linearizable read. `--other-binaries DIR` adds an earlier build.
 

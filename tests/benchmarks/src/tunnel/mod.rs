@@ -206,12 +206,8 @@ async fn replace(workers: &Workers<'_>, server: &PodView) -> Result<()> {
     plane.until_healthy(WORKER_TIMEOUT).await;
     for server in plane.pods_of(Component::Konnectivity).await {
         eventually("both agents are connected", WORKER_TIMEOUT, async || {
-            let details = plane.document(&server).await?.details;
-            if details.get(net_health::AGENTS_DETAIL).is_some_and(|count| count == "2") {
-                Ok(())
-            } else {
-                Err(format!("{details:?}"))
-            }
+            let signals = plane.document(&server).await?.signals;
+            if signals.agents == Some(2) { Ok(()) } else { Err(format!("{signals:?}")) }
         })
         .await;
     }

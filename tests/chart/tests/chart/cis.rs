@@ -1,15 +1,13 @@
-//! Generates the CIS Benchmark table from the flags of running components. They get the arguments
-//! that the chart renders for them, with the default and with the hardened values.
+//! Generates the CIS Benchmark table from the flags of running components. They run with the
+//! chart's default values, and with the hardened ones.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
 
-use base_names::{Component, ReleaseObjects};
-use chart_tests::{Rendered, container, strings};
+use base_names::Component;
 use test_harness::{ControlPlane, Instance, SMALLEST, repository_root};
 
-use crate::CHART;
 use Rule::{Equals, Has, Lacks, OnlyContaining, Set, Unset};
 
 const PAGE: &str = "docs/reference/cis-benchmark.md";
@@ -133,32 +131,17 @@ impl Rule {
 
 /// Returns whether each check passes with these values files.
 async fn results(values: &[&str]) -> BTreeMap<&'static str, bool> {
-    let rendered = Rendered::of(CHART, values, &[]).expect("the chart renders");
-    let mut policy = tempfile::NamedTempFile::new().expect("a temporary file");
-    let mut up: Vec<String> = SMALLEST.map(str::to_owned).into();
-    let mut bind_addresses = BTreeMap::new();
-    for (component, _) in CHECKS {
-        let pod = rendered.pod(&ReleaseObjects::of("demo").component(component)).expect("a workload");
-        let arguments = strings(&container(pod, component.name()).expect("a container")["args"]);
-        let address = arguments.iter().find_map(|argument| argument.strip_prefix("--bind-address="));
-        bind_addresses.insert(component.name(), address.map(str::to_owned));
-        for argument in arguments.iter().skip_while(|argument| **argument != "--").skip(2) {
-            let mut argument = (*argument).to_owned();
-            if argument.starts_with("--audit-policy-file=") {
-                let text = pod["metadata"]["annotations"]["pilothouse.io/audit-policy"].as_str();
-                policy.write_all(text.expect("a policy").as_bytes()).expect("the file is writable");
-                argument = format!("--audit-policy-file={}", policy.path().display());
-            }
-            up.push(format!("--{component}-argument={argument}"));
-        }
-    }
+    let files = values.iter().map(|name| {
+        format!("--values={}", repository_root().join("charts/hosted-control-plane").join(name).display())
+    });
+    let up: Vec<String> = files.chain(SMALLEST.map(str::to_owned)).collect();
     let plane = ControlPlane::ready(&up.iter().map(String::as_str).collect::<Vec<_>>()).await;
     let mut results = BTreeMap::new();
     for (component, checks) in CHECKS {
         let instance: Instance = plane.instance(&component.instance(0)).await;
         // `pilothouse up` listens on loopback, unlike a Pod.
         let value = |flag| match flag {
-            "bind-address" => bind_addresses[component.name()].clone(),
+            "bind-address" => Some("0.0.0.0".to_owned()),
             _ => instance.child_flag(flag),
         };
         for (number, flags, rule, _) in checks {

@@ -1,15 +1,15 @@
-//! The chart and the binaries agree on names, ports, paths, users, flags and RBAC permissions.
+//! The chart and the binaries agree on names, ports, paths, users, settings and RBAC permissions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
 use base_names::objects::{CLUSTER_RECORD_KEY, KUBECONFIG_KEY, MAX_RELEASE_NAME_LENGTH, VERSION_RECORD_KEY};
 use base_names::{Component, ReleaseObjects, labels, ports};
-use chart_tests::{Flags, Rendered, check_arguments, container, strings};
+use chart_tests::{Process, Rendered, container, strings};
 use serde_json::Value;
 use test_harness::{Permission, metrics_client_permission, permissions_of};
 
-use crate::{CHART, EVERYTHING, EXAMPLE, NAMED};
+use crate::{CHART, EVERY_MUTABLE_VALUE, EVERYTHING, EXAMPLE, NAMED, RESTORE};
 
 fn everything() -> Result<Rendered> {
     Rendered::of(CHART, &[EVERYTHING], &[NAMED])
@@ -20,33 +20,19 @@ fn demo() -> ReleaseObjects {
 }
 
 #[test]
-fn binaries_accept_all_their_arguments() -> Result<()> {
-    let (all, plain, example) =
-        (everything()?, Rendered::of(CHART, &[], &[])?, Rendered::of(EXAMPLE, &[], &[])?);
-    for component in Component::ALL {
-        let flags = Flags::of(component.supervisor(), "run")?;
-        for rendered in [&all, &plain, &example] {
-            let Ok(pod) = rendered.pod(&demo().component(component)) else { continue };
-            let arguments = strings(&container(pod, component.name())?["args"]);
-            assert_eq!(arguments.first(), Some(&"run"), "{component}");
-            assert_eq!(flags.unknown(&arguments), [""; 0], "{}", flags.binary());
-            check_arguments(component.supervisor(), &arguments)?;
-        }
+fn binaries_accept_the_arguments_of_all_scenarios_and_examples() -> Result<()> {
+    let adopted = include_str!("../../../../charts/examples/existing-api-server/after.yaml");
+    for (name, count, rendered) in [
+        ("everything", Component::ALL.len() + 1, Rendered::of(CHART, &[EVERYTHING, RESTORE], &[])?),
+        ("every mutable value", Component::ALL.len(), Rendered::of(CHART, &[EVERY_MUTABLE_VALUE], &[])?),
+        ("names that look like other types", 7, Rendered::named(CHART, "true", "12345")?),
+        ("etcd-and-api-server", 4, Rendered::named(EXAMPLE, "true", "12345")?),
+        ("standalone-etcd", 1, Rendered::of("charts/examples/standalone-etcd", &[], &[])?),
+        ("existing-api-server", 1, Rendered::parse(adopted)?),
+    ] {
+        assert_eq!(Process::all(&rendered).count(), count, "{name}");
+        Process::all(&rendered).try_for_each(|process| process.check(&[])).context(name)?;
     }
-    Ok(())
-}
-
-#[test]
-fn binaries_accept_the_arguments_of_a_restore() -> Result<()> {
-    let rendered = Rendered::of(CHART, &["tests/scenarios/restore.yaml"], &[])?;
-    for component in [Component::Etcd, Component::CertificateAuthority] {
-        let pod = rendered.pod(&demo().component(component))?;
-        check_arguments(component.supervisor(), &strings(&container(pod, component.name())?["args"]))?;
-    }
-    let etcd = rendered.pod(&demo().component(Component::Etcd))?;
-    let arguments = strings(&container(etcd, "restore")?["args"]);
-    assert_eq!(Flags::of("etcd-backup", "restore")?.unknown(&arguments), [""; 0]);
-    assert_eq!(arguments.first(), Some(&"restore"));
     Ok(())
 }
 
@@ -159,55 +145,48 @@ fn arguments_refer_to_the_right_services_and_objects() -> Result<()> {
     let rendered = everything()?;
     let demo = demo();
     let host = |name: String| format!("{name}.tenants.svc");
-    let authority = host(demo.component(Component::CertificateAuthority));
     for component in
         Component::ALL.into_iter().filter(|component| *component != Component::CertificateAuthority)
     {
         let pod = rendered.pod(&demo.component(component))?;
-        let arguments = strings(&container(pod, component.name())?["args"]);
-        let has =
-            |argument: String| assert!(arguments.contains(&argument.as_str()), "{component}: no {argument}");
-        has(format!("--authority-url=https://{authority}:{}", ports::CERTIFICATE_AUTHORITY));
-        has(format!("--trust-config-map={}", demo.trust()));
-        has("--caller-token-file=/var/run/secrets/pilothouse/caller-token".to_owned());
+        let settings = Process::named(&rendered, component.name())?.settings()?;
+        let has = |key: &str, value: String| {
+            assert_eq!(settings.get(key), Some(&value.into()), "{component}: {key}");
+        };
+        let reaches = |peer: Component, port: u16| {
+            has(&format!("peers.{peer}.url"), format!("https://{}:{port}", host(demo.component(peer))));
+        };
+        reaches(Component::CertificateAuthority, ports::CERTIFICATE_AUTHORITY);
+        has("state.trust.object", demo.trust());
         if component.has_child() {
-            has(format!("--restart-lease={}", demo.restart_lease(component)));
+            has("state.restartLock.object", demo.restart_lease(component));
         }
         match component {
             Component::Etcd => {
-                has(format!("--cluster-record-config-map={}", demo.cluster_record()));
-                has(format!("--stateful-set={}", demo.component(component)));
-                has(format!("--peer-domain={}", host(demo.etcd_peers())));
+                has("state.clusterRecord.object", demo.cluster_record());
+                has("peers.etcd.statefulSet", demo.component(component));
+                has("peers.etcd.service", host(demo.etcd_peers()));
             }
             Component::EtcdBackup => {
-                let etcd = host(demo.component(Component::Etcd));
-                has(format!("--etcd-endpoint=https://{etcd}:{}", ports::ETCD_CLIENT));
-                has(format!("--cluster-record-config-map={}", demo.cluster_record()));
+                reaches(Component::Etcd, ports::ETCD_CLIENT);
+                has("state.clusterRecord.object", demo.cluster_record());
             }
             Component::KubeApiserver => {
-                has(format!(
-                    "--etcd-endpoint=https://{}:{}",
-                    host(demo.component(Component::Etcd)),
-                    ports::ETCD_CLIENT
-                ));
-                has(format!("--etcd-members={}:{}", host(demo.etcd_peers()), ports::ETCD_CLIENT));
-                has(format!("--version-record-config-map={}", demo.version_record()));
-                let replicas = host(demo.apiserver_replicas());
-                has(format!("--api-server-replicas={replicas}:{}", ports::KUBE_APISERVER));
-                let all = host(demo.apiserver_addresses());
-                has(format!("--api-server-supervisors={all}:{}", ports::HEALTH));
-                let konnectivity = host(demo.konnectivity_addresses());
-                has(format!("--konnectivity-supervisors={konnectivity}:{}", ports::HEALTH));
+                reaches(Component::Etcd, ports::ETCD_CLIENT);
+                has("peers.etcd.service", host(demo.etcd_peers()));
+                has("state.versionRecord.object", demo.version_record());
+                has("peers.kube-apiserver.readyService", host(demo.apiserver_replicas()));
+                has("peers.kube-apiserver.service", host(demo.apiserver_addresses()));
+                has("peers.konnectivity.service", host(demo.konnectivity_addresses()));
             }
             _ => {
-                has(format!(
-                    "--api-server=https://{}:{}",
-                    host(demo.component(Component::KubeApiserver)),
-                    ports::KUBE_APISERVER
-                ));
-                if ![Component::ClusterBootstrap, Component::Konnectivity].contains(&component) {
-                    let replicas = host(demo.apiserver_addresses());
-                    has(format!("--api-server-replicas={replicas}:{}", ports::KUBE_APISERVER));
+                reaches(Component::KubeApiserver, ports::KUBE_APISERVER);
+                match component {
+                    Component::ClusterBootstrap => has("state.versionRecord.object", demo.version_record()),
+                    Component::Konnectivity => {
+                        has("peers.konnectivity.service", host(demo.konnectivity_addresses()));
+                    }
+                    _ => has("peers.kube-apiserver.service", host(demo.apiserver_addresses())),
                 }
             }
         }

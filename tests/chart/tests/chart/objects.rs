@@ -190,23 +190,6 @@ fn upgrade_changes_no_immutable_field() -> Result<()> {
 }
 
 #[test]
-fn scaling_changes_no_pod_template() -> Result<()> {
-    let three = Rendered::of(CHART, &[], &[])?;
-    let more = [
-        "etcd.replicas=5",
-        "controllerManager.replicas=3",
-        "scheduler.replicas=1",
-        "certificateAuthority.replicas=1",
-    ];
-    let more = Rendered::of(CHART, &[], &more)?;
-    for (name, pod) in three.pods() {
-        let scaled = more.pods().find(|(other, _)| *other == name).context("the same workloads")?.1;
-        assert_eq!(pod, scaled, "{name}");
-    }
-    Ok(())
-}
-
-#[test]
 fn works_as_a_dependency_with_a_condition_and_globals() -> Result<()> {
     let copies = ChartCopies::new()?;
     let chart = "hosted-control-plane";

@@ -2,10 +2,11 @@
 
 use anyhow::{Context, Result};
 use base_names::{Component, ReleaseObjects};
-use chart_tests::{Rendered, container, strings};
+use chart_tests::{Process, Rendered, container, read_chart_file, strings};
 use serde_json::{Value, json};
+use supervisor_config::{Config, Document};
 
-use crate::CHART;
+use crate::{CHART, EVERY_MUTABLE_VALUE, EVERYTHING, NAMED, RESTORE};
 
 const DIGEST: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
@@ -98,61 +99,119 @@ fn component_values_reach_its_pods() -> Result<()> {
     Ok(())
 }
 
-/// Returns a component's arguments and the index at which the upstream binary's arguments begin.
-fn arguments(rendered: &Rendered, component: Component) -> Result<(Vec<String>, usize)> {
-    let pod = rendered.pod(&ReleaseObjects::of("demo").component(component))?;
-    let arguments: Vec<String> =
-        strings(&container(pod, component.name())?["args"]).into_iter().map(str::to_owned).collect();
-    let child = arguments.iter().position(|argument| argument == "--").unwrap_or(arguments.len());
-    Ok((arguments, child))
+/// Returns the components whose Pod templates differ.
+fn rolled(before: &Rendered, after: &Rendered) -> Vec<Component> {
+    let differs = |name: String| before.pod(&name).ok() != after.pod(&name).ok();
+    Component::ALL.into_iter().filter(|it| differs(ReleaseObjects::of("demo").component(*it))).collect()
 }
 
 #[test]
-fn cluster_wide_values_reach_the_components_that_need_them() -> Result<()> {
-    let rendered = with(
-        &[
-            r#"featureGates={"One":true,"Two":false}"#,
-            r#"network={"serviceSubnets":["10.1.0.0/16","fd01::/112"],"podSubnets":["10.2.0.0/16","fd02::/48"],"dnsDomain":"example.internal"}"#,
-            r#"apiServer.serviceAccountIssuers=["https://one.example.com","https://two.example.com"]"#,
-        ]
-        .map(str::to_owned),
-    )?;
-    let gates = "--feature-gates=One=true,Two=false".to_owned();
-    for component in Component::ALL {
-        let expected = [Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler]
-            .contains(&component);
-        let Ok((arguments, child)) = arguments(&rendered, component) else { continue };
-        assert_eq!(arguments[child..].contains(&gates), expected, "{component}: {arguments:?}");
-    }
-    let services = ["--service-subnet=10.1.0.0/16", "--service-subnet=fd01::/112"];
-    let pods = ["--pod-subnet=10.2.0.0/16", "--pod-subnet=fd02::/48"];
-    let issuers = [
-        "--service-account-issuer=https://one.example.com",
-        "--service-account-issuer=https://two.example.com",
+fn changing_a_whole_section_rolls_only_its_component() -> Result<()> {
+    let mut changes: Document = serde_json::from_value(read_chart_file(CHART, EVERY_MUTABLE_VALUE)?)?;
+    // Other components read these keys.
+    #[rustfmt::skip]
+    let shared = [
+        "apiServer.service", "apiServer.externalAddresses", "apiServer.endpointAddresses", "apiServer.ingress",
+        "apiServer.certSANs", "apiServer.serviceAccountIssuers", "apiServer.anonymousIssuerDiscovery",
+        "apiServer.encryption.resources", "konnectivity.externalAddress", "backup.recipients",
     ];
-    for (component, expected) in [
-        (Component::KubeApiserver, &services[..]),
-        (Component::KubeApiserver, &issuers),
-        (Component::KubeControllerManager, &services),
-        (Component::KubeControllerManager, &pods),
-        (Component::CertificateAuthority, &services),
-        (Component::CertificateAuthority, &["--cluster-domain=example.internal"]),
-    ] {
-        let (arguments, child) = arguments(&rendered, component)?;
-        let flag = expected[0].split_once('=').context("a flag")?.0;
-        let found: Vec<&str> = arguments[..child]
-            .iter()
-            .map(String::as_str)
-            .filter(|argument| argument.split_once('=').is_some_and(|(name, _)| name == flag))
-            .collect();
-        assert_eq!(found, expected, "{component}: in this order");
+    for key in shared {
+        changes.remove(key).context(key)?;
+    }
+    let before = Rendered::of(CHART, &[EVERYTHING], &[NAMED])?;
+    for component in Component::ALL {
+        let (key, file) = (component.descriptor().values_key, tempfile::NamedTempFile::new()?);
+        serde_json::to_writer(&file, &json!({key: changes.get(key)}))?;
+        let after = Rendered::of(CHART, &[EVERYTHING, &file.path().to_string_lossy()], &[NAMED])?;
+        assert_eq!(rolled(&before, &after), [component]);
     }
     Ok(())
 }
 
 #[test]
+fn a_value_rolls_exactly_the_components_that_read_it() -> Result<()> {
+    use Component::{
+        CertificateAuthority as Authority, ClusterBootstrap as Bootstrap, Etcd, KubeApiserver as Api,
+        KubeControllerManager as Manager, KubeScheduler as Scheduler,
+    };
+    let render =
+        |setting| Rendered::of(CHART, &[EVERYTHING, RESTORE], &[NAMED, r#"hibernation.after="1h""#, setting]);
+    let before = render(NAMED)?;
+    for (setting, readers) in [
+        ("etcd.replicas=1", &[][..]),
+        (
+            "apiServer.replicas=2,controllerManager.replicas=3,scheduler.replicas=1,certificateAuthority.replicas=1",
+            &[],
+        ),
+        (r#"hibernation.after="2h""#, &[Api]),
+        (r#"restore.url="s3://backups/demo?region=us-east-1""#, &[Etcd]),
+        ("featureGates.One=true", &[Api, Manager, Scheduler]),
+        (r#"network.serviceSubnets=["10.1.0.0/16"]"#, &[Authority, Etcd, Api, Manager, Bootstrap]),
+        ("network.podSubnets=null", &[Manager, Bootstrap]),
+        (r#"network.dnsDomain="other""#, &[Authority, Bootstrap]),
+        (r#"apiServer.certSANs=["other"]"#, &[Authority, Bootstrap]),
+        (r#"apiServer.serviceAccountIssuers=["other"]"#, &[Authority, Api]),
+        ("apiServer.anonymousIssuerDiscovery=true", &[Api, Bootstrap]),
+        (r#"apiServer.encryption.resources=["configmaps"]"#, &[Api, Bootstrap]),
+        ("nodes.delayCARotation=false", &[Authority]),
+        ("nodes.kubeletConfiguration.maxPods=9,addons.coreDNS.replicas=9", &[Bootstrap]),
+    ] {
+        let readers: Vec<_> = Component::ALL.into_iter().filter(|it| readers.contains(it)).collect();
+        assert_eq!(rolled(&before, &render(setting)?), readers, "{setting}");
+    }
+    Ok(())
+}
+
+fn config(rendered: &Rendered, container: &str) -> Result<Config> {
+    Ok(Config::new(&Process::named(rendered, container)?.settings()?)?)
+}
+
+#[test]
+fn the_authority_and_the_init_container_name_the_same_restore() -> Result<()> {
+    let revision = r#"restore.time="",restore.revision=1800000000000001"#;
+    for (setting, target) in [(NAMED, "2026-12-24T18:30:00Z"), (revision, "revision 1800000000000001")] {
+        let rendered = Rendered::of(CHART, &[RESTORE], &[setting])?;
+        for container in ["certificate-authority", "restore"] {
+            let request = config(&rendered, container)?.restore.request();
+            assert_eq!(request, Some(format!("s3://backups/demo (demo) at {target}")), "{container}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_new_key_is_published_in_advance_only_for_a_custom_issuer() -> Result<()> {
+    for (values, seconds) in [(&[][..], 0), (&[EVERYTHING], 7200)] {
+        let authority = config(&Rendered::of(CHART, values, &[])?, "certificate-authority")?;
+        assert_eq!(authority.service_account_key_notice().as_secs(), seconds);
+    }
+    Ok(())
+}
+
+#[test]
+fn removed_defaults_and_special_characters_reach_cluster_bootstrap() -> Result<()> {
+    let corefile = format!("{}\n\t$(POD_IP) $$ \\$ 'a' \"b\" <&> é # c: d\n", "long  line ".repeat(20));
+    let settings = [
+        "addons.coreDNS.resources.limits=null,addons.coreDNS.resources.requests.cpu=null",
+        "addons.konnectivityAgent.resources=null",
+        r#"nodes.kubeletConfiguration={"clusterDNS":null,"resolvConf":"","maxOpenFiles":10000000}"#,
+        &format!("addons.coreDNS.corefile={}", json!(corefile)),
+    ];
+    let Config { addons, nodes, .. } = config(&Rendered::of(CHART, &[], &settings)?, "cluster-bootstrap")?;
+    assert_eq!(json!(addons.core_dns.resources), json!({"requests": {"memory": "70Mi"}}));
+    assert_eq!(json!(addons.kube_proxy.resources), json!({"requests": {"cpu": "50m", "memory": "64Mi"}}));
+    assert_eq!(json!(addons.konnectivity_agent.resources), json!({}));
+    assert_eq!(
+        json!(nodes.kubelet_configuration),
+        json!({"clusterDNS": null, "resolvConf": "", "maxOpenFiles": 10_000_000})
+    );
+    assert_eq!(addons.core_dns.corefile, Some(corefile));
+    Ok(())
+}
+
+#[test]
 fn reserved_flags_are_rejected_with_a_value_that_exists() -> Result<()> {
-    let defaults = chart_tests::read_chart_file(CHART, "values.yaml")?;
+    let defaults = read_chart_file(CHART, "values.yaml")?;
     for component in Component::ALL.into_iter().filter(|component| component.has_child()) {
         let reserved = supervisor_flags::reserved_flags(component);
         let given: Vec<String> =
@@ -161,32 +220,16 @@ fn reserved_flags_are_rejected_with_a_value_that_exists() -> Result<()> {
         let error =
             with(&[format!("{key}.extraArgs={}", json!(given))]).err().context("a rejection")?.to_string();
         for (flag, reservation) in reserved {
-            let (flag, text) =
-                (flag.replace('*', "x"), reservation.explain(supervisor_flags::Interface::Chart));
+            let (flag, text) = (flag.replace('*', "x"), reservation.to_string());
             assert!(
                 error.contains(&format!("{key}.extraArgs: --{flag} is not allowed: {text}.")),
                 "{flag}: {error}"
             );
-            if let Some(value) = reservation.alternative(supervisor_flags::Interface::Chart) {
+            if let Some(value) = reservation.alternative() {
                 let pointer = format!("/{}", value.replace('.', "/"));
                 assert!(defaults.pointer(&pointer).is_some(), "--{flag} names {value}, which does not exist");
             }
         }
-    }
-    Ok(())
-}
-
-#[test]
-fn a_variable_that_a_flag_would_override_is_rejected() -> Result<()> {
-    for component in Component::ALL {
-        let key = component.descriptor().values_key;
-        let render = |name: &str| {
-            let setting = format!("{key}.extraEnv={}", json!([{"name": name, "value": "1"}]));
-            Rendered::of(CHART, &[crate::EVERYTHING], &[&setting])
-        };
-        let error = render("PILOTHOUSE_LOG_LEVEL").err().context(key)?.to_string();
-        assert!(error.contains(&format!("{key}.extraEnv: PILOTHOUSE_LOG_LEVEL is not allowed")), "{error}");
-        render("PILOTHOUSE_MAX_CRASHES")?;
     }
     Ok(())
 }
@@ -202,7 +245,7 @@ fn global_image_settings_and_platform_ids_reach_every_pod() -> Result<()> {
         "apiServer.pod.initContainers=[]",
         "platformAssignedIDs=true",
     ];
-    let rendered = Rendered::of(CHART, &[crate::EVERYTHING], &settings)?;
+    let rendered = Rendered::of(CHART, &[EVERYTHING], &settings)?;
     let mut images = Vec::new();
     for (name, pod) in rendered.pods() {
         assert_eq!(

@@ -3,15 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, Result};
-use base_names::{Component, ReleaseObjects};
-use chart_tests::{Rendered, check_arguments, container, read_chart_file, strings};
+use anyhow::Result;
+use chart_tests::{Process, Rendered, read_chart_file, strings};
 use pki_certificates::Profile;
 use serde_json::{Map, Value, json};
+use supervisor_config::Document;
 
-use crate::CHART;
-
-const EVERY_MUTABLE_VALUE: &str = "tests/scenarios/every-mutable-value.yaml";
+use crate::{CHART, EVERY_MUTABLE_VALUE};
 
 /// Values that the scenario does not change, with the reason. `admission.rs` applies the scenario.
 const UNCHANGED: &[(&str, &str)] = &[
@@ -21,6 +19,9 @@ const UNCHANGED: &[(&str, &str)] = &[
     ("etcd.storage.size", "claims cannot be changed"),
     ("etcd.storage.className", "claims cannot be changed"),
     ("etcd.storage.emptyDir", "claims cannot be changed"),
+    ("etcd.external.endpoints", "a release cannot switch to an external etcd"),
+    ("etcd.external.prefix", "a release cannot switch to an external etcd"),
+    ("etcd.external.secretName", "a release cannot switch to an external etcd"),
     ("restore.url", "applies only to a new release"),
     ("restore.identitySecret", "applies only to a new release"),
     ("restore.time", "applies only to a new release"),
@@ -84,6 +85,30 @@ fn upgrade_scenario_changes_every_mutable_value() -> Result<()> {
     Ok(())
 }
 
+/// Values that `Config` has, but that the chart applies itself or passes in another form.
+#[rustfmt::skip]
+const TRANSLATED: &[&str] = &[
+    "kubernetesVersion", "allowUntestedKubernetes", ".replicas", ".extraArgs", ".image.repository",
+    "apiServer.audit", "apiServer.jwtAuthenticators", "apiServer.externalAddresses", "backup.caBundle",
+    "backup.credentialsSecret", "cloudControllerManager.enabled", "cloudControllerManager.command",
+];
+
+#[test]
+fn every_mutable_value_reaches_a_process_or_applies_only_to_pods() -> Result<()> {
+    let mut scenario: Document = serde_json::from_value(read_chart_file(CHART, EVERY_MUTABLE_VALUE)?)?;
+    for key in scenario.pod_only_keys()? {
+        scenario.remove(&key);
+    }
+    let rendered = Rendered::of(CHART, &[EVERY_MUTABLE_VALUE], &[])?;
+    let settings = Process::all(&rendered).map(|it| it.settings()).collect::<Result<Vec<_>>>()?;
+    let mut lost = Vec::new();
+    leaves("", &json!(scenario), &mut lost);
+    lost.retain(|(key, value)| !settings.iter().any(|it| it.get(key) == Some(value)));
+    lost.retain(|(key, _)| !TRANSLATED.iter().any(|it| key.contains(it)));
+    assert_eq!(lost, []);
+    Ok(())
+}
+
 /// Collects the paths and defaults of all lists and maps.
 fn lists_and_maps(path: &str, value: &Value, into: &mut Vec<(String, Value)>) {
     for (key, value) in value.as_object().into_iter().flatten() {
@@ -101,11 +126,20 @@ fn null_values_are_accepted_or_rejected_by_name() -> Result<()> {
     let mut defaults = Vec::new();
     lists_and_maps("", &read_chart_file(CHART, "values.yaml")?, &mut defaults);
     let defaults_rendered = Rendered::of(CHART, &[], &[])?;
+    let settings = Process::all(&defaults_rendered).map(|it| it.settings()).collect::<Result<Vec<_>>>()?;
     for (path, default) in defaults {
         let is_empty = [json!([]), json!({})].contains(&default);
         match Rendered::of(CHART, &[], &[&format!("{path}=null")]) {
             Ok(rendered) if is_empty => assert!(rendered.objects().eq(defaults_rendered.objects()), "{path}"),
-            Ok(_) => {}
+            Ok(rendered) => {
+                // A process would give a missing key its default.
+                for (before, process) in settings.iter().zip(Process::all(&rendered)) {
+                    let is_lost = default.is_array()
+                        && before.get(&path).is_some()
+                        && process.settings()?.get(&path).is_none();
+                    assert!(!is_lost, "{} ignores {path}=null", process.name);
+                }
+            }
             Err(error) => {
                 let (stderr, key) = (format!("{error:#}"), path.rsplit('.').next().unwrap_or_default());
                 assert!(
@@ -138,7 +172,7 @@ fn with_lifetimes(less: u64) -> Result<Rendered> {
 
 #[test]
 fn minimum_lifetimes_match_the_profile_table() -> Result<()> {
-    check_component(&with_lifetimes(0)?, Component::CertificateAuthority)?;
+    Process::named(&with_lifetimes(0)?, "certificate-authority")?.check(&[])?;
     let error = format!("{:#}", with_lifetimes(1).unwrap_err());
     for profile in Profile::ALL {
         let minimum = match profile.row().minimum_lifetime.as_secs() {
@@ -164,36 +198,5 @@ fn oversized_audit_policy_is_rejected() -> Result<()> {
     with_names(120_000)?;
     let error = format!("{:#}", with_names(125_000).unwrap_err());
     assert!(error.contains("audit.rules is too large for a Pod annotation (250061 bytes"), "{error}");
-    Ok(())
-}
-
-fn check_component(rendered: &Rendered, component: Component) -> Result<()> {
-    let pod = rendered.pod(&ReleaseObjects::of("demo").component(component))?;
-    let arguments = strings(&container(pod, component.name())?["args"]);
-    check_arguments(component.supervisor(), &arguments)
-}
-
-/// Uses values at the limits of the schema and the validation.
-#[test]
-fn binaries_accept_boundary_values() -> Result<()> {
-    let label = "l".repeat(63);
-    let long = format!(r#""{label}.{label}.{label}.example.com""#);
-    let names =
-        format!(r#"apiServer.externalAddresses=["API.example.com:65535", {long}, "localhost", "1a"]"#);
-    let addresses = r#"apiServer.externalAddresses=["[2001:db8::1]:1", "192.0.2.1", "127.0.0.1", "[::1]"]"#;
-    for external in [names.as_str(), addresses, "apiServer.externalAddresses=[]"] {
-        let settings = [
-            external,
-            &format!(r#"apiServer.certSANs=[{long}, "192.0.2.1", "2001:db8::1", "a-b"]"#),
-            r#"network.dnsDomain="a-1.b2""#,
-            r#"logging.level="info,supervisor_lifecycle=debug,kube_client::client=off""#,
-            r#"certificateAuthority.lifetimes={"etcd-server": "1h30m"}"#,
-            r#"certificateAuthority.rotation={"serviceAccountKeyNotice": "999999d", "serviceAccountKeyOverlap": "999999d", "certificateAuthorityOverlap": "0s"}"#,
-        ];
-        let rendered = Rendered::of(CHART, &[], &settings)?;
-        for component in [Component::CertificateAuthority, Component::ClusterBootstrap] {
-            check_component(&rendered, component).with_context(|| external.to_owned())?;
-        }
-    }
     Ok(())
 }

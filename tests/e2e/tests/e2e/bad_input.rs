@@ -35,8 +35,8 @@ async fn assert_up_fails(arguments: &[&str], state: &Path, code: i32, parts: &[&
 async fn invalid_flags_are_explained_and_create_no_state() {
     let directory = TempDir::new().unwrap();
     let state = directory.path().join("state");
-    assert_up_fails(&["--etcd", "2"], &state, 2, &["--etcd 2", "1, 3 or 5"]).await;
-    assert_up_fails(&["--api-servers", "0"], &state, 2, &["--api-servers 0", "1 to 8"]).await;
+    assert_up_fails(&["--etcd", "2"], &state, 2, &["etcd.replicas", "1, 3 or 5"]).await;
+    assert_up_fails(&["--api-servers", "0"], &state, 2, &["apiServer.replicas", "from 1"]).await;
     assert_up_fails(
         &["--advertise-address", "127.0.0.1"],
         &state,
@@ -45,13 +45,14 @@ async fn invalid_flags_are_explained_and_create_no_state() {
     )
     .await;
     assert_up_fails(
-        &["--service-subnet", "10.0.0.0/8", "--pod-subnet", "10.0.0.0/16"],
+        &["--set", "network.serviceSubnets={10.0.0.0/8},network.podSubnets={10.0.0.0/16}"],
         &state,
         2,
-        &["10.0.0.0/16", "10.0.0.0/8", "no address in common"],
+        &["10.0.0.0/16", "network.serviceSubnets", "separate ranges"],
     )
     .await;
-    assert_up_fails(&["--certificate-name", "no name"], &state, 2, &["no name", "DNS name"]).await;
+    assert_up_fails(&["--set=apiServer.certSANs={no name}"], &state, 2, &["apiServer.certSANs", "DNS name"])
+        .await;
     assert_fails(&["up", "--no-such-flag"], &state, 2, &["--no-such-flag", "--help"]).await;
     assert!(!state.exists());
 }
@@ -106,8 +107,9 @@ async fn missing_outdated_or_invalid_binaries_are_named() {
     script("etcd", "#!/bin/sh\necho etcd Version: 3.5.9\n");
     assert_fails(&up, &state, 1, &[program("etcd").to_str().unwrap(), "3.5.9", "use 3.6 or 3.7"]).await;
     real("etcd");
-    let up = [&up[..], &["--cloud-controller-manager", "/nowhere/cloud-controller-manager"]].concat();
-    assert_fails(&up, &state, 1, &["/nowhere/cloud-controller-manager", "--cloud-controller-manager"]).await;
+    let cloud = "cloudControllerManager.enabled=true,cloudControllerManager.command=/nowhere/ccm";
+    let up = [&up[..], &["--set", cloud]].concat();
+    assert_fails(&up, &state, 1, &["/nowhere/ccm", "cloudControllerManager.command"]).await;
     let up = ["up", "--components", given, "--supervisors", given];
     assert_fails(&up, &state, 1, &["certificate-authority", "--supervisors"]).await;
     assert!(!state.join("pilothouse.json").exists(), "a failed first start writes no manifest");
@@ -205,7 +207,8 @@ async fn down_during_startup_works_and_a_damaged_state_directory_is_reported() {
     let (code, table, error) = plane.command(&["status"]).await;
     assert!(code == 3 && table.contains("pilothouse up"), "{code}: {table}{error}");
 
-    assert_up_fails(&["--etcd", "3"], &state, 2, &["--etcd 3", "created with 1", "cannot be changed"]).await;
+    assert_up_fails(&["--etcd", "3"], &state, 2, &["etcd.replicas", "created with 1", "cannot be changed"])
+        .await;
     let components = components();
     let as_other = ["up", "--components", components.to_str().unwrap(), "--name", "other"];
     assert_other_name(&as_other, &state).await;

@@ -27,7 +27,8 @@ const NAMESPACE: &str = "rotation";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotating_all_cas_locks_out_no_client() {
-    let plane = ControlPlane::ready(&["--certificate-authority-overlap=15s"]).await;
+    let plane =
+        ControlPlane::ready(&["--set=certificateAuthority.rotation.certificateAuthorityOverlap=15s"]).await;
     let admin = client(&plane.kubeconfig()).await;
     create_namespace(&admin, NAMESPACE).await;
     let token = token(&admin).await;

@@ -11,36 +11,23 @@ use test_harness::{
 
 /// Certificates that components reload immediately, so their lifetime can be very short.
 const SHORT: &[&str] = &[
-    "--lifetime",
-    "etcd-server=20s",
-    "--lifetime",
-    "etcd-peer=20s",
-    "--lifetime",
-    "etcd-member-client=20s",
-    "--lifetime",
-    "apiserver-serving=20s",
-    "--lifetime",
-    "apiserver-etcd-client=20s",
-    "--lifetime",
-    "apiserver-front-proxy-client=20s",
-    "--lifetime",
-    "controller-manager-serving=20s",
-    "--lifetime",
-    "scheduler-serving=20s",
-    "--lifetime",
-    "cloud-controller-manager-serving=20s",
+    "--set=certificateAuthority.lifetimes.etcd-server=20s",
+    "--set=certificateAuthority.lifetimes.etcd-peer=20s",
+    "--set=certificateAuthority.lifetimes.etcd-member-client=20s",
+    "--set=certificateAuthority.lifetimes.apiserver-serving=20s",
+    "--set=certificateAuthority.lifetimes.apiserver-etcd-client=20s",
+    "--set=certificateAuthority.lifetimes.apiserver-front-proxy-client=20s",
+    "--set=certificateAuthority.lifetimes.controller-manager-serving=20s",
+    "--set=certificateAuthority.lifetimes.scheduler-serving=20s",
+    "--set=certificateAuthority.lifetimes.cloud-controller-manager-serving=20s",
 ];
 
 /// Certificates that are used through client-go, which reloads them only every five minutes.
 const CLIENT_GO: &[&str] = &[
-    "--lifetime",
-    "apiserver-kubelet-client=12m",
-    "--lifetime",
-    "controller-manager-client=12m",
-    "--lifetime",
-    "scheduler-client=12m",
-    "--lifetime",
-    "cloud-controller-manager-client=12m",
+    "--set=certificateAuthority.lifetimes.apiserver-kubelet-client=12m",
+    "--set=certificateAuthority.lifetimes.controller-manager-client=12m",
+    "--set=certificateAuthority.lifetimes.scheduler-client=12m",
+    "--set=certificateAuthority.lifetimes.cloud-controller-manager-client=12m",
 ];
 
 /// How long readiness may flap on a busy machine.

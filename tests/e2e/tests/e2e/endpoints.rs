@@ -20,7 +20,12 @@ async fn the_advertised_address_is_served_named_and_kept_in_the_endpoints() {
         return;
     }
     shell(&format!("ip link set lo up; ip address add {ADDRESS}/32 dev lo")).await;
-    let names = ["--advertise-address", ADDRESS, "--certificate-name", NAME, "--service-subnet=10.77.0.0/24"];
+    let names = [
+        "--advertise-address",
+        ADDRESS,
+        &format!("--set=apiServer.certSANs={{{NAME}}}"),
+        "--set=network.serviceSubnets={10.77.0.0/24}",
+    ];
     let plane = ControlPlane::ready(&[&SMALLEST[..], &names].concat()).await;
 
     // The certificate covers the advertised address, the extra name and the Service's address.

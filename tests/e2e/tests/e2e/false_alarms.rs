@@ -14,7 +14,7 @@ use test_harness::{ControlPlane, Frozen, Instance, client, eventually};
 use tokio::time::{Instant, sleep};
 
 pub(crate) const TWO_API_SERVERS: [&str; 4] =
-    ["--etcd=1", "--api-servers=2", "--controller-managers=1", "--schedulers=1"];
+    ["--etcd=1", "--api-servers=2", "--set=controllerManager.replicas=1", "--set=scheduler.replicas=1"];
 const API_SERVERS: [&str; 2] = ["kube-apiserver-0", "kube-apiserver-1"];
 const SOON: Duration = Duration::from_secs(90);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
@@ -146,7 +146,7 @@ async fn stay_in_service(what: &str, servers: &[Instance; 2], overload: impl Fut
 
 /// Waits until all instances are ready and none has been slow recently.
 pub(crate) async fn until_responsive(plane: &ControlPlane) {
-    let responsive = |it: &Instance| it.ready && !it.details.contains_key(net_health::SLOW_DETAIL);
+    let responsive = |it: &Instance| it.ready && !it.signals.slow;
     plane.until("all instances are responsive", SOON, |all| all.iter().all(responsive)).await;
 }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 use test_harness::{ControlPlane, Frozen, Instance};
 use tokio::time::Instant;
 
-const THREE: [&str; 4] = ["--api-servers=3", "--etcd=1", "--controller-managers=1", "--schedulers=1"];
+const THREE: [&str; 4] =
+    ["--api-servers=3", "--etcd=1", "--set=controllerManager.replicas=1", "--set=scheduler.replicas=1"];
 /// Covers the first API server's 30 s head start and a start on a busy machine.
 const HUNG_FIRST_TIMEOUT: Duration = Duration::from_secs(90);
 

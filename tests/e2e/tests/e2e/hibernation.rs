@@ -22,8 +22,8 @@ const SLEEPERS: [&str; 4] =
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_request_wakes_it_and_succeeds() {
     // The shutdown delay is the time in which a client can find the API server falling asleep.
-    let delay = "--supervisor-argument=kube-apiserver=--shutdown-delay=2s";
-    let (plane, user) = User::with_plane(&["--hibernate-after=1s", delay]).await;
+    let delay = "--set=apiServer.shutdown.delay=2s";
+    let (plane, user) = User::with_plane(&["--set=hibernation.after=1s", delay]).await;
     assert!(plane.output().contains("compact etcd"), "{}", plane.output());
     let mut times = Vec::new();
     for round in 0..rounds(4, 50) {
@@ -66,7 +66,7 @@ async fn every_request_wakes_it_and_succeeds() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_wake_closes_the_connection_and_loses_nothing() {
-    let (mut plane, user) = User::with_plane(&["--hibernate-after=1s"]).await;
+    let (mut plane, user) = User::with_plane(&["--set=hibernation.after=1s"]).await;
     user.write(0).await.unwrap();
     let assert_fails = async |cause: &str| {
         let error = user.write(1).await.unwrap_err();
@@ -102,11 +102,11 @@ async fn only_clients_and_rotations_keep_it_awake() {
     let backups = Backups::in_directory();
     let mut plane = backups.source(&[
         "--etcd=1",
-        "--controller-managers=1",
-        "--schedulers=1",
-        "--hibernate-after=3s",
-        "--lifetime=apiserver-serving=30s",
-        "--certificate-authority-overlap=5s",
+        "--set=controllerManager.replicas=1",
+        "--set=scheduler.replicas=1",
+        "--set=hibernation.after=3s",
+        "--set=certificateAuthority.lifetimes.apiserver-serving=30s",
+        "--set=certificateAuthority.rotation.certificateAuthorityOverlap=5s",
     ]);
     plane.start();
     plane.until_ready(TIMEOUT).await;
@@ -115,7 +115,7 @@ async fn only_clients_and_rotations_keep_it_awake() {
     let admin = client(&plane.kubeconfig()).await;
     let nodes = kube::Api::<k8s_openapi::api::core::v1::Node>::all(admin.clone());
     let watch = nodes.watch(&kube::api::WatchParams::default(), "0").await.unwrap();
-    let is_idle = |it: &Instance| it.details.get("hibernation").is_some_and(|it| it == "idle");
+    let is_idle = |it: &Instance| it.signals.idle;
     plane.until("the other API server is idle", TIMEOUT, |all| all.iter().any(is_idle)).await;
     through_a_renewal(&plane, |it| it.state == "Running").await;
     let revision = create_secret(&admin, "default", "last").await;
@@ -193,7 +193,7 @@ impl User {
     async fn with_plane(arguments: &[&str]) -> (ControlPlane, Self) {
         let user = Self { directory: TempDir::new().unwrap() };
         user.write_tokens();
-        let tokens = format!("--kube-apiserver-argument=--token-auth-file={}", user.tokens().display());
+        let tokens = format!("--set=apiServer.extraArgs={{--token-auth-file={}}}", user.tokens().display());
         let plane = ControlPlane::ready(&[&SMALLEST, arguments, &[&tokens]].concat()).await;
         std::fs::copy(plane.kubeconfig(), user.directory.path().join("kubeconfig")).unwrap();
         for command in [

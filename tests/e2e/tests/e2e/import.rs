@@ -11,14 +11,13 @@ use test_harness::{
 
 use crate::key_rotation::stored_objects;
 
-const SUBNET: &str = "--service-subnet=10.96.0.0/12";
+/// kubeadm's defaults.
+const SUBNET: &str = "--set=network.serviceSubnets={10.96.0.0/12},network.podSubnets=null";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn importing(old: &KubeadmControlPlane, snapshot: &str, more: &[&str]) -> ControlPlane {
-    let pki = old.file("pki").display().to_string();
-    ControlPlane::planned(
-        &[&SMALLEST[..], &["--import-pki", &pki, "--import-snapshot", snapshot], more].concat(),
-    )
+    let files = format!("import.directory={},import.snapshotFile={snapshot}", old.file("pki").display());
+    ControlPlane::planned(&[&SMALLEST[..], &["--set", &files], more].concat())
 }
 
 /// Asserts that etcd waits for `reason`, and that no cluster was created.
@@ -111,7 +110,7 @@ mode: nftables
 ";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changed_settings_are_named_and_the_printed_flags_keep_them() {
+async fn changed_settings_are_named_and_the_printed_values_keep_them() {
     let mut old = KubeadmControlPlane::start_with(SETTINGS).await;
     let maps = |client| kube::Api::<ConfigMap>::namespaced(client, "kube-system");
     let list =
@@ -127,13 +126,21 @@ async fn changed_settings_are_named_and_the_printed_flags_keep_them() {
         String::from_utf8(capture(&command.allow_any_thread(), TIMEOUT).await.unwrap().stdout).unwrap();
     println!("{values}");
     assert!(values.contains("# - kubeadm.clusterName"));
-    assert!(values.contains(r#"{"configuration":{"mode":"nftables"}}"#), "defaults are left out");
-    assert!(values.contains(r#"{"clusterDNS":["169.254.25.10"],"maxPods":250}"#), "defaults are left out");
-    // Without a join address, cluster-bootstrap would leave the ConfigMaps alone.
-    let flags = values.lines().find_map(|line| line.strip_prefix("# On one machine: ")).unwrap();
-    let flags =
-        flags.replace('\'', "").replace(r#""nodes":{"#, r#""nodes":{"joinAddress":"localhost:6443","#);
-    let flags: Vec<_> = flags.split(' ').chain(["--import-accept-change=kubeadm.clusterName"]).collect();
+    let parsed: serde_json::Value = serde_saphyr::from_str(&values).unwrap();
+    // Defaults are left out.
+    assert_eq!(parsed["addons"]["kubeProxy"]["configuration"], serde_json::json!({"mode": "nftables"}));
+    assert_eq!(
+        parsed["nodes"]["kubeletConfiguration"],
+        serde_json::json!({"clusterDNS": ["169.254.25.10"], "maxPods": 250})
+    );
+    base_fs::write_private(&old.file("values.yaml"), values.as_bytes()).unwrap();
+    let flags = [
+        // Without a join address, cluster-bootstrap would leave the ConfigMaps alone.
+        "--set=nodes.joinAddress=localhost:6443",
+        // The suite also runs with other versions than that of kubeadm.
+        "--set=kubernetesVersion=null,import.acceptedChanges={kubeadm.clusterName}",
+        &format!("--values={}", old.file("values.yaml").display()),
+    ];
     let mut plane = importing(&old, &snapshot, &flags);
     plane.start();
     plane.until_ready(TIMEOUT).await;

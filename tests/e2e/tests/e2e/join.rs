@@ -22,16 +22,15 @@ const NAME: &str = "api.pilothouse.example";
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// Covers two rounds of restarts, and a minute each for certificate reloads and the node report.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(300);
-const NETWORK: [&str; 5] =
-    ["--advertise-address", ADDRESS, "--certificate-name", NAME, "--pod-subnet=10.244.0.0/16"];
+const NETWORK: [&str; 3] =
+    ["--advertise-address", ADDRESS, "--set=apiServer.certSANs={api.pilothouse.example}"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kubeadm_joins_a_node_that_gets_only_its_own_names() {
     if !in_own_network().await {
         return;
     }
-    let settings = "--node-settings={nodes: {kubeletConfiguration: {maxPods: 42}}, \
-                    addons: {kubeProxy: {resources: {limits: {cpu: 1000m}}}}}";
+    let settings = "--set=nodes.kubeletConfiguration.maxPods=42,addons.kubeProxy.resources.limits.cpu=1000m";
     let mut plane = ControlPlane::ready(&[&SMALLEST[..], &NETWORK, &[settings]].concat()).await;
     let admin = client(&plane.kubeconfig()).await;
     let command = join_command(&plane, "1h").await;
@@ -77,7 +76,7 @@ async fn kubeadm_joins_a_node_that_gets_only_its_own_names() {
     assert!(limits().await.unwrap().is_some());
 
     // Changed settings reach the node and the add-ons, but not the edited Corefile.
-    let changed = "{nodes: {kubeletConfiguration: {maxPods: 43}}, addons: {coreDNS: {replicas: 3}}}";
+    let changed = "nodes.kubeletConfiguration.maxPods=43,addons.coreDNS.replicas=3,addons.kubeProxy=null";
     restart_with(&mut plane, changed).await;
     let deployments: Api<Deployment> = Api::namespaced(admin.clone(), "kube-system");
     eventually("CoreDNS is scaled", TIMEOUT, async || match deployments.get("coredns").await.unwrap().spec {
@@ -90,7 +89,7 @@ async fn kubeadm_joins_a_node_that_gets_only_its_own_names() {
     first.kubeadm(&["upgrade", "node", "--ignore-preflight-errors=all"]).await.unwrap();
     assert!(first.read("var/lib/kubelet/config.yaml").contains("maxPods: 43"));
 
-    restart_with(&mut plane, "{addons: {kubeProxy: {enabled: false}, coreDNS: {corefile: given}}}").await;
+    restart_with(&mut plane, "addons.kubeProxy.enabled=false,addons.coreDNS.corefile=given").await;
     eventually("the given Corefile replaces the edit", TIMEOUT, async || {
         let corefile = maps.get("coredns").await.unwrap().data.unwrap()["Corefile"].clone();
         if corefile == "given" { Ok(()) } else { Err(corefile) }
@@ -99,7 +98,7 @@ async fn kubeadm_joins_a_node_that_gets_only_its_own_names() {
     assert!(kube_proxy(&admin).await.unwrap_err().contains("not found"));
 
     // An address that the certificate lacks is not published.
-    restart_with(&mut plane, "{nodes: {joinAddress: 'other.example:443'}}").await;
+    restart_with(&mut plane, "addons=null,nodes.joinAddress=other.example:443").await;
     until_reason(&plane, "other.example is not in the API servers' certificate; add it to").await;
     assert!(join_command(&plane, "1h").await.contains(ADDRESS));
 }
@@ -162,7 +161,7 @@ async fn a_ca_rotation_waits_until_each_node_has_joined_again() {
     if !in_own_network().await {
         return;
     }
-    let overlap = ["--certificate-authority-overlap=1s"];
+    let overlap = ["--set=certificateAuthority.rotation.certificateAuthorityOverlap=1s"];
     let plane = ControlPlane::ready(&[&SMALLEST[..], &NETWORK, &overlap].concat()).await;
     let command = join_command(&plane, "1h").await;
     let (old, by_hand) = (Machine::new("first", "192.0.2.1"), Machine::new("second", "192.0.2.2"));
@@ -259,7 +258,7 @@ async fn join_command(plane: &ControlPlane, ttl: &str) -> String {
 
 async fn restart_with(plane: &mut ControlPlane, settings: &str) {
     plane.stop().await;
-    plane.set_arguments(&["--node-settings", settings]);
+    plane.set_arguments(&["--set", settings]);
     plane.start();
     plane.until_ready(TIMEOUT).await;
 }

@@ -31,7 +31,8 @@ const NAMESPACE: &str = "rotation";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotating_both_keys_is_invisible_to_clients() {
-    let plane = ControlPlane::ready(&["--service-account-key-overlap=20s"]).await;
+    let plane =
+        ControlPlane::ready(&["--set=certificateAuthority.rotation.serviceAccountKeyOverlap=20s"]).await;
     let client = client(&plane.kubeconfig()).await;
     create_namespace(&client, NAMESPACE).await;
     make_secrets(&client).await;

@@ -20,8 +20,7 @@ async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
     }
     plane.until_ready_without_restarts(&before, Duration::from_secs(30)).await;
 
-    let supervisor = plane.instance("kube-scheduler-0").await.supervisor_pid.unwrap();
-    let authority = argument_of(supervisor, "--authority-url");
+    let authority = authority_url(&plane);
     let own =
         fs::read_to_string(plane.state_directory().join("instances/kube-scheduler-0/caller-token")).unwrap();
     let ask = async |path: &str, token: &str| {
@@ -56,7 +55,7 @@ async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
     let with = |argument: &'static str| [&SMALLEST[..], &[argument]].concat();
-    let mut plane = ControlPlane::planned(&with("--kube-apiserver-argument=--no-such-flag=1"));
+    let mut plane = ControlPlane::planned(&with("--set=apiServer.extraArgs={--no-such-flag=1}"));
     plane.assert_start_fails(&["kube-apiserver", "--no-such-flag", "correct or remove"]).await;
     let log = fs::read_to_string(plane.state_directory().join("instances/kube-apiserver-0/log")).unwrap();
     assert_eq!(
@@ -64,17 +63,23 @@ async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
         1,
         "started once, never again: {log}"
     );
-    plane.set_arguments(&with("--etcd-argument=--no-such-flag"));
-    plane.assert_start_fails(&["etcd", "no-such-flag", "correct or remove"]).await;
-    let (code, _, error) = plane.command(&["up", "--kube-apiserver-argument=--secure-port=1"]).await;
-    assert!(code == 2 && error.contains("--secure-port") && error.contains("set --port instead"), "{error}");
-    plane.set_arguments(&with("--lifetime=etcd-server=1s"));
-    plane.assert_start_fails(&["etcd-server", "--lifetime"]).await;
+    // The values of a first start are saved, because etcd may have data. Later rejected ones are not.
+    let saved = plane.command(&["up", "--dry-run"]).await;
+    plane.set_arguments(&with("--set=etcd.extraArgs={--no-such-flag},apiServer.extraArgs=null"));
+    plane.assert_start_fails(&["etcd", "no-such-flag", "correct or remove", "values are unchanged"]).await;
+    for (value, remedy) in [
+        ("apiServer.extraArgs={--secure-port=1}", "apiServer.service.port"),
+        ("certificateAuthority.lifetimes.etcd-server=1s", "lifetimes.etcd-server: too short"),
+    ] {
+        let (code, _, error) = plane.command(&["up", "--set", value]).await;
+        assert!(code == 2 && error.contains(remedy), "{error}");
+    }
+    assert_eq!(plane.command(&["up", "--dry-run"]).await, saved);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crashing_childs_own_error_is_shown() {
-    let missing = "--kube-apiserver-argument=--audit-policy-file=/no/such/policy.yaml";
+    let missing = "--set=apiServer.extraArgs={--audit-policy-file=/no/such/policy.yaml}";
     let plane = ControlPlane::starting(&[&SMALLEST[..], &[missing]].concat());
     let has_error = |text: String| {
         let line =
@@ -87,9 +92,9 @@ async fn a_crashing_childs_own_error_is_shown() {
     eventually("`up` shows the error", timeout, async || has_error(plane.output())).await;
 }
 
-/// The value after a flag in the command line of a process.
-pub(crate) fn argument_of(pid: u32, flag: &str) -> String {
-    let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap();
-    let mut words = line.split('\0').skip_while(|word| *word != flag);
-    words.nth(1).unwrap_or_else(|| panic!("no {flag} in {line}")).to_owned()
+/// The URL at which the instances reach the certificate authority.
+pub(crate) fn authority_url(plane: &ControlPlane) -> String {
+    let values = fs::read(plane.state_directory().join("instances/kube-scheduler-0/values.json")).unwrap();
+    let values: serde_json::Value = serde_json::from_slice(&values).unwrap();
+    values["peers"]["certificate-authority"]["url"].as_str().unwrap().to_owned()
 }

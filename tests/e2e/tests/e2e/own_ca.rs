@@ -106,21 +106,20 @@ async fn an_intermediate_ca_keeps_its_chain_through_a_restore_until_it_is_rotate
     let recipient = pki.read("identity").parse::<pki_age::Identity>().unwrap().recipient().to_string();
     let (store, identity) = (pki.path("backup"), pki.path("identity"));
     let common = [
-        r#"--node-settings={"nodes":{"joinAddress":"localhost:6443"}}"#,
-        "--certificate-authority-overlap=1s",
+        "--set=nodes.joinAddress=localhost:6443",
+        "--set=certificateAuthority.rotation.certificateAuthorityOverlap=1s",
     ];
     let ready = async |more: &[&str]| ControlPlane::ready(&[&SMALLEST[..], &common, more].concat()).await;
 
-    let plane =
-        ready(&["--import-pki", &pki.path(""), "--backup-to", &store, "--backup-recipient", &recipient])
-            .await;
+    let backup = format!("--set=backup.url={store},backup.recipients={{{recipient}}}");
+    let plane = ready(&[&format!("--set=import.directory={}", pki.path("")), &backup]).await;
     assert_only_clients_trust_the_root(&plane, &pki, "imported").await;
     let (code, _, error) = plane.command(&["backup", "create"]).await;
     assert_eq!(code, 0, "{error}");
     drop(plane);
 
     println!("the restore");
-    let plane = ready(&["--restore-from", &store, "--restore-identity", &identity]).await;
+    let plane = ready(&[&format!("--set=restore.url={store},restore.identityFile={identity}")]).await;
     assert_only_clients_trust_the_root(&plane, &pki, "restored").await;
 
     println!("the rotation");
@@ -140,8 +139,8 @@ async fn an_intermediate_ca_keeps_its_chain_through_a_restore_until_it_is_rotate
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_control_plane_runs_with_an_unusual_ca_unless_its_names_are_forbidden() {
     let pki = Pki::new();
-    let directory = pki.path("");
-    let arguments = [&SMALLEST[..], &["--import-pki", &directory]].concat();
+    let directory = format!("import.directory={}", pki.path(""));
+    let arguments = [&SMALLEST[..], &["--set", &directory]].concat();
     pki.create("ca", "genrsa 2048", "-subj /CN=ca -addext 'nameConstraints=permitted;DNS:example.com'").await;
     ControlPlane::planned(&arguments)
         .assert_start_fails(&["name constraints", "kubernetes.default.svc"])

@@ -18,18 +18,16 @@ const TIMEOUT: Duration = Duration::from_mins(10);
 const NAMESPACE: &str = "bulk";
 /// The size of a typical Pod.
 const OBJECT_BYTES: usize = 5 * 1024;
-const ARGUMENTS: [&str; 7] = [
-    "--controller-managers=1",
-    "--schedulers=1",
-    "--supervisor-argument=etcd=--quota-backend-bytes=4294967296",
-    "--supervisor-argument=etcd=--defragment-settle-time=10s",
+const ARGUMENTS: [&str; 5] = [
+    "--set=controllerManager.replicas=1",
+    "--set=scheduler.replicas=1",
+    "--set=etcd.quota=4Gi",
+    "--set=etcd.defragmentation.settleTime=10s",
     // Each request of the fill has 100 objects. With these flags, etcd keeps about as much of its
     // log in memory and on disk as it would by default for single objects.
-    "--etcd-argument=--snapshot-count=100",
-    "--etcd-argument=--snapshot-catchup-entries=50",
     // A compaction blocks writes for each batch of 1,000 revisions, whatever their size. The filler
     // has values of 256 KiB, so 20 of them are as large as a default batch of objects.
-    "--etcd-argument=--compaction-batch-limit=20",
+    "--set=etcd.extraArgs={--snapshot-count=100,--snapshot-catchup-entries=50,--compaction-batch-limit=20}",
 ];
 
 async fn etcd_client(plane: &ControlPlane) -> Client {

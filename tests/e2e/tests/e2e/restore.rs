@@ -19,7 +19,7 @@ use crate::key_rotation::stored_objects;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// Long enough for the Event to outlive a start on a busy machine.
-const EVENT_TTL: &str = "--kube-apiserver-argument=--event-ttl=60s";
+const EVENT_TTL: &str = "--set=apiServer.extraArgs={--event-ttl=60s}";
 
 async fn start_source(backups: &Backups, more: &[&str]) -> ControlPlane {
     let mut plane = backups.source(&[&SMALLEST, more].concat());
@@ -126,9 +126,14 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
         ),
         (&absent, &backups, &[], "the directory does not exist"),
         (&empty, &backups, &[], "holds no backup"),
-        (&backups, &backups, &["--restore-time=2020-01-01T00:00:00Z"], "before the first base"),
-        (&backups, &backups, &["--restore-time=2200-01-01T00:00:00Z"], "after the end of the backup"),
-        (&backups, &backups, &["--service-subnet=10.32.0.0/16"], "the backup has the Service subnet"),
+        (&backups, &backups, &["--set=restore.time=2020-01-01T00:00:00Z"], "before the first base"),
+        (&backups, &backups, &["--set=restore.time=2200-01-01T00:00:00Z"], "after the end of the backup"),
+        (
+            &backups,
+            &backups,
+            &["--set=network.serviceSubnets={10.32.0.0/16}"],
+            "the backup has the Service subnet",
+        ),
     ] {
         set(&mut plane, &restoring(store, identity, more));
         plane.assert_start_fails(&[message]).await;
@@ -147,7 +152,7 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     assert!(!plane.state_directory().join("pilothouse.json").exists());
 
     println!("a time, into three members");
-    let to_time = restoring(&backups, &backups, &["--restore-time", &before, EVENT_TTL]);
+    let to_time = restoring(&backups, &backups, &[&format!("--set=restore.time={before}"), EVENT_TTL]);
     let url = start(&mut plane, &to_time).await;
     let admin = old.client(&url);
     events(&admin).get("sale").await.expect("the Event is restored");
@@ -160,11 +165,15 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     assert!(restarted.is_empty(), "{restarted:?}");
     let used = create_secret(&admin, "shop", "newer").await;
     plane.stop().await;
+    plane.set_arguments(&["--set=restore.time=null"]);
     plane.assert_start_fails(&["already exists, and nothing was changed"]).await;
+    start(&mut plane, &to_time).await;
+    assert!(has_secret(&old.client(&url), "shop", "newer").await, "the same values restore only once");
+    plane.stop().await;
 
     println!("a revision, as a second restore of the same base");
     let mut clone = ControlPlane::planned(&[]);
-    let to_revision = ["--etcd=1", "--restore-revision", &first.to_string()];
+    let to_revision = ["--etcd=1", &format!("--set=restore.revision={first}")];
     let admin = old.client(&start(&mut clone, &restoring(&backups, &backups, &to_revision)).await);
     assert!(has_secret(&admin, "shop", "first").await && !has_secret(&admin, "shop", "second").await);
     assert_eq!(config_maps(&admin, &ListParams::default()).await, at_first);
@@ -224,7 +233,7 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
     let both_authorities = authorities(&source);
     drop(source);
 
-    for (target, encryption_key) in [(None, 2), (Some(format!("--restore-revision={under_key_1}")), 1)] {
+    for (target, encryption_key) in [(None, 2), (Some(format!("--set=restore.revision={under_key_1}")), 1)] {
         let more: Vec<&str> = target.iter().map(String::as_str).chain(["--etcd=1"]).collect();
         let mut plane = ControlPlane::planned(&[]);
         let url = start(&mut plane, &restoring(&backups, &backups, &more)).await;
@@ -269,7 +278,7 @@ async fn a_restore_across_an_upgrade_needs_the_version_of_its_target() {
     plane.set_components(&older);
     set(&mut plane, &restoring(&backups, &backups, &["--etcd=1"]));
     plane.assert_start_fails(&["the backup is from Kubernetes 1.37"]).await;
-    let earlier = format!("--restore-revision={}", revisions[0]);
+    let earlier = format!("--set=restore.revision={}", revisions[0]);
     for (mut plane, more) in
         [(plane, &["--etcd=1", &earlier][..]), (ControlPlane::planned(&[]), &["--etcd=1"])]
     {

@@ -16,7 +16,7 @@ use serde_json::json;
 use test_harness::{ControlPlane, SMALLEST, client, eventually, unpack};
 use time::OffsetDateTime;
 
-use crate::operator_errors::argument_of;
+use crate::operator_errors::authority_url;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -99,8 +99,7 @@ async fn a_dead_webhook_does_not_lock_out_the_operator() {
 
 /// A tenant can have the cluster CA sign any name, so that CA must not vouch for the authority.
 async fn only_the_internal_ca_verifies_the_authority(plane: &ControlPlane) {
-    let url =
-        argument_of(plane.instance("kube-scheduler-0").await.supervisor_pid.unwrap(), "--authority-url");
+    let url = authority_url(plane);
     net_tls::install_provider();
     for (bundle, verifies) in [("internal.crt", true), ("cluster.crt", false)] {
         let bundle = plane.state_directory().join("trust").join(bundle);
@@ -145,7 +144,7 @@ async fn diagnose_leaks_nothing(plane: &ControlPlane, directory: &Path) {
     let planted = format!("{key}{kubeconfig}Authorization: Bearer {token}\nend of the planted lines\n");
     append(&plane.state_directory().join("instances/etcd-0/log"), &planted);
     let archive = directory.join("archive.tar.gz");
-    let (code, _, errors) = plane.command(&["diagnose", "--output", archive.to_str().unwrap()]).await;
+    let (code, _, errors) = plane.command(&["diagnose", archive.to_str().unwrap()]).await;
     assert!(code == 0 && errors.is_empty(), "{errors}");
 
     let files = unpack(&archive);

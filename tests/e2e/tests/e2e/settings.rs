@@ -87,18 +87,15 @@ async fn authorizers_variables_ranges_and_issuers_are_applied_as_given() {
     net_tls::install_provider();
     let mut kubeconfig = tempfile::NamedTempFile::new().unwrap();
     write!(kubeconfig, "{}", webhook()).unwrap();
-    let webhook = format!(
-        "--kube-apiserver-argument=--authorization-webhook-config-file={}",
-        kubeconfig.path().display()
-    );
+    let file = format!("--authorization-webhook-config-file={}", kubeconfig.path().display());
+    let webhook = format!(r"--set=apiServer.extraArgs={{--authorization-mode=Node\,Webhook\,RBAC,{file}}}");
     let arguments = [
         &webhook,
-        "--kube-apiserver-argument=--authorization-mode=Node,Webhook,RBAC",
-        "--service-subnet=10.0.0.0/9,fd00:2::/64",
-        "--pod-subnet=10.0.0.0/8",
-        "--service-account-issuer=https://issuer.example.com,legacy",
-        "--service-account-algorithm=RS256",
-        "--anonymous-issuer-discovery",
+        "--set=network.serviceSubnets={10.0.0.0/9,fd00:2::/64}",
+        "--set=network.podSubnets={10.0.0.0/8}",
+        "--set=apiServer.serviceAccountIssuers={https://issuer.example.com,legacy}",
+        "--set=certificateAuthority.serviceAccountAlgorithm=RS256",
+        "--set=apiServer.anonymousIssuerDiscovery=true",
     ];
     let mut plane = ControlPlane::planned(&[&SMALLEST[..], &arguments].concat());
     plane
@@ -136,9 +133,55 @@ async fn authorizers_variables_ranges_and_issuers_are_applied_as_given() {
     assert_eq!(get(&plane, "/api", None).await, Err("401".to_owned()));
     assert_eq!(token(&plane).await.1, "RS256");
 
-    restart(&mut plane, &["--anonymous-issuer-discovery=false"]).await;
+    restart(&mut plane, &["--set=apiServer.anonymousIssuerDiscovery=false"]).await;
     assert_eq!(get(&plane, DISCOVERY, None).await, Err("401".to_owned()));
     kubectl(&plane, "wait clusterrolebinding/pilothouse:anonymous-issuer-discovery --for=delete").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_presets_of_the_chart_apply_and_are_remembered() {
+    let mut plane = ControlPlane::planned(&[]);
+    let chart = test_harness::repository_root().join("charts/hosted-control-plane");
+    // The background process cannot read the pipe again.
+    let line = format!(
+        "cd {} && cat values-small.yaml | {} up --detach --name test --state-dir {} --components {} \
+         --port {} -f /dev/stdin -f values-hardened.yaml --set network.dnsDomain=shop.local \
+         --set 'apiServer.externalAddresses={{api.example.com:443}}'",
+        chart.display(),
+        test_harness::binary("pilothouse").display(),
+        plane.state_directory().display(),
+        test_harness::components().display(),
+        plane.port(),
+    );
+    let shell = Spawn::new("/bin/sh").arguments(["-c", &line]).allow_any_thread();
+    let first = base_process::capture(&shell, TIMEOUT).await.unwrap();
+    let errors = String::from_utf8_lossy(&first.stderr);
+    assert!(first.exit == base_process::ChildExit::Exited(0) && errors.contains("etcd.storage"), "{errors}");
+    assert_eq!(plane.command(&["down"]).await.0, 0);
+    plane.set_arguments(&["--set=certificateAuthority.rotation.encryptionKey=2"]);
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+
+    assert_eq!(plane.status().await.unwrap().len(), 6);
+    let etcd = plane.instance("etcd-0").await;
+    assert_eq!(etcd.child_flag("quota-backend-bytes").unwrap(), (256 << 20).to_string());
+    let variables = std::fs::read(format!("/proc/{}/environ", etcd.pid.unwrap())).unwrap();
+    assert!(variables.split(|byte| *byte == 0).any(|it| it == b"GOGC=25"));
+    let kubeadm = kubectl(&plane, "get configmap kubeadm-config --namespace=kube-system --output=yaml").await;
+    assert!(kubeadm.contains("shop.local") && kubeadm.contains("api.example.com:443"), "{kubeadm}");
+    for name in ["api.example.com", "kubernetes.default.svc.shop.local"] {
+        kubectl(&plane, &format!("get namespaces --tls-server-name={name}")).await;
+    }
+    assert!(plane.command(&["logs", "kube-apiserver", "--tail=50"]).await.1.contains("audit.k8s.io/v1"));
+    eventually("the rotation starts", TIMEOUT, async || {
+        plane
+            .rotations()
+            .await
+            .remove("encryption")
+            .filter(|it| it.in_progress || it.key == 2)
+            .ok_or("not yet")
+    })
+    .await;
 }
 
 #[test]
@@ -156,7 +199,7 @@ fn kms_plugin(directory: &TempDir) -> (Child, String) {
     let socket = format!("socket={}", directory.path().join("kms.sock").display());
     let spawn = Spawn::new(component("kms-plugin-fake")).arguments([format!("--{socket}")]);
     let plugin = spawn.death_signal(Some(Signal::SIGTERM)).allow_any_thread().start().unwrap();
-    (plugin, format!("--kms-{socket}"))
+    (plugin, format!("--set=apiServer.encryption.kms.mode=Encrypt,apiServer.encryption.kms.{socket}"))
 }
 
 async fn assert_stored(plane: &ControlPlane, resource: &str, prefix: &str) {
@@ -167,8 +210,10 @@ async fn assert_stored(plane: &ControlPlane, resource: &str, prefix: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     net_tls::install_provider();
-    let classes = "--encrypted-resource=priorityclasses.scheduling.k8s.io";
-    let arguments = [classes, "--encrypted-resource=configmaps,absent.example.com"];
+    let classes = "--set=apiServer.encryption.resources={priorityclasses.scheduling.k8s.io}";
+    let arguments = [
+        "--set=apiServer.encryption.resources={priorityclasses.scheduling.k8s.io,configmaps,absent.example.com}",
+    ];
     let mut plane = ControlPlane::ready(&[&SMALLEST[..], &arguments].concat()).await;
     kubectl(&plane, "create secret generic old --from-literal=key=value").await;
     kubectl(&plane, "create configmap old --from-literal=key=value").await;
@@ -182,7 +227,8 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     // ConfigMaps leave the list, and the other resources get the plugin.
     let directory = TempDir::new().unwrap();
     let (_plugin, socket) = kms_plugin(&directory);
-    restart(&mut plane, &[classes, &socket, "--service-account-algorithm=RS256"]).await;
+    restart(&mut plane, &[classes, &socket, "--set=certificateAuthority.serviceAccountAlgorithm=RS256"])
+        .await;
     kubectl(&plane, "get secret/old configmap/old").await;
     let details = plane.instance("certificate-authority-0").await.details;
     assert!(details["serviceAccountAlgorithm"].contains("RS256 only after the next rotation"), "{details:?}");
@@ -207,7 +253,7 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     }
 
     // The socket is saved, and the first step back still reads what the plugin encrypted.
-    restart(&mut plane, &["--kms-decrypt-only"]).await;
+    restart(&mut plane, &["--set=apiServer.encryption.kms.mode=DecryptOnly"]).await;
     kubectl(&plane, "get secret/old configmap/old").await;
     kubectl(&plane, "create secret generic new --from-literal=key=value").await;
     assert!(stored_objects(&plane, "secrets").await["/registry/secrets/default/new"].starts_with(SECRETBOX));
@@ -231,7 +277,7 @@ async fn a_failed_kms_plugin_is_named_and_restarts_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_old_key_stays_while_an_unserved_resource_needs_it() {
-    let arguments = [&SMALLEST[..], &["--encrypted-resource=widgets.example.com"]].concat();
+    let arguments = [&SMALLEST[..], &["--set=apiServer.encryption.resources={widgets.example.com}"]].concat();
     let plane = ControlPlane::ready(&arguments).await;
     let directory = TempDir::new().unwrap();
     let apply = async |object: Value| {

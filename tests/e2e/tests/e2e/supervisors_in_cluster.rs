@@ -8,7 +8,7 @@ mod pod;
 
 use std::time::Duration;
 
-use base_names::Component;
+use base_names::{Component, ports};
 use base_process::{ChildExit, Signal};
 use etcd_driver::record::{ClusterRecord, Creation, InitialMember, MemberEntry, RecordStore};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -17,10 +17,11 @@ use k8s_openapi::api::core::v1::{ConfigMap, Endpoints, Service};
 use k8s_openapi::api::rbac::v1::Role;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use serde_json::json;
-use test_harness::{component, eventually, reexec_in_namespaces};
+use test_harness::{eventually, reexec_in_namespaces};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use self::konnectivity::page::balance;
 use self::management::Management;
 use self::pod::Pod;
 
@@ -213,7 +214,7 @@ async fn replicas_services_and_records_are_found_in_the_cluster() {
     if !reexec_in_namespaces(&["--net", "--mount"], TEST_TIMEOUT).await {
         return;
     }
-    let management = Management::new(&["--certificate-name", "demo-kube-apiserver.tenants.svc"]).await;
+    let management = Management::new(&["--set=apiServer.certSANs={demo-kube-apiserver.tenants.svc}"]).await;
     management.publish_trust("").await;
     management.resolve("demo-kube-apiserver.tenants.svc", "127.0.0.1");
     many_create_one_record(&management).await;
@@ -254,13 +255,15 @@ async fn many_create_one_record(management: &Management) {
 async fn a_scheduler_waits_for_an_api_server_behind_a_name(management: &Management) {
     management.account("demo-kube-scheduler", &[TRUST]).await;
     management.admit("demo-kube-scheduler-0", "demo-kube-scheduler", Component::KubeScheduler, &[]).await;
-    let replicas = format!("demo-kube-apiserver-replicas.tenants.svc:{}", management.plane.port());
-    let server = format!("https://demo-kube-apiserver.tenants.svc:{}", management.plane.port());
-    let program = component("kube-scheduler").display().to_string();
-    let arguments = ["--api-server", &server, "--api-server-replicas", &replicas, "--", &program];
-    let arguments: Vec<String> = arguments.iter().map(|&argument| argument.to_owned()).collect();
+    // The replicas behind a Service use the standard port.
+    let standard = tokio::net::TcpListener::bind(("127.0.0.1", ports::KUBE_APISERVER)).await.unwrap();
+    tokio::spawn(balance(standard, vec![([127, 0, 0, 1], management.plane.port()).into()]));
+    let values = json!({"peers": {"kube-apiserver": {
+        "url": format!("https://demo-kube-apiserver.tenants.svc:{}", management.plane.port()),
+        "service": "demo-kube-apiserver-replicas.tenants.svc",
+    }}});
     let mut scheduler =
-        Pod::new(management, "scheduler-supervisor", "demo-kube-scheduler-0", "127.0.1.4", &arguments);
+        Pod::new(management, Component::KubeScheduler, "demo-kube-scheduler-0", "127.0.1.4", &values);
     scheduler.start();
     scheduler
         .until_status_contains(
@@ -280,9 +283,12 @@ async fn endpoints_follow_a_service(management: &Management) {
     let account = "demo-cluster-bootstrap";
     management.admit("demo-cluster-bootstrap-0", account, Component::ClusterBootstrap, &[]).await;
     let server = format!("https://demo-kube-apiserver.tenants.svc:{}", management.plane.port());
-    let arguments = ["--api-server", &server, "--endpoint-service", "demo-kube-apiserver"].map(str::to_owned);
+    let values = json!({
+        "peers": {"kube-apiserver": {"url": server}},
+        "advertise": {"endpoints": {"service": "demo-kube-apiserver"}},
+    });
     let mut bootstrap =
-        Pod::new(management, "cluster-bootstrap", "demo-cluster-bootstrap-0", "127.0.1.5", &arguments);
+        Pod::new(management, Component::ClusterBootstrap, "demo-cluster-bootstrap-0", "127.0.1.5", &values);
     bootstrap.start();
     bootstrap
         .until_status_contains(&["Service tenants/demo-kube-apiserver", "it does not exist"], TIMEOUT)
@@ -334,25 +340,11 @@ async fn etcd_pods(management: &Management) -> Vec<Pod> {
         management.resolve(&stable, &address);
         management.resolve(PEERS, &address);
         management.admit(&name, "demo-etcd", Component::Etcd, &[&stable, &address]).await;
-        let data = management.home(&name).join("data").display().to_string();
-        let message = management.home(&name).join("termination-message").display().to_string();
-        let program = component("etcd").display().to_string();
-        let arguments: Vec<String> = [
-            ["--data-directory", &data],
-            ["--termination-message-path", &message],
-            ["--cluster-record-config-map", "demo-etcd-record"],
-            ["--stateful-set", "demo-etcd"],
-            ["--peer-domain", PEERS],
-            ["--restart-lease", "demo-restart-etcd"],
-            ["--replica-service", &format!("{PEERS}:8686")],
-            ["--listen-address", &address],
-            ["--", &program],
-        ]
-        .concat()
-        .iter()
-        .map(|&argument| argument.to_owned())
-        .collect();
-        pods.push(Pod::new(management, "etcd-supervisor", &name, &address, &arguments));
+        let values = json!({
+            "peers": {"etcd": {"statefulSet": "demo-etcd", "service": PEERS}},
+            "state": {"clusterRecord": {"object": "demo-etcd-record"}, "restartLock": {"object": "demo-restart-etcd"}},
+        });
+        pods.push(Pod::new(management, Component::Etcd, &name, &address, &values));
     }
     pods
 }

@@ -158,7 +158,7 @@ async fn settled(plane: &ControlPlane, Binaries { kubernetes, etcd, .. }: &Binar
         })
         .await;
     for instance in plane.status().await.unwrap() {
-        if let Some(version) = instance.details.get("kubernetesVersion") {
+        if let Some(version) = &instance.signals.kubernetes_version {
             assert_eq!(version, kubernetes, "{instance:?}");
         }
     }

@@ -12,6 +12,7 @@ use net_health::{HealthClient, StatusDocument};
 use net_tls::{TlsFiles, etcd_client};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_harness::{binary, component, free_port};
 use tokio::time::Instant;
@@ -23,7 +24,8 @@ pub(crate) struct Cluster {
     members: Vec<Member>,
     pki: Pki,
     health: HealthClient,
-    extra: Vec<String>,
+    /// Arguments of `--set` for every supervisor.
+    settings: Vec<String>,
     /// Extra arguments for etcd itself.
     pub(crate) etcd_arguments: Vec<&'static str>,
     /// How many members a supervisor is configured with when it starts.
@@ -44,6 +46,11 @@ impl Member {
         format!("https://127.0.0.1:{}", self.ports[port])
     }
 
+    fn as_replica(&self) -> Value {
+        let health = format!("127.0.0.1:{}", self.ports[3]);
+        json!({"name": self.name, "peerURL": self.url(0), "url": self.url(1), "health": health})
+    }
+
     fn health_url(&self) -> String {
         format!("http://127.0.0.1:{}", self.ports[3])
     }
@@ -51,7 +58,7 @@ impl Member {
 
 impl Cluster {
     /// Assigns names, ports and certificates. Starts nothing.
-    pub(crate) fn new(size: usize, extra: &[&str]) -> Self {
+    pub(crate) fn new(size: usize, settings: &[&str]) -> Self {
         net_tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let pki = Pki::new();
@@ -72,7 +79,7 @@ impl Cluster {
             members,
             pki,
             health,
-            extra: extra.iter().map(ToString::to_string).collect(),
+            settings: settings.iter().map(ToString::to_string).collect(),
             etcd_arguments: Vec::new(),
             desired: size,
             volume_mib: None,
@@ -80,9 +87,9 @@ impl Cluster {
     }
 
     /// Like `new`, but each volume is a tmpfs in the mount namespace of its supervisor. Needs root.
-    pub(crate) fn with_small_volumes(size: usize, mib: u64, extra: &[&str]) -> Self {
+    pub(crate) fn with_small_volumes(size: usize, mib: u64, settings: &[&str]) -> Self {
         assert!(nix::unistd::geteuid().is_root(), "this test mounts small volumes and must run as root");
-        let mut cluster = Self::new(size, extra);
+        let mut cluster = Self::new(size, settings);
         cluster.volume_mib = Some(mib);
         cluster
     }
@@ -114,34 +121,29 @@ impl Cluster {
         let me = &self.members[member];
         let home = self.directory.path().join(&me.name);
         let log = std::fs::File::options().create(true).append(true).open(home.join("log")).unwrap();
+        let replicas: Vec<_> = self.members[..self.desired].iter().map(Member::as_replica).collect();
+        let values = json!({
+            "listenAddress": "127.0.0.1",
+            "logging": {"format": "text"},
+            "instance": {
+                "name": me.name,
+                "ports": {"etcdHTTP": me.ports[2], "health": me.ports[3]},
+                "runtimeDirectory": home.join("runtime"),
+                "dataDirectory": self.volume(member),
+                "terminationMessagePath": home.join("termination-message"),
+            },
+            "credentials": {"tokenFile": home.join("no-token")},
+            "peers": {"certificate-authority": {"url": "https://127.0.0.1:1"}, "etcd": {"replicas": replicas}},
+            "state": {
+                "trust": {"path": self.directory().join("trust")},
+                "clusterRecord": {"path": self.record()},
+                "restartLock": {"path": self.directory().join("restart-locks")},
+            },
+        });
         let mut command = self.supervisor(member);
-        command
-            .args(["run", "--log-level", "info", "--instance-name", &me.name])
-            .args(["--health-address", &format!("127.0.0.1:{}", me.ports[3])])
-            .args(["--authority-url", "https://127.0.0.1:1"])
-            .arg("--runtime-directory")
-            .arg(home.join("runtime"))
-            .arg("--caller-token-file")
-            .arg(home.join("no-token"))
-            .arg("--trust-directory")
-            .arg(self.directory.path().join("trust"))
-            .arg("--data-directory")
-            .arg(self.volume(member))
-            .arg("--cluster-record")
-            .arg(self.record())
-            .arg("--termination-message-path")
-            .arg(home.join("termination-message"))
-            .arg("--restart-lock-directory")
-            .arg(self.directory.path().join("restart-locks"))
-            .args(["--http-port", &me.ports[2].to_string()]);
-        for other in &self.members[..self.desired] {
-            command.args(["--member", &format!("{}={},{}", other.name, other.url(0), other.url(1))]);
-            if other.name != me.name {
-                command.args(["--peer-health", &format!("{}={}", other.name, other.health_url())]);
-                command.args(["--replica-health", &other.health_url()]);
-            }
-        }
-        command.args(&self.extra).arg("--").arg(component("etcd")).args(&self.etcd_arguments);
+        command.args(["run", "--set-json", &values.to_string()]);
+        command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
+        command.arg("--").arg(component("etcd")).args(&self.etcd_arguments);
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         self.members[member].process = Some(command.spawn().unwrap());
     }

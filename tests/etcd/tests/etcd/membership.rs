@@ -19,9 +19,7 @@ async fn three_members_bootstrap_restart_and_stop_together() {
     println!("bootstrapped after {:?}", cluster.until_healthy(SOON).await);
     let writer = Writer::start(&cluster).await;
     cluster
-        .until("one leader", SOON, |all| {
-            all.iter().filter(|it| it.details.get("leader").is_some_and(|leads| leads == "true")).count() == 1
-        })
+        .until("one leader", SOON, |all| all.iter().filter(|it| it.signals.leader == Some(true)).count() == 1)
         .await;
     assert_eq!(cluster.cluster_ids().await.len(), 1);
     for member in 0..3 {
@@ -80,7 +78,7 @@ async fn member_with_a_deleted_data_directory_is_replaced_automatically() {
 /// etcd responds neither to clients nor on `/livez` until it has received all the data.
 #[tokio::test(flavor = "multi_thread")]
 async fn learner_is_not_killed_when_its_transfer_exceeds_the_startup_timeout() {
-    let mut cluster = Cluster::new(3, &["--startup-timeout=4s"]);
+    let mut cluster = Cluster::new(3, &["etcd.supervision.startupTimeout=4s"]);
     cluster.start_all();
     cluster.until_healthy(SOON).await;
     let mut client = cluster.client().await;
@@ -397,7 +395,7 @@ async fn damaged_data_is_quarantined_and_replaced_when_the_peers_have_quorum() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_port_clash_is_reported_and_leaves_the_data_alone() {
     for size in [3, 1] {
-        let mut cluster = Cluster::new(size, &["--max-crashes", "20"]);
+        let mut cluster = Cluster::new(size, &["etcd.supervision.maxCrashes=20"]);
         cluster.start_all();
         cluster.until_healthy(SOON).await;
         let id = cluster.member_id(0).await;
@@ -432,7 +430,7 @@ async fn random_faults_on_one_member_at_a_time_lose_no_writes() {
     let seed = std::env::var("PILOTHOUSE_SEED").map_or(0, |seed| seed.parse().unwrap());
     println!("PILOTHOUSE_SEED={seed}");
     let mut random = rand::rngs::StdRng::seed_from_u64(seed);
-    let mut cluster = Cluster::new(3, &["--max-crashes", "20"]);
+    let mut cluster = Cluster::new(3, &["etcd.supervision.maxCrashes=20"]);
     cluster.start_all();
     cluster.until_healthy(SOON).await;
     let writer = Writer::start(&cluster).await;

@@ -25,7 +25,7 @@ const SLOW_LOAD: Duration = Duration::from_secs(20);
 #[ignore = "nightly: about 6 minutes and 12 GB of disk"]
 async fn a_large_snapshot_is_loaded_and_recovered() {
     let mib: usize = std::env::var("PILOTHOUSE_DATABASE_MIB").map_or(2048, |text| text.parse().unwrap());
-    let mut cluster = Cluster::new(3, &["--quota-backend-bytes", "8589934592"]);
+    let mut cluster = Cluster::new(3, &["etcd.quota=8Gi"]);
     // A short log saves disk space, and a member that misses a few writes needs a snapshot.
     cluster.etcd_arguments = vec!["--snapshot-count=200", "--snapshot-catchup-entries=200"];
     cluster.start_all();
@@ -65,7 +65,7 @@ async fn a_large_snapshot_is_loaded_and_recovered() {
 /// Lets a follower fall behind, and asserts that it is not killed while it loads the leader's
 /// snapshot slowly. Returns the follower.
 async fn a_follower_loads_a_snapshot(cluster: &mut Cluster) -> usize {
-    let leads = |it: &StatusDocument| it.leads() == Some(true);
+    let leads = |it: &StatusDocument| it.signals.leader == Some(true);
     cluster.until("a leader", TIMEOUT, |all| all.len() == 3 && all.iter().any(leads)).await;
     let before = cluster.statuses().await;
     let leader = before.iter().position(leads).unwrap();

@@ -16,7 +16,7 @@ fn trusts_both(document: &StatusDocument) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn restarts_for_new_cas_wait_for_a_dead_member_and_run_one_at_a_time() {
     let mut cluster =
-        Cluster::new(3, &["--max-shutdown-delay", &format!("{}s", MAX_SHUTDOWN_DELAY.as_secs())]);
+        Cluster::new(3, &[&format!("etcd.supervision.maxShutdownDelay={}s", MAX_SHUTDOWN_DELAY.as_secs())]);
     cluster.start_all();
     cluster.until_healthy(SOON).await;
     let writer = Writer::start(&cluster).await;

@@ -27,7 +27,7 @@ fn random_changes() -> Vec<Change> {
 
 /// Starts a cluster that awaits a restore, stages it, and waits until all members serve.
 async fn restored(size: usize, snapshot: &[u8], changes: &[Change]) -> Cluster {
-    let mut cluster = Cluster::new(size, &["--await-restore"]);
+    let mut cluster = Cluster::new(size, &["restore.required=true"]);
     cluster.start_all();
     let waits = |it: &net_health::StatusDocument| it.reason.contains("a restore");
     cluster.until("all members wait", TIMEOUT, |all| all.len() == size && all.iter().all(waits)).await;

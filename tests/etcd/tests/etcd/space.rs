@@ -20,7 +20,7 @@ const MIB: u64 = 1024 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exceeded_quota_is_compacted_and_the_alarm_is_cleared() {
-    let mut cluster = Cluster::new(1, &["--quota-backend-bytes", "16777216"]);
+    let mut cluster = Cluster::new(1, &["etcd.quota=16Mi"]);
     cluster.start_all();
     cluster.until_healthy(SOON).await;
     let mut client = cluster.client_of(0).await;
@@ -50,8 +50,7 @@ const SMALL_VOLUME_MIB: u64 = 122 + 32 + 22;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exceeded_quota_on_full_volumes_is_reported_until_space_is_freed() {
-    let mut cluster =
-        Cluster::with_small_volumes(3, SMALL_VOLUME_MIB, &["--quota-backend-bytes", "33554432"]);
+    let mut cluster = Cluster::with_small_volumes(3, SMALL_VOLUME_MIB, &["etcd.quota=32Mi"]);
     cluster.start_all();
     cluster.until_healthy(SOON).await;
     let mut client = cluster.client_of(0).await;
@@ -207,11 +206,11 @@ async fn defragment_under_load() -> bool {
     let megabytes = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let kept = megabytes("PILOTHOUSE_KEPT_MIB").unwrap_or(16);
     let mib = megabytes("PILOTHOUSE_BALLAST_MIB").unwrap_or(64);
-    let settle = ["--defragment-min-free-bytes", "33554432", "--defragment-settle-time", "6s"];
+    let settle = ["etcd.defragmentation.minFreeBytes=32Mi", "etcd.defragmentation.settleTime=6s"];
     let mut cluster = Cluster::new(3, &settle);
     cluster.start_all();
     cluster.until_healthy(SOON).await;
-    let leads = |document: &StatusDocument| document.details.get("leader").is_some_and(|it| it == "true");
+    let leads = |document: &StatusDocument| document.signals.leader == Some(true);
     cluster.until("one leader", SOON, |all| all.iter().filter(|it| leads(it)).count() == 1).await;
     let leader = cluster.statuses().await.into_iter().find(leads).unwrap().name;
     let stalls_before = stalls(&cluster);
@@ -275,10 +274,10 @@ async fn defragment_under_load() -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_members_with_clients_restart_once_before_their_turn() {
-    let mut cluster = Cluster::new(3, &["--defragment-settle-time", "6s"]);
+    let mut cluster = Cluster::new(3, &["etcd.defragmentation.settleTime=6s"]);
     cluster.start_all();
     cluster.until_healthy(SOON).await;
-    let leads = |document: &StatusDocument| document.leads() == Some(true);
+    let leads = |document: &StatusDocument| document.signals.leader == Some(true);
     cluster.until("a leader", SOON, |all| all.len() == 3 && all.iter().any(leads)).await;
     let leader = cluster.statuses().await.iter().position(leads).unwrap();
     let watched = (leader + 1) % 3;
@@ -369,7 +368,7 @@ async fn slow_defragmentation_is_not_mistaken_for_a_hang() {
     let mut cluster = Cluster::new(3, &[]);
     cluster.start_all();
     cluster.until_healthy(SOON).await;
-    let leads = |document: &StatusDocument| document.details.get("leader").is_some_and(|it| it == "true");
+    let leads = |document: &StatusDocument| document.signals.leader == Some(true);
     cluster.until("a leader", SOON, |all| all.iter().any(leads)).await;
     let statuses = cluster.statuses().await;
     let follower = statuses.iter().position(|document| !leads(document)).unwrap();

@@ -128,8 +128,9 @@ impl Upgrade<'_> {
         let status = Status::of(self.plane.release, self.tenant.kubeconfig()).await;
         for row in &status.rows {
             assert!(
-                row.details
-                    .get("kubernetesVersion")
+                row.signals
+                    .kubernetes_version
+                    .as_ref()
                     .is_none_or(|reported| *reported == self.newer.kubernetes),
                 "{row:?}"
             );

@@ -8,7 +8,7 @@ use hosted_tests::{
     HostedControlPlane, NetworkNamespace, Status, Tenant, TestNodes, create_secrets, kubernetes_version,
     node_of, read_secrets, rotation_value, until_rotated, with_release_on, with_workers,
 };
-use net_health::{HIBERNATION_DETAIL, IDLE, State};
+use net_health::State;
 use pki_certificates::RotationTarget;
 use test_harness::{eventually, with_slow_polling};
 use tokio::net::TcpStream;
@@ -81,10 +81,7 @@ async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
         let (joined, server) = (Instant::now(), plane.pods_of(Component::KubeApiserver).await.remove(0));
         eventually("three delays have passed", TIMEOUT, async || {
             let status = plane.document(&server).await?;
-            assert!(
-                status.state == State::Running && status.details[HIBERNATION_DETAIL] != IDLE,
-                "{status:#?}"
-            );
+            assert!(status.state == State::Running && !status.signals.idle, "{status:#?}");
             if joined.elapsed() > DELAY * 3 { Ok(()) } else { Err(status.reason) }
         })
         .await;

@@ -13,8 +13,10 @@
 )]
 
 mod ca_rotation;
+mod commands;
 mod etcd;
 mod etcd_network;
+mod external_etcd;
 mod faults;
 mod hibernation;
 mod http_proxy;
@@ -34,6 +36,7 @@ mod security;
 mod self_healing;
 mod services;
 mod shell;
+mod standalone;
 mod tenants;
 mod upgrade;
 mod workers;

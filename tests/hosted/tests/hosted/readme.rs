@@ -1,5 +1,5 @@
-//! Releases to a real registry and installs from it with the README's commands. This is the
-//! `install` suite, which CI always runs.
+//! Releases to a real registry and installs from it with the README's commands, and joins workers.
+//! This is the `install` suite, which CI always runs.
 
 mod registry;
 
@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use hosted_tests::{Helm, HostedApi, Release, Status, Tenant, TestNodes, helm_binary};
+use hosted_tests::{Helm, HostedApi, Release, Status, Tenant, TestNodes, helm_binary, with_workers};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use test_harness::{eventually, readme_block, repository_root};
@@ -74,6 +74,19 @@ async fn a_release_installs_from_a_private_registry() {
         assert_eq!(pod.restarts, 0, "a fresh install must not restart a container: {pod:?}");
     }
     nodes.cluster.down().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn workers_join_and_the_tunnel_reaches_their_kubelets() {
+    let nodes = TestNodes::with_nodes("join", 1).await;
+    with_workers(&nodes, &["apiServer.replicas=1", "konnectivity.replicas=1"], async |workers| {
+        workers.join_all().await;
+        for worker in &workers.machines {
+            let health = format!("--raw=/api/v1/nodes/{}/proxy/healthz", worker.name());
+            assert_eq!(workers.until(&["get", &health]).await, "ok");
+        }
+    })
+    .await;
 }
 
 /// Runs the release command in the checkout. Returns the directory with the release's files.

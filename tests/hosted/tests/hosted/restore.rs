@@ -85,7 +85,7 @@ async fn the_backup_commands_reach_a_release_that_backs_up_to_a_volume() {
     release.until_ready(OTHER_PODS + 2, WORKER_TIMEOUT).await;
     until_reported(&release, &tenant, "restorable").await;
     let (program, kubeconfig) = (test_harness::binary("pilothouse"), tenant.kubeconfig().display());
-    let flags = format!("--release=demo --namespace=tenant --kubeconfig={kubeconfig} --timeout=30s");
+    let flags = format!("--release=demo --namespace=tenant --kubeconfig={kubeconfig} --request-timeout=30s");
     for (command, expected) in
         [("create", "Stored and verified"), ("list", "bases: 2"), ("verify", "0 damaged")]
     {

@@ -71,7 +71,7 @@ async fn diagnose_leaks_nothing(tenant: &Tenant, directory: &Path) {
     })
     .await;
     let archive = directory.join("archive.tar.gz");
-    pilothouse(tenant, &["diagnose", "--output", archive.to_str().unwrap()]).await;
+    pilothouse(tenant, &["diagnose", archive.to_str().unwrap()]).await;
     let files = unpack(&archive);
     assert_eq!(files.get("problems.txt"), None);
     assert!(files["status.txt"].contains("demo-etcd-0") && files["events.txt"].contains("Pod/demo-etcd-0"));
@@ -97,7 +97,7 @@ async fn diagnose_leaks_nothing(tenant: &Tenant, directory: &Path) {
 async fn pilothouse(tenant: &Tenant, arguments: &[&str]) -> Vec<u8> {
     let spawn = Spawn::new(binary("pilothouse"))
         .arguments(arguments)
-        .arguments(["--release=demo", "--timeout=30s", "--namespace", tenant.namespace()])
+        .arguments(["--release=demo", "--request-timeout=30s", "--namespace", tenant.namespace()])
         .arguments([Path::new("--kubeconfig"), tenant.kubeconfig()])
         .allow_any_thread();
     let captured = capture(&spawn, TIMEOUT).await.unwrap();

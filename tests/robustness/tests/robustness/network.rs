@@ -15,7 +15,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 #[test]
 fn a_partitioned_leader_is_replaced_and_rejoins_as_a_follower() {
     in_own_namespaces(async || {
-        let small = ["--api-servers=1", "--controller-managers=1", "--schedulers=1"];
+        let small = ["--api-servers=1", "--set=controllerManager.replicas=1", "--set=scheduler.replicas=1"];
         let plane = ControlPlane::ready(&small).await;
         let all = plane.until("etcd has a leader", TIMEOUT, |all| all.iter().any(leads)).await;
         let leader = all.iter().find(|instance| leads(instance)).unwrap();

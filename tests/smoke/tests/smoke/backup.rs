@@ -22,7 +22,7 @@ async fn a_lost_control_plane_comes_back_from_a_directory() {
 
     let (code, report) = backups.command("verify").await;
     assert!(code == 0 && report.contains("Restorable:"), "{report}");
-    let restored = backups.restore(&[&SMALLEST[..], &[&format!("--restore-revision={target}")]].concat());
+    let restored = backups.restore(&[&SMALLEST[..], &[&format!("--set=restore.revision={target}")]].concat());
     restored.until_ready(START_TIMEOUT).await;
     let admin = old.client(&format!("https://127.0.0.1:{}", restored.port()));
     for (name, exists) in [("in-the-base", true), ("in-the-log", true), ("too-late", false)] {

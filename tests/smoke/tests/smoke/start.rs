@@ -13,7 +13,7 @@ use test_harness::{ControlPlane, Instance, binary, client, component, eventually
 
 /// Starts a control plane of the default size and checks its initial state.
 pub(crate) async fn start() -> ControlPlane {
-    let mut plane = ControlPlane::planned(&["--pod-subnet=10.244.0.0/16"]);
+    let mut plane = ControlPlane::planned(&[]);
     // Supervisors must not override variables that the user has set for a component.
     plane.set_environment(&[(GOMEMLIMIT, "1900MiB"), (HTTP2_PING_TIMEOUT_SECONDS, "4")]);
     plane.start();

@@ -78,23 +78,20 @@ impl Backups {
     pub fn back_up(&self, plane: &mut ControlPlane, arguments: &[&str]) {
         let (recipient, credentials) = (self.identity().recipient().to_string(), text(&self.credentials()));
         let own = [
-            "--backup-to",
-            &self.url,
-            "--backup-recipient",
-            &recipient,
-            "--backup-credentials",
-            &credentials,
+            format!("--set=backup.url={}", self.url),
+            format!("--set=backup.recipients={{{recipient}}}"),
+            format!("--set=backup.credentialsDirectory={credentials}"),
         ];
-        plane.set_arguments(&[&own, arguments].concat());
+        plane.set_arguments(&[&own.each_ref().map(String::as_str), arguments].concat());
     }
 
     /// The flags of `up` that restore from the store.
     #[must_use]
     pub fn restore_flags(&self) -> [String; 3] {
         [
-            format!("--restore-from={}", self.url),
-            format!("--restore-identity={}", text(&self.identity_file())),
-            format!("--restore-credentials={}", text(&self.credentials())),
+            format!("--set=restore.url={}", self.url),
+            format!("--set=restore.identityFile={}", text(&self.identity_file())),
+            format!("--set=restore.credentialsDirectory={}", text(&self.credentials())),
         ]
     }
 
@@ -104,10 +101,10 @@ impl Backups {
         ControlPlane::starting(&[&self.restore_flags().each_ref().map(String::as_str), arguments].concat())
     }
 
-    /// Runs `pilothouse backup COMMAND --from STORE`. Returns the exit code and all output.
+    /// Runs `pilothouse backup COMMAND --store-url STORE`. Returns the exit code and all output.
     pub async fn command(&self, command: &str) -> (i32, String) {
         let (credentials, identity) = (text(&self.credentials()), text(&self.identity_file()));
-        let mut line = vec!["backup", command, "--from", &self.url, "--credentials", &credentials];
+        let mut line = vec!["backup", command, "--store-url", &self.url, "--credentials", &credentials];
         if command == "verify" {
             line.extend(["--identity", &identity]);
         }

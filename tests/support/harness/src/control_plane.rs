@@ -20,7 +20,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 const FAILED_START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Arguments for the smallest control plane: one replica of each component.
-pub const SMALLEST: [&str; 4] = ["--etcd=1", "--api-servers=1", "--controller-managers=1", "--schedulers=1"];
+pub const SMALLEST: [&str; 4] =
+    ["--etcd=1", "--api-servers=1", "--set=controllerManager.replicas=1", "--set=scheduler.replicas=1"];
 
 /// One row of `pilothouse status -o json`.
 #[derive(Debug, Clone, Deserialize)]
@@ -57,6 +58,9 @@ pub struct Instance {
     /// The data directory of an etcd member.
     #[serde(default)]
     pub data_directory: Option<PathBuf>,
+    /// The facts on which other processes act.
+    #[serde(default)]
+    pub signals: net_health::Signals,
     /// Component-specific status fields.
     #[serde(default)]
     pub details: BTreeMap<String, String>,
@@ -122,9 +126,9 @@ impl ControlPlane {
     pub async fn ready_with_cloud(arguments: &[&str]) -> Self {
         let binary = component("cloud-controller-manager");
         let cloud = [
-            "--cloud-controller-manager",
-            binary.to_str().expect("a UTF-8 path"),
-            "--cloud-controller-manager-argument=--cloud-provider=fake",
+            "--set=cloudControllerManager.enabled=true",
+            &format!("--set=cloudControllerManager.command={}", binary.display()),
+            "--set=cloudControllerManager.extraArgs={--cloud-provider=fake}",
         ];
         Self::ready(&[arguments, &cloud].concat()).await
     }
@@ -176,7 +180,7 @@ impl ControlPlane {
         self.nobody = Some(nobody);
     }
 
-    /// Replaces the extra `up` arguments for the next [`Self::start`].
+    /// Replaces the extra `up` arguments for the next [`Self::start`]. Saved values stay.
     pub fn set_arguments(&mut self, arguments: &[&str]) {
         self.arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
     }
@@ -193,7 +197,7 @@ impl ControlPlane {
             }
         };
         let spawn = spawn
-            .arguments(["up", "--name", "test", "--log-format", "text"])
+            .arguments(["up", "--name", "test"])
             .arguments([Path::new("--state-dir"), &state])
             .arguments([Path::new("--components"), &self.components])
             .arguments(["--port", &self.port.to_string()])

@@ -80,7 +80,7 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
     permissions
 }
 
-/// The permission that the certificate-authority also needs with `--metrics-client`.
+/// The permission that the certificate-authority also needs with `podMonitor.enabled`.
 #[must_use]
 pub fn metrics_client_permission(objects: &ReleaseObjects) -> Permission {
     Permission::new("", "secrets", vec![objects.metrics_client()], &[MANAGE, &["watch"]].concat())

@@ -76,8 +76,7 @@ impl UpstreamCalls {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let credentials = directory.path().join("node");
         let output = credentials.to_str().expect("a UTF-8 path");
-        let made =
-            plane.command(&["node-credentials", &node, "--address", "127.0.0.1", "--output", output]).await;
+        let made = plane.command(&["node-credentials", &node, "--address", "127.0.0.1", output]).await;
         assert_eq!(made.0, 0, "{made:?}");
 
         let (mut servers, mut routes) = (Vec::new(), Vec::new());

@@ -53,53 +53,51 @@ fn specification(
     }
 }
 
-/// The test nodes get their credentials, kube-proxy and DNS from this crate.
-const NODE_SETTINGS: &str =
-    "{nodes: {delayCARotation: false}, addons: {coreDNS: {enabled: false}, kubeProxy: {enabled: false}}}";
-
 fn control_plane(layout: &Layout, options: &Options, record: &Record) -> ServiceSpecification {
     let (members, replicas) = options.control_plane;
+    let (mut api_server, mut controller_manager) = (Vec::new(), Vec::new());
+    if let Some(monitor) = options.node_monitor {
+        let toleration = monitor.toleration.as_secs();
+        controller_manager.extend([
+            format!("--node-monitor-grace-period={}s", monitor.grace_period.as_secs()),
+            "--node-monitor-period=1s".to_owned(),
+        ]);
+        api_server.extend([
+            format!("--default-not-ready-toleration-seconds={toleration}"),
+            format!("--default-unreachable-toleration-seconds={toleration}"),
+        ]);
+    }
+    if options.audit_denials {
+        api_server.extend(denials::arguments(layout));
+    }
+    let cloud = serde_json::json!({
+        "enabled": true,
+        "command": record.binaries.components.join(CLOUD_BINARY),
+        // Run no node controllers: the fake cloud does not know the nodes.
+        "extraArgs": ["--cloud-provider=fake", "--controllers=service-lb-controller"],
+    });
+    let values = serde_json::json!({
+        "etcd": {"replicas": members},
+        "apiServer": {"replicas": replicas, "extraArgs": api_server},
+        "controllerManager": {"replicas": replicas, "extraArgs": controller_manager},
+        "scheduler": {"replicas": replicas},
+        "cloudControllerManager": options.cloud.then_some(cloud),
+        // The test nodes get their Pod CIDRs, credentials, kube-proxy and DNS from this crate.
+        "network": {"serviceSubnets": [SERVICE_SUBNET], "podSubnets": []},
+        "nodes": {"delayCARotation": false},
+        "addons": {"coreDNS": {"enabled": false}, "kubeProxy": {"enabled": false}},
+    });
     let flag = |name: &str, value: &dyn std::fmt::Display| [format!("--{name}"), value.to_string()];
     let mut arguments = vec!["up".to_owned()];
     for [name, value] in [
         flag("name", &record.name),
         flag("state-dir", &layout.control_plane().display()),
         flag("components", &record.binaries.components.display()),
-        flag("etcd", &members),
-        flag("api-servers", &replicas),
-        flag("controller-managers", &replicas),
-        flag("schedulers", &replicas),
         flag("port", &record.port),
         flag("advertise-address", &HUB_ADDRESS),
-        flag("service-subnet", &SERVICE_SUBNET),
-        flag("node-settings", &NODE_SETTINGS),
+        flag("set-json", &values),
     ] {
         arguments.extend([name, value]);
-    }
-    if let Some(monitor) = options.node_monitor {
-        let toleration = monitor.toleration.as_secs();
-        arguments.extend([
-            format!(
-                "--kube-controller-manager-argument=--node-monitor-grace-period={}s",
-                monitor.grace_period.as_secs()
-            ),
-            "--kube-controller-manager-argument=--node-monitor-period=1s".to_owned(),
-            format!("--kube-apiserver-argument=--default-not-ready-toleration-seconds={toleration}"),
-            format!("--kube-apiserver-argument=--default-unreachable-toleration-seconds={toleration}"),
-        ]);
-    }
-    if options.audit_denials {
-        let arguments_of_log = denials::arguments(layout);
-        arguments.extend(arguments_of_log.map(|argument| format!("--kube-apiserver-argument={argument}")));
-    }
-    if options.cloud {
-        arguments.extend([
-            "--cloud-controller-manager".to_owned(),
-            record.binaries.components.join(CLOUD_BINARY).display().to_string(),
-            "--cloud-controller-manager-argument=--cloud-provider=fake".to_owned(),
-            // Run no node controllers: the fake cloud does not know the nodes.
-            "--cloud-controller-manager-argument=--controllers=service-lb-controller".to_owned(),
-        ]);
     }
     ServiceSpecification::new(CONTROL_PLANE, record.binaries.pilothouse.join("pilothouse"), arguments)
         .environment("PATH", SYSTEM_PATH)

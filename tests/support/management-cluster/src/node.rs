@@ -100,7 +100,7 @@ impl Node {
             ])
             .arguments(["--server", &format!("https://{HUB_ADDRESS}:{}", record.port)])
             .arguments(["--name", &record.name, "--state-dir"])
-            .arguments([layout.control_plane().as_os_str(), "--output".as_ref()])
+            .arguments([layout.control_plane()])
             .arguments([self.machine.layout.credentials()])
             .run()
             .await?;

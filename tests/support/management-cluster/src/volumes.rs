@@ -127,6 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root: run by the install suite"]
     fn emptying_removes_everything() {
         let directory = tempfile::tempdir().unwrap();
         let volume = directory.path().join("volume");
@@ -134,10 +135,8 @@ mod tests {
         base_fs::write_private(&volume.join("member/wal/0.wal"), b"data").unwrap();
         base_fs::write_private(&volume.join(".hidden"), b"data").unwrap();
         std::os::unix::fs::symlink("/", volume.join("link")).unwrap();
-        if nix::unistd::geteuid().is_root() {
-            empty(&volume).unwrap();
-            assert_eq!(fs::read_dir(&volume).unwrap().count(), 0);
-        }
+        empty(&volume).unwrap();
+        assert_eq!(fs::read_dir(&volume).unwrap().count(), 0);
     }
 
     #[test]

@@ -123,10 +123,6 @@ impl Supervised for TestComponent<'_> {
         }
     }
 
-    async fn can_restart(&self) -> Result<(), String> {
-        Ok(())
-    }
-
     async fn delay_shutdown(&self, progress: &dyn Progress) {
         if let Some(path) = &self.arguments.released_by {
             until_exists(path, progress).await;

@@ -36,6 +36,8 @@ fn start_runner(program: &str, arguments: &[&str], timeout: Duration) -> Running
         listeners: vec![(PortUse::Health, "127.0.0.1:1".parse().unwrap())],
         program: program.into(),
         arguments: arguments.iter().map(|&argument| argument.to_owned()).collect(),
+        environment: Vec::new(),
+        stop_timeout: Duration::ZERO,
         data_directory: None,
     };
     let views = Views::new(std::slice::from_ref(&instance));

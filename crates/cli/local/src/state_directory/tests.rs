@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use tempfile::TempDir;
 
 use super::*;
+use crate::ports::PortBlock;
 
 fn name(text: &str) -> ClusterName {
     text.parse().unwrap()

@@ -22,6 +22,8 @@ fn instance(component: Component, ordinal: u32, address: std::net::SocketAddr) -
         listeners: vec![(PortUse::Health, address)],
         program: "/none".into(),
         arguments: Vec::new(),
+        environment: Vec::new(),
+        stop_timeout: Duration::ZERO,
         data_directory: (component == Component::Etcd).then(|| "/state/data".into()),
     }
 }
@@ -38,7 +40,7 @@ fn leading_etcd() -> StatusRegistry {
     registry.enter(State::Running, "serves");
     registry.readiness(Ok(()));
     registry.child(Some(4711));
-    registry.detail("leader", "true");
+    registry.signal(|it| it.leader = Some(true));
     registry.certificate(CertificateStatus {
         profile: "etcd-server".into(),
         not_before: OffsetDateTime::UNIX_EPOCH,

@@ -14,13 +14,14 @@ use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
 
 use crate::hosted::error::{HostedError, KubeMessage};
 
-/// Identifies a hosted control plane and how to reach its management cluster.
+/// Identifies a hosted control plane and how to reach its management cluster. `Access<()>` selects
+/// no release.
 #[derive(Debug, Clone)]
-pub struct Access {
+pub struct Access<R = ObjectName> {
     /// The namespace. Defaults to the context's namespace.
     pub namespace: Option<ObjectName>,
     /// The value of the Pods' `app.kubernetes.io/instance` label.
-    pub release: ObjectName,
+    pub release: R,
     /// The management cluster's kubeconfig. Defaults to `$KUBECONFIG`, then `~/.kube/config`.
     pub kubeconfig: Option<PathBuf>,
     /// The kubeconfig context. Defaults to the current context.
@@ -41,13 +42,53 @@ pub struct ObjectNameError {
 }
 
 /// A client and the kubeconfig values that it was built from.
+#[derive(Clone)]
 pub struct Connection {
     /// The client of the management cluster.
     pub client: Client,
-    pub(crate) server: String,
+    /// The URL of its API server.
+    pub server: String,
     /// The namespace of the release.
     pub namespace: String,
-    pub(crate) context: Option<String>,
+    /// The kubeconfig and context in use.
+    pub source: KubeconfigSource,
+}
+
+/// The kubeconfig files and the context of a management cluster.
+///
+/// `pilothouse env` stores this next to the hosted cluster's kubeconfig. Unlike an environment
+/// variable, it has no effect once the user has set `KUBECONFIG` to something else.
+#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
+pub struct KubeconfigSource {
+    /// A value for `KUBECONFIG`, with absolute paths.
+    pub files: String,
+    /// The name of the context.
+    pub context: Option<String>,
+}
+
+impl KubeconfigSource {
+    const MAX_BYTES: u64 = 64 * 1024;
+
+    /// Returns the file that stores the source of a hosted cluster's kubeconfig.
+    #[must_use]
+    pub fn path_for(kubeconfig: &OsStr) -> PathBuf {
+        [kubeconfig, "management".as_ref()].join(OsStr::new(".")).into()
+    }
+
+    fn stored_for(kubeconfig: &OsStr) -> Option<Self> {
+        // In a shared directory, another user could add the file and name a credential plugin.
+        base_fs::ensure_private(std::path::Path::new(kubeconfig).parent()?).ok()?;
+        serde_json::from_slice(&base_fs::read_private(&Self::path_for(kubeconfig), Self::MAX_BYTES).ok()?)
+            .ok()
+    }
+
+    fn of_files(list: &OsStr) -> Self {
+        let paths = std::env::split_paths(list).filter_map(|path| std::path::absolute(path).ok());
+        Self {
+            files: std::env::join_paths(paths).unwrap_or_default().to_string_lossy().into_owned(),
+            context: None,
+        }
+    }
 }
 
 impl ObjectName {
@@ -76,21 +117,41 @@ impl fmt::Display for ObjectName {
     }
 }
 
-impl Access {
+impl<R> Access<R> {
+    /// Selects a release in the same management cluster.
+    pub fn with_release(self, release: ObjectName) -> Access {
+        let Self { namespace, kubeconfig, context, timeout, .. } = self;
+        Access { namespace, release, kubeconfig, context, timeout }
+    }
+
+    fn source(&self) -> KubeconfigSource {
+        match (&self.kubeconfig, std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty())) {
+            (Some(path), _) => KubeconfigSource::of_files(path.as_os_str()),
+            (None, Some(list)) => {
+                KubeconfigSource::stored_for(&list).unwrap_or_else(|| KubeconfigSource::of_files(&list))
+            }
+            (None, None) => KubeconfigSource::of_files(
+                std::env::home_dir().unwrap_or_default().join(".kube/config").as_os_str(),
+            ),
+        }
+    }
+
     /// Reads the kubeconfig and runs its credential plugin, if any. Sends no request.
     pub async fn connect(&self) -> Result<Connection, HostedError> {
         let unusable =
             |message: String| HostedError::Kubeconfig { origin: self.origin(), source: KubeMessage(message) };
+        let KubeconfigSource { files, context } = self.source();
         let read = match &self.kubeconfig {
             Some(path) => Kubeconfig::read_from(path),
-            None => read_listed(&std::env::var_os("KUBECONFIG").unwrap_or_default()),
+            None => read_listed(files.as_ref()),
         };
-        let kubeconfig = read.map_err(|error| match error {
+        let mut kubeconfig = read.map_err(|error| match error {
             KubeconfigError::ReadConfig(source, path) if source.kind() == std::io::ErrorKind::NotFound => {
                 HostedError::NoKubeconfig { path }
             }
             error => unusable(error.to_string()),
         })?;
+        kubeconfig.current_context = context.or(kubeconfig.current_context);
         let proxy = self.proxy(&kubeconfig);
         let context = self.context.clone().or_else(|| kubeconfig.current_context.clone());
         let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
@@ -104,6 +165,8 @@ impl Access {
             None => None,
         };
         configuration.connect_timeout = Some(self.timeout);
+        // A followed log can be silent for any time.
+        configuration.read_timeout = None;
         // Report failures at once. kube would silently retry 429, 503 and 504.
         configuration.default_retry = false;
         let server = configuration.cluster_url.to_string();
@@ -113,7 +176,12 @@ impl Access {
         };
         let client = Client::try_from(configuration).map_err(|error| unusable(describe(&error)))?;
         let server = server.trim_end_matches('/').to_owned();
-        Ok(Connection { client, server, namespace, context: options.context })
+        Ok(Connection {
+            client,
+            server,
+            namespace,
+            source: KubeconfigSource { files, context: options.context },
+        })
     }
 
     /// Returns the `proxy-url` of the selected cluster.
@@ -138,8 +206,8 @@ fn read_listed(list: &OsStr) -> Result<Kubeconfig, KubeconfigError> {
     let mut existing =
         std::env::split_paths(list).filter(|path| path.try_exists().unwrap_or(true)).peekable();
     if existing.peek().is_none() {
-        // This names the first missing file, or reads the default file if the list is empty.
-        return Kubeconfig::read();
+        // This names the first missing file.
+        return Kubeconfig::read_from(std::env::split_paths(list).next().unwrap_or_default());
     }
     existing.try_fold(Kubeconfig::default(), |merged, path| merged.merge(Kubeconfig::read_from(path)?))
 }

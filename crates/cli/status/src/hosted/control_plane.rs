@@ -1,6 +1,6 @@
 //! Lists the Pods and workloads of a hosted control plane and requests each running Pod's status.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use base_names::labels;
@@ -8,59 +8,104 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::{Api, ListParams};
-use kube::{Client, Resource, ResourceExt as _};
+use kube::{Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::InstanceStatus;
+use crate::ControlPlaneStatus;
 use crate::hosted::access::{Access, Connection, describe};
 use crate::hosted::error::{HostedError, KubeMessage};
-use crate::hosted::rows::{Answer, Observation, rows, status_port};
+use crate::hosted::rows::{Answer, Observation, component_of_pod, rows, status_port};
 use crate::hosted::statusz::{self, FetchError};
 
 /// A control plane in a management cluster.
 pub struct HostedControlPlane {
     access: Access,
-    client: Client,
-    server: String,
-    namespace: String,
+    connection: Connection,
     last_attempt_failed: bool,
 }
 
 impl HostedControlPlane {
     /// Reads the kubeconfig. Only [`status`](Self::status) checks that the control plane exists.
     pub async fn open(access: &Access) -> Result<Self, HostedError> {
-        let Connection { client, server, namespace, context } = access.connect().await?;
+        let connection = access.connect().await?;
         // Pin the context, because the user can switch the current one during a watch.
-        let access = Access { context, ..access.clone() };
-        Ok(Self { access, client, server, namespace, last_attempt_failed: false })
+        let access = Access { context: connection.source.context.clone(), ..access.clone() };
+        Ok(Self { access, connection, last_attempt_failed: false })
+    }
+
+    /// Finds the releases of the chart by their Deployments, and returns them with their names.
+    pub async fn find_all(
+        access: &Access<()>,
+        all_namespaces: bool,
+    ) -> Result<Vec<(String, Self)>, HostedError> {
+        let connection = access.connect().await?;
+        let (client, server) = (connection.client.clone(), connection.server.clone());
+        let api: Api<Deployment> =
+            if all_namespaces { Api::all(client) } else { Api::namespaced(client, &connection.namespace) };
+        let labelled = ListParams::default().labels(&format!("{}={}", labels::NAME, labels::CHART));
+        let action = "list deployments".to_owned();
+        let listed = match timeout(access.timeout, api.list_metadata(&labelled)).await {
+            Ok(listed) => listed.map_err(|it| HostedError::Call {
+                action,
+                server,
+                source: KubeMessage(describe(&it)),
+            })?,
+            Err(_elapsed) => return Err(HostedError::Timeout { action, server, timeout: access.timeout }),
+        };
+        let names = listed.iter().filter_map(|it| it.namespace().zip(it.labels().get(labels::INSTANCE)));
+        let releases = names.collect::<BTreeSet<_>>().into_iter().filter_map(|(namespace, name)| {
+            let access = access.clone().with_release(name.parse().ok()?);
+            let connection = Connection { namespace, ..connection.clone() };
+            Some((name.clone(), Self { access, connection, last_attempt_failed: false }))
+        });
+        Ok(releases.collect())
+    }
+
+    /// The connection to the management cluster.
+    #[must_use]
+    pub fn connection(&self) -> &Connection {
+        &self.connection
+    }
+
+    /// Returns the Pods that run a component. There is at least one.
+    pub async fn pods(&self) -> Result<Vec<Pod>, HostedError> {
+        let mut pods = self.list::<Pod>("pods").await?;
+        pods.retain(|pod| component_of_pod(pod).is_some());
+        if pods.is_empty() { Err(self.not_found().await?) } else { Ok(pods) }
     }
 
     /// Returns a row for each existing or missing instance and for each workload that is rolling out.
     ///
-    /// Takes at most twice the timeout. After a failure, the next call rereads the kubeconfig, so it
+    /// Takes at most three times the timeout. After a failure, the next call rereads the kubeconfig, so it
     /// picks up renewed credentials.
-    pub async fn status(&mut self) -> Result<Vec<InstanceStatus>, HostedError> {
+    pub async fn status(&mut self) -> Result<ControlPlaneStatus, HostedError> {
         if self.last_attempt_failed {
             let connection = self.access.connect().await?;
-            (self.client, self.server) = (connection.client, connection.server);
+            (self.connection.client, self.connection.server) = (connection.client, connection.server);
         }
         let result = self.collect().await;
         self.last_attempt_failed = result.is_err();
         result
     }
 
-    async fn collect(&self) -> Result<Vec<InstanceStatus>, HostedError> {
-        let (pods, deployments, stateful_sets) = tokio::try_join!(
-            self.list::<Pod>("pods"),
+    async fn collect(&self) -> Result<ControlPlaneStatus, HostedError> {
+        let workloads = tokio::try_join!(
             self.list::<Deployment>("deployments"),
-            self.list::<StatefulSet>("statefulsets"),
-        )?;
-        let answers = self.answers(&pods).await?;
-        let rows = rows(Observation { pods, deployments, stateful_sets, answers }, OffsetDateTime::now_utc());
-        if rows.is_empty() { Err(self.not_found().await?) } else { Ok(rows) }
+            self.list::<StatefulSet>("statefulsets")
+        );
+        // The Pods are listed last. Ready Pods from before a rollout would hide that it has begun.
+        let pods = self.list::<Pod>("pods").await?;
+        let ((deployments, stateful_sets), answers) = (workloads?, self.answers(&pods).await?);
+        let observation = Observation { pods, deployments, stateful_sets, answers };
+        let (replicas, instances) = (observation.replicas(), rows(observation, OffsetDateTime::now_utc()));
+        if instances.is_empty() {
+            Err(self.not_found().await?)
+        } else {
+            Ok(ControlPlaneStatus { instances, replicas })
+        }
     }
 
     async fn answers(&self, pods: &[Pod]) -> Result<BTreeMap<String, Answer>, HostedError> {
@@ -90,37 +135,40 @@ impl HostedControlPlane {
         Ok(answers)
     }
 
-    async fn list<K>(&self, resource: &'static str) -> Result<Vec<K>, HostedError>
+    /// Lists the release's objects of one kind. `resource` is its plural name, for messages.
+    pub async fn list<K>(&self, resource: &'static str) -> Result<Vec<K>, HostedError>
     where
         K: Clone + Debug + DeserializeOwned + Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
     {
         let labelled = ListParams::default().labels(&format!("{}={}", labels::INSTANCE, self.access.release));
-        let action = || format!("list {resource} in namespace {}", self.namespace);
+        let action = || format!("list {resource} in namespace {}", self.connection.namespace);
         let listed = timeout(self.access.timeout, self.objects::<K>().list(&labelled)).await;
         let listed = listed.map_err(|_elapsed| self.timed_out(action()))?;
         Ok(listed.map_err(|error| self.failed("list", resource, action(), &error))?.items)
     }
 
-    fn objects<K>(&self) -> Api<K>
+    /// Returns a client for the release's namespace.
+    #[must_use]
+    pub fn objects<K>(&self) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
     {
-        Api::namespaced(self.client.clone(), &self.namespace)
+        Api::namespaced(self.connection.client.clone(), &self.connection.namespace)
     }
 
     /// Explains an empty result: either the namespace or the release does not exist.
     async fn not_found(&self) -> Result<HostedError, HostedError> {
-        let namespaces = Api::<Namespace>::all(self.client.clone());
-        let namespace = timeout(self.access.timeout, namespaces.get_opt(&self.namespace)).await;
+        let namespaces = Api::<Namespace>::all(self.connection.client.clone());
+        let namespace = timeout(self.access.timeout, namespaces.get_opt(&self.connection.namespace)).await;
         // A user who may not read namespaces can still have named an existing one.
         if matches!(namespace, Ok(Ok(None))) {
             return Ok(HostedError::NoNamespace {
-                namespace: self.namespace.clone(),
-                server: self.server.clone(),
+                namespace: self.connection.namespace.clone(),
+                server: self.connection.server.clone(),
             });
         }
         let labelled = ListParams::default().labels(&format!("{}={}", labels::NAME, labels::CHART));
-        let action = || format!("list pods in namespace {}", self.namespace);
+        let action = || format!("list pods in namespace {}", self.connection.namespace);
         let listed = timeout(self.access.timeout, self.objects::<Pod>().list(&labelled)).await;
         let listed = listed.map_err(|_elapsed| self.timed_out(action()))?;
         let listed = listed.map_err(|error| self.failed("list", "pods", action(), &error))?;
@@ -135,7 +183,7 @@ impl HostedControlPlane {
                 format!("set --release to one of: {}", names.join(", "))
             }
         };
-        let (release, namespace) = (self.access.release.to_string(), self.namespace.clone());
+        let (release, namespace) = (self.access.release.to_string(), self.connection.namespace.clone());
         Ok(HostedError::NoRelease { release, namespace, hint })
     }
 
@@ -149,22 +197,22 @@ impl HostedControlPlane {
         match error {
             kube::Error::Api(status) if status.code == 403 => self.forbidden(verb, resource),
             kube::Error::Api(status) if status.code == 401 => {
-                HostedError::Unauthorized { server: self.server.clone() }
+                HostedError::Unauthorized { server: self.connection.server.clone() }
             }
             error => HostedError::Call {
                 action,
-                server: self.server.clone(),
+                server: self.connection.server.clone(),
                 source: KubeMessage(describe(error)),
             },
         }
     }
 
     fn forbidden(&self, verb: &'static str, resource: &'static str) -> HostedError {
-        HostedError::Forbidden { verb, resource, namespace: self.namespace.clone() }
+        HostedError::Forbidden { verb, resource, namespace: self.connection.namespace.clone() }
     }
 
     fn timed_out(&self, action: String) -> HostedError {
-        HostedError::Timeout { action, server: self.server.clone(), timeout: self.access.timeout }
+        HostedError::Timeout { action, server: self.connection.server.clone(), timeout: self.access.timeout }
     }
 }
 

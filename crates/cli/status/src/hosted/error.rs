@@ -40,7 +40,7 @@ pub enum HostedError {
     /// A request to the management cluster timed out.
     #[error(
         "cannot {action}: the management cluster's API server {server} did not respond within {timeout:?}; \
-         increase --timeout"
+         increase --request-timeout"
     )]
     Timeout {
         /// The verb and the object.

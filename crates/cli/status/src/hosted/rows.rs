@@ -1,23 +1,23 @@
 //! Turns the Pods, workloads and status documents of a hosted control plane into rows. No I/O.
 
 mod container;
+mod fields;
 mod pod;
 mod workload;
 
 use std::collections::BTreeMap;
 
-use base_names::{Component, labels, ports};
+use base_names::Component;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use net_health::StatusDocument;
+use k8s_openapi::api::core::v1::Pod;
 use time::OffsetDateTime;
 
+pub use self::fields::main_container;
+use self::fields::{component_of, health_port, name_of};
 use self::workload::Workload;
 use crate::InstanceStatus;
 
-/// A Pod's status document, or the text that its row shows instead.
-pub(crate) type Answer = Result<Box<StatusDocument>, String>;
+pub(crate) use self::pod::Answer;
 
 /// The objects that have the release's label, including those from other charts.
 #[derive(Debug, Default)]
@@ -29,21 +29,29 @@ pub(crate) struct Observation {
     pub(crate) answers: BTreeMap<String, Answer>,
 }
 
+impl Observation {
+    /// Returns the desired replica count of each workload.
+    pub(crate) fn replicas(&self) -> Vec<(Component, usize)> {
+        self.workloads().map(|it| (it.component, it.desired())).collect()
+    }
+
+    fn workloads(&self) -> impl Iterator<Item = Workload> {
+        let sets = self.stateful_sets.iter().filter_map(Workload::of_stateful_set);
+        self.deployments.iter().filter_map(Workload::of_deployment).chain(sets)
+    }
+}
+
 /// Returns a row for each Pod, each missing Pod and each rollout, in the components' startup order.
 pub(crate) fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
-    let Observation { mut pods, deployments, stateful_sets, mut answers } = observation;
+    let workloads: Vec<Workload> = observation.workloads().collect();
+    let Observation { mut pods, mut answers, .. } = observation;
     flag_unresponsive_nodes(&pods, &mut answers);
     pods.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
-    let workloads: Vec<Workload> = deployments
-        .iter()
-        .filter_map(Workload::of_deployment)
-        .chain(stateful_sets.iter().filter_map(Workload::of_stateful_set))
-        .collect();
     let mut rows = Vec::new();
     for component in Component::ALL {
         let pods: Vec<&Pod> = pods.iter().filter(|pod| component_of_pod(pod) == Some(component)).collect();
         let workloads: Vec<&Workload> =
-            workloads.iter().filter(|workload| workload.is_of(component)).collect();
+            workloads.iter().filter(|workload| workload.component == component).collect();
         let alive = pods.iter().filter(|pod| pod::is_alive(pod)).count();
         let desired: usize = workloads.iter().map(|workload| workload.desired()).sum();
         for pod in &pods {
@@ -89,35 +97,8 @@ pub(crate) fn status_port(pod: &Pod) -> Option<u16> {
     pod::is_running(pod).then(|| health_port(main_container(pod.spec.as_ref()?)?)).flatten()
 }
 
-fn component_of_pod(pod: &Pod) -> Option<Component> {
+pub(crate) fn component_of_pod(pod: &Pod) -> Option<Component> {
     component_of(&pod.metadata, pod.spec.as_ref()?)
-}
-
-/// Requires the health port, because a parent chart can have its own etcd with the same labels.
-fn component_of(metadata: &ObjectMeta, spec: &PodSpec) -> Option<Component> {
-    main_container(spec)?;
-    let label = metadata.labels.as_ref()?.get(labels::COMPONENT)?;
-    Component::from_name(label)
-}
-
-/// Returns the container of the Pilothouse process, identified by the health port.
-fn main_container(spec: &PodSpec) -> Option<&Container> {
-    spec.containers.iter().find(|container| health_port(container).is_some())
-}
-
-fn health_port(container: &Container) -> Option<u16> {
-    let ports = container.ports.iter().flatten();
-    let mut numbers = ports.map(|port| port.container_port).filter(|port| *port == i32::from(ports::HEALTH));
-    numbers.next().map(|_| ports::HEALTH)
-}
-
-fn name_of(metadata: &ObjectMeta) -> &str {
-    metadata.name.as_deref().unwrap_or_default()
-}
-
-/// Converts a Kubernetes timestamp. Returns `None` if the year is out of range.
-fn timestamp(time: &Time) -> Option<OffsetDateTime> {
-    OffsetDateTime::from_unix_timestamp_nanos(time.0.as_nanosecond()).ok()
 }
 
 #[cfg(test)]

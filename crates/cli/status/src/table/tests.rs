@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base_names::Component;
-use net_health::{CertificateStatus, ReloadBehavior, StatusDocument};
+use net_health::{CertificateStatus, ReloadBehavior, Signals, StatusDocument};
 
 use super::*;
 
@@ -24,6 +24,8 @@ fn leading_etcd() -> StatusDocument {
         peer: None,
         restarts: 0,
         wake_timeouts: 0,
+        rejected_files: BTreeMap::new(),
+        signals: Signals { leader: Some(true), ..Signals::default() },
         certificates: vec![CertificateStatus {
             profile: "etcd-server".into(),
             not_before: OffsetDateTime::UNIX_EPOCH,
@@ -35,7 +37,7 @@ fn leading_etcd() -> StatusDocument {
         key_generations: BTreeMap::new(),
         authorities: BTreeMap::new(),
         rotations: Vec::new(),
-        details: BTreeMap::from([("leader".to_owned(), "true".to_owned())]),
+        details: BTreeMap::new(),
     }
 }
 
@@ -47,7 +49,7 @@ fn rows() -> [InstanceStatus; 3] {
         not_ready_reason: "waiting for a linearizable read".into(),
         last_observation: Some("connection refused\nby all".into()),
         certificates: Vec::new(),
-        details: BTreeMap::new(),
+        signals: Signals::default(),
         ..leading_etcd()
     };
     let row = |name, component, reason| InstanceStatus::new(name, component, "Absent", reason);
@@ -82,21 +84,23 @@ fn pods_have_nodes() {
 
 #[test]
 fn disabled_lease_release_is_shown() {
-    let controller = |details: &[(&str, &str)]| StatusDocument {
+    let controller = |leader, details: &[(&str, &str)]| StatusDocument {
         component: Component::KubeScheduler,
         reason: "the child runs".into(),
         certificates: Vec::new(),
+        signals: Signals { leader, ..Signals::default() },
         details: details.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         ..leading_etcd()
     };
-    let row = |name: &str, details: &[(&str, &str)]| {
-        InstanceStatus::new(name, Component::KubeScheduler, "Absent", "").reported_by(controller(details))
+    let row = |name: &str, leader, details: &[(&str, &str)]| {
+        InstanceStatus::new(name, Component::KubeScheduler, "Absent", "")
+            .reported_by(controller(leader, details))
     };
     let off = "off: the hostname is laptop, not kube-scheduler-0";
     insta::assert_snapshot!(table(
         &[
-            row("kube-scheduler-0", &[("leaseRelease", off)]),
-            row("kube-scheduler-1", &[("leader", "false"), ("leaseHolder", "laptop_1")]),
+            row("kube-scheduler-0", None, &[("leaseRelease", off)]),
+            row("kube-scheduler-1", Some(false), &[("leaseHolder", "laptop_1")]),
         ],
         now()
     ));
@@ -123,13 +127,13 @@ fn what_prevents_sleep_is_shown_only_while_the_api_server_runs() {
         )
     };
     assert_eq!(reason_in(State::Running, "a client"), "serving; awake: a client");
-    assert_eq!(reason_in(State::Running, IDLE), "serving");
     assert_eq!(reason_in(State::Starting, "a client"), "serving");
 }
 
 #[test]
 fn an_etcd_alarm_overrides_readiness() {
     let mut etcd = leading_etcd();
+    etcd.signals.rejects_writes = true;
     etcd.details.insert("alarm".to_owned(), "NOSPACE; the history is being compacted".to_owned());
     etcd.last_observation = Some("an earlier observation".to_owned());
     let row = InstanceStatus::new("etcd-0", Component::Etcd, "Absent", "").reported_by(etcd);

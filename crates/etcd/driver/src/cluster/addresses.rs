@@ -46,7 +46,10 @@ pub(crate) fn local_url(address: SocketAddr) -> String {
 
 fn port_of(url: &str) -> Result<u16, RuntimeError> {
     authority(url).and_then(|authority| authority.rsplit_once(':')?.1.parse().ok()).ok_or_else(|| {
-        RuntimeError::setting(format!("{url} is not a URL of the form https://HOST:PORT"), "correct --member")
+        RuntimeError::setting(
+            format!("{url} is not a URL of the form https://HOST:PORT"),
+            "correct peers.etcd.replicas",
+        )
     })
 }
 
@@ -75,7 +78,7 @@ mod tests {
         assert_eq!(local_url(addresses.client), "https://127.0.0.1:2379");
         for wrong in ["etcd-0:2380", "https://etcd-0", "https://etcd-0:x"] {
             let error = addresses_of(wrong).unwrap_err().to_string();
-            assert!(error.contains(wrong) && error.contains("--member"), "{error}");
+            assert!(error.contains(wrong) && error.contains("peers.etcd.replicas"), "{error}");
         }
     }
 }

@@ -208,7 +208,7 @@ impl DesiredMembers {
                     let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
                     RuntimeError::setting(
                         format!("{instance} is not one of the members ({})", names.join(", ")),
-                        "add it with --member NAME=PEER_URL,CLIENT_URL, or correct --instance-name",
+                        "add it to peers.etcd.replicas, or correct instance.name",
                     )
                 })?;
                 (me, members.clone())
@@ -217,7 +217,7 @@ impl DesiredMembers {
                 if set.ordinal(instance).is_none() {
                     return Err(RuntimeError::setting(
                         format!("{instance} is not a Pod of the StatefulSet {}", set.name),
-                        "correct --stateful-set or --instance-name",
+                        "correct peers.etcd.statefulSet or instance.name",
                     ));
                 }
                 (set.pod(instance.to_owned()), Vec::new())
@@ -306,7 +306,7 @@ impl DesiredMembers {
     /// Describes the source of the list.
     pub(crate) fn source(&self) -> String {
         match &self.source {
-            MemberSource::Listed(_) => "--member".to_owned(),
+            MemberSource::Listed(_) => "peers.etcd.replicas".to_owned(),
             MemberSource::StatefulSet(set) => set.describe(),
         }
     }
@@ -396,7 +396,7 @@ mod tests {
     use etcd_planner::MemberId;
     use http::StatusCode;
     use net_http::{Limits, Request, respond, serve};
-    use net_management_api::ManagementArguments;
+    use net_management_api::ManagementAccess;
     use proptest::prelude::*;
     use serde_json::json;
     use tokio::net::TcpListener;
@@ -459,9 +459,9 @@ mod tests {
         for (file, content) in [("namespace", "tenants"), ("token", "t"), ("ca.crt", "")] {
             base_fs::write_private(&credentials.path().join(file), content.as_bytes()).unwrap();
         }
-        let arguments = ManagementArguments {
-            management_api_server: Some(format!("http://{}", listener.local_addr().unwrap())),
-            management_credentials: credentials.path().to_owned(),
+        let arguments = ManagementAccess {
+            url: Some(format!("http://{}", listener.local_addr().unwrap())),
+            credentials: credentials.path().to_owned(),
         };
         let requests = Rc::new(Cell::new(0));
         let handler = move |_: Request| {

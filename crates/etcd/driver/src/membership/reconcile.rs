@@ -140,9 +140,10 @@ impl Reconciler<'_> {
         let registry = &self.member.status;
         registry.detail("memberId", &status.member.to_string());
         registry.detail("clusterId", &status.cluster.to_string());
-        registry.detail("leader", &status.is_leader().to_string());
+        registry.signal(|it| it.leader = Some(status.is_leader()));
         if !status.is_leader() {
             registry.detail("members", "");
+            registry.signal(|it| (it.members, it.voters) = (None, None));
         }
         registry.detail("learner", &status.learner.to_string());
         registry.detail("databaseBytes", &status.database_bytes.to_string());
@@ -281,6 +282,8 @@ impl Reconciler<'_> {
             view.members = etcd.quorum(REQUEST_TIMEOUT).await?.members;
         }
         status.detail("members", &describe(&view.members));
+        let voters = view.members.iter().filter(|listed| !listed.learner).count();
+        status.signal(|it| (it.members, it.voters) = (Some(view.members.len()), Some(voters)));
         // A member that joined since the last read can be queried only once its address is known.
         if !view.members.iter().all(|listed| desired.contains(listed)) {
             desired.refresh_if_stale(UNKNOWN_MEMBER_INTERVAL).await;

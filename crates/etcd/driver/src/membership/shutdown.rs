@@ -26,7 +26,7 @@ pub(crate) async fn check_restart(member: &Member, child: &Child) -> Result<(), 
         return Ok(());
     }
     let (local, peers) = tokio::join!(local_state(member, child), member.peers.states());
-    etcd_planner::check_restart(local, &peers)
+    etcd_planner::check_restart(local, &peers).map_err(|risk| risk.to_string())
 }
 
 /// Returns when etcd may be sent SIGTERM.

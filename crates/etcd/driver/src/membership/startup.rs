@@ -34,6 +34,8 @@ enum Outcome {
         waiting_for: String,
         detail: String,
     },
+    /// There is no data to restore, for this reason.
+    AwaitRestore(String),
     Fail(PrepareError),
 }
 
@@ -45,10 +47,13 @@ pub(crate) async fn plan_start(
 ) -> Result<Start, PrepareError> {
     let mut waiter = Waiter::new(progress);
     loop {
-        match Box::pin(iterate(member, recovery)).await {
+        let outcome = Box::pin(iterate(member, recovery)).await;
+        member.status.signal(|it| it.awaits_restore = matches!(outcome, Ok(Outcome::AwaitRestore(_))));
+        match outcome {
             Ok(Outcome::Start(start)) => return Ok(start),
             Ok(Outcome::Progress) => waiter = Waiter::new(progress),
             Ok(Outcome::Wait { waiting_for, detail }) => waiter.wait(waiting_for, detail).await,
+            Ok(Outcome::AwaitRestore(why)) => waiter.wait("a restore".to_owned(), why).await,
             Ok(Outcome::Fail(error)) => return Err(error),
             Err(error) => waiter.wait("the next startup step".to_owned(), error_chain(&error)).await,
         }
@@ -88,16 +93,15 @@ async fn iterate(member: &Member, recovery: &Recovery) -> Result<Outcome, StepEr
         observation.live = Some(member.peers.live_view().await);
         step = next_step(&observation);
     }
-    if step == Step::CreateRecord && member.configuration.await_restore {
-        let wait = |detail| Outcome::Wait { waiting_for: base_names::restore::AWAITED.to_owned(), detail };
+    if step == Step::CreateRecord && member.config.restore.required {
         return Ok(Box::pin(recovery::restore_staged(member, recovery))
             .await?
-            .map_or(Outcome::Progress, wait));
+            .map_or(Outcome::Progress, Outcome::AwaitRestore));
     }
     if step == Step::CreateRecord
         && let Some(detail) = recovery::unfinished_restore(recovery)
     {
-        return Ok(Outcome::Wait { waiting_for: base_names::restore::AWAITED.to_owned(), detail });
+        return Ok(Outcome::AwaitRestore(detail));
     }
     if step == Step::TakeRejoinLock {
         // The copy that this member is about to receive must fit next to the quarantined data.

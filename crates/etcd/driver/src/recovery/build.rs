@@ -155,16 +155,18 @@ async fn check_content(
     if names.is_empty() {
         tracing::warn!("the names of the encryption keys are not published, so they are not checked");
     } else {
-        let kms = match &member.configuration.restore_kms_name {
+        let kms = match &member.config.restore.expect.kms_name {
             Some(name) => KmsPlugin::Named(name),
-            None if member.configuration.await_restore => KmsPlugin::Absent,
+            None if member.config.restore.required => KmsPlugin::Absent,
             None => KmsPlugin::Unknown,
         };
         let mut secrets = UnreadableSecrets::new(&names, kms);
         client.scan(SECRETS.0, SECRETS.1, |value| secrets.check(value)).await?;
         rejection = secrets.rejection();
     }
-    if let (None, Some(expected)) = (&rejection, &member.configuration.restore_service_subnet) {
+    if let (None, Some(expected)) =
+        (&rejection, &member.config.restore.expect.service_subnet.map(|it| it.trunc().to_string()))
+    {
         let check = |value: &[u8]| rejection = service_subnet_rejection(value, expected);
         client.scan(SERVICE_CIDR.0, SERVICE_CIDR.1, check).await?;
     }

@@ -30,9 +30,9 @@ pub(super) async fn check_import(
     recovery: &Recovery,
     client: &MemberClient,
 ) -> Result<(), ImportError> {
-    let (published, values) = (&recovery.context.published, &member.configuration.import_values);
+    let (published, values) = (&recovery.context.published, &member.config.restore.expect.values);
     // The operator removed the values before the data arrived, but nodes still trust the keys.
-    let is_unfinished = !member.configuration.await_restore && published_generations(published).restored;
+    let is_unfinished = !member.config.restore.required && published_generations(published).restored;
     // Once a cluster has run, its own snapshots may have older CAs and settings.
     if (values.is_none() && !is_unfinished) || read_record(member).await.is_ok() {
         return Ok(());

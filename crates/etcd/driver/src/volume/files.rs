@@ -59,7 +59,7 @@ pub(crate) enum VolumeError {
     Interrupted { path: PathBuf },
 }
 
-/// The volume given by `--data-directory`.
+/// The volume given by `instance.dataDirectory`.
 #[derive(Debug, Clone)]
 pub(crate) struct VolumeFiles {
     pub(crate) root: PathBuf,

@@ -6,7 +6,9 @@ use proptest::prelude::*;
 use super::*;
 use crate::proptest_config::config;
 
-const STABLE: Duration = MIN_STABLE_PERIOD;
+const USUAL: DefragmentationPolicy =
+    DefragmentationPolicy { free_percent: 50, free_bytes: 100 * MIB, stable_period: Duration::from_secs(30) };
+const STABLE: Duration = MIN_DEFRAGMENTATION_SETTLE_TIME;
 const GIB: u64 = 1024 * MIB;
 /// Longest time from a request to the start of the defragmentation, in seconds.
 const MAX_REQUEST_DELAY: u64 = 5;
@@ -15,7 +17,7 @@ const MAX_REQUEST_DELAY: u64 = 5;
 const MAX_REPORT_DELAY: u64 = 4;
 
 fn policy() -> DefragmentationPolicy {
-    DefragmentationPolicy { stable_period: STABLE, ..DefragmentationPolicy::default() }
+    DefragmentationPolicy { stable_period: STABLE, ..USUAL }
 }
 
 fn defragmenter() -> Defragmenter {
@@ -118,7 +120,7 @@ fn any_problem_blocks_defragmentation() {
     );
     blocked(
         &|view| view.members[1].disk_free_bytes = None,
-        "next: e-1, waiting for its supervisor to report free disk space (with --member, also set --peer-health)",
+        "next: e-1, waiting for its supervisor to report free disk space (in peers.etcd.replicas, set `health`)",
     );
     blocked(
         &|view| view.members[1].disk_free_bytes = Some(150 * MIB),

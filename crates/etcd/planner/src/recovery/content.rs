@@ -63,8 +63,8 @@ impl<'a> UnreadableSecrets<'a> {
                 self.known.join(" and ")
             )
         } else if provider == "kms" {
-            "configure a KMS v2 plugin with that name in apiServer.encryption.kms, or with --kms-socket and \
-             --kms-name on one machine, or decrypt them in the source cluster and take a new snapshot"
+            "configure a KMS v2 plugin with that name in apiServer.encryption.kms, \
+             or decrypt them in the source cluster and take a new snapshot"
                 .to_owned()
         } else {
             "decrypt them in the source cluster and take a new snapshot".to_owned()
@@ -95,7 +95,7 @@ pub fn service_subnet_rejection(stored: &[u8], expected: &str) -> Option<String>
     (found != expected).then(|| {
         format!(
             "the snapshot has the Service subnet {found}, but {expected} is configured; set \
-             network.serviceSubnets, or --service-subnet on one machine, to {found}"
+             network.serviceSubnets to {found}"
         )
     })
 }

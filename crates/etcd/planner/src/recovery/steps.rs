@@ -6,8 +6,19 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::RecoverySource;
 use crate::observation::Data;
+
+/// The data that the new cluster starts with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum RecoverySource {
+    /// The local member's data.
+    OwnData,
+    /// A snapshot file.
+    Snapshot,
+    /// No data: all members bootstrap an empty cluster.
+    Nothing,
+}
 
 /// The progress of a recovery. It is stored on the volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

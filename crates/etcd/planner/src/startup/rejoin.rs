@@ -1,7 +1,8 @@
 //! Rejoins a member that has lost its data: remove its old entry, add it as a learner, and start it
 //! empty. This needs a quorum and the rejoin lock. The leader's supervisor promotes the learner.
 
-use super::{Step, wait};
+use super::Step;
+use super::step::wait;
 use crate::observation::{Data, ListedMember, LiveView, Observation, PeerView, PeerVolume, Quorum, Record};
 use crate::quorum::{has_quorum, quorum, removal_is_safe, tolerated_losses};
 

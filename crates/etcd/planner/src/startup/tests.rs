@@ -2,6 +2,7 @@
 //! after any of the choices.
 
 use super::*;
+use crate::MemberId;
 use crate::observation::{Crashes, DesiredMember, Identity, ListedMember, LiveView, PeerView, Volume};
 
 fn desired(name: &str) -> DesiredMember {

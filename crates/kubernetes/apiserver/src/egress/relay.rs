@@ -85,6 +85,21 @@ fn stop_reading(socket: &UnixStream) -> io::Result<()> {
     std::os::unix::net::UnixStream::from(socket.as_fd().try_clone_to_owned()?).shutdown(Shutdown::Read)
 }
 
+/// The longest request or response head. Real ones have fewer than 400 bytes.
+pub(super) const MAX_HEAD: usize = 4096;
+
+/// Reads an HTTP head. Single bytes are read, so that the tunnel's data stays in the stream.
+pub(super) async fn read_head(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<String> {
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        if head.len() == MAX_HEAD {
+            return Err(io::Error::other("the HTTP head is too long"));
+        }
+        head.push(stream.read_u8().await?);
+    }
+    Ok(String::from_utf8_lossy(&head).into_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use std::future::ready;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use base_names::ports;
 use base_telemetry::error_chain;
-use net_health::{DRAINING_DETAIL, HealthClient, StatusDocument, StatusRegistry};
-use net_proxy::{BackendState, Backends, Balancer, DisconnectAfter, Resolved, resolve_all};
+use net_health::{HealthClient, StatusDocument, StatusRegistry};
+use net_proxy::{BackendState, Backends, Balancer, DisconnectAfter, LookupError, Resolved, resolve_all};
 use net_tls::{CachedClient, TlsError, TlsFiles, client_configuration};
 use supervisor_runtime::{ReplicaService, RuntimeError};
 use tokio::io::AsyncWriteExt as _;
@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::read_head;
+use super::relay::read_head;
 
 /// A server without agents or a draining server closes its tunnels itself.
 const DISCONNECT_AFTER: DisconnectAfter =
@@ -146,14 +146,10 @@ impl Backends for Probes {
     type Backend = ReplicaService;
     type Connection = ();
 
-    async fn resolve(&self) -> Result<Resolved<ReplicaService>, String> {
-        let servers = async |name: &ReplicaService| {
-            let supervisors = name.resolve().await.map_err(|error| error_chain(&error))?;
-            Ok(supervisors
-                .iter()
-                .map(|found| SocketAddr::new(found.ip(), ports::KONNECTIVITY_TUNNEL))
-                .collect())
-        };
+    async fn resolve(&self) -> Result<Resolved<ReplicaService>, LookupError> {
+        let tunnel = |supervisor: &SocketAddr| SocketAddr::new(supervisor.ip(), ports::KONNECTIVITY_TUNNEL);
+        let servers =
+            async |name: &ReplicaService| name.resolve().await.map(|all| all.iter().map(tunnel).collect());
         let resolved = resolve_all(self.supervisors.iter().map(|name| (name.clone(), servers(name)))).await?;
         let is_known = |server: &SocketAddr| resolved.replicas.iter().any(|(known, _)| known == server);
         self.draining.send_if_modified(|draining| {
@@ -176,7 +172,7 @@ impl Backends for Probes {
         let supervisor = SocketAddr::new(server.ip(), name.port());
         match self.health.status(&format!("http://{supervisor}")).await {
             Ok(document) => {
-                let drains = document.details.contains_key(DRAINING_DETAIL);
+                let drains = document.signals.draining;
                 self.draining
                     .send_if_modified(|all| if drains { all.insert(server) } else { all.remove(&server) });
                 (state(&document), None)
@@ -189,11 +185,35 @@ impl Backends for Probes {
 /// Readiness is ignored: a supervisor that was asked to stop is not ready, but its server must serve
 /// until another one has taken over.
 fn state(document: &StatusDocument) -> BackendState {
-    match document.agents() {
-        _ if document.details.contains_key(DRAINING_DETAIL) => {
-            BackendState::NotServing("draining".to_owned())
-        }
+    match document.signals.agents {
+        // Otherwise an upgrade to another version of the signals would close every tunnel.
+        _ if !document.signals.are_known() && document.is_serving() => BackendState::Serving,
+        _ if document.signals.draining => BackendState::NotServing("draining".to_owned()),
         None | Some(0) => BackendState::NotServing("no agent is connected".to_owned()),
         Some(_) => BackendState::Serving,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use net_health::{Signals, State};
+
+    use super::*;
+
+    #[test]
+    fn readiness_decides_only_for_an_unknown_version() {
+        let registry = StatusRegistry::new("tunnel", base_names::Component::Konnectivity, "0");
+        registry.enter(State::Running, "test");
+        let serves = |signals: &Signals| {
+            [true, false].map(|ready| {
+                let document = StatusDocument { ready, signals: signals.clone(), ..registry.document() };
+                matches!(state(&document), BackendState::Serving)
+            })
+        };
+        let connected = Signals { agents: Some(1), ..registry.document().signals };
+        assert_eq!(serves(&connected), [true, true]);
+        assert_eq!(serves(&Signals { draining: true, ..connected }), [false, false]);
+        assert_eq!(serves(&registry.document().signals), [false, false]);
+        assert_eq!(serves(&Signals::default()), [true, false]);
     }
 }

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use super::{Workload, existing_if, service_account};
-use crate::node_objects::{KUBE_SYSTEM, NodeObjects, grant, subject};
-use crate::roles::{object, rule};
-use crate::{Desired, Resource};
+use super::workload::{Workload, existing_if, service_account};
+use crate::node_inputs::NodeObjects;
+use crate::rbac::{grant, rule, subject};
+use crate::reconcile::desired::{Desired, KUBE_SYSTEM, Resource, object};
 
 const NAME: &str = "coredns";
 /// The name of the Service, and the label of the Pods.
@@ -23,7 +23,7 @@ pub(super) fn desired(objects: &NodeObjects<'_>) -> Vec<Desired> {
     list.extend(grant(None, "system:coredns", &rules, &[subject("ServiceAccount", NAME)]));
     // The ConfigMap is never deleted, because it may hold a user's Corefile.
     if settings.enabled {
-        let given = settings.corefile.clone().filter(|corefile| !corefile.is_empty());
+        let given = settings.corefile.clone();
         let keep_edits = given.is_none();
         let corefile = given.unwrap_or_else(|| default_corefile(&objects.network.dns_domain));
         let data = json!({ "data": { "Corefile": corefile } });
@@ -56,15 +56,11 @@ fn deployment(objects: &NodeObjects<'_>) -> Desired {
         resource: Resource::Deployment,
         name: NAME,
         app: KUBE_DNS,
-        settings,
-        default_resources: json!({
-            "requests": { "cpu": "100m", "memory": "70Mi" },
-            "limits": { "memory": "170Mi" },
-        }),
+        resources: settings.resources.clone().unwrap_or_default().into(),
         // The default Corefile reloads itself, but a given one need not.
         configuration: settings.corefile.as_deref().unwrap_or_default(),
         spec: json!({
-            "replicas": settings.replicas.unwrap_or(2),
+            "replicas": settings.replicas,
             "strategy": { "type": "RollingUpdate", "rollingUpdate": { "maxUnavailable": 0, "maxSurge": 1 } },
         }),
         pod: json!({

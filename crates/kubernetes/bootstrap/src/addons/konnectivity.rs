@@ -3,11 +3,12 @@
 use ipnet::IpNet;
 use pki_certificates::identities::KONNECTIVITY_USER;
 use serde_json::json;
+use supervisor_config::HostPort;
 
-use super::{SERVICE_ACCOUNT, Workload, existing_if, from_field, service_account};
-use crate::node_objects::{KUBE_SYSTEM, NodeObjects, grant, subject};
-use crate::roles::rule;
-use crate::{Desired, HostPort, Resource};
+use super::workload::{SERVICE_ACCOUNT, Workload, existing_if, from_field, service_account};
+use crate::node_inputs::NodeObjects;
+use crate::rbac::{grant, rule, subject};
+use crate::reconcile::desired::{Desired, KUBE_SYSTEM, Resource};
 
 const AGENT: &str = "konnectivity-agent";
 const TAG: &str = "v0.37.2";
@@ -56,11 +57,7 @@ fn daemon_set(objects: &NodeObjects<'_>, api_server: &HostPort, server: &HostPor
         resource: Resource::DaemonSet,
         name: AGENT,
         app: AGENT,
-        settings,
-        default_resources: json!({
-            "requests": { "cpu": "10m", "memory": "32Mi" },
-            "limits": { "memory": "256Mi" },
-        }),
+        resources: settings.resources.clone().unwrap_or_default().into(),
         configuration: "",
         spec: json!({
             // An agent is ready with one server. It connects to about one more per second.

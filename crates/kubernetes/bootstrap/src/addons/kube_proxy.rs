@@ -2,14 +2,13 @@
 
 use pki_certificates::identities::JOINING_NODES_GROUP;
 use serde_json::json;
+use supervisor_config::HostPort;
 
-use super::{SERVICE_ACCOUNT, Workload, from_field, service_account};
-use crate::node_objects::{
-    KUBE_SYSTEM, NodeObjects, binding, comma_separated, grant, read_config_map, subject, yaml,
-};
-use crate::node_settings::merge;
-use crate::roles::object;
-use crate::{Desired, HostPort, Resource};
+use super::workload::{SERVICE_ACCOUNT, Workload, from_field, service_account};
+use crate::node_inputs::merge_patch::merge;
+use crate::node_inputs::{NodeObjects, comma_separated};
+use crate::rbac::{binding, grant, read_config_map, subject};
+use crate::reconcile::desired::{Desired, KUBE_SYSTEM, Resource, object, yaml};
 
 const NAME: &str = "kube-proxy";
 const DIRECTORY: &str = "/var/lib/kube-proxy";
@@ -36,16 +35,13 @@ pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> [Desi
         // Upstream's default until 1.40. Naming it keeps an upgrade from changing the mode.
         "mode": "iptables",
     });
-    if let Some(overlay) = &settings.configuration {
-        merge(&mut configuration, overlay);
-    }
+    merge(&mut configuration, &settings.configuration);
     let data = json!({ "config.conf": yaml(&configuration), "kubeconfig.conf": kubeconfig });
     let daemon_set = Workload {
         resource: Resource::DaemonSet,
         name: NAME,
         app: NAME,
-        settings,
-        default_resources: json!({ "requests": { "cpu": "50m", "memory": "64Mi" } }),
+        resources: settings.resources.clone().unwrap_or_default().into(),
         configuration: &data.to_string(),
         spec: json!({}),
         pod: json!({

@@ -20,9 +20,9 @@ impl Backends for Scripted {
     type Backend = SocketAddr;
     type Connection = ();
 
-    async fn resolve(&self) -> Result<Resolved<SocketAddr>, String> {
+    async fn resolve(&self) -> Result<Resolved<SocketAddr>, LookupError> {
         let known = self.0.borrow();
-        let known = known.as_ref().ok_or("no name server")?;
+        let known = known.as_ref().ok_or(LookupError::Failed("no name server".into()))?;
         Ok(found(known.keys().copied(), &[]))
     }
 
@@ -160,7 +160,7 @@ impl Backends for Hanging {
     type Backend = ();
     type Connection = ();
 
-    async fn resolve(&self) -> Result<Resolved<()>, String> {
+    async fn resolve(&self) -> Result<Resolved<()>, LookupError> {
         Ok(Resolved { replicas: vec![(SocketAddr::from(([127, 0, 0, 1], 1)), ())], unanswered: Vec::new() })
     }
 

@@ -8,10 +8,7 @@ use time::OffsetDateTime;
 use super::TokenError;
 use super::issuers::Issuers;
 use super::jwt::{Claims, ObjectReference};
-
-/// Allowed clock skew in seconds. Same as in Kubernetes (go-jose `DefaultLeeway`, used by
-/// `pkg/serviceaccount/claims.go`).
-pub(super) const LEEWAY: i64 = 60;
+use super::timing::LEEWAY;
 
 /// The claims that a token of this release must have.
 #[derive(Debug, Clone, Copy)]

@@ -2,8 +2,8 @@
 
 use time::OffsetDateTime;
 
-use super::decision::LEEWAY;
 use super::jwt::Claims;
+use super::timing::LEEWAY;
 
 /// How many previous issuers are remembered. Issuers change rarely, but during a change the API
 /// servers may alternate between the old and the new issuer.

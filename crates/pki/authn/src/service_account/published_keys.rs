@@ -14,9 +14,9 @@ use time::OffsetDateTime;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::AUTHN_TIMEOUT;
 use super::issuers::Issuers;
 use super::jwt::{UnverifiedToken, find_key};
+use super::timing::AUTHN_TIMEOUT;
 
 /// Path of the OIDC discovery document, which names the issuer.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
@@ -177,7 +177,7 @@ mod tests {
 
     use jsonwebtoken::Algorithm;
     use net_http::{Limits, Request, respond, serve};
-    use net_management_api::ManagementArguments;
+    use net_management_api::ManagementAccess;
     use serde_json::json;
     use tokio::net::TcpListener;
     use tokio::task::LocalSet;
@@ -214,9 +214,9 @@ mod tests {
         for (file, content) in [("namespace", "tenants"), ("token", "t"), ("ca.crt", "")] {
             base_fs::write_private(&credentials.join(file), content.as_bytes()).unwrap();
         }
-        let arguments = ManagementArguments {
-            management_api_server: Some(format!("http://{}", listener.local_addr().unwrap())),
-            management_credentials: credentials.to_owned(),
+        let arguments = ManagementAccess {
+            url: Some(format!("http://{}", listener.local_addr().unwrap())),
+            credentials: credentials.to_owned(),
         };
         PublishedKeys::new(arguments.connect().unwrap())
     }

@@ -4,7 +4,8 @@ use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, TokenRe
 use kube::api::{Api, PostParams};
 use net_management_api::{ManagementApi, ManagementError};
 
-use super::{AUTHN_TIMEOUT, TokenError};
+use super::TokenError;
+use super::timing::AUTHN_TIMEOUT;
 
 /// Sends a `TokenReview` and returns its result. Needs the cluster-wide permission to create one.
 pub(super) async fn review(

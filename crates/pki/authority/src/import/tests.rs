@@ -14,6 +14,8 @@ use rcgen::{
 use time::Duration;
 use time::macros::datetime;
 
+use pki_age::AgeError;
+
 use super::*;
 use crate::AuthorityKeys;
 use crate::backup::{Bundler, VersionRecord};

@@ -17,18 +17,20 @@ use pki_certificates::{Authority, sha256_hex};
 use time::OffsetDateTime;
 
 use super::secret_contents::stored_data;
+use super::secret_error::SecretStoreError;
 use super::secret_plan::ORDER;
-use super::secret_store::{SecretStore, SecretStoreError};
+use super::secret_store::SecretStore;
 use crate::generate::MANIFEST;
-use crate::import::{BundlePair, IMPORTED, ImportedKeys, ServedNames, has_cluster_key, is_same_origin};
+use crate::import::{BundlePair, ImportedKeys, ServedNames, has_cluster_key, is_same_origin};
 use crate::key_set_id::KeySetId;
+use crate::keys::IMPORTED;
 
 /// Where the keys of a new release come from, instead of being generated.
 #[derive(Debug, Clone)]
 pub enum KeySource {
     /// The key bundles that `etcd-backup restore` writes into the release's restore ConfigMap.
     Backup {
-        /// The description of the restore, as given to `etcd-backup restore --request`.
+        /// The description of the restore, which `etcd-backup restore` stores with the keys.
         request: String,
         /// The Secret with the operator's age identity.
         identity_secret: String,

@@ -26,10 +26,10 @@ use pki_certificates::{
 use rcgen::KeyPair;
 use time::OffsetDateTime;
 
-use super::Release;
 use super::addresses::Server;
 use super::name_probe::{NameCheck, check_name, serving};
 use super::reconcile::{ReconcileError, Reconciled, written};
+use super::release::Release;
 use crate::{AuthorityKeys, Signer};
 
 /// The Secret type that Cluster API uses (`ClusterSecretType`).

@@ -16,8 +16,8 @@ use pki_certificates::{
 use rcgen::KeyPair;
 use time::OffsetDateTime;
 
-use super::Release;
 use super::reconcile::{ReconcileError, Reconciled, written};
+use super::release::Release;
 use crate::{AuthorityKeys, Signer};
 
 const TYPE: &str = "kubernetes.io/tls";

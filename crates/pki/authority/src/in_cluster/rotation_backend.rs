@@ -18,8 +18,9 @@ use time::OffsetDateTime;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::ReconcileError;
+use super::release::{LONGEST_RETRY, Release};
 use super::secret_contents::{Contents, Data, stored_data, without_manifest};
-use super::{LONGEST_RETRY, ReconcileError, Release};
 use crate::AuthorityKeys;
 use crate::generate::{MANIFEST, STORED_SETS};
 use crate::key_set_id::KeySetId;

@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::Secret;
 use pki_certificates::{SharedKeySet, SharedKeys, sha256_hex};
 use time::OffsetDateTime;
 
+use super::secret_error::SecretStoreError;
 use super::secret_plan::ORDER;
-use super::secret_store::SecretStoreError;
 use crate::AuthorityKeys;
 use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json};
 use crate::key_set_id::KeySetId;

@@ -1,7 +1,7 @@
 //! Reconciles the key Secrets: restores deleted Secrets, reports modified Secrets and sets their
 //! owner.
 //!
-//! By default the Secrets have no owner, so they survive an uninstall. With `--keep-state=false`,
+//! By default the Secrets have no owner, so they survive an uninstall. With `keepStateOnUninstall=false`,
 //! the anchor owns them. The same applies to the etcd cluster record and the version record.
 
 use std::cell::RefCell;
@@ -15,8 +15,8 @@ use kube::Resource;
 use net_management_api::{Object, find, replace};
 use tokio::sync::{Notify, watch};
 
-use super::Release;
 use super::reconcile::{RESYNC_INTERVAL, ReconcileError, Reconciled, Triggers, reconcile_forever};
+use super::release::Release;
 use super::secret_contents::Data;
 use super::secret_plan::ORDER;
 use super::secret_store::SecretStore;

@@ -9,14 +9,14 @@ use pki_authn::ServiceAccountCallers;
 use pki_certificates::SubjectAltName;
 use time::OffsetDateTime;
 
-use super::secret_store::SecretStoreError;
+use super::secret_error::SecretStoreError;
 use super::secret_store::{OpenedSecrets, SecretStore};
 use crate::Origin;
 
 /// The key Secrets exist and are valid.
 pub(super) struct KeysOpened {
     pub(super) store: SecretStore,
-    pub(super) source: Option<super::KeySource>,
+    pub(super) source: Option<super::import::KeySource>,
     pub(super) names: crate::ServedNames,
     /// The last logged error that needs an operator.
     pub(super) last_error: Option<String>,

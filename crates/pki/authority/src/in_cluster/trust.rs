@@ -9,9 +9,9 @@ use kube::api::ObjectMeta;
 use net_management_api::{create_only, find, replace};
 use pki_certificates::{Authority, PublishedGenerations};
 
-use super::Release;
 use super::reconcile::{ReconcileError, Reconciled};
-use super::secret_store::SecretStoreError;
+use super::release::Release;
+use super::secret_error::SecretStoreError;
 use crate::AuthorityKeys;
 
 impl Release {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base_names::Component;
 use net_health::{AuthorityInUse, StatusDocument};
-use pki_certificates::{Authority, NodesOnOldAuthority, PublishedGenerations, SharedKeySet};
+use pki_certificates::{Authority, PublishedGenerations, SharedKeySet};
 
 use super::nodes::Nodes;
 use super::planner::{Stage, Step};
@@ -52,8 +52,15 @@ impl InstanceStatus {
             .copied()
     }
 
+    /// A document of another version confirms nothing, although the instance responds.
+    fn document(&self) -> Result<&StatusDocument, &str> {
+        let document = self.answer.as_ref().map_err(String::as_str)?;
+        let unknown = "its status has an unknown version; finish the upgrade of Pilothouse";
+        document.signals.are_known().then_some(document).ok_or(unknown)
+    }
+
     fn document_of(&self, component: Component) -> Option<&StatusDocument> {
-        self.answer.as_ref().ok().filter(|_| self.component == component)
+        self.document().ok().filter(|_| self.component == component)
     }
 
     /// The generation with which all stored objects are re-encrypted. Only cluster-bootstrap
@@ -83,7 +90,7 @@ impl InstanceStatus {
     }
 
     fn has_generation(&self, name: &str, generation: u64) -> Result<(), String> {
-        let document = self.answer.as_ref().map_err(Clone::clone)?;
+        let document = self.document()?;
         match document.key_generations.get(name) {
             Some(known) if *known >= generation => Ok(()),
             Some(known) => Err(format!("generation {known}")),
@@ -94,7 +101,7 @@ impl InstanceStatus {
     /// Checks that the instance trusts the published bundles, presents only certificates from the
     /// signing CAs, and signs with the current CA if it signs at all. The error says what differs.
     pub(crate) fn has_authorities(&self, keys: &AuthorityKeys) -> Result<(), String> {
-        let document = self.answer.as_ref().map_err(Clone::clone)?;
+        let document = self.document()?;
         if document.authorities.is_empty() {
             return Err("no CAs reported".to_owned());
         }
@@ -140,15 +147,12 @@ pub(crate) fn nodes(statuses: &[InstanceStatus], keys: &AuthorityKeys) -> Nodes 
     // The cluster CA may be a stage ahead of the others, and have dropped the old certificate.
     let Some([_, .., newest]) = cluster.as_ref().map(|it| it.trusted.as_slice()) else { return Nodes::Moved };
     for status in statuses.iter().filter(|status| status.component == Component::ClusterBootstrap) {
-        let detail = status.answer.as_ref().ok().and_then(|it| it.details.get(NodesOnOldAuthority::DETAIL));
-        match detail
-            .and_then(|text| NodesOnOldAuthority::parse(text))
-            .filter(|it| it.new_authority == *newest)
-        {
+        let report = status.document().ok().and_then(|it| it.signals.nodes_on_old_authority.clone());
+        match report.filter(|it| it.new_authority == *newest) {
             None => return Nodes::Unknown,
-            Some(report) if report.nodes.is_empty() => {}
+            Some(report) if report.count == 0 => {}
             Some(report) => {
-                return Nodes::Remaining { names: report.nodes, new_authority: report.new_authority };
+                return Nodes::Remaining { names: report.names, new_authority: report.new_authority };
             }
         }
     }
@@ -236,6 +240,20 @@ mod tests {
         registry
             .authority("cluster/kubeconfig", AuthorityInUse { trusted: both.clone(), signed_by: vec![old] });
         assert_eq!(message(), "cluster/kubeconfig: certificates of another CA are in use");
+
+        let nodes_with = |count, version| {
+            let (new_authority, names) = (both[1].clone(), String::new());
+            let report = net_health::NodesOnOldAuthority { new_authority, count, names };
+            registry.signal(|it| (it.nodes_on_old_authority, it.version) = (Some(report), version));
+            let document = Some(registry.document());
+            let status = InstanceStatus::new("kcm-0".into(), Component::ClusterBootstrap, document);
+            assert!(status.responds());
+            nodes(&[status], &keys)
+        };
+        assert!(matches!(nodes_with(0, 1), Nodes::Moved));
+        assert!(matches!(nodes_with(1, 1), Nodes::Remaining { .. }));
+        assert!(matches!(nodes_with(0, 2), Nodes::Unknown));
+        assert!(message().contains("unknown version"));
 
         let unresponsive = InstanceStatus::new("x".into(), Component::Etcd, None);
         assert_eq!(unresponsive.has_authorities(&keys), Err("no response".to_owned()));

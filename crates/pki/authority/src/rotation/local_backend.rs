@@ -1,10 +1,9 @@
 //! The rotation backend for a control plane on one machine.
 //!
-//! Keys and requested key numbers are in files, and the instances are listed on the command line.
+//! Keys and requested key numbers are in files, and the instances are listed in `peers`.
 //! An unresponsive instance blocks the rotation, because `pilothouse up` will restart it.
 
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 use std::time::Duration;
 
 use base_fs::{read_limited, write_public};
@@ -29,34 +28,15 @@ const MAX_KUBECONFIG_SIZE: u64 = 256 * 1024;
 /// Timeout for an instance's `/statusz`, which is served from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// An instance and the URL of its health endpoints, such as
-/// `kube-apiserver-0=http://127.0.0.1:8686`.
+/// An instance that must confirm each stage of a rotation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlannedInstance {
-    name: String,
-    component: Component,
-    endpoint: String,
-}
-
-/// A string is not a valid [`PlannedInstance`].
-#[derive(Debug, thiserror::Error)]
-#[error("{0:?} is not NAME=URL, such as kube-apiserver-0=http://127.0.0.1:8686")]
-pub struct InvalidInstance(String);
-
-impl FromStr for PlannedInstance {
-    type Err = InvalidInstance;
-
-    fn from_str(text: &str) -> Result<Self, InvalidInstance> {
-        let wrong = || InvalidInstance(text.to_owned());
-        let (name, endpoint) = text.split_once('=').ok_or_else(wrong)?;
-        let of = |component: &Component| {
-            name.strip_prefix(component.name())
-                .and_then(|rest| rest.strip_prefix('-'))
-                .is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
-        };
-        let component = Component::ALL.into_iter().find(of).ok_or_else(wrong)?;
-        Ok(Self { name: name.to_owned(), component, endpoint: endpoint.to_owned() })
-    }
+    /// The instance name.
+    pub name: String,
+    /// The component that it runs.
+    pub component: Component,
+    /// The base URL of its health endpoints.
+    pub endpoint: String,
 }
 
 /// Stores rotation stages in the state directory, and polls a fixed list of instances.
@@ -213,7 +193,11 @@ mod tests {
         let registry = StatusRegistry::new("kube-apiserver-1", Component::KubeApiserver, "0");
         registry.key_generation(SharedKeySet::Encryption.name(), 2);
         let planned = ["kube-apiserver-0", "kube-apiserver-1"]
-            .map(|name| format!("{name}={endpoint}").parse().unwrap())
+            .map(|name| PlannedInstance {
+                name: name.to_owned(),
+                component: Component::KubeApiserver,
+                endpoint: endpoint.clone(),
+            })
             .to_vec();
         let backend = LocalBackend::new(PathBuf::new(), PathBuf::new(), None, planned, None).unwrap();
         let polling = async {
@@ -240,17 +224,5 @@ mod tests {
         assert_eq!(backend(Some(file.clone())).desired(), Ok(desired));
         base_fs::write_private(&file, b"{").unwrap();
         assert!(backend(Some(file)).desired().unwrap_err().contains("wanted-keys.json"));
-    }
-
-    #[test]
-    fn the_component_is_derived_from_the_instance_name() {
-        let read: PlannedInstance = "kube-apiserver-1=http://127.0.0.1:1".parse().unwrap();
-        assert_eq!(
-            (read.component, read.endpoint.as_str()),
-            (Component::KubeApiserver, "http://127.0.0.1:1")
-        );
-        for wrong in ["kube-apiserver-1", "kube-apiserver=http://x", "unknown-1=http://x"] {
-            assert!(wrong.parse::<PlannedInstance>().is_err(), "{wrong}");
-        }
     }
 }

@@ -7,7 +7,7 @@ use time::OffsetDateTime;
 
 use super::planner::Stage;
 use super::stored::{Rotation, StoredKeys};
-use crate::generate::{EncryptionKey, json, new_encryption_secret, next_authority};
+use crate::generate::{EncryptionKey, encryption_name, json, new_encryption_secret, next_authority};
 use crate::key_set_id::KeySetId;
 use crate::{GenerateError, token_key};
 
@@ -141,11 +141,6 @@ fn encryption(keys: &mut SharedKeys, to: Stage, old: u64) -> Result<(), Transiti
     let content = String::from_utf8_lossy(&json(&list)).into_owned();
     keys.files = BTreeMap::from([(SharedKeySet::ENCRYPTION.to_owned(), content)]);
     Ok(())
-}
-
-/// The name of an encryption key. kube-apiserver prefixes every encrypted object with it.
-pub(crate) fn encryption_name(key: u64) -> String {
-    format!("key{key}")
 }
 
 #[cfg(test)]

@@ -74,7 +74,15 @@ impl Fixture {
                 extra_names: names.iter().map(|name| name.parse().unwrap()).collect(),
                 konnectivity_names: Vec::new(),
             },
-            lifetimes: Lifetimes::parse(lifetimes.iter().copied()).unwrap(),
+            lifetimes: Lifetimes(
+                lifetimes
+                    .iter()
+                    .map(|entry| entry.split_once('=').unwrap())
+                    .map(|(profile, time)| {
+                        (profile.parse().unwrap(), humantime::parse_duration(time).unwrap())
+                    })
+                    .collect(),
+            ),
             rotation: RotationSettings {
                 desired: DesiredKeys::default(),
                 token_algorithm: None,

@@ -290,7 +290,7 @@ fn a_wait_reports_its_target_and_the_error() {
         fs::create_dir_all(token.parent().unwrap()).unwrap();
         base_fs::write_private(&token, b"forged").unwrap();
         base_fs::create_private_directory(&fixture.path("callers")).unwrap();
-        waits_with(&renewer, &["apiserver-serving", "401", "--caller-token-file"]).await;
+        waits_with(&renewer, &["apiserver-serving", "401", "credentials.tokenFile"]).await;
 
         fs::set_permissions(&token, fs::Permissions::from_mode(0o644)).unwrap();
         waits_with(&renewer, &["chmod 600"]).await;

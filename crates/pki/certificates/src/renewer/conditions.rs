@@ -1,15 +1,11 @@
-//! The conditions that startup waits for: trust bundles, certificates and shared keys.
+//! The conditions that startup waits for: trust bundles and shared keys.
 
 use std::path::Path;
 
 use base_wait::{CheckResult, Condition};
 
-use super::CertificateRenewer;
 use crate::store::BundleError;
-use crate::{
-    Authority, AuthorityClient, CertificateInfo, NewCertificate, Profile, RuntimeDirectory, SharedKeySet,
-    SharedKeys,
-};
+use crate::{Authority, AuthorityClient, RuntimeDirectory, SharedKeySet, SharedKeys};
 
 /// A CA's trust bundle is published and has been copied.
 pub(super) struct BundlePublished<'a> {
@@ -38,28 +34,6 @@ impl Condition for BundlePublished<'_> {
             }
             Err(error) => CheckResult::NotYet(error.to_string()),
         }
-    }
-}
-
-/// A usable certificate has been issued.
-pub(super) struct CertificateIssued<'a> {
-    pub(super) profile: Profile,
-    pub(super) renewer: &'a CertificateRenewer,
-    /// A certificate from an earlier attempt that is not valid yet by the local clock.
-    pub(super) early: Option<NewCertificate>,
-    pub(super) reason: String,
-}
-
-impl Condition for CertificateIssued<'_> {
-    type Output = (NewCertificate, CertificateInfo);
-
-    fn awaits(&self) -> String {
-        format!("the certificate {} from the certificate-authority ({})", self.profile, self.reason)
-    }
-
-    async fn check(&mut self) -> CheckResult<(NewCertificate, CertificateInfo)> {
-        let issued = self.renewer.issue(self.profile, &mut self.early).await;
-        issued.map_or_else(|error| CheckResult::NotYet(error.to_string()), CheckResult::Met)
     }
 }
 

@@ -3,20 +3,44 @@
 use net_health::ReloadBehavior;
 use tokio::sync::mpsc;
 
-use super::{Change, Changed};
+use crate::{Authority, Profile, SharedKeySet};
+
+/// A change to the files in the runtime directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    /// The item that changed.
+    pub what: Changed,
+    /// How the child loads the change.
+    pub reload: ReloadBehavior,
+}
+
+/// An item in the runtime directory that has changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Changed {
+    /// A certificate was replaced.
+    Certificate(Profile),
+    /// A trust bundle was replaced.
+    Bundle(Authority),
+    /// A new generation of a shared key set changed a file that the child reads.
+    Keys(SharedKeySet),
+}
 
 /// Queues the changes that need a restart while the channel is full.
-pub(super) struct Outbox {
+#[derive(Debug)]
+pub struct Outbox {
     changes: mpsc::Sender<Change>,
     waiting: Vec<Change>,
 }
 
 impl Outbox {
-    pub(super) fn new(changes: mpsc::Sender<Change>) -> Self {
+    /// Wraps the channel.
+    #[must_use]
+    pub fn new(changes: mpsc::Sender<Change>) -> Self {
         Self { changes, waiting: Vec::new() }
     }
 
-    pub(super) fn put(&mut self, what: Changed, reload: ReloadBehavior) {
+    /// Sends or queues a change.
+    pub fn put(&mut self, what: Changed, reload: ReloadBehavior) {
         let mut change = Change { what, reload };
         if let Some(position) = self.waiting.iter().position(|waiting| waiting.what == what) {
             // The child still uses the older file, so the earlier restart is still needed.
@@ -29,7 +53,8 @@ impl Outbox {
         self.deliver();
     }
 
-    pub(super) fn deliver(&mut self) {
+    /// Sends the queued changes that fit into the channel.
+    pub fn deliver(&mut self) {
         // A closed channel means that the supervisor is shutting down.
         self.waiting.retain(|change| {
             matches!(self.changes.try_send(change.clone()), Err(mpsc::error::TrySendError::Full(_)))

@@ -24,19 +24,8 @@ pub struct ApiServerSupervisors {
 
 impl ApiServerSupervisors {
     /// `ports` has one health port for all `servers`, or one per listed server. If it is empty, no
-    /// supervisor is known. Fails for any other number of ports.
+    /// supervisor is known.
     pub fn new(servers: ServingApiServers, ports: Vec<u16>) -> Result<Self, RuntimeError> {
-        if ports.len() > 1
-            && !matches!(&servers, ServingApiServers::Listed(urls) if urls.len() == ports.len())
-        {
-            return Err(RuntimeError::setting(
-                format!(
-                    "--api-server-health-port has {} ports, which do not match the API servers",
-                    ports.len()
-                ),
-                "pass one port for all API servers, or one for each --serving-api-server",
-            ));
-        }
         Ok(Self { servers, ports, client: HealthClient::new(TIMEOUT)? })
     }
 
@@ -83,6 +72,5 @@ mod tests {
         {
             assert_eq!(with(ports).unwrap().url(&second).await.as_deref(), expected);
         }
-        assert!(with(&[7, 8, 9]).unwrap_err().to_string().contains("3 ports"));
     }
 }

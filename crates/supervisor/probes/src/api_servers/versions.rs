@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use net_health::VERSION_DETAIL;
 use net_tls::TlsFiles;
 use reqwest::RequestBuilder;
 use serde::Deserialize;
@@ -105,7 +104,7 @@ async fn version_if_ready(
     timeout: Duration,
 ) -> Option<Queried> {
     let ready = supervisors.status(&server).await.filter(|document| document.ready);
-    if let Some(version) = ready.and_then(|it| Release::parse(it.details.get(VERSION_DETAIL)?).ok()) {
+    if let Some(version) = ready.and_then(|it| Release::parse(&it.signals.kubernetes_version?).ok()) {
         return Some(Ok(version));
     }
     let client = server.client(&files, timeout).ok()?;

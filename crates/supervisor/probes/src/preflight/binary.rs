@@ -10,9 +10,19 @@ use base_fs::FileIdentity;
 use base_names::environment;
 use base_process::{CaptureError, ChildExit, Spawn, capture};
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use supervisor_flags::KubernetesVersion;
 
-use crate::preflight::stderr::{error_message, runtime_failure};
-use crate::preflight::{BinaryError, Validated};
+use super::BinaryError;
+use super::stderr::{error_message, runtime_failure};
+
+/// The result of a successful validation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Validated {
+    /// The binary's version.
+    pub version: KubernetesVersion,
+    /// The argv for this version.
+    pub argv: Vec<String>,
+}
 
 /// The first read of a 100 MB binary from a slow disk takes several seconds.
 const RUN_TIMEOUT: Duration = Duration::from_secs(30);

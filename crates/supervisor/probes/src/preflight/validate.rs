@@ -4,17 +4,9 @@
 use base_wait::Progress;
 use supervisor_flags::{ArgumentError, EtcdVersion, KubernetesVersion};
 
-use crate::preflight::stderr::rejected_flag;
-use crate::preflight::{BinaryError, UpstreamBinary, VersionOutput};
-
-/// The result of a successful validation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Validated {
-    /// The binary's version.
-    pub version: KubernetesVersion,
-    /// The argv for this version.
-    pub argv: Vec<String>,
-}
+use super::binary::Validated;
+use super::stderr::rejected_flag;
+use super::{BinaryError, UpstreamBinary, VersionOutput};
 
 impl UpstreamBinary {
     /// Renders the argv for a Kubernetes binary's version and checks that the binary accepts it.

@@ -25,6 +25,8 @@ const MAX_FILE_SIZE: u64 = 256 * 1024;
 pub(crate) struct LoadedAuthorities {
     certificates: Vec<(Profile, ReloadBehavior)>,
     bundles: Vec<(Authority, ReloadBehavior)>,
+    /// The CAs that come from the certificate authority.
+    pub(super) issued: Vec<Authority>,
     paths: Paths,
     registry: StatusRegistry,
     trusted: RefCell<BTreeMap<Authority, Vec<String>>>,
@@ -59,6 +61,7 @@ impl LoadedAuthorities {
         Self {
             certificates,
             bundles,
+            issued: Authority::ALL.to_vec(),
             paths,
             registry,
             trusted: RefCell::default(),
@@ -137,7 +140,12 @@ impl LoadedAuthorities {
                 trusted: self.trusted.borrow().get(authority).cloned().unwrap_or_default(),
                 signed_by: signers.into_iter().cloned().collect(),
             };
-            self.registry.authority(authority.name(), in_use);
+            if self.issued.contains(authority) {
+                self.registry.authority(authority.name(), in_use);
+            } else if !in_use.trusted.is_empty() {
+                let in_use = AuthorityInUse { signed_by: Vec::new(), ..in_use };
+                self.registry.authority(&format!("files/{authority}"), in_use);
+            }
         }
     }
 }

@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ObjectMeta;
 use net_management_api::{Creation, ManagementApi, ManagementError, create_only, find, replace};
-use pki_certificates::RestartLock;
+use pki_certificates::{LockError, RestartLock};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -129,13 +129,14 @@ impl LeaseLock {
         }
     }
 
-    /// Tries to acquire the Lease. Returns `false` on a write conflict.
-    async fn take(&mut self) -> Result<bool, AcquireError> {
+    /// Tries to acquire the Lease. Returns the holder if another replica has it.
+    async fn take(&mut self) -> Result<Option<String>, ManagementError> {
+        let winner = || "another replica".to_owned();
         let found = find::<Lease>(&self.api, &self.name).await?;
         let unchanged_for = self.unchanged_for(found.as_ref());
         let now = MicroTime(Timestamp::now());
         match next_action(found.as_ref(), &self.identity, unchanged_for) {
-            Action::Held(holder) => Err(AcquireError::Held(holder)),
+            Action::Held(holder) => Ok(Some(holder)),
             Action::Create => {
                 let metadata = ObjectMeta {
                     name: Some(self.name.clone()),
@@ -148,27 +149,16 @@ impl LeaseLock {
                     ..ObjectMeta::default()
                 };
                 let lease = acquired(Lease { metadata, spec: None }, &self.identity, &now);
-                Ok(create_only(&self.api, &self.creator, &lease).await? == Creation::Created)
+                Ok((create_only(&self.api, &self.creator, &lease).await? != Creation::Created).then(winner))
             }
             Action::Acquire => {
                 match replace(&self.api, &acquired(found.unwrap_or_default(), &self.identity, &now)).await {
-                    Ok(_) => Ok(true),
-                    Err(error) if error.is_conflict() => Ok(false),
-                    Err(error) => Err(error.into()),
+                    Ok(_) => Ok(None),
+                    Err(error) if error.is_conflict() => Ok(Some(winner())),
+                    Err(error) => Err(error),
                 }
             }
         }
-    }
-}
-
-enum AcquireError {
-    Held(String),
-    Api(ManagementError),
-}
-
-impl From<ManagementError> for AcquireError {
-    fn from(error: ManagementError) -> Self {
-        Self::Api(error)
     }
 }
 
@@ -185,12 +175,10 @@ impl RestartLock for LeaseLock {
         None
     }
 
-    async fn try_acquire(&mut self) -> Result<LeaseGuard, String> {
-        match self.take().await {
-            Ok(true) => Ok(LeaseGuard::begin(self.api.clone(), self.name.clone(), self.identity.clone())),
-            Ok(false) => Err("another replica has just acquired it".to_owned()),
-            Err(AcquireError::Held(holder)) => Err(format!("{holder} is restarting its child")),
-            Err(AcquireError::Api(error)) => Err(error.summary()),
+    async fn try_acquire(&mut self) -> Result<LeaseGuard, LockError> {
+        match self.take().await.map_err(|error| LockError::Unavailable(error.summary()))? {
+            None => Ok(LeaseGuard::begin(self.api.clone(), self.name.clone(), self.identity.clone())),
+            Some(holder) => Err(LockError::Held(holder)),
         }
     }
 }

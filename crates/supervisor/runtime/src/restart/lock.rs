@@ -1,21 +1,23 @@
-//! Selects the restart lock of a component: none, a lock file or a Lease.
+//! Selects the restart lock of a component: claims on `/statusz`, a lock file or a Lease.
 
 use std::time::Duration;
 
-use pki_certificates::{FileRestartLock, RestartLock};
+use net_health::StatusRegistry;
+use pki_certificates::{FileRestartLock, LockError, RestartLock};
 
-use crate::restart::lease::{LeaseGuard, LeaseLock};
+use super::claim::ClaimLock;
+use super::lease::{LeaseGuard, LeaseLock};
 
 /// The configured restart lock.
 pub(crate) enum AnyRestartLock {
-    None,
+    Claim(ClaimLock),
     File(FileRestartLock),
     Lease(Box<LeaseLock>),
 }
 
 /// A held restart lock.
 pub(crate) enum RestartGuard {
-    None,
+    Claim(StatusRegistry),
     /// Released when dropped.
     File(
         #[expect(dead_code, reason = "held for its release on drop")] <FileRestartLock as RestartLock>::Guard,
@@ -28,7 +30,8 @@ impl RestartGuard {
     pub(crate) async fn release(self) {
         match self {
             Self::Lease(guard) => guard.release().await,
-            Self::None | Self::File(_) => {}
+            Self::Claim(registry) => registry.signal(|it| it.claims_restart = false),
+            Self::File(_) => {}
         }
     }
 }
@@ -38,7 +41,7 @@ impl RestartLock for AnyRestartLock {
 
     fn describe(&self) -> String {
         match self {
-            Self::None => "(none)".to_owned(),
+            Self::Claim(_) => "among the replicas".to_owned(),
             Self::File(lock) => lock.describe(),
             Self::Lease(lock) => lock.describe(),
         }
@@ -46,15 +49,17 @@ impl RestartLock for AnyRestartLock {
 
     fn timeout(&self) -> Option<Duration> {
         match self {
-            Self::None => None,
+            Self::Claim(_) => None,
             Self::File(lock) => lock.timeout(),
             Self::Lease(lock) => lock.timeout(),
         }
     }
 
-    async fn try_acquire(&mut self) -> Result<RestartGuard, String> {
+    async fn try_acquire(&mut self) -> Result<RestartGuard, LockError> {
         match self {
-            Self::None => Ok(RestartGuard::None),
+            Self::Claim(lock) => {
+                lock.try_acquire().await.map(|()| RestartGuard::Claim(lock.registry.clone()))
+            }
             Self::File(lock) => lock.try_acquire().await.map(RestartGuard::File),
             Self::Lease(lock) => lock.try_acquire().await.map(Box::new).map(RestartGuard::Lease),
         }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use net_health::{HealthClient, StatusDocument};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::ReplicaService;
@@ -14,8 +15,10 @@ use crate::ReplicaService;
 const ALONE_AFTER: Duration = Duration::from_secs(5 * 60);
 
 /// The source of the other replicas' addresses.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub enum Replicas {
+    /// Health URLs that the component finds itself, if it can.
+    Discovered(watch::Sender<Vec<String>>),
     /// A fixed list of health URLs.
     Listed(Vec<String>),
     /// The addresses of a name that lists all replicas, ready or not.
@@ -31,6 +34,7 @@ impl Replicas {
     /// Returns the health URLs of the other replicas, or `None` if the lookup failed.
     pub async fn health_urls(&self) -> Option<Vec<String>> {
         match self {
+            Self::Discovered(found) => Some(found.borrow().clone()),
             Self::Listed(endpoints) => Some(endpoints.clone()),
             Self::Service { service, own } => resolve(service, own).await,
         }
@@ -71,18 +75,14 @@ impl PeerMonitor {
 
     /// Returns the state of the other replicas, comparing their trust bundles with `expected`.
     pub(crate) async fn poll(&mut self, expected: &Trusted) -> PeerState {
-        let endpoints = match &self.replicas {
-            Replicas::Listed(endpoints) if endpoints.is_empty() => return PeerState::None,
-            Replicas::Listed(endpoints) => endpoints.clone(),
-            Replicas::Service { service, own } => {
-                let Some(others) = resolve(service, own).await else {
-                    // The name includes this Pod, so a failed lookup says nothing about the others.
-                    self.alone_at = None;
-                    return PeerState::NoneReady;
-                };
-                others
-            }
+        let Some(endpoints) = self.replicas.health_urls().await else {
+            // The name includes this Pod, so a failed lookup says nothing about the others.
+            self.alone_at = None;
+            return PeerState::NoneReady;
         };
+        if endpoints.is_empty() && !matches!(self.replicas, Replicas::Service { .. }) {
+            return PeerState::None;
+        }
         if endpoints.is_empty() {
             let now = Instant::now();
             self.alone_for += now.duration_since(self.alone_at.replace(now).unwrap_or(now));
@@ -110,8 +110,7 @@ impl PeerMonitor {
 }
 
 fn differs(document: &StatusDocument, expected: &Trusted) -> bool {
-    let in_use = |authority: &str| document.authorities.get(authority).map(|in_use| &in_use.trusted);
-    expected.iter().any(|(authority, trusted)| in_use(authority) != Some(trusted))
+    expected.iter().any(|(authority, trusted)| document.trusted(authority) != Some(trusted))
 }
 
 /// Returns the health URLs of the other replicas, or `None` if the lookup failed.

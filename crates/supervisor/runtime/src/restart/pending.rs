@@ -47,9 +47,8 @@ impl PendingRestart {
     /// the supervisor's own status.
     pub(crate) fn is_loaded(&self, document: &StatusDocument, paths: &Paths) -> bool {
         let has = |what: &Changed| match what {
-            Changed::Bundle(authority) => bundle_on_disk(paths, *authority).is_some_and(|on_disk| {
-                document.authorities.get(authority.name()).is_some_and(|in_use| in_use.trusted == on_disk)
-            }),
+            Changed::Bundle(authority) => bundle_on_disk(paths, *authority)
+                .is_some_and(|on_disk| document.trusted(authority.name()) == Some(&on_disk)),
             Changed::Keys(set) => {
                 let on_disk = RuntimeDirectory::new(paths.runtime_directory()).key_generation(*set);
                 on_disk.is_some() && document.key_generations.get(set.name()).copied() == on_disk

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use pki_certificates::{ErrorResponse, IssuedCertificate, Profile, certificate_path};
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use serde::Deserialize;
+use serde_json::json;
 use tempfile::TempDir;
 use test_harness::{binary_for, eventually, free_port};
 
@@ -50,16 +51,21 @@ impl Authority {
         for (name, content) in [("token", token), ("ca.crt", bundle), ("namespace", &tenancy.namespace)] {
             write(&credentials.join(name), content);
         }
-        let [listen, health] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+        let (secure, health) = (free_port(), free_port());
+        let values = json!({
+            "listenAddress": "127.0.0.1",
+            "logging": {"format": "text"},
+            "instance": {
+                "name": pod.metadata.name,
+                "podUID": pod.metadata.uid,
+                "ports": {"secure": secure, "health": health},
+            },
+            "management": {"release": "demo", "url": server, "credentialsDirectory": credentials},
+            "network": {"serviceSubnets": ["10.128.0.0/16"], "dnsDomain": "example.internal"},
+            "apiServer": {"certSANs": ["api.example.com"]},
+        });
         let spawn = Spawn::new(binary_for("certificate-authority", environment))
-            .arguments(["run", "--release", "demo", "--log-format", "text"])
-            .arguments(["--pod-uid", pod.metadata.uid.as_deref().unwrap()])
-            .arguments(["--instance-name", pod.metadata.name.as_deref().unwrap()])
-            .arguments(["--management-api-server", server])
-            .arguments([Path::new("--management-credentials"), &credentials])
-            .arguments(["--listen-address", &listen, "--health-address", &health])
-            .arguments(["--service-subnet", "10.128.0.0/16", "--cluster-domain", "example.internal"])
-            .arguments(["--certificate-name", "api.example.com"])
+            .arguments(["run", "--set-json", &values.to_string()])
             .arguments(arguments);
         let process = environment
             .iter()
@@ -72,8 +78,8 @@ impl Authority {
         Self {
             process,
             directory,
-            url: format!("https://{listen}"),
-            health: format!("http://{health}"),
+            url: format!("https://127.0.0.1:{secure}"),
+            health: format!("http://127.0.0.1:{health}"),
             tenancy: tenancy.clone(),
         }
     }

@@ -84,7 +84,7 @@ pub(crate) async fn rolled_back_keys_are_reported(tenancy: &Tenancy, both: &[Aut
     for authority in both {
         authority.until("the mismatch is reported", |document| names_both(&document.not_ready_reason)).await;
     }
-    let third = tenancy.authority(2, &["--service-account-key=2"]).await;
+    let third = tenancy.authority(2, &["--set=certificateAuthority.rotation.serviceAccountKey=2"]).await;
     let document = third.until("a new replica waits", |document| names_both(&document.reason)).await;
     println!("rolled back: {}", document.reason);
     assert!(!document.ready && document.state == "Waiting", "{document:?}");
@@ -119,8 +119,10 @@ pub(crate) async fn keep_state_controls_owner_references(tenancy: &Tenancy, both
         })
         .await;
     };
-    for (argument, wanted) in [("--keep-state=false", true), ("--keep-state=true", false)] {
-        let arguments = [argument, "--external-address=api.example.net:443,192.0.2.7"];
+    for (argument, wanted) in
+        [("--set=keepStateOnUninstall=false", true), ("--set=keepStateOnUninstall=true", false)]
+    {
+        let arguments = [argument, "--set=apiServer.externalAddresses={api.example.net:443,192.0.2.7}"];
         let authority = tenancy.authority(0, &arguments).await;
         authority.until("the authority is ready", |document| document.ready).await;
         owned(wanted).await;

@@ -19,6 +19,7 @@ use super::tenancy::{AUDIENCE, Tenancy};
 use super::{TIMEOUT, kubeconfig_of};
 
 const REMEDY: &str = "certificateAuthority.tokenReview.enabled";
+const TOKEN_REVIEW: &str = "--set=certificateAuthority.tokenReview.enabled=true";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn token_review_replaces_the_published_keys_and_a_revocation_is_never_undone() {
@@ -40,7 +41,7 @@ async fn token_review_replaces_the_published_keys_and_a_revocation_is_never_undo
     with_keys.until("the error names the remedy", |document| document.reason.contains(REMEDY)).await;
     drop(with_keys);
 
-    let reviewing = tenancy.authority(0, &["--token-review"]).await;
+    let reviewing = tenancy.authority(0, &[TOKEN_REVIEW]).await;
     reviewing.until("the permission is missing", |document| document.reason.contains("tokenreviews")).await;
     let binding = json!({
         "metadata": { "name": "token-review" },
@@ -54,7 +55,8 @@ async fn token_review_replaces_the_published_keys_and_a_revocation_is_never_undo
 
     // A rolling update runs the new value beside the old one, and a rollback restores the old one.
     until_number(&tenancy, 1, "pilothouse:cluster-admins").await;
-    let raised = tenancy.authority(1, &["--token-review", "--admin-kubeconfig=2"]).await;
+    let raised =
+        tenancy.authority(1, &[TOKEN_REVIEW, "--set=certificateAuthority.rotation.adminKubeconfig=2"]).await;
     raised.until("ready", |document| document.ready).await;
     until_number(&tenancy, 2, "pilothouse:cluster-admins").await;
     only_the_authority_gets_emergency_certificates(&tenancy, &raised).await;
@@ -65,7 +67,8 @@ async fn token_review_replaces_the_published_keys_and_a_revocation_is_never_undo
     };
     raised.stop().await;
     reviewing.stop().await;
-    let rolled_back = tenancy.authority(2, &["--token-review", "--admin-kubeconfig=1"]).await;
+    let rolled_back =
+        tenancy.authority(2, &[TOKEN_REVIEW, "--set=certificateAuthority.rotation.adminKubeconfig=1"]).await;
     rolled_back.until("ready", |document| document.ready).await;
     let secrets: Api<Secret> = Api::namespaced(tenancy.client.clone(), &tenancy.namespace);
     secrets.delete("demo-kubeconfig", &DeleteParams::default()).await.unwrap();

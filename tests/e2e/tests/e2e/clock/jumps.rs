@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_instance_whose_clock_jumps_reports_it_and_steps_aside() {
-    let plane = ControlPlane::ready(&["--etcd=1", "--api-servers=1", "--schedulers=1"]).await;
+    let plane = ControlPlane::ready(&["--etcd=1", "--api-servers=1", "--set=scheduler.replicas=1"]).await;
     an_api_server_uses_the_shifted_clock(&plane).await;
     for (seconds, words) in
         [(BEYOND_CERTIFICATE_LIFETIME, "has expired"), (-BEYOND_CERTIFICATE_LIFETIME, "is not valid yet")]

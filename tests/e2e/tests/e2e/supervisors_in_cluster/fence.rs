@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Pod as PodObject};
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
-use test_harness::{binary, component, eventually, reexec_in_namespaces, shell};
+use test_harness::{binary, eventually, reexec_in_namespaces, shell};
 
 use super::management::{Management, NAMESPACE};
 use super::pod::Pod;
@@ -15,12 +15,13 @@ use super::{TEST_TIMEOUT, TIMEOUT, TRUST};
 
 const RECORDS: [&str; 2] = ["demo-version-record", "demo-etcd-record"];
 /// Nothing listens there, so an API server that has passed the fence waits for it.
-const ETCD: &str = "--etcd-endpoint=https://127.0.0.1:1";
+const ETCD: &str = "https://127.0.0.1:1";
 
 /// Returns the output of `pilothouse COMMAND`, followed by its exit code.
 async fn pilothouse(management: &Management, command: &str) -> String {
     let (program, kubeconfig) = (binary("pilothouse"), management.plane.kubeconfig());
-    let flags = format!("--release=demo -n {NAMESPACE} --timeout=30s --kubeconfig={}", kubeconfig.display());
+    let flags =
+        format!("--release=demo -n {NAMESPACE} --request-timeout=30s --kubeconfig={}", kubeconfig.display());
     shell(&format!("{} {command} {flags} 2>&1 && echo exit 0 || echo exit $?", program.display())).await
 }
 
@@ -101,24 +102,20 @@ async fn waits_for_the_kubelet(management: &Management) {
 async fn new_pods(management: &Management) -> [(Pod, &'static str); 2] {
     management.admit("api", "demo", Component::KubeApiserver, &["127.0.0.21"]).await;
     management.admit("backup", "demo", Component::EtcdBackup, &["127.0.0.22"]).await;
-    let child = component("kube-apiserver");
-    let api = [
-        ETCD,
-        "--version-record-config-map=demo-version-record",
-        "--advertise-address=127.0.0.21",
-        "--service-subnet=10.96.0.0/16",
-        "--hibernate-after=1s",
-        "--hibernate-with=127.0.0.21:8686",
-        "--",
-        child.to_str().unwrap(),
-    ];
-    let backup =
-        [ETCD, "--cluster-record-config-map=demo-etcd-record", "--cluster-name=demo", "--store-url=/none"];
+    let own = json!({"name": "api", "url": "https://127.0.0.21:6443", "health": "127.0.0.21:8686"});
+    let api = json!({
+        "peers": {"etcd": {"url": ETCD}, "kube-apiserver": {"replicas": [own]}},
+        "state": {"versionRecord": {"object": "demo-version-record"}},
+        "hibernation": {"after": "1s"},
+    });
+    let backup = json!({
+        "peers": {"etcd": {"url": ETCD}},
+        "state": {"clusterRecord": {"object": "demo-etcd-record"}},
+        "clusterName": "demo",
+        "backup": {"url": "/none"},
+    });
     [
-        (Pod::new(management, "apiserver-supervisor", "api", "127.0.0.21", &api.map(str::to_owned)), "etcd"),
-        (
-            Pod::new(management, "etcd-backup", "backup", "127.0.0.22", &backup.map(str::to_owned)),
-            "encrypts backups",
-        ),
+        (Pod::new(management, Component::KubeApiserver, "api", "127.0.0.21", &api), "etcd"),
+        (Pod::new(management, Component::EtcdBackup, "backup", "127.0.0.22", &backup), "encrypts backups"),
     ]
 }

@@ -3,7 +3,7 @@
 //! The agent runs in a second network namespace, the worker. Both namespaces have the address
 //! [`POD_IP`], as when both clusters use the default Pod subnet.
 
-mod page;
+pub(super) mod page;
 
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use test_harness::{Writer, client, component, eventually, node_tool, reexec_in_namespaces, shell};
 
 use self::page::{Pages, balance};
-use super::management::{Management, NAMESPACE, common_flag};
+use super::management::{Management, NAMESPACE, peers_of};
 use super::pod::Pod;
 use super::{TEST_TIMEOUT, TIMEOUT, TRUST};
 
@@ -64,7 +64,7 @@ async fn api_servers_reach_only_the_workers_network_and_survive_a_rollout() {
     cluster.only_valid_tokens_are_accepted(&servers).await;
     let _agent = cluster.agent("agent", &cluster.token("konnectivity-agent", AUDIENCE).await);
     for server in &servers {
-        until_agents(server, "1").await;
+        until_agents(server, 1).await;
     }
     assert_eq!(eventually("a page", TIMEOUT, async || cluster.page(443).await).await, "worker");
     write().await.unwrap();
@@ -84,9 +84,9 @@ async fn api_servers_reach_only_the_workers_network_and_survive_a_rollout() {
     println!("rollout: {} writes, longest gap {:?}", report.acknowledged.len(), report.longest_gap);
     assert!(report.failed.is_empty(), "{:?}", report.failed);
     assert!(on_worker.load(Ordering::Relaxed) > connections, "the webhook's connection has moved");
-    until_agents(&successor, "1").await;
+    until_agents(&successor, 1).await;
 
-    // --direct-egress applies to webhook URLs, and never to proxy subresources.
+    // apiServer.directEgress applies to webhook URLs, and never to proxy subresources.
     let why = cluster.page(8443).await.unwrap_err();
     assert!(why.contains("a konnectivity agent cannot connect"), "{why}");
     assert_eq!(operators_webhook.load(Ordering::Relaxed), 0);
@@ -161,30 +161,29 @@ impl<'a> Cluster<'a> {
         shell(&format!("{} --kubeconfig={} {line}", kubectl.display(), kubeconfig.display())).await
     }
 
-    async fn start(&self, component: Component, name: &str, address: &str, flags: &str) -> Pod {
+    async fn start(&self, component: Component, name: &str, address: &str, mut values: Value) -> Pod {
         self.management.admit(name, "demo", component, &[SERVICE, address]).await;
-        let flags = format!("--bind-address={address} --konnectivity-supervisors={SUPERVISORS}:8686 {flags}");
-        let flags: Vec<String> = flags.split_whitespace().map(str::to_owned).collect();
-        let mut pod = Pod::new(self.management, component.supervisor(), name, address, &flags);
+        values["peers"]["konnectivity"]["service"] = SUPERVISORS.into();
+        let mut pod = Pod::new(self.management, component, name, address, &values);
         pod.start();
         pod.ready(TIMEOUT).await;
         pod
     }
 
     async fn server(&self, index: usize) -> Pod {
-        let (api_server, program) = (self.management.server(), node_tool("proxy-server"));
-        let flags = format!("--api-server={api_server} --replicas=2 -- {}", program.display());
-        self.start(Component::Konnectivity, &format!("konnectivity-{index}"), SERVERS[index], &flags).await
+        let values = json!({
+            "peers": {"kube-apiserver": {"url": self.management.server()}},
+            "konnectivity": {"replicas": 2},
+        });
+        self.start(Component::Konnectivity, &format!("konnectivity-{index}"), SERVERS[index], values).await
     }
 
     async fn api_server(&self) -> Pod {
-        let etcd = common_flag(&self.management.plane.state_directory(), "--etcd-endpoint");
-        let flags = format!(
-            "--etcd-endpoint={etcd} --advertise-address={API_SERVER} --service-subnet=10.96.0.0/16 \
-             --direct-egress={POD_IP}:8443 -- {}",
-            component("kube-apiserver").display()
-        );
-        self.start(Component::KubeApiserver, "api", API_SERVER, &flags).await
+        let values = json!({
+            "peers": {"etcd": peers_of(&self.management.plane)["etcd"], "kube-apiserver": {"single": true}},
+            "apiServer": {"directEgress": [format!("{POD_IP}:8443")]},
+        });
+        self.start(Component::KubeApiserver, "api", API_SERVER, values).await
     }
 
     async fn token(&self, account: &str, audience: &str) -> String {
@@ -223,7 +222,7 @@ impl<'a> Cluster<'a> {
             })
             .await;
             for server in servers {
-                assert_eq!(server.status().await["details"]["agents"], "0");
+                assert_eq!(server.status().await["signals"]["agents"], 0);
             }
         }
     }
@@ -265,10 +264,10 @@ fn listen_on_worker(port: u16) -> TcpListener {
     std::thread::spawn(listen).join().unwrap()
 }
 
-async fn until_agents(server: &Pod, count: &str) {
+async fn until_agents(server: &Pod, count: u32) {
     eventually(&format!("{} has {count} agents", server.name), TIMEOUT, async || {
         let status = server.status().await;
-        if status["details"]["agents"] == count { Ok(()) } else { Err(format!("{status} {}", server.tail())) }
+        if status["signals"]["agents"] == count { Ok(()) } else { Err(format!("{status} {}", server.tail())) }
     })
     .await;
 }

@@ -16,13 +16,13 @@ use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::Client;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::core::NamespaceResourceScope;
-use net_management_api::{ManagementApi, ManagementArguments};
+use net_management_api::{ManagementAccess, ManagementApi};
 use pki_authn::Caller;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_harness::{ControlPlane, SMALLEST, client, create_namespace, processes_of, shell};
+use test_harness::{ControlPlane, SMALLEST, client, create_namespace, shell};
 use time::OffsetDateTime;
 
 pub(crate) const NAMESPACE: &str = "tenants";
@@ -45,7 +45,7 @@ impl Management {
         let plane = ControlPlane::ready(&[&SMALLEST, arguments].concat()).await;
         let client = client(&plane.kubeconfig()).await;
         create_namespace(&client, NAMESPACE).await;
-        let authority = common_flag(&plane.state_directory(), "--authority-url");
+        let authority = peers_of(&plane)["certificate-authority"]["url"].as_str().unwrap().to_owned();
         Self { plane, client, directory, authority }
     }
 
@@ -94,10 +94,8 @@ impl Management {
 
     /// A management API client with the credentials of `pod`.
     pub(crate) fn api_of(&self, pod: &str) -> ManagementApi {
-        let arguments = ManagementArguments {
-            management_api_server: Some(self.server()),
-            management_credentials: self.home(pod).join("credentials"),
-        };
+        let arguments =
+            ManagementAccess { url: Some(self.server()), credentials: self.home(pod).join("credentials") };
         arguments.connect().unwrap()
     }
 
@@ -177,11 +175,10 @@ impl Management {
     }
 }
 
-/// The value of a flag that all supervisors of `pilothouse up` share.
-pub(crate) fn common_flag(state_directory: &Path, flag: &str) -> String {
-    let lines = processes_of(state_directory);
-    let value = lines.iter().find_map(|(_, line)| line.split_once(flag)?.1.split_whitespace().next());
-    value.unwrap_or_else(|| panic!("no process has {flag}: {lines:?}")).to_owned()
+/// The section `peers`, which all supervisors of `pilothouse up` share.
+pub(crate) fn peers_of(plane: &ControlPlane) -> Value {
+    let values = std::fs::read(plane.state_directory().join("instances/etcd-0/values.json")).unwrap();
+    serde_json::from_slice::<Value>(&values).unwrap()["peers"].take()
 }
 
 fn write(path: &Path, content: &str) {

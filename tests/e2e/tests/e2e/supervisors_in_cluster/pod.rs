@@ -1,12 +1,13 @@
-//! Runs a Pilothouse binary with the flags that it gets in a Pod. Directories stand in for volumes,
+//! Runs a Pilothouse binary with the values that it gets in a Pod. Directories stand in for volumes,
 //! and a loopback address for the Pod IP. The process is killed on drop.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use base_names::Component;
 use base_process::{Child, ChildExit, Output, Signal, Spawn};
-use serde_json::Value;
-use test_harness::{binary, eventually};
+use serde_json::{Value, json};
+use test_harness::{binary, eventually, node_tool};
 
 use super::management::Management;
 
@@ -20,35 +21,44 @@ pub(crate) struct Pod {
 }
 
 impl Pod {
-    /// Prepares `supervisor` with the common Pod flags followed by `arguments`, without starting
-    /// it.
+    /// Prepares the binary of `component` with the settings of every Pod and with `values`. Starts
+    /// nothing.
     pub(crate) fn new(
         management: &Management,
-        supervisor: &str,
+        component: Component,
         name: &str,
         address: &str,
-        arguments: &[String],
+        values: &Value,
     ) -> Self {
         let home = management.home(name);
-        let flag = |flag: &str, value: &str| [flag.to_owned(), value.to_owned()];
-        let in_home = |file: &str| home.join(file).display().to_string();
-        let mut all = vec!["run".to_owned()];
-        all.extend(flag("--instance-name", name));
-        all.extend(flag("--health-address", &format!("{address}:8686")));
-        all.extend(flag("--pod-address", address));
-        all.extend(flag("--runtime-directory", &in_home("runtime")));
-        all.extend(flag("--authority-url", management.authority()));
-        all.extend(flag("--caller-token-file", &in_home("caller-token")));
-        all.extend(flag("--trust-config-map", "demo-trust"));
-        all.extend(flag("--management-api-server", &management.server()));
-        all.extend(flag("--management-credentials", &in_home("credentials")));
-        all.extend(flag("--log-format", "text"));
-        all.extend_from_slice(arguments);
+        let common = json!({
+            "listenAddress": address,
+            "logging": {"format": "text"},
+            "instance": {
+                "name": name,
+                "addresses": [address],
+                "runtimeDirectory": home.join("runtime"),
+                "dataDirectory": home.join("data"),
+                "terminationMessagePath": home.join("termination-message"),
+            },
+            "credentials": {"tokenFile": home.join("caller-token")},
+            "peers": {"certificate-authority": {"url": management.authority()}},
+            "state": {"trust": {"object": "demo-trust"}},
+            "management": {"url": management.server(), "credentialsDirectory": home.join("credentials")},
+        });
+        let child = match component {
+            Component::ClusterBootstrap | Component::EtcdBackup => None,
+            Component::Konnectivity => Some(node_tool("proxy-server")),
+            _ => Some(test_harness::component(component.name())),
+        };
+        let mut arguments =
+            vec!["run".to_owned(), format!("--set-json={common}"), format!("--set-json={values}")];
+        arguments.extend(child.iter().flat_map(|path| ["--".to_owned(), path.display().to_string()]));
         Self {
             name: name.to_owned(),
             address: address.to_owned(),
-            program: binary(supervisor),
-            arguments: all,
+            program: binary(component.supervisor()),
+            arguments,
             process: None,
             log: home.join("log"),
         }

@@ -12,6 +12,7 @@ use tokio::task::LocalSet;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
+use crate::InstanceStatus;
 
 /// A status code and a body.
 type Reply = (u16, Value);
@@ -23,7 +24,7 @@ const HANGS: u16 = 0;
 async fn collect(answer: fn(&str, &str) -> Reply) -> Result<Vec<InstanceStatus>, String> {
     let result =
         with_fake_server(answer, async |access| HostedControlPlane::open(&access).await?.status().await);
-    result.await.map_err(|error| base_telemetry::error_chain(&error))
+    result.await.map(|it| it.instances).map_err(|error| base_telemetry::error_chain(&error))
 }
 
 /// Runs `test` against a fake API server.
@@ -158,7 +159,7 @@ async fn after_a_failure_the_same_context_is_read_again() {
         base_fs::write_private(&kubeconfig, content.to_string().as_bytes()).unwrap();
         hosted.status().await
     });
-    assert_eq!(rows.await.unwrap().len(), 1);
+    assert_eq!(rows.await.unwrap().instances.len(), 1);
 }
 
 #[tokio::test]
@@ -171,5 +172,5 @@ async fn authentication_failures_server_errors_and_timeouts_are_distinguished() 
         "{message}"
     );
     let message = collect(|_, _| error_response(HANGS)).await.unwrap_err();
-    assert!(message.contains("did not respond within 500ms; increase --timeout"), "{message}");
+    assert!(message.contains("did not respond within 500ms; increase --request-timeout"), "{message}");
 }

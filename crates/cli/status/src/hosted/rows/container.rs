@@ -1,9 +1,9 @@
 //! Explains why a Pod's containers are not running, from their Kubernetes status.
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
+use time::OffsetDateTime;
 
-use super::pod::{PodState, condition, main_status, node, since};
-use super::{name_of, timestamp};
+use super::fields::{condition, main_status, name_of, node, since, timestamp};
 
 pub(super) fn in_an_init_container(pod: &Pod) -> Option<PodState> {
     let status = pod.status.as_ref()?;
@@ -77,4 +77,21 @@ pub(super) fn describe_exit(terminated: &ContainerStateTerminated) -> String {
     let why = terminated.reason.as_deref().filter(|reason| !matches!(*reason, "Error" | "Completed"));
     let last_line = terminated.message.as_deref().and_then(|message| message.trim_end().lines().next_back());
     [why, last_line].into_iter().flatten().fold(how, |text, more| text + ": " + more)
+}
+
+/// A Pod's state according to Kubernetes.
+pub(super) struct PodState {
+    pub(super) state: String,
+    pub(super) reason: String,
+    pub(super) since: Option<OffsetDateTime>,
+}
+
+impl PodState {
+    pub(super) fn new(
+        state: impl Into<String>,
+        reason: impl Into<String>,
+        since: Option<OffsetDateTime>,
+    ) -> Self {
+        Self { state: state.into(), reason: reason.into(), since }
+    }
 }

@@ -4,32 +4,18 @@
 //! supervisor does not respond. A row is ready only if both agree that the Pod is ready.
 
 use base_names::Component;
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition, PodStatus};
+use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use net_health::StatusDocument;
 use time::{Duration, OffsetDateTime};
 
-use super::container::{describe_exit, in_an_init_container, in_its_container};
-use super::{Answer, health_port, main_container, name_of, timestamp};
+use super::container::{PodState, describe_exit, in_an_init_container, in_its_container};
+use super::fields::{
+    condition, health_port, main_container, main_status, name_of, node, since, status, timestamp,
+};
 use crate::InstanceStatus;
 
 /// How long a Pod may outlast its grace period. A kubelet confirms a termination within seconds.
 const DELETION_MARGIN: Duration = Duration::seconds(30);
-
-/// A Pod's state according to Kubernetes.
-pub(super) struct PodState {
-    state: String,
-    reason: String,
-    since: Option<OffsetDateTime>,
-}
-
-impl PodState {
-    pub(super) fn new(
-        state: impl Into<String>,
-        reason: impl Into<String>,
-        since: Option<OffsetDateTime>,
-    ) -> Self {
-        Self { state: state.into(), reason: reason.into(), since }
-    }
-}
 
 pub(super) fn row(
     pod: &Pod,
@@ -47,7 +33,7 @@ pub(super) fn row(
         since,
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         endpoint: endpoint(pod),
-        data_directory: data_directory(pod).map(Into::into),
+        data_directory: data_directory(pod).filter(|_| component == Component::Etcd).map(Into::into),
         supervisor_restarts: main_status(pod).map_or(0, |status| status.restart_count.max(0).cast_unsigned()),
         ..InstanceStatus::new(name_of(&pod.metadata), component, state, reason)
     };
@@ -171,28 +157,6 @@ fn lost_node_condition(pod: &Pod) -> Option<&PodCondition> {
     condition(pod, "Ready").filter(|ready| ready.status != "True" && ready.reason.is_none())
 }
 
-pub(super) fn main_status(pod: &Pod) -> Option<&ContainerStatus> {
-    let name = &main_container(pod.spec.as_ref()?)?.name;
-    status(pod)?.container_statuses.iter().flatten().find(|container| &container.name == name)
-}
-
-fn status(pod: &Pod) -> Option<&PodStatus> {
-    pod.status.as_ref()
-}
-
-pub(super) fn condition<'pod>(pod: &'pod Pod, kind: &str) -> Option<&'pod PodCondition> {
-    status(pod)?.conditions.iter().flatten().find(|condition| condition.type_ == kind)
-}
-
-pub(super) fn since(condition: &PodCondition) -> Option<OffsetDateTime> {
-    timestamp(condition.last_transition_time.as_ref()?)
-}
-
-pub(super) fn node(pod: &Pod) -> String {
-    let name = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
-    name.map_or_else(|| "the node".to_owned(), |name| format!("node {name}"))
-}
-
 fn endpoint(pod: &Pod) -> Option<String> {
     let address = status(pod)?.pod_ip.as_ref()?;
     let port = health_port(main_container(pod.spec.as_ref()?)?)?;
@@ -205,6 +169,9 @@ fn endpoint(pod: &Pod) -> Option<String> {
 
 /// Returns an etcd member's data directory inside its container.
 fn data_directory(pod: &Pod) -> Option<&str> {
-    let mut arguments = main_container(pod.spec.as_ref()?)?.args.iter().flatten();
-    arguments.find_map(|argument| argument.strip_prefix("--data-directory="))
+    let mut mounts = main_container(pod.spec.as_ref()?)?.volume_mounts.iter().flatten();
+    mounts.find(|mount| mount.name == "data").map(|mount| mount.mount_path.as_str())
 }
+
+/// A Pod's status document, or the text that its row shows instead.
+pub(crate) type Answer = Result<Box<StatusDocument>, String>;

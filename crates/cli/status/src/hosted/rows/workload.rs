@@ -5,13 +5,17 @@ use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::{component_of, name_of, pod};
+use super::fields::{component_of, name_of};
+use super::pod;
 use crate::InstanceStatus;
+
+/// Limits the rows of a StatefulSet, whose owner can set any replica count.
+const MAX_MISSING: usize = 100;
 
 /// A Deployment or a StatefulSet.
 #[derive(Debug)]
 pub(super) struct Workload {
-    component: Component,
+    pub(super) component: Component,
     name: String,
     kind: Kind,
     desired: i32,
@@ -75,10 +79,6 @@ impl Workload {
         })
     }
 
-    pub(super) fn is_of(&self, component: Component) -> bool {
-        self.component == component
-    }
-
     /// The desired number of Pods.
     pub(super) fn desired(&self) -> usize {
         usize::try_from(self.desired).unwrap_or(0)
@@ -102,6 +102,7 @@ impl Workload {
         let reason = format!("the Pod does not exist yet; {}", self.hint());
         names
             .filter(|name| !exists(name))
+            .take(MAX_MISSING)
             .map(|name| InstanceStatus::new(name, self.component, "Absent", &reason))
             .collect()
     }

@@ -10,7 +10,7 @@ use http::{Method, StatusCode};
 use k8s_openapi::api::core::v1::Secret;
 use net_health::{HealthClient, StatusRegistry};
 use net_http::{Limits, Request, Response, respond, serve};
-use net_management_api::ManagementArguments;
+use net_management_api::ManagementAccess;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
@@ -59,9 +59,9 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
     for (file, content) in [("namespace", "tenants"), ("token", "t"), ("ca.crt", "")] {
         base_fs::write_private(&credentials.path().join(file), content.as_bytes()).unwrap();
     }
-    let arguments = ManagementArguments {
-        management_api_server: Some(format!("http://{}", listener.local_addr().unwrap())),
-        management_credentials: credentials.path().to_owned(),
+    let arguments = ManagementAccess {
+        url: Some(format!("http://{}", listener.local_addr().unwrap())),
+        credentials: credentials.path().to_owned(),
     };
     let (api, objects) = (arguments.connect().unwrap(), ReleaseObjects::of("demo"));
     let generations = KeySetId::ALL.iter().map(|id| (id.published_name(), 1)).collect();

@@ -66,7 +66,7 @@ async fn respond(acceptor: TlsAcceptor, stream: TcpStream, text: &str) -> std::i
 }
 
 /// A fake Service: forwards each connection to the next of `servers` that accepts it.
-pub(super) async fn balance(listener: tokio::net::TcpListener, mut servers: Vec<SocketAddr>) {
+pub(crate) async fn balance(listener: tokio::net::TcpListener, mut servers: Vec<SocketAddr>) {
     while let Ok((mut client, _)) = listener.accept().await {
         servers.rotate_left(1);
         if let Ok(mut server) = TcpStream::connect(servers.as_slice()).await {

@@ -104,7 +104,7 @@ fn specification(component: Component) -> Value {
             {"name": "sidecar", "ports": [{"containerPort": 9000}]},
             {
                 "name": component.name(),
-                "args": ["run", "--data-directory=/var/lib/etcd"],
+                "volumeMounts": [{"name": "data", "mountPath": "/var/lib/etcd"}],
                 "ports": [{"name": "health", "containerPort": 8686}],
             },
         ],
@@ -172,6 +172,8 @@ pub(super) fn document(name: &str, component: Component) -> StatusDocument {
         peer: None,
         restarts: 0,
         wake_timeouts: 0,
+        rejected_files: BTreeMap::new(),
+        signals: net_health::Signals::default(),
         certificates: Vec::new(),
         key_generations: BTreeMap::new(),
         authorities: BTreeMap::new(),

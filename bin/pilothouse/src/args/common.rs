@@ -1,0 +1,145 @@
+//! The flags that several commands share.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use clap::{ArgGroup, Args};
+use cli_commands::Target;
+use cli_download::{Download, Mirror, Release};
+use cli_local::{ClusterName, DEFAULT_NAME, StatePaths, shell_quote};
+use cli_status::{Access, ObjectName};
+
+const NAME_VARIABLE: &str = "PILOTHOUSE_NAME";
+
+// Selects a local control plane.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Local control plane")]
+pub(crate) struct Selection {
+    /// Name of the control plane
+    #[arg(long, env = NAME_VARIABLE, default_value = DEFAULT_NAME, value_name = "NAME")]
+    pub(crate) name: ClusterName,
+    /// Directory for the control plane's data [default: ~/.local/state/pilothouse/NAME]
+    #[arg(long, env = "PILOTHOUSE_STATE_DIR", value_name = "DIR")]
+    state_dir: Option<PathBuf>,
+}
+
+impl Selection {
+    /// Returns the selected state directory, with the flags that select it in suggested commands.
+    pub(crate) fn paths(&self) -> Result<StatePaths> {
+        // If the variable is set, a command without `--name` could select another control plane.
+        let is_implied = self.name.as_str() == DEFAULT_NAME && std::env::var_os(NAME_VARIABLE).is_none();
+        let name = if is_implied { String::new() } else { format!(" --name {}", self.name) };
+        if let Some(directory) = &self.state_dir {
+            let absolute = std::path::absolute(directory)
+                .with_context(|| format!("--state-dir {}: invalid path", directory.display()))?;
+            let flags = format!("{name} --state-dir {}", shell_quote(&absolute));
+            return Ok(StatePaths::new(absolute).with_flags(flags));
+        }
+        let root =
+            cli_local::state_root().context("neither XDG_STATE_HOME nor HOME is set; use --state-dir")?;
+        Ok(StatePaths::new(root.join(self.name.as_str())).with_flags(name))
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Control plane installed with Helm")]
+pub(crate) struct Management {
+    /// Namespace in the management cluster [default: the context's namespace]
+    #[arg(short, long, value_name = "NAMESPACE")]
+    namespace: Option<ObjectName>,
+    /// Kubeconfig of the management cluster [default: $KUBECONFIG or ~/.kube/config]
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// Kubeconfig context to use [default: the current context]
+    #[arg(long, value_name = "CONTEXT")]
+    context: Option<String>,
+    /// Timeout for each request to the management cluster or a Pod
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = positive_duration)]
+    request_timeout: Duration,
+}
+
+impl Management {
+    pub(crate) fn access(self) -> Access<()> {
+        let Self { namespace, kubeconfig, context, request_timeout: timeout } = self;
+        Access { namespace, release: (), kubeconfig, context, timeout }
+    }
+
+    pub(crate) fn is_default(&self) -> bool {
+        self.namespace.is_none() && self.kubeconfig.is_none() && self.context.is_none()
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Control plane installed with Helm")]
+#[command(group = ArgGroup::new("hosted").args(["namespace", "kubeconfig", "context", "request_timeout"]).multiple(true).requires("release"))]
+pub(crate) struct HostedArguments {
+    /// Name of the Helm release, or its `nameOverride` if that is set
+    #[arg(long, value_name = "NAME")]
+    release: Option<ObjectName>,
+    #[command(flatten)]
+    management: Management,
+}
+
+impl HostedArguments {
+    pub(crate) fn access(self) -> Option<Access> {
+        Some(self.management.access().with_release(self.release?))
+    }
+}
+
+// Selects a local or a hosted control plane.
+#[derive(Debug, Args)]
+pub(crate) struct ControlPlane {
+    #[command(flatten)]
+    local: Selection,
+    #[command(flatten)]
+    hosted: HostedArguments,
+}
+
+impl ControlPlane {
+    pub(crate) fn target(self) -> Result<Target> {
+        Ok(match self.hosted.access() {
+            Some(access) => Target::Hosted(access),
+            None => Target::Local(self.local.paths()?, self.local.name),
+        })
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DownloadArguments {
+    /// Kubernetes version to download, such as 1.36 or 1.36.3 [default: the newest supported version]
+    ///
+    /// A minor version selects the patch version that Pilothouse is tested with. An existing control
+    /// plane keeps its version unless you pass this flag to `up`.
+    #[arg(long, value_name = "VERSION")]
+    pub(super) kubernetes: Option<Release>,
+    /// Download from this mirror instead of dl.k8s.io and github.com
+    ///
+    /// The mirror must serve each file under its original host name and path, for example
+    /// URL/dl.k8s.io/release/... and URL/github.com/etcd-io/etcd/releases/download/... The checksums
+    /// also come from the mirror.
+    #[arg(long, env = "PILOTHOUSE_MIRROR", value_name = "URL")]
+    pub(super) mirror: Option<Mirror>,
+}
+
+impl DownloadArguments {
+    pub(crate) fn download(self) -> Result<Download> {
+        let release = self.kubernetes.unwrap_or_default();
+        Ok(Download {
+            release,
+            mirror: self.mirror,
+            cache: cli_download::cache_directory()?,
+            report: base_telemetry::print_stderr,
+        })
+    }
+}
+
+pub(super) fn own_directory() -> Option<PathBuf> {
+    Some(std::env::current_exe().ok()?.parent()?.to_owned())
+}
+
+pub(super) fn positive_duration(text: &str) -> Result<Duration> {
+    let duration = humantime::parse_duration(text)?;
+    anyhow::ensure!(!duration.is_zero(), "the duration must be greater than zero");
+    Ok(duration)
+}

@@ -1,0 +1,110 @@
+{{- $name := .Release.Name }}
+{{- $members := list }}
+{{- range until 3 }}
+{{- $pod := printf "%s-%d" $name . }}
+{{- $host := printf "%s.%s.%s.svc" $pod $name $.Release.Namespace }}
+{{- $urls := dict "url" (printf "https://%s:2379" $host) "peerURL" (printf "https://%s:2380" $host) }}
+{{- $members = append $members (merge $urls (dict "name" $pod "health" (printf "%s:8686" $host))) }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+spec:
+  replicas: 3
+  serviceName: {{ $name }}
+  # No member is ready before a second one runs.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {app.kubernetes.io/instance: {{ $name }}}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/instance: {{ $name }}}
+    spec:
+      serviceAccountName: {{ $name }}
+      # etcd would read the variables of a Service named "etcd" as flags.
+      enableServiceLinks: false
+      # A member delays its shutdown while the others need it for the quorum.
+      terminationGracePeriodSeconds: 120
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/instance: {{ $name }}}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      initContainers:
+        - name: install-supervisor
+          image: {{ .Values.images.supervisor }}
+          args: [install, /pilothouse]
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: pilothouse, mountPath: /pilothouse}
+      containers:
+        - name: etcd
+          image: {{ .Values.images.etcd }}
+          command:
+            - /pilothouse/etcd-supervisor
+            - run
+            - --set=credentials.files.etcd-server=/tls/server
+            - --set=credentials.files.etcd-member-client=/tls/server
+            - --set=credentials.files.etcd-peer=/tls/peer
+            - --set=state.clusterRecord.object={{ $name }}-record
+            - --set=etcd.quota={{ .Values.quota }}
+            - '--set-json=peers.etcd.replicas={{ toJson $members }}'
+            - --
+            - /usr/local/bin/etcd
+          livenessProbe:
+            httpGet: {path: /livez, port: 8686}
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /readyz, port: 8686}
+            periodSeconds: 1
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: pilothouse, mountPath: /pilothouse, readOnly: true}
+            - {name: runtime, mountPath: /run/pilothouse}
+            - {name: server, mountPath: /tls/server}
+            - {name: peer, mountPath: /tls/peer}
+            - {name: data, mountPath: /var/lib/etcd}
+      volumes:
+        - {name: pilothouse, emptyDir: {}}
+        - {name: runtime, emptyDir: {medium: Memory}}
+        - {name: server, secret: {secretName: {{ .Values.serverSecret }}, defaultMode: 0440}}
+        - {name: peer, secret: {secretName: {{ .Values.peerSecret }}, defaultMode: 0440}}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: {{ .Values.storage }}}}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/instance: {{ $name }}}
+  ports:
+    - {name: client, port: 2379}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/instance: {{ $name }}}

@@ -1,0 +1,72 @@
+//! Verifies an etcd snapshot that arrives in chunks.
+
+use std::fmt::Write as _;
+use std::io::{self, Write};
+
+use sha2::{Digest as _, Sha256};
+
+const HASH_SIZE: usize = 32;
+
+/// Checks the SHA-256 that etcd appends to a snapshot.
+#[derive(Debug, Default)]
+pub struct SnapshotHash {
+    hash: Sha256,
+    /// The last bytes, which are not hashed because they may be the hash.
+    tail: Vec<u8>,
+    /// The number of bytes so far.
+    pub size: u64,
+}
+
+impl SnapshotHash {
+    /// Adds the next chunk.
+    pub fn update(&mut self, chunk: &[u8]) {
+        self.size += chunk.len() as u64;
+        let (body, end) = chunk.split_at(chunk.len().saturating_sub(HASH_SIZE));
+        self.tail.extend_from_slice(end);
+        let content = self.tail.len().saturating_sub(HASH_SIZE);
+        self.hash.update(&self.tail[..content]);
+        self.hash.update(body);
+        self.tail.drain(..content);
+    }
+
+    /// Returns the size and the hash in hexadecimal, or `None` if the hash is wrong.
+    #[must_use]
+    pub fn finish(&self) -> Option<(u64, String)> {
+        let hex = self.tail.iter().fold(String::new(), |mut hex, byte| {
+            // Writing to a String cannot fail.
+            let _ = write!(hex, "{byte:02x}");
+            hex
+        });
+        (self.hash.clone().finalize()[..] == self.tail[..]).then_some((self.size, hex))
+    }
+}
+
+impl Write for SnapshotHash {
+    fn write(&mut self, chunk: &[u8]) -> io::Result<usize> {
+        self.update(chunk);
+        Ok(chunk.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_hash_does_not_depend_on_the_chunks(content in vec(any::<u8>(), 0..300), size in 1..99_usize, flip in 0..2_u8) {
+            let mut snapshot = [&content[..], &Sha256::digest(&content)].concat();
+            snapshot[0] ^= flip;
+            let mut hash = SnapshotHash::default();
+            snapshot.chunks(size).for_each(|chunk| hash.update(chunk));
+            prop_assert_eq!(hash.finish().is_some(), flip == 0);
+        }
+    }
+}

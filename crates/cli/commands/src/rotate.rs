@@ -1,0 +1,89 @@
+//! `pilothouse rotate`. Helm owns the sequence numbers of a release, so a release is not changed.
+
+use base_names::{Component, ReleaseObjects, is_dns_label, labels};
+use base_telemetry::print_stderr;
+use cli_local::RotateError;
+use cli_status::{Access, HostedControlPlane};
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::ResourceExt as _;
+use pki_certificates::{PublishedGenerations, RotationTarget};
+
+use crate::error::CommandError;
+use crate::target::{Target, flag, management_command};
+
+impl Target {
+    /// Starts a rotation of `keys`, or without them revokes the admin kubeconfigs, and returns a
+    /// message. For a release, returns the Helm command instead, and explains it on stderr.
+    pub async fn rotate(&self, keys: Option<RotationTarget>) -> Result<String, CommandError> {
+        match (self, keys) {
+            (Self::Hosted(access), _) => self.helm_command(access, keys).await,
+            (Self::Local(paths, name), Some(keys)) => {
+                let (key, number) = (keys.singular(), cli_local::rotate(paths, name, keys).await?);
+                Ok(format!(
+                    "Started the rotation to {key} {number}. Follow it with `{}`.",
+                    self.command("status")
+                ))
+            }
+            (Self::Local(paths, name), None) => Ok(format!(
+                "Revoked all earlier admin kubeconfigs, and wrote a new one (sequence number {}) to {}.",
+                cli_local::revoke_admin_kubeconfigs(paths, name).await?,
+                paths.kubeconfig().display()
+            )),
+        }
+    }
+
+    async fn helm_command(
+        &self,
+        access: &Access,
+        keys: Option<RotationTarget>,
+    ) -> Result<String, CommandError> {
+        let mut hosted = HostedControlPlane::open(access).await?;
+        let status = hosted.status().await?;
+        // After a rollback or a restore, the number in the values is not the one in use.
+        let mut current = None;
+        for authority in status.of(Component::CertificateAuthority) {
+            let rotation =
+                authority.rotations.iter().find(|it| keys.is_some_and(|keys| it.key_set == keys.name()));
+            if let Some(it) = rotation.filter(|it| it.in_progress).cloned() {
+                return Err(RotateError::InProgress { stage: it.stage, waiting_for: it.waiting_for }.into());
+            }
+            let admin = authority.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG).copied();
+            current = current.max(if keys.is_some() { rotation.map(|it| it.key) } else { admin });
+        }
+        let current =
+            current.ok_or_else(|| CommandError::NoSequenceNumber { status: self.command("status") })?;
+        let key = match keys {
+            Some(RotationTarget::ServiceAccount) => "serviceAccountKey",
+            Some(RotationTarget::Encryption) => "encryptionKey",
+            Some(RotationTarget::CertificateAuthorities) => "certificateAuthorities",
+            None => "adminKubeconfig",
+        };
+        let value = format!("certificateAuthority.rotation.{key}={}", current.saturating_add(1));
+
+        let name = ReleaseObjects::of(self.name()).component(Component::CertificateAuthority);
+        let deployments = hosted.list::<Deployment>("deployments").await?;
+        let deployment = deployments.into_iter().find(|it| it.name_any() == name).unwrap_or_default();
+        // With nameOverride, Helm knows the release by another name. The result is pasted into a shell.
+        let release = deployment
+            .annotations()
+            .get("meta.helm.sh/release-name")
+            .filter(|it| it.split('.').all(is_dns_label));
+        let version = deployment
+            .labels()
+            .get("helm.sh/chart")
+            .and_then(|it| it.strip_prefix(labels::CHART)?.strip_prefix('-'));
+        print_stderr(&format!(
+            "Nothing has changed yet, because Helm owns this setting. Set {value}\n\
+             in your values file or GitOps repository, or run the command below with your chart as CHART.\n\
+             If the last upgrade has failed, repeat it first: this command would undo it.\n\
+             Afterward, run `{}`.",
+            self.command("wait")
+        ));
+        Ok(format!(
+            "{} upgrade {} CHART{} --reset-then-reuse-values --set {value}",
+            management_command("helm", "--kube-context", hosted.connection()),
+            release.map_or(self.name(), String::as_str),
+            flag("--version", version.map(|it| it.replace('_', "+"))),
+        ))
+    }
+}

@@ -1,0 +1,100 @@
+//! Tests the rules that hold only on one machine. `supervisor/config` tests the shared ones.
+
+use proptest::prelude::*;
+
+use super::*;
+
+fn document(yaml: &str) -> Document {
+    Document::parse(yaml, "test").unwrap()
+}
+
+fn values(yaml: &str) -> Values {
+    Values::checked(document(yaml)).unwrap()
+}
+
+#[test]
+fn a_value_that_cannot_be_applied_is_rejected_with_its_key() {
+    for (yaml, key, remedy) in [
+        ("logging: debug", "logging", "a map"),
+        ("scheduler: {replicas: 5}", "scheduler.replicas", "at most 4"),
+        ("listenAddress: '::'", "listenAddress", "--advertise-address"),
+        ("instance: {ports: {health: 1}}", "instance", "remove it"),
+        ("advertise: {endpoints: {addresses: ['::1']}}", "--advertise-address ::1", "`none`"),
+        ("advertise: {endpoints: {addresses: [10.96.0.5]}}", "network.serviceSubnets", "10.96.0.5"),
+        ("import: {secretName: pki}", "import.secretName", "import.directory"),
+        ("import: {directory: /pki, awaitSnapshot: true}", "import.awaitSnapshot", "import.snapshotFile"),
+        ("backup: {caBundle: a, caFile: /b}", "backup.caBundle", "null"),
+        ("backup: {url: 'ftp://a', recipients: [b]}", "backup.url", "s3://"),
+        ("backup: {url: /a, recipients: [b]}", "backup.recipients", "age"),
+        ("apiServer: {externalAddresses: ['https://a']}", "apiServer.externalAddresses", "HOST:PORT"),
+        ("etcd: {extraEnv: [{name: A, valueFrom: {}}]}", "etcd.extraEnv", "need a Pod"),
+    ] {
+        let error = Values::checked(document(yaml)).unwrap_err();
+        assert!(error.key == key && error.problem.contains(remedy), "{yaml}: {error}");
+    }
+}
+
+#[test]
+fn keys_without_effect_are_named() {
+    let given = values(
+        "{konnectivity: {enabled: false}, podMonitor: {enabled: false}, import: {secretName: a, directory: /b},
+          etcd: {quota: 1Gi, storage: {size: 5Gi}, extraEnv: [{name: A}]}, cloudControllerManager: {command: /c}}",
+    );
+    let expected = ["cloudControllerManager", "etcd.storage", "import.secretName", "konnectivity"];
+    assert_eq!(given.without_effect(&given.saved).unwrap(), expected);
+}
+
+#[test]
+fn null_selects_the_local_default() {
+    let imported = values(
+        "{import: {directory: /a, snapshotFile: /b}, addons: {coreDNS: {enabled: true}, kubeProxy: null}, logging: null}",
+    );
+    assert!(imported.config.addons.core_dns.enabled && !imported.config.addons.kube_proxy.enabled);
+    assert_eq!(imported.for_supervisors().unwrap().get("logging.format").unwrap(), "text");
+}
+
+#[test]
+fn only_paths_become_absolute() {
+    let mut given = document(
+        "{backup: {url: ./a, caFile: b, retention: 1d}, restore: {url: 's3://c', identityFile: /d}}",
+    );
+    make_paths_absolute(&mut given, Path::new("/x"));
+    assert_eq!(
+        given,
+        document(
+            "{backup: {url: /x/a, caFile: /x/b, retention: 1d}, restore: {url: 's3://c', identityFile: /d}}"
+        )
+    );
+}
+
+#[test]
+fn members_and_service_ranges_are_fixed_and_pod_ranges_can_only_grow() {
+    let first = values("{}");
+    for (yaml, is_allowed) in [
+        ("apiServer: {replicas: 3}", true),
+        ("etcd: {replicas: 1}", false),
+        ("network: {serviceSubnets: [10.97.0.0/16]}", false),
+        ("network: {podSubnets: [10.244.0.0/15, 'fd00:244::/56']}", true),
+        ("network: {podSubnets: null}", true),
+        ("network: {podSubnets: [10.244.0.0/17]}", false),
+        ("network: {podSubnets: ['fd00:244::/56', 10.244.0.0/16]}", false),
+    ] {
+        assert_eq!(values(yaml).check_change(&first, "").is_ok(), is_allowed, "{yaml}");
+    }
+    first.check_change(&values("network: {podSubnets: null}"), "").unwrap();
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+    #[test]
+    fn valid_values_survive_a_restart(etcd in 0_u32..3, port in 1_u16.., prefix in 12_u8..=28) {
+        let first = values(&json!({
+            "etcd": {"replicas": 2 * etcd + 1},
+            "apiServer": {"service": {"port": port}},
+            "network": {"serviceSubnets": [format!("10.96.0.0/{prefix}")]},
+        }).to_string());
+        let stored: Values = serde_json::from_str(&serde_json::to_string(&first).unwrap()).unwrap();
+        prop_assert!(first.check_change(&stored, "").is_ok());
+        prop_assert_eq!(first, stored);
+    }
+}

@@ -1,0 +1,56 @@
+//! Reads fields of Pods and workloads.
+
+use base_names::{Component, labels, ports};
+use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodCondition, PodSpec, PodStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
+use time::OffsetDateTime;
+
+/// Requires the health port, because a parent chart can have its own etcd with the same labels.
+pub(super) fn component_of(metadata: &ObjectMeta, spec: &PodSpec) -> Option<Component> {
+    main_container(spec)?;
+    let label = metadata.labels.as_ref()?.get(labels::COMPONENT)?;
+    Component::from_name(label)
+}
+
+/// Returns the container of the Pilothouse process, identified by the health port.
+#[must_use]
+pub fn main_container(spec: &PodSpec) -> Option<&Container> {
+    spec.containers.iter().find(|container| health_port(container).is_some())
+}
+
+pub(super) fn health_port(container: &Container) -> Option<u16> {
+    let ports = container.ports.iter().flatten();
+    let mut numbers = ports.map(|port| port.container_port).filter(|port| *port == i32::from(ports::HEALTH));
+    numbers.next().map(|_| ports::HEALTH)
+}
+
+pub(super) fn name_of(metadata: &ObjectMeta) -> &str {
+    metadata.name.as_deref().unwrap_or_default()
+}
+
+/// Converts a Kubernetes timestamp. Returns `None` if the year is out of range.
+pub(super) fn timestamp(time: &Time) -> Option<OffsetDateTime> {
+    OffsetDateTime::from_unix_timestamp_nanos(time.0.as_nanosecond()).ok()
+}
+
+pub(super) fn main_status(pod: &Pod) -> Option<&ContainerStatus> {
+    let name = &main_container(pod.spec.as_ref()?)?.name;
+    status(pod)?.container_statuses.iter().flatten().find(|container| &container.name == name)
+}
+
+pub(super) fn status(pod: &Pod) -> Option<&PodStatus> {
+    pod.status.as_ref()
+}
+
+pub(super) fn condition<'pod>(pod: &'pod Pod, kind: &str) -> Option<&'pod PodCondition> {
+    status(pod)?.conditions.iter().flatten().find(|condition| condition.type_ == kind)
+}
+
+pub(super) fn since(condition: &PodCondition) -> Option<OffsetDateTime> {
+    timestamp(condition.last_transition_time.as_ref()?)
+}
+
+pub(super) fn node(pod: &Pod) -> String {
+    let name = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
+    name.map_or_else(|| "the node".to_owned(), |name| format!("node {name}"))
+}

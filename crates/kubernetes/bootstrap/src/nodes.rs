@@ -1,0 +1,32 @@
+//! Everything that cluster-bootstrap does for nodes.
+//!
+//! None of it affects readiness: a control plane works without nodes, and a tenant's webhook can
+//! reject an add-on. Problems are reported as warnings in the status.
+
+mod kubeadm;
+mod monitor;
+mod node;
+mod objects;
+mod serving_policy;
+mod signing_request;
+pub(crate) mod support;
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use self::monitor::NodeMonitor;
+use self::support::{NodeSupport, Shared};
+
+/// Runs forever. The future can be dropped at any time.
+pub(crate) async fn run(support: &NodeSupport) {
+    let shared = Shared::default();
+    let loops = async {
+        // Leave a starting API server to the objects that the control plane itsupport needs.
+        while !support.registry.document().is_responsive() {
+            sleep(Duration::from_millis(200)).await;
+        }
+        tokio::join!(support.maintain_objects(&shared), NodeMonitor::new(support, &shared).run());
+    };
+    tokio::join!(loops, support.join.watch(), support.tunnel.watch(), support.watch_version(&shared));
+}

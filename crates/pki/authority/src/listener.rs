@@ -1,0 +1,78 @@
+//! Serves the signing API on a listener, in both environments.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use net_health::{HealthClientError, State, StatusRegistry};
+use net_http::Limits;
+use net_management_api::ManagementError;
+use pki_authn::Authenticator;
+use time::OffsetDateTime;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use crate::directory_store::{PublishError, StateError};
+use crate::service::SigningService;
+use crate::serving_certificate::{ServingCertificate, ServingCertificateError};
+
+/// How often the serving certificate, the published bundles and readiness are checked. Readiness
+/// becomes stale after 2 s.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The certificate-authority cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    /// The CA keys cannot be used.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// The trust bundles cannot be published.
+    #[error(transparent)]
+    Publish(#[from] PublishError),
+    /// The serving certificate cannot be issued.
+    #[error(transparent)]
+    ServingCertificate(#[from] ServingCertificateError),
+    /// The client for polling instances cannot be created.
+    #[error(transparent)]
+    Health(#[from] HealthClientError),
+    /// The settings for the management API are invalid.
+    #[error(transparent)]
+    Management(#[from] ManagementError),
+    /// The address is in use or not local.
+    #[error("cannot listen on {address}; set instance.ports.secure to a free port, or correct listenAddress")]
+    Listen {
+        /// The address.
+        address: SocketAddr,
+        /// The cause.
+        #[source]
+        source: std::io::Error,
+    },
+}
+
+/// The status reason of a healthy replica.
+pub(crate) fn serving_reason(address: SocketAddr) -> String {
+    format!("serving on https://{address}")
+}
+
+/// Serves the API until `stop` is canceled, and renews the serving certificate.
+pub(crate) async fn sign<I: Authenticator + 'static>(
+    listener: TcpListener,
+    service: SigningService<I>,
+    mut cert: ServingCertificate,
+    address: SocketAddr,
+    registry: StatusRegistry,
+    stop: CancellationToken,
+) {
+    let handler = move |request| service.clone().handle(request);
+    let serving = net_http::serve(listener, Some(cert.source()), Limits::default(), handler, stop);
+    registry.enter(State::Running, &serving_reason(address));
+    let renewing = async {
+        loop {
+            cert.renew_if_due(OffsetDateTime::now_utc());
+            base_wait::next_tick(CHECK_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = serving => {}
+        () = renewing => {}
+    }
+}

@@ -1,0 +1,169 @@
+//! Checks certificates and keys that another issuer, such as cert-manager, has made. No I/O.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rcgen::{KeyPair, PublicKeyData as _};
+use time::OffsetDateTime;
+use x509_parser::pem::Pem;
+use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate};
+
+use crate::names::SubjectAltName;
+use crate::profiles::Usage;
+use crate::x509::{common_name, is_signed_by, pem_blocks, subject_alt_name};
+
+/// Longest chain that is followed.
+const MAX_CHAIN_LENGTH: usize = 8;
+
+/// Why a file cannot be used. The message follows the file's path.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Defect {
+    #[error("is empty, incomplete or not PEM; replace it")]
+    Malformed,
+    #[error("has no usable private key; use unencrypted PEM with ECDSA, or with RSA of 2048 bits or more")]
+    Key,
+    #[error("does not match its certificate; replace both files together")]
+    KeyMismatch,
+    #[error("expired at {0}; renew the certificate")]
+    Expired(OffsetDateTime),
+    #[error("is not valid before {0}; wait, or correct the clock of this machine or of the issuer")]
+    NotYetValid(OffsetDateTime),
+    #[error("lacks the usage `{0}`; issue the certificate with it")]
+    Usage(&'static str),
+    #[error("lacks the name {0}; add it to the certificate's DNS names or IP addresses")]
+    Name(SubjectAltName),
+    #[error("has the wrong common name; issue the certificate for {0}")]
+    CommonName(String),
+}
+
+/// What a certificate must allow. It may allow more.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Requirements {
+    /// Extended key usages.
+    pub usages: &'static [Usage],
+    /// Names that clients verify.
+    pub names: Vec<SubjectAltName>,
+    /// The accepted common names. If there are none, any is accepted.
+    pub common_names: Vec<String>,
+    /// Whether the certificate signs others.
+    pub is_ca: bool,
+}
+
+impl Requirements {
+    /// Checks the first certificate of a PEM chain, and its key.
+    pub fn check(&self, chain: &str, key: &str, now: OffsetDateTime) -> Result<(), Defect> {
+        let blocks = blocks(chain)?;
+        let leaf = certificates(&blocks)?.swap_remove(0);
+        let require = |is_met: bool, defect| if is_met { Ok(()) } else { Err(defect) };
+        require(
+            private_key(key)?.der_bytes() == &*leaf.public_key().subject_public_key.data,
+            Defect::KeyMismatch,
+        )?;
+        check_validity(&leaf, now)?;
+        require(leaf.is_ca() || !self.is_ca, Defect::Usage("cert sign"))?;
+        // Without the extension, every usage is allowed. That is cert-manager's default.
+        if let Some(allowed) = leaf.extended_key_usage().map_err(|_| Defect::Malformed)? {
+            self.usages.iter().try_for_each(|usage| match usage {
+                Usage::Server => require(allowed.value.server_auth, Defect::Usage("server auth")),
+                Usage::Client => require(allowed.value.client_auth, Defect::Usage("client auth")),
+            })?;
+        }
+        let extension = leaf.subject_alternative_name().map_err(|_| Defect::Malformed)?;
+        let names: Vec<_> =
+            extension.iter().flat_map(|it| &it.value.general_names).flat_map(subject_alt_name).collect();
+        for needed in &self.names {
+            require(names.iter().any(|name| covers(name, needed)), Defect::Name(needed.clone()))?;
+        }
+        let is_accepted =
+            self.common_names.is_empty() || self.common_names.contains(&common_name(leaf.subject()));
+        require(is_accepted, Defect::CommonName(self.common_names.join(" or ")))
+    }
+}
+
+/// Returns the start and the end of validity of the first certificate. Fails if any is malformed.
+pub fn validity(pem: &str) -> Result<(OffsetDateTime, OffsetDateTime), Defect> {
+    let period = certificates(&blocks(pem)?)?[0].validity().clone();
+    Ok((period.not_before.to_datetime(), period.not_after.to_datetime()))
+}
+
+/// Returns the public key of the CA in `bundle` that `chain` leads to. Only valid CAs count.
+#[must_use]
+pub fn trust_anchor(chain: &str, bundle: &str, now: OffsetDateTime) -> Option<Vec<u8>> {
+    let (chain, bundle) = (blocks(chain).ok()?, blocks(bundle).ok()?);
+    let (chain, bundle) = (certificates(&chain).ok()?, certificates(&bundle).ok()?);
+    let mut current = chain.first()?;
+    for _ in 0..MAX_CHAIN_LENGTH {
+        let signed = |ca: &&X509Certificate<'_>| {
+            ca.subject() == current.issuer() && check_validity(ca, now).is_ok() && is_signed_by(current, ca)
+        };
+        if let Some(anchor) = bundle.iter().find(signed) {
+            return Some(anchor.public_key().raw.to_vec());
+        }
+        current = chain.iter().filter(|it| it.is_ca()).find(signed)?;
+    }
+    None
+}
+
+/// Returns the public key of each certificate, public key and private key, as comparable PEM blocks.
+pub fn public_keys(pem: &str) -> Result<Vec<String>, Defect> {
+    let der = |block: &Pem| match block.label.as_str() {
+        "CERTIFICATE" => Some(block.parse_x509().ok()?.public_key().raw.to_vec()),
+        "PUBLIC KEY" => Some(SubjectPublicKeyInfo::from_der(&block.contents).ok()?.1.raw.to_vec()),
+        _ => Some(KeyPair::try_from(block.contents.as_slice()).ok()?.subject_public_key_info()),
+    };
+    let blocks = blocks(pem)?;
+    let keys = blocks.iter().filter(|block| !block.label.ends_with("PARAMETERS"));
+    keys.map(|block| der(block).as_deref().map(public_key_pem).ok_or(Defect::Malformed)).collect()
+}
+
+/// Returns the public half of a key that can sign ServiceAccount tokens, like [`public_keys`].
+pub fn token_public_key(pem: &str) -> Result<String, Defect> {
+    let key =
+        Some(private_key(pem)?).filter(|key| key.algorithm() != &rcgen::PKCS_ED25519).ok_or(Defect::Key)?;
+    Ok(public_key_pem(&key.subject_public_key_info()))
+}
+
+fn public_key_pem(der: &[u8]) -> String {
+    let lines: Vec<_> = der.chunks(48).map(|line| STANDARD.encode(line)).collect();
+    format!("-----BEGIN PUBLIC KEY-----\n{}\n-----END PUBLIC KEY-----\n", lines.join("\n"))
+}
+
+fn private_key(pem: &str) -> Result<KeyPair, Defect> {
+    let mut found =
+        ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"].into_iter().flat_map(|it| pem_blocks(pem, it));
+    found.next().and_then(|block| KeyPair::from_pem(&block).ok()).ok_or(Defect::Key)
+}
+
+/// Returns at least one block. Go would skip a truncated block and use the others.
+fn blocks(pem: &str) -> Result<Vec<Pem>, Defect> {
+    let blocks: Vec<_> = Pem::iter_from_buffer(pem.as_bytes()).map_while(Result::ok).collect();
+    let markers = || pem.lines().filter(|line| line.starts_with('-'));
+    let is_complete =
+        markers().count() == 2 * blocks.len() && markers().all(|it| it.trim_end().ends_with("-----"));
+    if is_complete && !blocks.is_empty() { Ok(blocks) } else { Err(Defect::Malformed) }
+}
+
+/// Returns at least one certificate.
+fn certificates(blocks: &[Pem]) -> Result<Vec<X509Certificate<'_>>, Defect> {
+    let parsed = blocks.iter().filter(|it| it.label == "CERTIFICATE").map(|it| it.parse_x509().ok());
+    parsed.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty()).ok_or(Defect::Malformed)
+}
+
+fn check_validity(certificate: &X509Certificate<'_>, now: OffsetDateTime) -> Result<(), Defect> {
+    let period = certificate.validity();
+    match (period.not_before.to_datetime(), period.not_after.to_datetime()) {
+        (_, end) if now >= end => Err(Defect::Expired(end)),
+        (start, _) if now < start => Err(Defect::NotYetValid(start)),
+        _ => Ok(()),
+    }
+}
+
+fn covers(name: &SubjectAltName, needed: &SubjectAltName) -> bool {
+    let (SubjectAltName::Dns(name), SubjectAltName::Dns(needed)) = (name, needed) else {
+        return name == needed;
+    };
+    match (name.strip_prefix("*."), needed.split_once('.')) {
+        (Some(domain), Some((_, parent))) => domain.eq_ignore_ascii_case(parent),
+        _ => name.eq_ignore_ascii_case(needed),
+    }
+}

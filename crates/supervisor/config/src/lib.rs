@@ -1,0 +1,26 @@
+//! The configuration of a control plane: its types, defaults and validation (ADR 52).
+//!
+//! The chart, `pilothouse up` and every supervisor use the same keys. [`ValueArguments`] collects them
+//! into a [`Document`], which [`Config::new`] merges with the defaults. The chart's `values.yaml` and
+//! this crate's `process.yaml` hold the default and the description of each key.
+
+mod arguments;
+mod config;
+mod document;
+mod error;
+mod external_etcd;
+pub mod nodes;
+pub mod process;
+mod scalars;
+mod set;
+mod subnets;
+#[cfg(test)]
+mod tests;
+mod validation;
+pub mod values;
+
+pub use arguments::ValueArguments;
+pub use config::Config;
+pub use document::Document;
+pub use error::{ConfigError, ensure, parse, required};
+pub use scalars::{Bytes, CertificateName, HostPort, InvalidScalar, Period, Text};

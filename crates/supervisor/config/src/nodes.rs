@@ -1,0 +1,85 @@
+//! The values `nodes` and `addons`. No I/O.
+#![expect(missing_docs, reason = "values.yaml describes each key")]
+
+use ipnet::IpNet;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use crate::scalars::HostPort;
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Nodes {
+    pub join_address: Option<HostPort>,
+    pub kubelet_configuration: Map<String, Value>,
+    pub serving_certificates: ServingCertificates,
+    #[serde(rename = "delayCARotation")]
+    pub delay_ca_rotation: bool,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct ServingCertificates {
+    pub approve: bool,
+    #[serde(rename = "allowedCIDRs")]
+    pub allowed_cidrs: Vec<IpNet>,
+    #[serde(rename = "allowedDNSSuffixes")]
+    pub allowed_dns_suffixes: Vec<String>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Addons {
+    pub image_pull_secrets: Vec<String>,
+    #[serde(rename = "coreDNS")]
+    pub core_dns: CoreDns,
+    pub kube_proxy: KubeProxy,
+    pub konnectivity_agent: KonnectivityAgent,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct CoreDns {
+    pub enabled: bool,
+    pub image: Image,
+    pub resources: Option<Map<String, Value>>,
+    pub replicas: u16,
+    pub corefile: Option<String>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct KubeProxy {
+    pub enabled: bool,
+    pub image: Image,
+    pub resources: Option<Map<String, Value>>,
+    pub configuration: Map<String, Value>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct KonnectivityAgent {
+    pub enabled: bool,
+    pub image: Image,
+    pub resources: Option<Map<String, Value>>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Image {
+    pub repository: Option<String>,
+    pub tag: Option<String>,
+    pub digest: Option<String>,
+}
+
+impl Image {
+    /// Returns the reference, with defaults for empty fields. A digest takes precedence over a tag.
+    #[must_use]
+    pub fn reference(&self, default_repository: &str, default_tag: &str) -> String {
+        let repository = self.repository.as_deref().unwrap_or(default_repository);
+        match &self.digest {
+            Some(digest) => format!("{repository}@{digest}"),
+            None => format!("{repository}:{}", self.tag.as_deref().unwrap_or(default_tag)),
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! What a component provides to the runtime.
+
+use base_names::Component;
+use supervisor_config::Config;
+use supervisor_lifecycle::Supervised;
+use tokio_util::sync::CancellationToken;
+
+use crate::context::{Context, Credentials};
+use crate::error::RuntimeError;
+use crate::files::inputs::FileInput;
+
+/// A component with an upstream child process. Implemented by its settings.
+pub trait SupervisedComponent: Sized {
+    /// The component-specific hooks that the lifecycle calls.
+    type Supervised: Supervised;
+
+    /// Reads and checks the settings without I/O, so that `check` finds every error that `run` would.
+    fn new(component: Component, config: &Config) -> Result<Self, RuntimeError>;
+
+    /// Returns the certificates, keys and trust bundles that the component needs.
+    fn credentials(&self) -> Credentials;
+
+    /// Returns the files of the credentials, if the child's flags name them instead of `credentials.files`.
+    fn files(&self) -> Option<Vec<FileInput>> {
+        None
+    }
+
+    /// Returns the default timeouts and the exit statuses that count as clean.
+    fn policy(&self) -> supervisor_lifecycle::Configuration;
+
+    /// Creates the lifecycle hooks. The certificates may not exist yet.
+    fn supervised(self, context: Context) -> Result<Self::Supervised, RuntimeError>;
+}
+
+/// A Pilothouse service without a child process. Implemented by its settings.
+pub trait Service: Sized {
+    /// Reads and checks the settings without I/O, so that `check` finds every error that `run` would.
+    fn new(config: &Config) -> Result<Self, RuntimeError>;
+
+    /// Returns the certificates, keys and trust bundles that the service needs.
+    fn credentials(&self) -> Credentials;
+
+    /// Runs until `stop` is canceled. The certificates exist. An error terminates the process.
+    fn serve(
+        self,
+        context: Context,
+        stop: CancellationToken,
+    ) -> impl Future<Output = Result<(), RuntimeError>>;
+}

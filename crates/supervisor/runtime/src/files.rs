@@ -1,0 +1,248 @@
+//! Copies certificates and keys from the operator's files into the runtime directory (ADR 53).
+//!
+//! The child reads only the copies. They outlive a container, so a rejected file does not prevent a
+//! restart either.
+
+mod acceptance;
+pub(crate) mod inputs;
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base_fs::{FileError, read_limited, write_private, write_public};
+use base_telemetry::error_chain;
+use base_wait::{CheckResult, Condition};
+use net_health::{CertificateStatus, ReloadBehavior, StatusRegistry};
+use pki_certificates::provided::validity;
+use pki_certificates::{
+    Authority, Change, Changed, Outbox, RuntimeDirectory, SharedKeys, bundle_fingerprints,
+};
+use time::OffsetDateTime;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use self::acceptance::{Current, Rejection, accept};
+use self::inputs::{FileInput, name};
+use crate::context::{Credentials, Paths};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Largest file, in bytes.
+const MAX_FILE_SIZE: u64 = 256 * 1024;
+/// A child that has been unready for this long gets any valid files, because they may repair it.
+const PROTECTED_FOR: Duration = Duration::from_mins(5);
+/// A file in the runtime directory that tells the next container that the copies have worked.
+const WAS_READY: &str = "was-ready";
+/// The part of its lifetime after which a certificate is due. cert-manager renews after two thirds.
+const DUE_AFTER: f64 = 0.9;
+
+#[derive(Debug, thiserror::Error)]
+enum CopyError {
+    #[error("{}; provide the file, and make it readable for this user", error_chain(.0))]
+    Read(FileError),
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+    #[error(transparent)]
+    Write(#[from] FileError),
+}
+
+/// The credentials of one instance that come from files.
+pub(crate) struct FileSource {
+    /// Trust bundles come first, because the certificates are checked against their copies.
+    inputs: Vec<Watched>,
+    paths: Paths,
+    store: RuntimeDirectory,
+    registry: StatusRegistry,
+    was_ready: PathBuf,
+    last_ready: Option<Instant>,
+}
+
+struct Watched {
+    input: FileInput,
+    reload: ReloadBehavior,
+    /// The content at the previous poll.
+    seen: Option<Vec<String>>,
+    /// Whether the copies were made from that content.
+    is_copied: bool,
+}
+
+impl FileSource {
+    pub(crate) fn new(
+        inputs: Vec<FileInput>,
+        credentials: &Credentials,
+        root: &Path,
+        registry: StatusRegistry,
+    ) -> Self {
+        let watched = |input: FileInput| {
+            let (_, reload) = credentials.items().find(|(item, _)| *item == input.item)?;
+            Some(Watched { input, reload, seen: None, is_copied: false })
+        };
+        let mut inputs: Vec<_> = inputs.into_iter().filter_map(watched).collect();
+        inputs.sort_by_key(|it| !matches!(it.input.item, Changed::Bundle(_)));
+        let was_ready = root.join(WAS_READY);
+        let last_ready = was_ready.exists().then(Instant::now);
+        Self {
+            inputs,
+            paths: Paths::new(root.to_owned()),
+            store: RuntimeDirectory::new(root),
+            registry,
+            was_ready,
+            last_ready,
+        }
+    }
+
+    pub(crate) fn provides(&self, item: Changed) -> bool {
+        self.inputs.iter().any(|it| it.input.item == item)
+    }
+
+    /// Keeps the copies current, and sends each change after it is on disk. Runs until dropped.
+    pub(crate) async fn run(&mut self, changes: mpsc::Sender<Change>) -> Infallible {
+        let mut outbox = Outbox::new(changes);
+        while !self.inputs.is_empty() {
+            base_wait::next_tick(POLL_INTERVAL).await;
+            for Change { what, reload } in self.poll(true) {
+                outbox.put(what, reload);
+            }
+            outbox.deliver();
+        }
+        std::future::pending().await
+    }
+
+    /// With `debounce`, content counts only when two polls agree, because it may be written in parts.
+    fn poll(&mut self, debounce: bool) -> Vec<Change> {
+        if self.registry.document().ready
+            && self.last_ready.replace(Instant::now()).is_none()
+            && let Err(error) = write_private(&self.was_ready, b"")
+        {
+            tracing::warn!(error = error_chain(&error), "cannot record that the credentials work");
+        }
+        let mut changes = Vec::new();
+        for index in 0..self.inputs.len() {
+            let watched = &mut self.inputs[index];
+            let (what, reload, texts) = (watched.input.item, watched.reload, read_input(&watched.input));
+            let is_new = watched.seen.as_ref() != texts.as_ref().ok();
+            if is_new {
+                (watched.seen, watched.is_copied) = (texts.as_ref().ok().cloned(), false);
+            }
+            if watched.is_copied || (is_new && debounce) {
+                continue;
+            }
+            let copied =
+                texts.map_err(CopyError::Read).and_then(|it| self.copy(&self.inputs[index].input, &it));
+            if let Ok(true) = copied {
+                tracing::info!(name = name(what), "credentials copied from files");
+                changes.push(Change { what, reload });
+                self.inputs.iter_mut().for_each(|it| it.is_copied = false);
+            }
+            self.inputs[index].is_copied = copied.is_ok();
+            self.report(what, reload, copied.err().map(|error| error_chain(&error)));
+        }
+        changes
+    }
+
+    /// Returns whether the copies have changed.
+    fn copy(&self, input: &FileInput, texts: &[String]) -> Result<bool, CopyError> {
+        let new = accept(input, texts, &self.current(input.item))?;
+        if new == self.copies(input.item) {
+            return Ok(false);
+        }
+        match input.item {
+            Changed::Certificate(profile) => self.store.write_certificate(profile, &new[0], &new[1])?,
+            Changed::Bundle(authority) => {
+                if authority == Authority::Cluster {
+                    write_public(&self.store.cluster_chain(), new[0].as_bytes())?;
+                }
+                write_public(&self.store.trust(authority), new[0].as_bytes())?;
+            }
+            Changed::Keys(set) => {
+                let generation = self.store.key_generation(set).unwrap_or(0) + 1;
+                let files = set.files().iter().map(ToString::to_string).zip(new).collect();
+                self.store.write_keys(set, &SharedKeys { generation, files })?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the content of all files of an item, or nothing if one is missing.
+    fn copies(&self, item: Changed) -> Vec<String> {
+        self.paths.files(item).iter().map(|path| read(path)).collect::<Result<_, _>>().unwrap_or_default()
+    }
+
+    fn current(&self, item: Changed) -> Current {
+        let authority_of =
+            |item| if let Changed::Certificate(it) = item { Some(it.authority()) } else { None };
+        let authority = if let Changed::Bundle(it) = item { Some(it) } else { authority_of(item) };
+        let bundle = authority.map(|it| self.copies(Changed::Bundle(it)).concat()).unwrap_or_default();
+        let signed = self.inputs.iter().map(|it| it.input.item).filter(|it| authority_of(*it) == authority);
+        let (status, on_disk) = (self.registry.document(), bundle_fingerprints(bundle.as_bytes()).ok());
+        let is_protected = self.last_ready.is_some_and(|at| at.elapsed() < PROTECTED_FOR);
+        Current {
+            in_use: if is_protected { self.copies(item) } else { Vec::new() },
+            bundle,
+            bundle_is_loaded: status.ready
+                && authority.and_then(|it| status.trusted(it.name())) == on_disk.as_ref(),
+            certificates: signed.filter_map(|it| self.copies(it).into_iter().next()).collect(),
+            now: OffsetDateTime::now_utc(),
+        }
+    }
+
+    fn report(&self, item: Changed, reload: ReloadBehavior, last_failure: Option<String>) {
+        self.registry.rejected_file(&name(item), last_failure.as_deref());
+        if let Changed::Certificate(_) = item
+            && let Some(Ok((not_before, not_after))) = self.copies(item).first().map(|it| validity(it))
+        {
+            let (profile, renew_at) = (name(item), not_before + (not_after - not_before) * DUE_AFTER);
+            self.registry.certificate(CertificateStatus {
+                profile,
+                not_before,
+                not_after,
+                renew_at,
+                reload,
+                last_failure,
+            });
+        }
+    }
+
+    fn has_usable_copy(&self, Watched { input, is_copied, .. }: &Watched) -> bool {
+        let copies = self.copies(input.item);
+        let is_valid = || {
+            matches!(input.item, Changed::Keys(_))
+                || accept(input, &copies, &self.current(input.item)).is_ok()
+        };
+        *is_copied || (!copies.is_empty() && is_valid())
+    }
+}
+
+impl Condition for FileSource {
+    type Output = ();
+
+    fn awaits(&self) -> String {
+        "valid certificate and key files".to_owned()
+    }
+
+    async fn check(&mut self) -> CheckResult<()> {
+        self.poll(false);
+        let Some(missing) = self.inputs.iter().find(|it| !self.has_usable_copy(it)) else {
+            return CheckResult::Met(());
+        };
+        CheckResult::NotYet(
+            self.registry.document().rejected_files.remove(&name(missing.input.item)).unwrap_or_default(),
+        )
+    }
+}
+
+fn read_input(input: &FileInput) -> Result<Vec<String>, FileError> {
+    input
+        .paths
+        .iter()
+        .chain(input.optional.iter().filter(|path| path.exists()))
+        .map(|path| read(path))
+        .collect()
+}
+
+/// Any mode is accepted, because the kubelet mounts Secrets with 0644 by default.
+fn read(path: &Path) -> Result<String, FileError> {
+    Ok(String::from_utf8_lossy(&read_limited(path, MAX_FILE_SIZE)?).into_owned())
+}

@@ -1,0 +1,132 @@
+//! Decides whether files may replace the copies that the child uses (ADR 53). No I/O.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use pki_certificates::provided::{Defect, public_keys, token_public_key, trust_anchor, validity};
+use pki_certificates::{Changed, SharedKeySet, Usage, pem_blocks};
+use supervisor_flags::{EncryptionKeyError, encryption_keys};
+use time::OffsetDateTime;
+
+use super::inputs::FileInput;
+
+/// A file that is not used.
+#[derive(Debug, thiserror::Error)]
+#[error("{} {problem}", path.display())]
+pub(super) struct Rejection {
+    path: PathBuf,
+    problem: Problem,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Problem {
+    #[error(transparent)]
+    Defect(#[from] Defect),
+    #[error("is not signed by a trusted, valid CA; check its issuer, and include the intermediate CAs")]
+    Untrusted,
+    #[error("would fail TLS verification ({0}); issue a leaf certificate that its CAs permit")]
+    Tls(String),
+    #[error("has a new CA; it is used as soon as the child is ready with the new trust bundle")]
+    TooEarly,
+    #[error(
+        "drops a CA that is in use; keep the old CA next to the new one until all certificates are replaced"
+    )]
+    DropsAuthority,
+    #[error(
+        "would invalidate all tokens; keep the previous public key in verify.pub or --service-account-key-file"
+    )]
+    DropsTokenKey,
+    #[error("would make data unreadable; add the new key last, and move it to the front in a second step")]
+    DropsEncryptionKey,
+    #[error("is invalid: {0}; correct it")]
+    Encryption(#[from] EncryptionKeyError),
+}
+
+/// The runtime directory, as far as it concerns one input.
+#[derive(Debug)]
+pub(super) struct Current {
+    /// The input's copies, if a working child depends on them. Otherwise empty.
+    pub(super) in_use: Vec<String>,
+    /// The trust bundle of the input's CA.
+    pub(super) bundle: String,
+    /// Whether the child is ready and has loaded that bundle.
+    pub(super) bundle_is_loaded: bool,
+    /// The certificates that belong to that bundle.
+    pub(super) certificates: Vec<String>,
+    pub(super) now: OffsetDateTime,
+}
+
+/// Returns the new content of the input's copies. `texts` has the content of each of its paths.
+pub(super) fn accept(
+    input: &FileInput,
+    texts: &[String],
+    current: &Current,
+) -> Result<Vec<String>, Rejection> {
+    let reject = |index: usize, problem| Rejection {
+        path: input.paths.iter().chain(&input.optional).nth(index).cloned().unwrap_or_default(),
+        problem,
+    };
+    let check_pair = || {
+        let checked = input.requirements.check(&texts[0], &texts[1], current.now);
+        checked.map_err(|it| reject(usize::from(matches!(it, Defect::Key | Defect::KeyMismatch)), it.into()))
+    };
+    let certificates = pem_blocks(&texts[0], "CERTIFICATE");
+    let accepted = match input.item {
+        Changed::Bundle(_) => bundle(&texts[0], current).map(|()| vec![certificates.concat()]),
+        Changed::Certificate(_) => {
+            check_pair()?;
+            issuer(input, &texts[0], current).map(|()| texts.to_vec())
+        }
+        Changed::Keys(SharedKeySet::ClusterSigning) => {
+            check_pair()?;
+            // kube-controller-manager rejects a chain.
+            Ok(vec![certificates.into_iter().take(1).collect(), texts[1].clone()])
+        }
+        Changed::Keys(SharedKeySet::Encryption) => encryption(&texts[0], current).map(|()| texts.to_vec()),
+        Changed::Keys(SharedKeySet::ServiceAccount) => {
+            // Only keys are copied, so a renewed certificate with the same key causes no restart.
+            let mut keys = BTreeSet::from([token_public_key(&texts[0]).map_err(|it| reject(0, it.into()))?]);
+            for (index, text) in texts.iter().enumerate().skip(1) {
+                keys.extend(public_keys(text).map_err(|it| reject(index, it.into()))?);
+            }
+            let previous = current.in_use.last().and_then(|key| token_public_key(key).ok());
+            require(previous.is_none_or(|key| keys.contains(&key)), Problem::DropsTokenKey)
+                .map(|()| vec![keys.into_iter().collect(), texts[0].clone()])
+        }
+    };
+    accepted.map_err(|problem| reject(0, problem))
+}
+
+fn bundle(new: &str, current: &Current) -> Result<(), Problem> {
+    validity(new)?;
+    let Some(old) = current.in_use.first() else { return Ok(()) };
+    let keys = public_keys(new)?;
+    let overlaps = public_keys(old).ok().is_none_or(|old| old.iter().any(|key| keys.contains(key)));
+    let verifies = |bundle: &str, chain: &str| trust_anchor(chain, bundle, current.now).is_some();
+    let keeps_all = current.certificates.iter().all(|chain| verifies(new, chain) || !verifies(old, chain));
+    require(overlaps && keeps_all, Problem::DropsAuthority)
+}
+
+fn issuer(input: &FileInput, chain: &str, current: &Current) -> Result<(), Problem> {
+    let anchor = |chain: &str| trust_anchor(chain, &current.bundle, current.now);
+    let (old, new) = (current.in_use.first().and_then(|it| anchor(it)), anchor(chain));
+    require(new.is_some() || (old.is_none() && !input.must_be_trusted), Problem::Untrusted)?;
+    if input.must_be_trusted && input.requirements.usages.contains(&Usage::Server) {
+        // Otherwise the supervisor's probes would fail, and it would kill a working child.
+        net_tls::verify_server(chain.as_bytes(), current.bundle.as_bytes(), current.now.into())
+            .map_err(|error| Problem::Tls(base_telemetry::error_chain(&error)))?;
+    }
+    require(old.is_none() || old == new || current.bundle_is_loaded, Problem::TooEarly)
+}
+
+fn encryption(new: &str, current: &Current) -> Result<(), Problem> {
+    let new = encryption_keys(new.as_bytes())?;
+    let Some(Ok(old)) = current.in_use.first().map(|it| encryption_keys(it.as_bytes())) else {
+        return Ok(());
+    };
+    require(new.contains(&old[0]) && old.contains(&new[0]), Problem::DropsEncryptionKey)
+}
+
+fn require(is_met: bool, problem: Problem) -> Result<(), Problem> {
+    if is_met { Ok(()) } else { Err(problem) }
+}

@@ -1,0 +1,144 @@
+//! Decides which credentials of a component come from files, and what they must contain. No I/O.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::PathBuf;
+
+use base_names::Component;
+use base_names::files::{LEAF_CERTIFICATE, LEAF_KEY};
+use pki_certificates::provided::Requirements;
+use pki_certificates::{Changed, Profile, SharedKeySet, SubjectAltName, Usage, identities};
+use supervisor_config::{Config, ConfigError, HostPort, ensure};
+
+use crate::context::Credentials;
+
+const KEY: &str = "credentials.files";
+
+/// One certificate, trust bundle or key set that comes from files.
+#[derive(Debug, Clone)]
+pub struct FileInput {
+    /// The item of the runtime directory that the files fill.
+    pub item: Changed,
+    /// A certificate and its key, or a signing key and the files with other accepted keys, or one file.
+    pub paths: Vec<PathBuf>,
+    /// A further file, which is read if it exists.
+    pub optional: Option<PathBuf>,
+    /// What a certificate must allow.
+    pub requirements: Requirements,
+    /// Whether the trust bundle of the certificate's profile must verify the certificate.
+    pub must_be_trusted: bool,
+}
+
+impl FileInput {
+    /// Returns an input that requires only the usages of its profile.
+    #[must_use]
+    pub fn new(item: Changed, paths: Vec<PathBuf>) -> Self {
+        let usages = if let Changed::Certificate(profile) = item { profile.row().usages } else { &[] };
+        let is_ca = item == Changed::Keys(SharedKeySet::ClusterSigning);
+        let requirements = Requirements { usages, is_ca, ..Requirements::default() };
+        Self { item, paths, optional: None, requirements, must_be_trusted: false }
+    }
+}
+
+/// Returns the name of an item in `credentials.files`.
+pub(crate) fn name(item: Changed) -> String {
+    match item {
+        Changed::Certificate(profile) => profile.name().to_owned(),
+        Changed::Bundle(authority) => format!("ca-{authority}"),
+        Changed::Keys(set) => set.name().to_owned(),
+    }
+}
+
+/// Reads `credentials.files`. Every credential must have exactly one source.
+pub(crate) fn from_config(
+    config: &Config,
+    credentials: &Credentials,
+    instance: &str,
+) -> Result<Vec<FileInput>, ConfigError> {
+    let (given, has_authority) = (&config.credentials.files, config.has_authority());
+    let known: Vec<_> = credentials.items().map(|(item, _)| name(item)).collect();
+    for name in given.keys() {
+        ensure(
+            known.contains(name),
+            format_args!("{KEY}.{name}"),
+            format_args!("unknown name; use {}", known.join(", ")),
+        )?;
+    }
+    let bundle_directory = |authority| {
+        let mut signed = credentials.certificates.iter().filter(|(it, _)| it.authority() == authority);
+        given
+            .get(&name(Changed::Bundle(authority)))
+            .or_else(|| signed.find_map(|(it, _)| given.get(it.name())))
+    };
+    let mut inputs = Vec::new();
+    for (item, _) in credentials.items() {
+        let key = format!("{KEY}.{}", name(item));
+        let directory =
+            if let Changed::Bundle(it) = item { bundle_directory(it) } else { given.get(&name(item)) };
+        let Some(directory) = directory else {
+            ensure(
+                has_authority,
+                &key,
+                "missing; set it to a directory, or set peers.certificate-authority.url",
+            )?;
+            let is_split =
+                matches!(item, Changed::Certificate(it) if bundle_directory(it.authority()).is_some());
+            ensure(!is_split, &key, "missing; its CA comes from files, so set it to a directory too")?;
+            continue;
+        };
+        let problem =
+            "the certificate authority rotates these keys; remove this key, and import them instead";
+        ensure(!(has_authority && matches!(item, Changed::Keys(_))), &key, problem)?;
+        let files: &[&str] = match item {
+            Changed::Bundle(_) => &["ca.crt"],
+            Changed::Keys(SharedKeySet::ServiceAccount) => &[LEAF_KEY],
+            Changed::Keys(set) => set.files(),
+            Changed::Certificate(_) => &[LEAF_CERTIFICATE, LEAF_KEY],
+        };
+        let mut input = FileInput::new(item, files.iter().map(|file| directory.join(file)).collect());
+        input.optional = (item == Changed::Keys(SharedKeySet::ServiceAccount))
+            .then(|| directory.join(SharedKeySet::VERIFY));
+        if let Changed::Certificate(profile) = item {
+            input.requirements.names = verified_names(profile, config, instance);
+            let is_front_proxy = profile == Profile::ApiserverFrontProxyClient;
+            input
+                .requirements
+                .common_names
+                .extend(is_front_proxy.then(|| identities::FRONT_PROXY_USER.to_owned()));
+            // The supervisor's probes use these. A remote server may have another CA for its clients.
+            input.must_be_trusted = is_front_proxy
+                || profile == Profile::EtcdMemberClient
+                || profile.row().usages.contains(&Usage::Server);
+        }
+        inputs.push(input);
+    }
+    Ok(inputs)
+}
+
+/// Returns the names for which the supervisor and its peers verify a certificate.
+fn verified_names(profile: Profile, config: &Config, instance: &str) -> Vec<SubjectAltName> {
+    let host = |url: Option<String>| Some(url?.strip_prefix("https://")?.parse::<HostPort>().ok()?.host);
+    let etcd = config.peer(Component::Etcd);
+    let pod = etcd.service.map(|service| SubjectAltName::Dns(format!("{instance}.{}", service.0)));
+    let member = etcd.replicas.into_iter().find(|it| it.name == instance);
+    let mut names: Vec<_> = match profile {
+        Profile::EtcdServer => {
+            pod.or(host(member.and_then(|it| it.url))).into_iter().chain(host(etcd.url)).collect()
+        }
+        Profile::EtcdPeer => pod.or(host(member.and_then(|it| it.peer_url))).into_iter().collect(),
+        Profile::ApiserverServing => {
+            let configured = config.api_server.cert_sans.iter().map(|it| it.0.clone());
+            configured.chain([SubjectAltName::Dns("kubernetes.default.svc".to_owned())]).collect()
+        }
+        Profile::ControllerManagerServing
+        | Profile::SchedulerServing
+        | Profile::CloudControllerManagerServing => Vec::new(),
+        Profile::KonnectivityTunnelServing => return vec![SubjectAltName::Dns("localhost".to_owned())],
+        _ => return Vec::new(),
+    };
+    names.push(SubjectAltName::Ip(match config.listen_address {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+        address => address,
+    }));
+    names
+}

@@ -1,0 +1,75 @@
+//! A restart lock that needs no shared object: replicas read each other's claims on `/statusz`.
+//!
+//! A replica publishes its claim before it reads the others, so of two replicas that can reach each
+//! other, at least one sees the conflict. The replica with the lower name then keeps its claim.
+
+use net_health::{HealthClient, StatusRegistry};
+use pki_certificates::LockError;
+use tokio::task::JoinSet;
+
+use super::peers::Replicas;
+
+pub(crate) struct ClaimLock {
+    pub(crate) replicas: Replicas,
+    pub(crate) health: HealthClient,
+    pub(crate) registry: StatusRegistry,
+}
+
+impl ClaimLock {
+    /// Keeps the claim if it succeeds.
+    pub(crate) async fn try_acquire(&self) -> Result<(), LockError> {
+        let unknown = || LockError::Unavailable("the other replicas cannot be resolved".to_owned());
+        let urls = self.replicas.health_urls().await.ok_or_else(unknown)?;
+        self.registry.signal(|it| it.claims_restart = true);
+        let query = |url: String| {
+            let health = self.health.clone();
+            async move { health.status(&url).await }
+        };
+        let own = self.registry.document().name;
+        let others = urls.into_iter().map(query).collect::<JoinSet<_>>().join_all().await;
+        let claims = others
+            .into_iter()
+            .flatten()
+            .filter(|it| it.name != own && (it.signals.claims_restart || !it.signals.are_known()));
+        let Some(first) = claims.map(|it| it.name).min() else { return Ok(()) };
+        self.registry.signal(|it| it.claims_restart = own < first);
+        Err(LockError::Held(first))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use base_names::Component;
+    use net_health::HealthServer;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    #[tokio::test(flavor = "local")]
+    async fn simultaneous_claims_succeed_one_at_a_time() {
+        net_tls::install_provider();
+        let registries = ["a", "b", "c"].map(|name| StatusRegistry::new(name, Component::Etcd, "1"));
+        let mut urls = Vec::new();
+        for registry in &registries {
+            let server = HealthServer::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
+            urls.push(format!("http://{}", server.address()));
+            tokio::task::spawn_local(server.serve(registry.clone(), CancellationToken::new()));
+        }
+        let health = HealthClient::new(Duration::from_secs(30)).unwrap();
+        let [a, b, c] = registries.map(|registry| ClaimLock {
+            replicas: Replicas::Listed(urls.clone()),
+            health: health.clone(),
+            registry,
+        });
+        let (_, second, third) = tokio::join!(biased; a.try_acquire(), b.try_acquire(), c.try_acquire());
+        assert!(second.is_err() && third.is_err());
+        a.try_acquire().await.unwrap();
+        a.registry.signal(|it| it.claims_restart = false);
+        c.try_acquire().await.unwrap();
+        assert_eq!(b.try_acquire().await.unwrap_err().to_string(), "c is restarting its child");
+        c.registry.signal(|it| (it.claims_restart, it.version) = (false, 2));
+        assert!(b.try_acquire().await.is_err(), "an unknown version may hold a claim");
+    }
+}

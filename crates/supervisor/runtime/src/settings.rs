@@ -1,0 +1,95 @@
+//! Derives the settings that all supervisors and services share from the configuration.
+
+use base_names::{Component, is_dns_label, ports};
+use net_management_api::ManagementAccess;
+use supervisor_config::process::{Location, Replica};
+use supervisor_config::{Config, ensure, required};
+use supervisor_lifecycle::Configuration;
+
+use crate::context::Credentials;
+use crate::error::RuntimeError;
+use crate::files::inputs::{self, FileInput};
+use crate::restart::peers::Replicas;
+
+/// The validated identity and peers of a process.
+#[derive(Debug)]
+pub(crate) struct Settings {
+    pub(crate) component: Component,
+    pub(crate) instance: String,
+    /// The URL of the certificate authority, and the location of its trust bundles.
+    pub(crate) authority: Option<(String, Location)>,
+    pub(crate) files: Vec<FileInput>,
+    pub(crate) replicas: Replicas,
+}
+
+impl Settings {
+    pub(crate) fn new(
+        component: Component,
+        config: &Config,
+        credentials: &Credentials,
+        files: Option<Vec<FileInput>>,
+    ) -> Result<Self, RuntimeError> {
+        let instance = instance_name(config)?;
+        let peer = config.peer(component);
+        let replicas = if let Some(service) = peer.service_at(ports::HEALTH).filter(|_| !peer.single) {
+            let own = config.instance.addresses.clone();
+            ensure(!own.is_empty(), "instance.addresses", "missing; set it to the Pod's status.podIPs")?;
+            Replicas::Service { service: service.into(), own }
+        } else if peer.replicas.is_empty() {
+            Replicas::Discovered(tokio::sync::watch::Sender::default())
+        } else {
+            let others = peer.replicas.iter().filter(|it| it.name != instance);
+            Replicas::Listed(others.filter_map(Replica::health_url).collect())
+        };
+        let authority = if config.has_authority() || config.state.trust.is_some() {
+            let url = config.url_of(Component::CertificateAuthority)?;
+            Some((
+                url,
+                required(config.state.trust.clone(), "state.trust", "the location of the trust bundles")?,
+            ))
+        } else {
+            None
+        };
+        let files = files.map_or_else(|| inputs::from_config(config, credentials, &instance), Ok)?;
+        Ok(Self { component, instance, authority, files, replicas })
+    }
+}
+
+/// Returns `instance.name` or the hostname. It must be a DNS label, because it appears in
+/// certificates and Leases.
+pub fn instance_name(config: &Config) -> Result<String, RuntimeError> {
+    let name = match &config.instance.name {
+        Some(name) => name.clone(),
+        None => nix::unistd::gethostname()
+            .map_err(|errno| RuntimeError::Process(errno.into()))?
+            .to_string_lossy()
+            .into_owned(),
+    };
+    let problem =
+        format!("`{name}` is not a DNS label; use 1 to 63 lowercase letters, digits and inner hyphens");
+    ensure(is_dns_label(&name), "instance.name", problem)?;
+    Ok(name)
+}
+
+/// Returns the settings for a client of the management cluster.
+#[must_use]
+pub fn management_access(Config { management, .. }: &Config) -> ManagementAccess {
+    ManagementAccess { url: management.url.clone(), credentials: management.credentials_directory.clone() }
+}
+
+/// Overrides a component's default timings with its `supervision` keys.
+pub(crate) fn lifecycle(mut policy: Configuration, component: Component, config: &Config) -> Configuration {
+    let (timings, given) = (&mut policy.timings, config.supervision(component));
+    for (timing, given) in [
+        (&mut timings.shutdown_timeout, given.shutdown_timeout),
+        (&mut timings.max_shutdown_delay, given.max_shutdown_delay),
+        (&mut timings.liveness_timeout, given.liveness_timeout),
+        (&mut timings.startup_timeout, given.startup_timeout),
+        (&mut timings.crash_window, given.crash_window),
+    ] {
+        *timing = given.map_or(*timing, |it| it.0);
+    }
+    timings.max_crashes = given.max_crashes.unwrap_or(timings.max_crashes);
+    policy.termination_message = Some(config.instance.termination_message_path.clone());
+    policy
+}

@@ -1,0 +1,254 @@
+# Settings on which the chart and the binaries must agree. tests/chart/validation.rs runs this table.
+# Rules about objects in the management cluster are in the chart's own tests/validation_test.yaml.
+#
+# A row is a map of values by their full key. Only `pilothouse up` gets the values under `up`.
+
+# The chart and `pilothouse up` accept each row, and each container's binary accepts its arguments.
+valid:
+  - {}
+  - {kubernetesVersion: 1.38.0, allowUntestedKubernetes: true, konnectivity.enabled: false}
+  # The lower limits.
+  - etcd:
+      replicas: 1
+      quota: 100Mi
+      updateSettleTime: 8s
+      defragmentation: {minFreePercent: 1, minFreeBytes: "0", settleTime: 6s}
+      supervision: {maxCrashes: 1, livenessTimeout: 1s, startupTimeout: 1s, crashWindow: 1s}
+    apiServer: {replicas: 1, goawayChance: 0, minRestartDelay: 0s, shutdown: {delay: 0s, watchGracePeriod: 0s}}
+    apiServer.encryption.kms: {mode: Encrypt, timeout: 1s}
+    konnectivity.replicas: 1
+    hibernation.after: 1s
+    certificateAuthority.lifetimes: {etcd-server: 10s, scheduler-client: 12m}
+    certificateAuthority.rotation: {serviceAccountKeyNotice: 0s, serviceAccountKeyOverlap: 0s, certificateAuthorityOverlap: 0s}
+  # The upper limits. One machine runs fewer replicas.
+  - etcd: {replicas: 5, quota: 8G, defragmentation: {minFreePercent: 99}}
+    apiServer: {replicas: 16, goawayChance: 0.02, service: {port: 65535}, shutdown: {delay: 1h30m}}
+    konnectivity.replicas: 8
+    addons.coreDNS.replicas: 1000
+    certificateAuthority.rotation: {serviceAccountKey: 1000000, serviceAccountKeyOverlap: 999999d}
+    up: {apiServer.replicas: 8}
+  - apiServer.externalAddresses: ["API.example.com:65535", localhost, 1a, &long lllllllllllllllllllllllllllllllllllllllllllllllllllllllllllllll.example.com]
+    apiServer.certSANs: [*long, "*.example.com", 192.0.2.1, "2001:db8::1", a-b]
+    apiServer.serviceAccountIssuers: [kubernetes/serviceaccount]
+    network.dnsDomain: a-1.b2
+    logging.level: info,supervisor_lifecycle=debug,kube_client::client=off
+  - apiServer.externalAddresses: ["[2001:db8::1]:1", 192.0.2.1, 127.0.0.1, "[::1]"]
+    nodes.joinAddress: "[2001:db8::9]:6443"
+    nodes.servingCertificates: {allowedCIDRs: [10.0.0.1/24, "2001:db8::/64"], allowedDNSSuffixes: [*long]}
+  - {network.podSubnets: null, featureGates: null, addons.coreDNS.resources: null}
+  - {network.podSubnets: [10.0.0.0/8]}
+  - {network.podSubnets: [10.97.0.0/16]}
+  - {network.podSubnets: ["fd00:244::/48", 10.244.0.0/24]}
+  - {network.podSubnets: [10.244.0.0/26], controllerManager.extraArgs: [--node-cidr-mask-size=28]}
+  - {network.podSubnets: [10.244.0.0/16, "fd00::/112"], controllerManager.extraArgs: [--node_cidr_mask_size_ipv6=120]}
+  - {network.serviceSubnets: ["fd00:96::/125"], network.podSubnets: ["fd00:244::/48"]}
+  - {network.serviceSubnets: [128.0.0.0/2, "fd00:2::/64"]}
+  - {network.serviceSubnets: [10.96.0.0/29, "fd00:96::/126"]}
+  - {apiServer.audit.enabled: true, etcd.extraEnv: [{name: ETCD_ELECTION_TIMEOUT, value: "5000"}]}
+  - cloudControllerManager: {enabled: true, command: /bin/true, image: &image {repository: cloud, tag: v1}}
+  - backup: {url: "gs://new/demo", recipients: &recipients [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]}
+    restore: &restore {url: "s3://backups/demo?region=eu-west-1", identitySecret: age}
+    restore.time: "2026-12-24T18:30:00.5+01:00"
+    up: &identity {restore.identityFile: /identity}
+  - {restore: *restore, restore.revision: 1800000000000001, up: *identity}
+  - import: {secretName: pki, awaitSnapshot: true}
+    addons: &no-addons {coreDNS: {enabled: false}, kubeProxy: {enabled: false}}
+    up: {import: {directory: /pki, snapshotFile: /snapshot.db}}
+  - etcd.external: &external {endpoints: ["https://etcd.example:2379", "https://[fd00::1]:2379"], secretName: client}
+    up: &etcd-client {credentials.files.apiserver-etcd-client: /tls}
+  - {etcd.external: *external, etcd.external.prefix: /Tenant_a-1, hibernation.after: 1h, up: *etcd-client}
+
+# The chart and `pilothouse up` reject each entry, and name the key under which it is listed.
+# An entry is a value of that key, or a row.
+invalid:
+  # Unknown keys.
+  bogus: [1]
+  etcd.replica: [1]
+  addons.kubeProxy.replicas: [1]
+  # The chart and `pilothouse up` derive these.
+  clusterName: [demo]
+  peers: [{peers.etcd.url: "https://etcd:2379"}]
+  # Wrong types.
+  scheduler: [1]
+  featureGates.One: ["true"]
+  nodes.delayCARotation: [1]
+  etcd.extraArgs: [--log-level=info, [log-level], [--data-dir=/data]]
+
+  kubernetesVersion: [1.34.9, 1.38.0, {kubernetesVersion: 1.34.9, allowUntestedKubernetes: true}]
+  logging.level: [verbose]
+  logging.format: [xml]
+  network.dnsDomain: [cluster..local]
+  network.serviceSubnets:
+    - null
+    - [10.96.0.0/16, 10.97.0.0/16]
+    - [10.96.0.1/16]
+    - [127.0.0.0/16]
+    - [10.96.0.0/16, "::1/128"]
+    - [10.96.0.0/16, "ff00::/112"]
+    - [128.0.0.0/1]
+    - [10.96.0.0/16, "fd00:2::/63"]
+    - [10.96.0.0/30]
+  network.podSubnets:
+    - [10.244.0/16]
+    - [10.256.0.0/16]
+    - [10.244.0.0/33]
+    - [10.244.0.1/16]
+    - [224.0.0.0/16]
+    - [10.244.0.0/16, 10.245.0.0/16]
+    # Inside the Service subnet.
+    - [10.96.0.0/16]
+    - [10.96.128.0/17]
+    - network: {serviceSubnets: [10.96.0.0/16, "fd00:0::/64"], podSubnets: [10.244.0.0/16, "fd00::/64"]}
+    # Too small or too large for the node CIDRs.
+    - [10.244.0.0/25]
+    - [10.244.0.0/16, "fd00::/47"]
+    - {controllerManager.extraArgs: [--node-cidr-mask-size-ipv4=15]}
+    # Without the IP family of the `kubernetes` Service.
+    - ["fd00:244::/48"]
+
+  etcd.replicas: [2, three]
+  etcd.quota: [99Mi, 1.5Gi]
+  etcd.updateSettleTime: [7s]
+  etcd.defragmentation.minFreePercent: [0, 100]
+  etcd.defragmentation.settleTime: [5s]
+  etcd.supervision.maxCrashes: [0]
+  etcd.extraEnv: [[{name: PILOTHOUSE_MAX_CRASHES, value: "1"}]]
+
+  apiServer.replicas: [0, 17]
+  apiServer.service.port: [0]
+  apiServer.goawayChance: [0.03]
+  apiServer.externalAddresses: [["api.example.com:65536"], ["192.0.2.1:0"], ["[2001:db8:1]:443"], [api..example.com]]
+  apiServer.certSANs: [["2001:db8"], ["*.com"]]
+  apiServer.serviceAccountIssuers: [[], [""], [a, a], ["a,b"]]
+  apiServer.shutdown.delay: ["15", 1500ms]
+  apiServer.shutdown.watchGracePeriod: [1500ms]
+  apiServer.encryption.resources: [[ConfigMaps]]
+  apiServer.encryption.kms.mode: [Enabled]
+  apiServer.encryption.kms.name: ["", "a:b"]
+  apiServer.encryption.kms.socket: [kms.sock]
+  apiServer.encryption.kms.timeout: [0s]
+  apiServer.supervision.livenessTimeout: [0s]
+  apiServer.extraArgs:
+    - ["--oidc_issuer_url=https://example.com"]
+    - {apiServer.audit.enabled: true, apiServer.extraArgs: [--audit-policy-file=/policy]}
+
+  controllerManager.replicas: [0, 9]
+  controllerManager.supervision.startupTimeout: [0s]
+  scheduler.replicas: [0, 9]
+  scheduler.supervision.crashWindow: [0s]
+  cloudControllerManager.replicas: [0, 9]
+  cloudControllerManager.command: [{cloudControllerManager: {enabled: true, image: *image}}]
+  konnectivity.replicas: [0, 9]
+  hibernation.after: [0s, 30]
+
+  certificateAuthority.lifetimes.etcd-server: [9s, soon]
+  certificateAuthority.lifetimes.scheduler-client: [11m]
+  certificateAuthority.serviceAccountAlgorithm: [HS256]
+  certificateAuthority.rotation.serviceAccountKey: [0, 1000001]
+  certificateAuthority.rotation.encryptionKey: [0]
+  certificateAuthority.rotation.certificateAuthorities: [0]
+  certificateAuthority.rotation.adminKubeconfig: [0]
+  certificateAuthority.rotation.serviceAccountKeyNotice: [1500ms]
+  certificateAuthority.rotation.serviceAccountKeyOverlap: [1500ms]
+  certificateAuthority.rotation.certificateAuthorityOverlap: [1500ms]
+  # Helm names an unknown profile without its section.
+  no-such-profile: [{certificateAuthority.lifetimes.no-such-profile: 72h}]
+
+  nodes.joinAddress: [api.example.com, "api.example.com:65536", "api..example.com:443", "[2001:db8]:443"]
+  nodes.kubeletConfiguration: [{nodes.kubeletConfiguration.kind: Other}]
+  nodes.servingCertificates.allowedCIDRs: [[10.0.0.1], [10.0.0.0/33]]
+  nodes.servingCertificates.allowedDNSSuffixes:
+    - [Example.com]
+    - [llllllllllllllllllllllllllllllllllllllllllllllllllllllllllllllll.com]
+  addons.kubeProxy.configuration: [{addons.kubeProxy.configuration.apiVersion: v2}]
+  addons.coreDNS.replicas: [0, 1001]
+
+  backup.url:
+    - {backup.recipients: *recipients}
+    - {backup.credentialsSecret: store}
+    - {backup.recipients: *recipients, backup.url: "s3://user:password@bucket"}
+  backup.recipients:
+    - {backup.url: "s3://backups"}
+    - {backup.url: "s3://backups", backup.recipients: [age1]}
+    - {backup.url: "s3://backups", backup.recipients: [AGE-SECRET-KEY-EXAMPLE]}
+  backup.retention: [0s]
+  backup.baseInterval: [0s]
+  backup.verifyInterval: [0s]
+  backup.maxUploadDelay: [0s]
+  restore.url: [{restore.revision: 5}, {restore.cluster: demo}, {restore.identitySecret: age}]
+  restore.identitySecret: [{restore.url: "s3://backups"}]
+  restore.time: ["2026-12-24T18:30:00", "2026-24-12T18:30:00Z"]
+  restore.revision:
+    - -1
+    - {restore: *restore, restore.time: "2026-12-24T18:30:00Z", restore.revision: 5, up: *identity}
+  import.secretName: [{import.awaitSnapshot: true, addons: *no-addons}]
+  # External etcd.
+  etcd.external.secretName: [{etcd.external.endpoints: ["https://etcd:2379"]}]
+  etcd.external.prefix:
+    - {etcd.external: *external, apiServer.extraArgs: [--etcd-prefix=/a], up: *etcd-client}
+    - {etcd.external: *external, apiServer.extraArgs: ["--etcd-servers-overrides=/events#https://a:1"], up: *etcd-client}
+    - {etcd.external: *external, etcd.external.prefix: a, up: *etcd-client}
+    - {etcd.external: *external, etcd.external.prefix: /, up: *etcd-client}
+    - {etcd.external: *external, etcd.external.prefix: /a/, up: *etcd-client}
+    - {etcd.external: *external, etcd.external.prefix: /a/b, up: *etcd-client}
+    - {etcd.external: *external, etcd.external.prefix: /.., up: *etcd-client}
+  keepStateOnUninstall:
+    - {etcd.external: *external, keepStateOnUninstall: false, up: *etcd-client}
+  etcd.external.endpoints:
+    - ["http://etcd:2379"]
+    - ["https://etcd"]
+    - ["https://etcd:0"]
+    - ["https://a:1,https://b:1"]
+    - {etcd.external.prefix: /a}
+    - {etcd.external.secretName: client}
+    - {etcd.external: *external, etcd.replicas: 1, up: *etcd-client}
+    - {etcd.external: *external, etcd.quota: 1Gi, up: *etcd-client}
+    - {etcd.external: *external, etcd.defragmentation.enabled: false, up: *etcd-client}
+    - {etcd.external: *external, etcd.updateSettleTime: 9s, up: *etcd-client}
+    - {etcd.external: *external, etcd.supervision.maxCrashes: 1, up: *etcd-client}
+    - {etcd.external: *external, etcd.extraArgs: [--log-level=warn], up: *etcd-client}
+    - {etcd.external: *external, backup: {url: "gs://new/demo", recipients: *recipients}, up: *etcd-client}
+    - {etcd.external: *external, restore: *restore, up: *etcd-client}
+    - {etcd.external: *external, import: {secretName: pki, awaitSnapshot: true}, addons: *no-addons, up: *etcd-client}
+
+# Mistakes that only a custom chart can make, by container. An entry has the key that the error
+# names, and an argument that is added to the container's own.
+invalidForAProcess:
+  etcd:
+    - [state.clusterRecord, --set=state.clusterRecord=null]
+    - [instance.addresses, --set=instance.addresses=null]
+    - [etcd.storage, --set=etcd.storage.size=1Gi]
+    - [etcd.extraArgs, "--set=etcd.extraArgs={--data-dir=/data}"]
+    - [peers.etcd, --set=peers.etcd.readyService=etcd]
+    - [peers.etcd, --set=peers.etcd.hibernates=true]
+    - [peers.etcd, '--set-json=peers.etcd.replicas=[{"name": "a"}]']
+  restore:
+    - [restore.identityFile, --set=restore.identityFile=null]
+    - [restore.caBundle, --set=restore.caBundle=PEM]
+    - [restore.credentialsSecret, --set=restore.credentialsSecret=store]
+  kube-apiserver:
+    - [peers.etcd.url, --set=peers.etcd.url=null]
+    - [peers.etcd, "--set=peers.etcd.url=http://etcd:2379"]
+    - [peers.kube-apiserver, --set=peers.kube-apiserver.statefulSet=api]
+    - [hibernation.after, --set=peers.kube-apiserver.hibernates=true]
+    - [apiServer.audit, --set=apiServer.audit.enabled=true]
+    - [apiServer.jwtAuthenticators, "--set=apiServer.jwtAuthenticators={a}"]
+  kube-controller-manager:
+    - [network.podSubnets, "--set=network.podSubnets={10.244.0.0/25}"]
+  kube-scheduler:
+    - [peers.kube-apiserver.url, --set=peers.kube-apiserver.url=null]
+    - [peers.kube-scheduler, '--set-json=peers.kube-scheduler.replicas=[{"name": "a"}, {"name": "a"}]']
+  cloud-controller-manager:
+    - [state.trust, --set=state.trust=null]
+  konnectivity:
+    - [peers.kube-apiserver, --set=peers.kube-apiserver.hibernates=true]
+  cluster-bootstrap:
+    - [advertise.endpoints, --set=advertise.endpoints.service=api]
+  etcd-backup:
+    - [clusterName, --set=clusterName=Demo]
+    - [backup.caBundle, --set=backup.caBundle=PEM]
+    - [backup.credentialsSecret, --set=backup.credentialsSecret=store]
+    - [etcd.external, "--set=backup.url=null,etcd.external.endpoints={https://etcd:2379}"]
+  certificate-authority:
+    - [management.release, --set=management.release=Demo]
+    - [instance.podUID, --set=instance.podUID=null]

@@ -1,0 +1,95 @@
+//! `pilothouse wait` and `list`. The `hosted` suite tests them with running Pods.
+
+use std::path::Path;
+use std::time::Duration;
+
+use base_process::{ChildExit, Spawn, capture};
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::api::{Api, PostParams};
+use serde_json::json;
+use test_harness::{ControlPlane, Frozen, SMALLEST, binary, client, eventually};
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wait_returns_only_after_a_rotation_and_names_what_is_outstanding() {
+    let overlap = ["--set=certificateAuthority.rotation.serviceAccountKeyOverlap=1s"];
+    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &overlap].concat()).await;
+    let succeeds = async |arguments: &[&str]| {
+        let (code, _, errors) = plane.command(arguments).await;
+        assert_eq!(code, 0, "{errors}");
+    };
+    succeeds(&["rotate", "admin-kubeconfig"]).await;
+    succeeds(&["wait"]).await;
+    succeeds(&["rotate", "service-account-key"]).await;
+    let (code, _, errors) = plane.command(&["wait", "--timeout=2s"]).await;
+    assert!(code == 3 && errors.contains("rotation of the service-account keys"), "{errors}");
+    eventually("the rotation is complete", TIMEOUT * 4, async || {
+        let (code, _, errors) = plane.command(&["wait", "--timeout=30s"]).await;
+        if code == 0 { Ok(()) } else { Err(errors) }
+    })
+    .await;
+    let rotation = &plane.rotations().await["service-account"];
+    assert_eq!((rotation.key, rotation.in_progress), (2, false));
+
+    succeeds(&["rotate", "encryption-key"]).await;
+    succeeds(&["wait", "--ignore-rotations", "--timeout=30s"]).await;
+    plane.stop().await;
+    let (code, _, errors) = plane.command(&["wait", "--timeout=2s"]).await;
+    assert!(code == 3 && errors.contains("etcd-0: the control plane is not running"), "{errors}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn broken_control_planes_are_listed_with_the_others() {
+    let (plane, directory) = (ControlPlane::ready(&SMALLEST).await, tempfile::tempdir().unwrap());
+    let home = &directory.path().join("pilothouse");
+    base_fs::create_private_directory(&home.join("broken")).unwrap();
+    base_fs::write_private(&home.join("broken/pilothouse.json"), b"{").unwrap();
+    std::os::unix::fs::symlink(plane.state_directory(), home.join("test")).unwrap();
+    let run = async |line: &str| pilothouse(directory.path(), &home.join("hosted"), line).await;
+    eventually("both local control planes are listed", TIMEOUT, async || {
+        let (code, text) = run("list").await;
+        let parts = ["(local) broken - Unknown", "(local) test 1.", " Ready 0/0 Off"];
+        if code == 0 && parts.iter().all(|it| text.contains(it)) { Ok(()) } else { Err(text) }
+    })
+    .await;
+    let (code, text) = run("list -A").await;
+    assert!(code == 1 && text.contains("(local) test") && text.contains("no kubeconfig"), "{text}");
+
+    // The control plane becomes a management cluster, as seen from a shell after `env --release`.
+    let source = json!({ "files": plane.kubeconfig() }).to_string();
+    base_fs::write_private(&home.join("hosted.management"), source.as_bytes()).unwrap();
+    let _frozen = Frozen::of(&plane.instance("kube-controller-manager-0").await);
+    for namespace in ["default", "kube-public"] {
+        let deployments = Api::namespaced(client(&plane.kubeconfig()).await, namespace);
+        deployments.create(&PostParams::default(), &deployment()).await.unwrap();
+    }
+    let (code, text) = run("wait --release=demo --timeout=3s").await;
+    assert!(code == 3 && text.contains("has not observed the latest spec"), "{text}");
+    for (line, releases) in [("list -A", 2), ("list -n kube-public", 1), ("list -n kube-system", 0)] {
+        let (code, text) = run(line).await;
+        assert_eq!((code, text.matches("demo - Unavailable").count()), (0, releases), "{text}");
+    }
+    let (code, text) = run("rotate encryption-key --release=demo").await;
+    assert!(code == 1 && text.contains("no certificate authority reports"), "{text}");
+}
+
+/// Has no replicas, so only its generation is outstanding.
+fn deployment() -> Deployment {
+    let release = base_names::ReleaseObjects::of("demo");
+    let labels = base_names::labels::recommended(Some(&release), base_names::Component::KubeApiserver);
+    let container = json!({ "name": "main", "image": "none", "ports": [{ "containerPort": 8686 }] });
+    let template = json!({ "metadata": { "labels": labels }, "spec": { "containers": [container] } });
+    let spec = json!({ "replicas": 0, "selector": { "matchLabels": labels }, "template": template });
+    serde_json::from_value(json!({ "metadata": { "name": "api", "labels": labels }, "spec": spec })).unwrap()
+}
+
+/// Returns the exit code, and all output with single spaces.
+async fn pilothouse(state_home: &Path, kubeconfig: &Path, line: &str) -> (i32, String) {
+    let spawn = Spawn::new(binary("pilothouse")).arguments(line.split(' ')).allow_any_thread();
+    let spawn = spawn.environment("XDG_STATE_HOME", state_home).environment("KUBECONFIG", kubeconfig);
+    let captured = capture(&spawn, TIMEOUT).await.unwrap();
+    let ChildExit::Exited(code) = captured.exit else { panic!("{captured:?}") };
+    let text = String::from_utf8([captured.stdout, captured.stderr].concat()).unwrap();
+    (code, text.split_whitespace().collect::<Vec<_>>().join(" "))
+}

@@ -1,0 +1,248 @@
+//! Supervisors with certificates from files, and with no certificate authority or management API.
+
+mod machine;
+
+use k8s_openapi::api::core::v1::Namespace;
+use kube::Api;
+use net_health::{State, StatusDocument};
+use net_tls::TlsFiles;
+use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
+use test_harness::{TestCa, TlsSecret, create_namespace, eventually, repository_root, shell};
+
+use self::machine::{Machine, POD_IP, Supervisor, TIMEOUT};
+
+const ETCD_NAMES: &[&str] = &["*.db.shop.svc", "127.0.0.1", "etcd"];
+const API_NAME: &str = "api.example.com";
+
+fn start_etcd(machine: &Machine, ca: &TestCa) -> Supervisor {
+    machine.mount("server", &ca.issue("etcd", ETCD_NAMES));
+    machine.mount("peer", &TestCa::new("peers").issue("peer", ETCD_NAMES));
+    machine.mount("etcd-client", &ca.issue("api", &[]));
+    machine.etcd(1).remove(0)
+}
+
+async fn etcd_client(machine: &Machine) -> etcd_client::Client {
+    let [authority, certificate, key] =
+        ["ca.crt", "tls.crt", "tls.key"].map(|it| machine.path("tls/server").join(it));
+    let files = TlsFiles { authority, certificate, key };
+    net_tls::etcd_client(&["https://etcd:2379".to_owned()], &files).await.unwrap()
+}
+
+fn rejects(status: &StatusDocument, text: &str) -> bool {
+    status.rejected_files.values().any(|problem| problem.contains(text))
+}
+
+/// Waits until `done` holds for all replicas, and asserts that no two restart together.
+async fn one_at_a_time(replicas: &[Supervisor], done: impl Fn(&StatusDocument) -> bool) {
+    eventually("all replicas have the new files", TIMEOUT, async || {
+        let mut all = Vec::new();
+        for replica in replicas.iter().chain(replicas) {
+            all.push(replica.until("the supervisor responds", |_| true).await);
+        }
+        // Each is read twice, because the lock can move between two reads.
+        let down = all
+            .iter()
+            .zip(&all[replicas.len()..])
+            .filter(|(a, b)| a.state != State::Running && b.state != State::Running);
+        assert!(down.count() <= 1, "{all:?}");
+        if all.iter().all(|it| it.ready && it.state == State::Running && done(it)) {
+            Ok(())
+        } else {
+            Err(all)
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn bad_files_never_reach_a_working_child() {
+    let Some(machine) = Machine::new().await else { return };
+    let (ca, mut etcd) = (TestCa::new("etcd").intermediate(), machine.etcd(1).remove(0));
+    etcd.until("the wait names the file", |it| {
+        it.last_observation.iter().any(|it| it.contains("server/ca.crt"))
+    })
+    .await;
+    let good = ca.issue("etcd", ETCD_NAMES);
+    machine.mount("server", &good);
+    machine.mount("peer", &TestCa::new("peers").issue("peer", ETCD_NAMES));
+    let pid = etcd.ready().await.pid;
+
+    let changed = |change: fn(&mut CertificateParams)| ca.issue_with("etcd", ETCD_NAMES, change);
+    let foreign = TestCa::new("foreign").issue("etcd", ETCD_NAMES);
+    for (bad, expected) in [
+        (good.with("tls.key", &foreign.0["tls.key"]), "server/tls.key does not match"),
+        (good.with("tls.key", ""), "server/tls.key has no usable private key"),
+        (ca.issue("etcd", &["127.0.0.1", "*.shop.svc"]), "server/tls.crt lacks the name db-0.db.shop.svc"),
+        (
+            changed(|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]),
+            "usage `server auth`",
+        ),
+        (changed(|it| it.not_after = date_time_ymd(2001, 1, 1)), "server/tls.crt expired"),
+        (changed(|it| it.not_before = date_time_ymd(3000, 1, 1)), "server/tls.crt is not valid before"),
+        (changed(|it| it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)), "would fail TLS verification"),
+        (good.with("tls.crt", &good.0["tls.crt"][..800]), "server/tls.crt is empty, incomplete"),
+        (good.appending("ca.crt", &ca.pem[..100]), "server/ca.crt is empty, incomplete"),
+        (foreign.with("ca.crt", &ca.pem), "server/tls.crt is not signed by a trusted"),
+        (TlsSecret::default(), "provide the file"),
+        (foreign, "server/ca.crt drops a CA"),
+    ] {
+        machine.mount("server", &bad);
+        let status = etcd.until(expected, |it| it.ready && rejects(it, expected)).await;
+        assert!(status.pid == pid && good.is_used_by(&status), "{expected}: {status:?}");
+    }
+    let metrics = reqwest::get(format!("{}/metrics", etcd.url)).await.unwrap().text().await.unwrap();
+    assert!(metrics.contains("pilothouse_supervisor_rejected_files 3"), "{metrics}");
+    shell(&format!("kill -KILL {}", pid.unwrap())).await;
+    etcd.until("a new child is ready", |it| it.ready && it.pid != pid).await;
+    assert_eq!(etcd.log().matches("drops a CA").count(), 1);
+    etcd.restart(async || {}).await;
+    let pid = etcd.until("a new container is ready", |it| it.ready && good.is_used_by(it)).await.pid;
+
+    for format in [
+        "genrsa -traditional 2048",
+        "genrsa 2048",
+        "ecparam -genkey -noout -name secp384r1",
+        "genpkey -algorithm ed25519",
+    ] {
+        let renewed = ca.issue_for(&shell(&format!("openssl {format}")).await, "etcd", ETCD_NAMES, |_| {});
+        machine.mount("server", &renewed);
+        etcd.until(format, |it| {
+            it.ready && it.pid == pid && it.rejected_files.is_empty() && renewed.is_used_by(it)
+        })
+        .await;
+        etcd_client(&machine).await.put("format", format, None).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn etcd_replaces_its_cas_and_a_lost_volume() {
+    let Some(machine) = Machine::new().await else { return };
+    let cas = ["server", "peer"].map(|name| (name, TestCa::new("old"), TestCa::new("new")));
+    for (name, old, _) in &cas {
+        machine.mount(name, &old.issue(name, ETCD_NAMES));
+    }
+    let mut members = machine.etcd(3);
+    for member in &members {
+        member.ready().await;
+    }
+    etcd_client(&machine).await.put("kept", "yes", None).await.unwrap();
+    // The new certificates arrive together with their CA, so the supervisors have to order the steps.
+    let renewed = cas.each_ref().map(|(name, old, new)| {
+        let secret = new.issue(name, ETCD_NAMES);
+        machine.mount(name, &secret.appending("ca.crt", &old.pem));
+        (name, secret)
+    });
+    one_at_a_time(&members, |it| renewed.iter().all(|(_, secret)| secret.is_used_by(it))).await;
+    for (name, secret) in &renewed {
+        machine.mount(name, secret);
+    }
+    one_at_a_time(&members, |it| it.authorities.values().all(|ca| ca.trusted.len() == 1)).await;
+
+    members[0].restart(async || std::fs::rename(machine.path("data-0"), machine.path("lost")).unwrap()).await;
+    members[0].ready().await;
+    assert_eq!(etcd_client(&machine).await.get("kept", None).await.unwrap().count(), 1);
+}
+
+#[tokio::test]
+async fn adopted_api_servers_restart_one_at_a_time() {
+    let Some(machine) = Machine::new().await else { return };
+    let (ca, etcd_ca) = (TestCa::new("api"), TestCa::new("etcd"));
+    let _etcd = start_etcd(&machine, &etcd_ca);
+    let tokens = ca.issue_for(&shell("openssl genrsa -traditional 2048").await, "tokens", &[], |_| {});
+    machine.mount("serving", &ca.issue("api", &[API_NAME]));
+    machine.mount("service-account", &tokens);
+    machine.mount("encryption", &TlsSecret::encryption_configuration());
+    let example =
+        std::fs::read_to_string(repository_root().join("charts/examples/existing-api-server/after.yaml"))
+            .unwrap();
+    let lines = example.split_once("command:\n").unwrap().1.lines();
+    let command = lines.map_while(|it| it.trim().strip_prefix("- ")).collect::<Vec<_>>().join(" ");
+    let command = format!("{command} --advertise-address={POD_IP} --shutdown-delay-duration=1s");
+    // This replica accepts neither anonymous probes nor the first identity that the supervisor tries.
+    let strict = "--secure-port=7443 --anonymous-auth=false \
+        --proxy-client-cert-file=/tls/etcd-client/tls.crt --proxy-client-key-file=/tls/etcd-client/tls.key \
+        --kubelet-client-certificate=/tls/serving/tls.crt --kubelet-client-key=/tls/serving/tls.key";
+    let first = machine.start("api-0", &command);
+    first.ready().await;
+    let replicas = [first, machine.start("api-1", &format!("{command} {strict}"))];
+    replicas[1].ready().await;
+    let namespaces = async |server_name| {
+        let file = machine.path("kubeconfig");
+        base_fs::write_private(&file, ca.kubeconfig("https://127.0.0.1:6443", server_name).as_bytes())
+            .unwrap();
+        Api::<Namespace>::all(test_harness::client(&file).await)
+    };
+    create_namespace(&namespaces(API_NAME).await.into_client(), "kept").await;
+    assert_eq!(etcd_client(&machine).await.get("/shop/namespaces/kept", None).await.unwrap().count(), 1);
+
+    let next = ca.issue("tokens", &[]);
+    machine.mount("serving", &ca.issue("api", &["new.example.com"]));
+    machine.mount("service-account", &next);
+    one_at_a_time(&replicas, |it| {
+        rejects(it, "lacks the name api.example.com") && rejects(it, "invalidate all tokens")
+    })
+    .await;
+    namespaces(API_NAME).await.get("kept").await.unwrap();
+    machine.mount("serving", &ca.issue("api", &[API_NAME, "new.example.com"]));
+    eventually("the new certificate is served", TIMEOUT, async || {
+        namespaces("new.example.com").await.get("kept").await
+    })
+    .await;
+    assert_eq!(replicas[0].ready().await.restarts, 0);
+
+    machine.mount("service-account", &next.appending("tls.crt", &tokens.0["tls.crt"]));
+    machine.mount("etcd-client", &etcd_ca.issue("api", &[]).appending("ca.crt", &TestCa::new("next").pem));
+    one_at_a_time(&replicas, |it| it.restarts == 1 && it.key_generations["service-account"] == 2).await;
+    namespaces(API_NAME).await.get("kept").await.unwrap();
+
+    let mixed = machine.start("mixed", &command.replace(" run ", " check --set=apiServer.goawayChance=0 "));
+    eventually("a key without effect is rejected", TIMEOUT, async || {
+        if mixed.log().contains("apiServer.goawayChance: an API server with") {
+            Ok(())
+        } else {
+            Err(mixed.log())
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_whole_control_plane_runs_on_files() {
+    let Some(machine) = Machine::new().await else { return };
+    let (ca, _etcd) = (TestCa::new("api"), start_etcd(&machine, &TestCa::new("etcd")));
+    let keys = format!(r#"[{{"name": "a", "secret": "{}="}}]"#, "A".repeat(43));
+    machine.mount("api", &ca.issue("api", &[API_NAME, "kubernetes.default.svc", "127.0.0.1"]));
+    machine.mount("proxy", &TestCa::new("proxy").issue("front-proxy-client", &[]));
+    machine.mount("keys", &ca.issue("tokens", &[]).with("keys.json", &keys));
+    machine.mount(
+        "signer",
+        &ca.issue_with("signer", &[], |it| it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)),
+    );
+    let start = |name: &str, set: &str, files: &str| {
+        let files: Vec<_> =
+            files.split(' ').map(|it| format!("credentials.files.{}", it.replace('=', "=/tls/"))).collect();
+        machine.start(
+            name,
+            &format!("{name}-supervisor run --set={set},{} -- /usr/local/bin/kube-{name}", files.join(",")),
+        )
+    };
+    // Without a cluster record, the supervisor accepts a prefix that already has data.
+    eventually("etcd has data", TIMEOUT, async || {
+        etcd_client(&machine).await.put("/registry/old", "", None).await
+    })
+    .await;
+    let api = start(
+        "apiserver",
+        &format!("etcd.external.endpoints={{https://etcd:2379}},instance.addresses={{{POD_IP}}}"),
+        "apiserver-serving=api apiserver-kubelet-client=api apiserver-etcd-client=etcd-client \
+         apiserver-front-proxy-client=proxy service-account=keys encryption=keys",
+    );
+    api.ready().await;
+    for (name, keys) in
+        [("scheduler", ""), ("controller-manager", " service-account=keys cluster-signing=signer")]
+    {
+        machine.mount(name, &ca.issue(&format!("system:kube-{name}"), &["127.0.0.1"]));
+        let files = format!("{name}-client={name} {name}-serving={name} ca-front-proxy=proxy{keys}");
+        start(name, "peers.kube-apiserver.url=https://api.example.com:6443", &files).ready().await;
+    }
+}

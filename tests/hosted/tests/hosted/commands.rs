@@ -1,0 +1,55 @@
+//! `wait`, `list`, `logs`, `env` and `rotate` with a release, from an operator's shell.
+
+use hosted_tests::with_release;
+use test_harness::binary;
+
+use crate::shell::Shell;
+
+const SCRIPT: &str = r#"
+trap 'cat hints || true; jobs -p | xargs -r kill' EXIT
+demo() { pilothouse "$@" -n tenant --release demo --request-timeout 30s; }
+has() { text=$(cat); echo "$text"; grep -Eq -- "$1" <<< "$text"; }
+uid() { kubectl -n tenant get pod demo-etcd-0 --output 'jsonpath={.metadata.uid}'; }
+
+demo wait --timeout 3m
+demo logs etcd-0 --tail 2 | wc -l | has '^2$'
+
+# Helm returns while the old etcd Pod is still ready.
+old=$(uid)
+helm -n tenant upgrade demo charts/hosted-control-plane --reset-then-reuse-values --set etcd.quota=500Mi,etcd.replicas=3
+demo wait --timeout 6m
+new=$(uid)
+test "$new" != "$old"
+demo logs etcd --tail 1 | has '^\[demo-etcd-2\] '
+pilothouse list -n tenant --request-timeout 30s | has 'tenant +demo +1\.[0-9.]+ +Ready +0/0 +Off'
+
+exports=$(set +x; demo env 2> hints)
+eval "$exports"
+stat --format %a "$KUBECONFIG" | has '^600$'
+eval "exec env $(grep port-forward hints)" &> forwarded &
+timeout 30 sh -c 'until grep -q Forwarding forwarded; do sleep 0.2; done'
+kubectl get clusterrolebinding pilothouse:cluster-admins
+
+# From here on, KUBECONFIG names the hosted cluster.
+demo rotate encryption-key | has 'rotation.encryptionKey=2$'
+upgrade=$(demo rotate admin-kubeconfig)
+eval "${upgrade/ CHART / charts/hosted-control-plane }"
+demo wait --timeout 3m
+demo rotate admin-kubeconfig | has 'rotation.adminKubeconfig=3$'
+demo env | has "^$exports\$"
+"#;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_commands_work_with_a_release() {
+    let settings = [
+        "--set=etcd.replicas=1,apiServer.replicas=1,controllerManager.replicas=1,scheduler.replicas=1",
+        "--set=certificateAuthority.replicas=1,konnectivity.enabled=false",
+    ];
+    with_release("commands", &settings, 6, async |_, tenant| {
+        let shell = Shell::new(tenant).with_environment(vec![("XDG_STATE_HOME", String::new())]);
+        let program = std::path::absolute(binary("pilothouse")).unwrap();
+        std::os::unix::fs::symlink(program, shell.directory().join("pilothouse")).unwrap();
+        println!("{}", shell.run(&["bash", "-exo", "pipefail"], SCRIPT).await);
+    })
+    .await;
+}

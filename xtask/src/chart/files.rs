@@ -1,0 +1,71 @@
+//! Reads the main chart's files, and generates those that follow from values.yaml.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail};
+
+use super::annotated::Annotated;
+use super::{schema, table};
+use crate::checkout;
+
+/// The directory of the main chart.
+pub(super) fn folder() -> PathBuf {
+    checkout::root().join("charts/hosted-control-plane")
+}
+
+/// A generated file.
+pub(super) struct Generated {
+    path: PathBuf,
+    content: String,
+}
+
+pub(super) fn annotated() -> Result<Annotated> {
+    Annotated::parse(&read(&folder().join("values.yaml"))?)
+}
+
+pub(super) fn generated() -> Result<[Generated; 3]> {
+    let annotated = annotated()?;
+    let schema = serde_json::to_string_pretty(&schema::schema(&annotated)?)? + "\n";
+    Ok([
+        Generated { path: folder().join("values.schema.json"), content: schema },
+        Generated { path: folder().join("reserved-flags.json"), content: reserved_flags()? },
+        Generated {
+            path: checkout::root().join("docs/reference/values.md"),
+            content: table::page(&annotated),
+        },
+    ])
+}
+
+/// The flags that the chart rejects in `extraArgs`, with their messages, by section of values.yaml.
+fn reserved_flags() -> Result<String> {
+    let mut sections = serde_json::Map::new();
+    for component in base_names::Component::ALL {
+        for (flag, reservation) in supervisor_flags::reserved_flags(component) {
+            let section =
+                sections.entry(component.descriptor().values_key).or_insert(serde_json::Value::Null);
+            section[flag] = reservation.to_string().into();
+        }
+    }
+    Ok(serde_json::to_string_pretty(&sections)? + "\n")
+}
+
+impl Generated {
+    pub(super) fn write(&self) -> Result<()> {
+        File::create(&self.path)
+            .and_then(|mut file| file.write_all(self.content.as_bytes()))
+            .with_context(|| format!("cannot write {}", self.path.display()))
+    }
+
+    pub(super) fn check(&self) -> Result<()> {
+        if fs::read_to_string(&self.path).is_ok_and(|found| found == self.content) {
+            return Ok(());
+        }
+        bail!("{} is out of date; run `cargo xtask chart generate`", self.path.display())
+    }
+}
+
+pub(super) fn read(path: &Path) -> Result<String> {
+    fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+}

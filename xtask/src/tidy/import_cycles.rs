@@ -1,0 +1,260 @@
+//! Rule: the files of a crate outside `tests/` form no import cycle (ADR 55).
+//!
+//! A file depends on the file that defines a name that it uses. Declaring a module, re-exporting a
+//! name and test code do not count.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::finding::Finding;
+use super::rust_source::{code, is_identifier};
+use super::tree::Tree;
+
+/// Ends the resolution of an import that refers to itself, such as `use anyhow::anyhow`.
+const MAX_REEXPORTS: usize = 16;
+
+/// The segments of a Rust path. The path of a module starts below the crate root.
+type Path = Vec<String>;
+type Modules = BTreeMap<Path, Module>;
+/// For each file, the files that it depends on, each with one name as evidence.
+type Graph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, String>>;
+
+#[derive(Default)]
+struct Module {
+    file: String,
+    /// What each imported or re-exported name stands for.
+    aliases: BTreeMap<String, Path>,
+    used: BTreeSet<Path>,
+}
+
+pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (root, _) in tree.rust_files().filter(|(path, _)| is_crate_root(path)) {
+        let mut modules = Modules::new();
+        load(tree, root, &[], &mut modules);
+        let (graph, mut reported) = (graph(&modules), BTreeSet::new());
+        for (file, cycle) in graph.keys().filter_map(|file| Some((file, shortest_cycle(&graph, file)?))) {
+            if reported.contains(file) {
+                continue;
+            }
+            let step = |pair: &[&str]| format!("uses `{}` from {}", graph[pair[0]][pair[1]], pair[1]);
+            let steps = cycle.windows(2).map(step).collect::<Vec<_>>().join(", which ");
+            let message = format!("import cycle: this file {steps}: move the shared items below their users");
+            findings.push(Finding::new(file, message));
+            reported.extend(cycle);
+        }
+    }
+    findings
+}
+
+fn is_crate_root(path: &str) -> bool {
+    let parts: Vec<_> = path.split('/').collect();
+    matches!(
+        parts[..],
+        ["xtask", "src", "main.rs"] | ["bin", _, "src", "main.rs"] | ["crates", _, _, "src", "lib.rs"]
+    )
+}
+
+/// Reads the module in `file`, and the modules that it declares.
+fn load(tree: &Tree, file: &str, path: &[String], modules: &mut Modules) {
+    let Some(code) = tree.text(file).map(code) else { return };
+    let folder = ["/lib.rs", "/main.rs", "/mod.rs", ".rs"].iter().find_map(|it| file.strip_suffix(it));
+    let mut module = Module { file: file.to_owned(), ..Module::default() };
+    let tokens = tokens(&code);
+    let mut rest = tokens.as_slice();
+    loop {
+        rest = match rest {
+            [] => break,
+            ["#", "[", "cfg", "(", "test", ")", "]", item @ ..] => after_item(item),
+            ["mod", name, ";", rest @ ..] => {
+                for ending in [".rs", "/mod.rs"] {
+                    let file = format!("{}/{name}{ending}", folder.unwrap_or_default());
+                    load(tree, &file, &child(path, name), modules);
+                }
+                rest
+            }
+            // Precise capturing, definitions, fields and methods name nothing from another module.
+            ["use", "<", rest @ ..] | ["fn" | ".", _, rest @ ..] => rest,
+            ["pub" | ")", "use", rest @ ..] => module.import(rest, Path::new(), false),
+            ["use", rest @ ..] => module.import(rest, Path::new(), true),
+            [first, after @ ..] => {
+                let (mut used, mut after) = (child(&[], first), after);
+                while let ["::", segment, more @ ..] = after {
+                    used.push((*segment).to_owned());
+                    after = more;
+                }
+                // A lone lowercase name that is not called is a variable.
+                if used.len() > 1 || first.starts_with(char::is_uppercase) || after.starts_with(&["("]) {
+                    module.used.insert(used);
+                }
+                after
+            }
+        };
+    }
+    modules.insert(path.to_vec(), module);
+}
+
+impl Module {
+    /// Reads one tree of a `use` declaration below `path`, and returns the tokens after it.
+    fn import<'a>(&mut self, mut rest: &'a [&'a str], mut path: Path, is_used: bool) -> &'a [&'a str] {
+        let mut alias = None;
+        loop {
+            rest = match rest {
+                [] | ["," | ";" | "}", ..] => break,
+                ["{", ..] => {
+                    while let ["{" | ",", inner @ ..] = rest {
+                        let is_last = inner.starts_with(&["}"]);
+                        rest = if is_last { inner } else { self.import(inner, path.clone(), is_used) };
+                    }
+                    return rest.get(1..).unwrap_or_default();
+                }
+                ["as", name, rest @ ..] => {
+                    alias = Some((*name).to_owned());
+                    rest
+                }
+                ["::" | "self", rest @ ..] => rest,
+                [segment, rest @ ..] => {
+                    path.push((*segment).to_owned());
+                    rest
+                }
+            };
+        }
+        // The names behind a glob are unknown, so even a re-export counts as a use.
+        let name = alias.or_else(|| path.last().cloned()).filter(|name| name != "*");
+        if is_used || name.is_none() {
+            self.used.insert(path.clone());
+        }
+        self.aliases.extend(name.map(|name| (name, path)));
+        rest
+    }
+}
+
+fn tokens(code: &str) -> Vec<&str> {
+    let (mut tokens, mut rest) = (Vec::new(), code.trim_start());
+    while let Some(first) = rest.chars().next() {
+        let word = rest.find(|it| !is_identifier(it)).unwrap_or(rest.len());
+        let (token, after) =
+            rest.split_at(if rest.starts_with("::") { 2 } else { word.max(first.len_utf8()) });
+        tokens.push(token);
+        rest = after.trim_start();
+    }
+    tokens
+}
+
+fn after_item<'a>(tokens: &'a [&'a str]) -> &'a [&'a str] {
+    let mut depth = 0;
+    let end = tokens.iter().position(|token| {
+        depth += i32::from("{([".contains(token)) - i32::from("})]".contains(token));
+        depth <= 0 && ";}".contains(token)
+    });
+    end.map_or(&[], |end| &tokens[end + 1..])
+}
+
+fn child(path: &[String], name: &str) -> Path {
+    [path, &[name.to_owned()]].concat()
+}
+
+/// Returns the module that defines the item `path` as seen from `module`, and the item's name.
+/// Returns `None` for a module, a local item and an item of another crate.
+fn resolve(modules: &Modules, mut module: Path, path: &[String], depth: usize) -> Option<(Path, String)> {
+    for (index, segment) in path.iter().enumerate() {
+        let (rest, inner) = (&path[index + 1..], child(&module, segment));
+        let is_module = modules.contains_key(&inner);
+        match (segment.as_str(), modules.get(&module)?.aliases.get(segment)) {
+            ("crate", _) => module.clear(),
+            ("super", _) => drop(module.pop()),
+            ("self", _) => {}
+            // A module and a re-exported function can have the same name.
+            _ if is_module && !rest.is_empty() => module = inner,
+            (_, Some(target)) => {
+                return resolve(modules, module, &[target, rest].concat(), depth.checked_sub(1)?);
+            }
+            _ => return (index > 0 && !is_module).then(|| (module, segment.clone())),
+        }
+    }
+    None
+}
+
+fn graph(modules: &Modules) -> Graph<'_> {
+    let mut graph = Graph::new();
+    for (path, module) in modules {
+        let items = module.used.iter().filter_map(|used| resolve(modules, path.clone(), used, MAX_REEXPORTS));
+        let others = items.filter(|(owner, _)| owner != path);
+        graph.insert(
+            &module.file,
+            others.map(|(owner, name)| (modules[&owner].file.as_str(), name)).collect(),
+        );
+    }
+    graph
+}
+
+/// Returns the files from `start` back to `start`.
+fn shortest_cycle<'a>(graph: &Graph<'a>, start: &'a str) -> Option<Vec<&'a str>> {
+    let (mut trails, mut seen) = (VecDeque::from([vec![start]]), BTreeSet::new());
+    while let Some(trail) = trails.pop_front() {
+        for &next in graph[trail.last()?].keys().filter(|next| seen.insert(**next)) {
+            let longer = [trail.as_slice(), &[next]].concat();
+            if next == start {
+                return Some(longer);
+            }
+            trails.push_back(longer);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks a crate in which `a` uses `b`, and `b` uses `b::c`. `c` has the given code.
+    fn findings(c: &str) -> Vec<Finding> {
+        check(&Tree::of(&[
+            ("bin/x/src/main.rs", "mod a; mod b; pub use a::{A, A as Other, a}; pub use b::D;"),
+            ("bin/x/src/a.rs", "use crate::b::B; pub struct A; pub fn a() {}"),
+            ("bin/x/src/b/mod.rs", "mod c; mod d; pub(crate) use self::{c::C, d::D}; pub struct B(C);"),
+            ("bin/x/src/b/c.rs", c),
+            ("bin/x/src/b/c/tests.rs", "use crate::A;"),
+            ("bin/x/src/b/d.rs", "pub struct D;"),
+        ]))
+    }
+
+    #[test]
+    fn a_cycle_is_reported_once_with_its_names() {
+        let message = "import cycle: this file uses `B` from bin/x/src/b/mod.rs, which uses `C` from \
+                       bin/x/src/b/c.rs, which uses `A` from bin/x/src/a.rs: move the shared items below \
+                       their users";
+        assert_eq!(findings("use crate::a::A;"), [Finding::new("bin/x/src/a.rs", message)]);
+    }
+
+    #[test]
+    fn every_way_to_name_an_item_counts() {
+        for code in [
+            "use crate::A;",
+            "use crate::Other as _;",
+            "use super::B;",
+            "use super::*;",
+            "use super::super::a::A;",
+            "use crate::{b::{D,}, a::{self as first}}; fn f(_: first::A) {}",
+            "fn f() { crate::a(); }",
+            "fn f() { C { ..crate::A::new() } }",
+            "fn f() -> impl Sized + use<> { vec![crate::a::A] }",
+            "#[cfg(test)] mod tests; use crate::A;",
+        ] {
+            assert_eq!(findings(code).len(), 1, "{code}");
+        }
+    }
+
+    #[test]
+    fn reexports_other_crates_comments_and_tests_do_not_count() {
+        for code in [
+            "use crate::D;",
+            "use super::D;",
+            "use a::A; use anyhow::anyhow;",
+            "/// [`crate::A`]\nconst TEXT: &str = \"crate::A\";",
+            "#[cfg(test)] mod tests;",
+            "#[cfg(test)] mod tests { fn f() {} use crate::A; }",
+        ] {
+            assert_eq!(findings(code), [], "{code}");
+        }
+    }
+}
