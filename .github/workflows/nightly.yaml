@@ -15,12 +15,16 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [etcd, e2e, robustness, hosted, nightly]
+        suite: [etcd, e2e, robustness, hosted, routes, backup, nightly]
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
+      # The object stores and Traefik come from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - name: Run the ${{ matrix.suite }} suite
         env:
           SUITE: ${{ matrix.suite }}
