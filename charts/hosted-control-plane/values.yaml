@@ -731,7 +731,7 @@ nodes:
   joinAddress: ""
   # -- Fields of the KubeletConfiguration that kubeadm installs, for example `{maxPods: 200}`. To
   # apply a change, run `kubeadm upgrade node` on each node.
-  # @schema {open: true, propertyNames: {not: {enum: [apiVersion, kind]}}}
+  # @schema {open: true, properties: {apiVersion: false, kind: false}}
   kubeletConfiguration: {}
   servingCertificates:
     # -- Approve a kubelet's serving certificate if it has only the node's own names and addresses.
@@ -783,7 +783,7 @@ addons:
       requests: {cpu: 50m, memory: 64Mi}
     # -- Fields of the KubeProxyConfiguration, for example `{mode: nftables}`. The default mode is
     # iptables.
-    # @schema {open: true, propertyNames: {not: {enum: [apiVersion, kind]}}}
+    # @schema {open: true, properties: {apiVersion: false, kind: false}}
     configuration: {}
   konnectivityAgent:
     # -- Run a konnectivity agent on every node. Has no effect unless `konnectivity.enabled` is true.

@@ -1,4 +1,4 @@
-# Settings on which the chart and the binaries must agree. tests/chart/validation.rs runs this table.
+# Settings on which the chart and the binaries must agree. The `validation` tests run this table.
 # Rules about objects in the management cluster are in the chart's own tests/validation_test.yaml.
 #
 # A row is a map of values by their full key. Only `pilothouse up` gets the values under `up`.
@@ -64,6 +64,7 @@ invalid:
   # Unknown keys.
   bogus: [1]
   etcd.replica: [1]
+  certificateAuthority.lifetimes.bogus: [72h]
   addons.kubeProxy.replicas: [1]
   # The chart and `pilothouse up` derive these.
   clusterName: [demo]
@@ -151,8 +152,6 @@ invalid:
   certificateAuthority.rotation.serviceAccountKeyNotice: [1500ms]
   certificateAuthority.rotation.serviceAccountKeyOverlap: [1500ms]
   certificateAuthority.rotation.certificateAuthorityOverlap: [1500ms]
-  # Helm names an unknown profile without its section.
-  no-such-profile: [{certificateAuthority.lifetimes.no-such-profile: 72h}]
 
   nodes.joinAddress: [api.example.com, "api.example.com:65536", "api..example.com:443", "[2001:db8]:443"]
   nodes.kubeletConfiguration: [{nodes.kubeletConfiguration.kind: Other}]
@@ -217,6 +216,8 @@ invalidForAProcess:
   etcd:
     - [state.clusterRecord, --set=state.clusterRecord=null]
     - [instance.addresses, --set=instance.addresses=null]
+    - [peers.etcd.bogus, --set=peers.etcd.bogus=1]
+    - [peers.bogus, --set=peers.bogus.single=true]
     - [etcd.storage, --set=etcd.storage.size=1Gi]
     - [etcd.extraArgs, "--set=etcd.extraArgs={--data-dir=/data}"]
     - [peers.etcd, --set=peers.etcd.readyService=etcd]

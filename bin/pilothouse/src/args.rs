@@ -1,6 +1,6 @@
 //! The command line of `pilothouse`. The doc comments in this file are the text of `--help`.
 
-mod common;
+mod selection;
 mod up;
 
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, S
 use cli_local::NodeRequest;
 use pki_certificates::RotationTarget;
 
-use self::common::{
+use self::selection::{
     ControlPlane, DownloadArguments, HostedArguments, Management, Selection, own_directory, positive_duration,
 };
 pub(crate) use self::up::UpArguments;

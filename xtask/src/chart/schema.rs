@@ -78,6 +78,13 @@ fn property(annotated: &Annotated, path: &str, value: &Value) -> Result<Value> {
         keywords.insert("default".to_owned(), value.clone());
     }
     keywords.extend(annotation.schema.into_iter().filter(|(keyword, _)| keyword != "open"));
+    // Helm reports a `propertyNames` error at the path of an unrelated value, so list the keys instead.
+    if let Some(names) = keywords.remove("propertyNames") {
+        let Some(names) = names["enum"].as_array() else { bail!("{path}: give `propertyNames` an `enum`") };
+        let each = keywords.insert("additionalProperties".to_owned(), json!(false));
+        let properties = names.iter().filter_map(Value::as_str).map(|name| (name, each.clone()));
+        keywords.insert("properties".to_owned(), properties.collect());
+    }
     Ok(schema)
 }
 

@@ -9,7 +9,7 @@ use cli_local::{ADVERTISED, PrepareError, UpRequest};
 use serde_json::Value;
 use supervisor_config::{Document, ValueArguments};
 
-use super::common::{DownloadArguments, Selection, own_directory, positive_duration};
+use super::selection::{DownloadArguments, Selection, own_directory, positive_duration};
 
 #[derive(Debug, Args)]
 pub(crate) struct UpArguments {

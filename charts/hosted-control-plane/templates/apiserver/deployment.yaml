@@ -57,7 +57,7 @@ spec:
             - {name: health, containerPort: 8686}
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
-            {{- if .Values.etcd.external.endpoints }}
+            {{- if (.Values.etcd.external).endpoints }}
             - {name: etcd-client, mountPath: /etc/pilothouse/etcd-client, readOnly: true}
             {{- end }}
             {{- if $api.jwtAuthenticators }}
@@ -71,9 +71,9 @@ spec:
             {{- end }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
-        {{- if .Values.etcd.external.endpoints }}
+        {{- if (.Values.etcd.external).endpoints }}
         - name: etcd-client
-          secret: {secretName: {{ quote .Values.etcd.external.secretName }}}
+          secret: {secretName: {{ quote (.Values.etcd.external).secretName }}}
         {{- end }}
         {{- if $api.jwtAuthenticators }}
         - name: authentication
@@ -100,14 +100,14 @@ network: {{ pick .Values.network "serviceSubnets" | toJson }}
 {{- if (.Values.hibernation).after }}
 hibernation: {{ toJson .Values.hibernation }}
 {{- end }}
-{{- if .Values.etcd.external.endpoints }}
+{{- if (.Values.etcd.external).endpoints }}
 etcd:
   external: {{ omit .Values.etcd.external "secretName" | toJson }}
 credentials:
   files: {apiserver-etcd-client: /etc/pilothouse/etcd-client}
 {{- end }}
 peers:
-  {{- if not .Values.etcd.external.endpoints }}
+  {{- if not (.Values.etcd.external).endpoints }}
   etcd:
     url: https://{{ include "pilothouse.host" (list $ "etcd") }}:2379
     service: {{ include "pilothouse.host" (list $ "etcd-peers") }}
@@ -121,7 +121,7 @@ peers:
     service: {{ include "pilothouse.host" (list $ "konnectivity-addresses") }}
   {{- end }}
 state:
-  {{- if .Values.etcd.external.endpoints }}
+  {{- if (.Values.etcd.external).endpoints }}
   clusterRecord: {object: {{ include "pilothouse.name" (list $ "etcd-record") }}}
   {{- end }}
   versionRecord: {object: {{ include "pilothouse.name" (list $ "version-record") }}}

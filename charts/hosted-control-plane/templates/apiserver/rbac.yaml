@@ -1,5 +1,5 @@
 {{- $records := list "version-record" }}
-{{- if .Values.etcd.external.endpoints }}
+{{- if (.Values.etcd.external).endpoints }}
 {{- $records = append $records "etcd-record" }}
 {{- end }}
 {{- $record := include "pilothouse.rule" (list $ "" "configmaps" $records (list "get" "create" "patch" "update")) }}

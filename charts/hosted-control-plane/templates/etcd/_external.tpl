@@ -2,16 +2,20 @@
 {{- define "pilothouse.externalEtcdErrors" -}}
 {{- $errors := list -}}
 {{- $etcd := .Values.etcd -}}
-{{- if $etcd.external.endpoints -}}
-{{- range $index, $url := $etcd.external.endpoints -}}
+{{- if ($etcd.external).endpoints -}}
+{{- range $index, $url := ($etcd.external).endpoints -}}
 {{- $label := "[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?" -}}
 {{- $pattern := printf `^https://(%s(\.%s)*|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}$` $label $label -}}
 {{- if or (not (regexMatch $pattern $url)) (include "pilothouse.externalAddressError" (trimPrefix "https://" $url)) -}}
 {{- $errors = append $errors (printf "etcd.external.endpoints[%d] is not the URL of a member. Use https://HOST:PORT." $index) -}}
 {{- end -}}
 {{- end -}}
-{{- if not $etcd.external.secretName -}}
+{{- if not ($etcd.external).secretName -}}
 {{- $errors = append $errors "An external etcd needs a client certificate. Set etcd.external.secretName to a Secret with tls.crt, tls.key and ca.crt." -}}
+{{- end -}}
+{{- /* This lookup never changes the output, so tools that render without a cluster get the same objects. */ -}}
+{{- if and .Release.IsUpgrade (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "pilothouse.name" (list . "etcd"))) -}}
+{{- $errors = append $errors "This release has its own etcd, which the upgrade would delete. Remove etcd.external, or install a new release." -}}
 {{- end -}}
 {{- /* Templates cannot read the defaults of values.yaml, so this repeats them. */ -}}
 {{- range $key, $isSet := dict
@@ -41,7 +45,7 @@
 {{- if not .Values.keepStateOnUninstall -}}
 {{- $errors = append $errors "An uninstall would delete the keys but leave their data in the external etcd. Set keepStateOnUninstall to true. Never add etcd.external to an existing release: that would delete its etcd volumes." -}}
 {{- end -}}
-{{- else if or $etcd.external.prefix $etcd.external.secretName -}}
+{{- else if or ($etcd.external).prefix ($etcd.external).secretName -}}
 {{- $errors = append $errors "An external etcd needs an address. Set etcd.external.endpoints, or remove the other etcd.external values." -}}
 {{- end -}}
 {{ toYaml $errors }}

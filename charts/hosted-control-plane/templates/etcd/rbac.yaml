@@ -1,4 +1,4 @@
-{{- if not .Values.etcd.external.endpoints }}
+{{- if not (.Values.etcd.external).endpoints }}
 {{- $record := include "pilothouse.rule" (list $ "" "configmaps" (list "etcd-record") (list "get" "create" "patch" "update")) }}
 {{- if .Values.restore.url }}
 {{- $record = list $record (include "pilothouse.rule" (list $ "" "configmaps" (list "restore") (list "get" "update"))) | join "\n" }}

@@ -1,4 +1,4 @@
-{{- if not .Values.etcd.external.endpoints }}
+{{- if not (.Values.etcd.external).endpoints }}
 {{- /* The Service for clients. It routes to ready members. */}}
 apiVersion: v1
 kind: Service

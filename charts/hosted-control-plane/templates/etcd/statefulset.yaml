@@ -1,4 +1,4 @@
-{{- if not .Values.etcd.external.endpoints }}
+{{- if not (.Values.etcd.external).endpoints }}
 {{- $metricsPort := include "pilothouse.etcdMetricsPort" . | int }}
 {{- $etcd := .Values.etcd }}
 {{- $tag := printf "%s-0" $etcd.version }}

@@ -13,7 +13,7 @@
 {{- $rules = append $rules . }}
 {{- end }}
 {{- end }}
-{{- if not (and $.Values.etcd.external.endpoints (eq .name "pilothouse.etcd")) }}
+{{- if not (and ($.Values.etcd.external).endpoints (eq .name "pilothouse.etcd")) }}
 {{- $groups = append $groups (dict "name" .name "rules" $rules) }}
 {{- end }}
 {{- end }}

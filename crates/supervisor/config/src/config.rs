@@ -52,6 +52,7 @@ pub struct Config {
     pub cluster_name: Option<String>,
     pub instance: Instance,
     pub credentials: Credentials,
+    #[serde(deserialize_with = "crate::scalars::by_name")]
     pub peers: BTreeMap<Component, Peer>,
     pub state: State,
     pub management: Management,

@@ -1,12 +1,13 @@
 //! Values that are written as strings: durations, sizes and addresses. No I/O.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 use std::time::Duration;
 
 use pki_certificates::{InvalidName, SubjectAltName};
-use serde::de::Error as _;
+use serde::de::{Error as _, IntoDeserializer as _};
 use serde::{Deserialize, Deserializer};
 
 /// The longest duration, about 5,000 years. X.509 dates end with the year 9999.
@@ -25,6 +26,23 @@ impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for Text<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?.parse().map(Self).map_err(D::Error::custom)
     }
+}
+
+/// Deserializes a map with enum keys. `serde_path_to_error` records only keys that are read as strings.
+pub(crate) fn by_name<'de, D, K, V>(deserializer: D) -> Result<BTreeMap<K, V>, D::Error>
+where
+    D: Deserializer<'de>,
+    K: Deserialize<'de> + Ord,
+    V: Deserialize<'de>,
+{
+    #[derive(PartialEq, Eq, PartialOrd, Ord)]
+    struct Name<K>(K);
+    impl<'de, K: Deserialize<'de>> Deserialize<'de> for Name<K> {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            K::deserialize(String::deserialize(deserializer)?.into_deserializer()).map(Self)
+        }
+    }
+    Ok(BTreeMap::deserialize(deserializer)?.into_iter().map(|(Name(key), value)| (key, value)).collect())
 }
 
 /// A duration with a unit, such as `30s`, `1h30m` or `7d`.

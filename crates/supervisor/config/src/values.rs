@@ -150,6 +150,7 @@ pub struct CloudControllerManager {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct CertificateAuthority {
+    #[serde(deserialize_with = "crate::scalars::by_name")]
     pub lifetimes: BTreeMap<Profile, Period>,
     pub service_account_algorithm: Option<TokenAlgorithm>,
     pub rotation: Rotation,

@@ -94,6 +94,15 @@ async fn namespace_admin_can_install_upgrade_and_uninstall() {
     management.pods("small", 7).await;
     management.helm(HELM, "install bare", Some(&chart()), &[chart().join("tests/scenarios/bare.yaml")]);
     management.pods("bare", 3 + 2 + 2 + 2 + 2 + 1).await;
+    // Without this rejection, the upgrade would delete etcd.
+    let switch = Command::new(std::env::var_os(HELM).expect("the path of Helm is set"))
+        .args(["upgrade", "bare", "--namespace=tenants", "--kube-as-user", TENANT])
+        .arg(chart())
+        .arg("--set=etcd.external.endpoints={https://etcd.example:2379},etcd.external.secretName=client")
+        .env("KUBECONFIG", management.plane.kubeconfig())
+        .output()
+        .expect("it starts");
+    assert!(String::from_utf8_lossy(&switch.stderr).contains("has its own etcd"), "{switch:?}");
     management.helm(HELM, "install custom", Some(&example()), &[]);
     management.pods("custom", 4).await;
 }

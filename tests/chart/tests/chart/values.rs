@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use chart_tests::{Process, Rendered, read_chart_file, strings};
+use chart_tests::{Process, Rendered, read_chart_file};
 use pki_certificates::Profile;
 use serde_json::{Map, Value, json};
 use supervisor_config::Document;
@@ -156,7 +156,8 @@ fn null_values_are_accepted_or_rejected_by_name() -> Result<()> {
 fn schema_lists_exactly_the_certificate_profiles() -> Result<()> {
     let schema = read_chart_file(CHART, "values.schema.json")?;
     let lifetimes = &schema["properties"]["certificateAuthority"]["properties"]["lifetimes"];
-    assert_eq!(strings(&lifetimes["propertyNames"]["enum"]), Profile::ALL.map(Profile::name));
+    let names = lifetimes["properties"].as_object().into_iter().flat_map(Map::keys).map(String::as_str);
+    assert_eq!(names.collect::<BTreeSet<_>>(), Profile::ALL.map(Profile::name).into());
     Ok(())
 }
 
