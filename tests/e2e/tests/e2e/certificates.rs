@@ -134,7 +134,7 @@ async fn expiries(plane: &ControlPlane, profiles: &[&str]) -> BTreeMap<String, B
 }
 
 fn profiles(lifetimes: &[&'static str]) -> Vec<&'static str> {
-    lifetimes.iter().filter_map(|argument| argument.split_once('=')).map(|(profile, _)| profile).collect()
+    lifetimes.iter().map(|argument| argument.rsplit(['.', '=']).nth(1).unwrap()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
