@@ -64,6 +64,7 @@ invalid:
   # Unknown keys.
   bogus: [1]
   etcd.replica: [1]
+  etcd.storage.sise: [1]
   certificateAuthority.lifetimes.bogus: [72h]
   addons.kubeProxy.replicas: [1]
   # The chart and `pilothouse up` derive these.

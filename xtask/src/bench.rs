@@ -121,7 +121,7 @@ struct Restore {
     #[arg(long, default_value_t = 3, value_name = "COUNT")]
     rounds: u32,
     /// Directory with an earlier build of the Pilothouse binaries, with the same profile. That build
-    /// writes the backup, and is measured too.
+    /// writes the backup, and is measured too. Its `pilothouse up` must accept --set.
     #[arg(long, value_name = "DIR")]
     other_binaries: Option<PathBuf>,
     /// The name of that build on the page.

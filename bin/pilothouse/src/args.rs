@@ -21,7 +21,7 @@ use self::selection::{
 };
 pub(crate) use self::up::UpArguments;
 
-/// Run a highly available Kubernetes control plane on this machine
+/// Run Kubernetes control planes on this machine, and manage those installed with Helm
 ///
 /// Pilothouse runs the upstream etcd and Kubernetes binaries, issues their certificates and restarts
 /// them when they fail. Start with `pilothouse up --detach`.
@@ -56,7 +56,7 @@ pub(crate) enum Action {
     ///
     /// Run `eval "$(pilothouse env)"` to use kubectl and pilothouse in the current shell.
     ///
-    /// With --release, KUBECONFIG is a new, private file from `kubeconfig --ttl`. Later commands with
+    /// With --release, KUBECONFIG names a new, short-lived kubeconfig. Later commands with
     /// --release in that shell still use the management cluster.
     Env {
         /// Time until the kubeconfig of a release expires. The minimum is 10m
@@ -132,7 +132,7 @@ pub(crate) enum Action {
     /// Rotate the service account key, the encryption key or the CAs, or revoke admin kubeconfigs
     /// while the control plane runs
     ///
-    /// The command starts the rotation and returns. Follow its progress with `pilothouse status`.
+    /// The command starts the rotation and returns. `pilothouse wait` returns when it is complete.
     /// Components restart one replica at a time. An interrupted rotation resumes at the next start.
     ///
     /// With --release, nothing is changed: the command prints the value and the Helm command that

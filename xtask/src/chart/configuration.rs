@@ -29,7 +29,7 @@ etcd-supervisor run -f etcd.yaml --set etcd.quota=4Gi -- /usr/local/bin/etcd
 | `--set-json KEY=JSON` | `--set-json 'state.trust={"object": "demo-trust"}'`, or a whole JSON object without `KEY=` |
 | `--set KEY=VALUE` | `--set 'network.podSubnets={10.0.0.0/16,fd00::/56}'`. List indexes are not supported. |
 
-- You can repeat each flag. As in Helm, a lower row of the table overrides a higher one.
+- You can repeat each flag. As in Helm, `--set` overrides `--set-json`, which overrides `-f`.
 - Maps are merged. Lists are replaced.
 - `null` empties a list, and removes an entry from a map such as `featureGates`. For any other key,
   it selects the default.
@@ -51,7 +51,8 @@ with [code 78](exit-codes.md). It starts no child, contacts no peer and reads no
 | `certificate-authority` in a cluster | `management.release` and `instance.podUID` |
 | `certificate-authority` on one machine | `state.authority.directory`, `state.authority.callersDirectory` and `state.trust.path` |
 
-The first four rows also need certificates. Set `peers.certificate-authority.url` and `state.trust`,
+The supervisors, `cluster-bootstrap` and `etcd-backup run` also need certificates.
+Set `peers.certificate-authority.url` and `state.trust`,
 or [provide files](../how-to/write-a-custom-chart.md#provide-certificates-as-files) in
 `credentials.files`. `etcd-backup run` always needs the certificate authority.
 

@@ -94,7 +94,10 @@ fn summarize(
         nodes: status.instances.iter().find_map(|it| it.signals.nodes),
         reason: unready
             .or(service.filter(|_| backup != "OK"))
-            .map(|it| format!("{}: {}", it.name, it.reason))
+            .map(|it| {
+                let seen = it.last_observation.iter().find(|seen| **seen != it.reason);
+                format!("{}: {}: {}{}", it.name, it.state, it.reason, seen.map(|it| format!(": {it}")).unwrap_or_default())
+            })
             .unwrap_or_default(),
         health,
         backup,

@@ -141,7 +141,7 @@ fn print_notices(request: &UpRequest, values: &Values, exists: bool) -> Result<(
     let (config, unused) = (&values.config, values.without_effect(&request.values)?.join(", "));
     if !unused.is_empty() {
         print_stderr(&format!(
-            "Note: these values apply only to Pods, or to a feature that is off: {unused}."
+            "Note: these values are ignored, because they apply only to Pods, or to a feature that is off: {unused}."
         ));
     }
     if exists
@@ -162,7 +162,7 @@ fn print_notices(request: &UpRequest, values: &Values, exists: bool) -> Result<(
     }
     if !exists && config.etcd.external.is_shared() {
         print_stderr(
-            "Note: by default, these API servers do not compact etcd. Run it with --auto-compaction-retention=5m.",
+            "Note: by default, these API servers do not compact etcd. Run etcd with --auto-compaction-retention=5m.",
         );
     }
     if config.hibernation.after.is_some_and(|after| after.0 <= FIRST_COMPACTION)

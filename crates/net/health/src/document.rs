@@ -198,7 +198,7 @@ pub struct NodesOnOldAuthority {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts in a fixed format")]
 pub struct Signals {
     /// The format version, currently 1. It rises when the type or meaning of a signal changes, or the
-    /// meaning of `keyGenerations` or `authorities`. Readers of another version use none of them
+    /// meaning of `keyGenerations` or `authorities`. A reader ignores all three if it does not know the version
     /// ([ADR 55](../decisions/0055-type-what-crosses-a-boundary.md)).
     pub version: u32,
     /// Whether the instance is the leader. Null if the component has no leader or it is unknown.

@@ -13,7 +13,7 @@ const MAX_FILE_SIZE: u64 = 1024 * 1024;
 
 /// Helm's flags for values.
 #[derive(Debug, Clone, Default, clap::Args)]
-#[command(next_help_heading = "Configuration (keys: docs/reference/configuration.md)")]
+#[command(next_help_heading = "Configuration (keys: values.md and configuration.md in docs/reference)")]
 pub struct ValueArguments {
     /// Read settings from a YAML file in the format of the chart's values (repeatable)
     #[arg(short = 'f', long, value_name = "FILE")]

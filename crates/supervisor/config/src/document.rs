@@ -108,8 +108,11 @@ impl Document {
     /// Returns the document with defaults, and without the keys that apply only to Pods.
     pub(crate) fn resolved(&self) -> Result<Value, ConfigError> {
         reject_private_keys(&self.0, "")?;
-        let mut keys = self.0.clone();
-        resolve(&mut keys, &Self::defaults()?.0, "", &mut Vec::new());
+        let (mut keys, defaults, mut pod_only) = (self.0.clone(), Self::defaults()?, Vec::new());
+        resolve(&mut keys, &defaults.0, "", &mut pod_only);
+        for key in pod_only {
+            reject_unknown_keys(self.get(&key), defaults.get(&key), &key)?;
+        }
         Ok(keys.into())
     }
 }
@@ -173,6 +176,18 @@ fn key_outside(keys: &Map<String, Value>, parent: &str, allowed: &[&str]) -> Opt
 fn is_pod_only(parent: &str, name: &str) -> bool {
     let matches = |pattern: &str| pattern == parent || (pattern == "*" && !parent.contains('.'));
     POD_ONLY.iter().any(|(pattern, names)| matches(pattern) && names.contains(&name))
+}
+
+/// Finds misspelled keys in a value that has no type. Maps that take any key are not checked.
+fn reject_unknown_keys(given: Option<&Value>, default: Option<&Value>, key: &str) -> Result<(), ConfigError> {
+    let (Some(Value::Object(given)), Some(Value::Object(known))) = (given, default) else { return Ok(()) };
+    if known.is_empty() || ["global", "resources", "labels", "annotations"].iter().any(|it| key.ends_with(it)) {
+        return Ok(());
+    }
+    given.iter().try_for_each(|(name, value)| {
+        ensure(known.contains_key(name), join(key, name), "unknown key; see docs/reference/values.md")?;
+        reject_unknown_keys(Some(value), known.get(name), &join(key, name))
+    })
 }
 
 /// An identity is easily mistaken for a recipient or a file name. It must not reach a log or a file.

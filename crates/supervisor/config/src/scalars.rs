@@ -75,7 +75,7 @@ impl TryFrom<String> for Bytes {
             |units: [&str; 5], base: u64| Some(base.pow(units.iter().position(|it| *it == unit)? as u32));
         let factor = power(["", "k", "M", "G", "T"], 1000).or(power(["", "Ki", "Mi", "Gi", "Ti"], 1024));
         let bytes = factor.and_then(|factor| factor.checked_mul(number.parse().ok()?));
-        bytes.map(Self).ok_or(InvalidScalar("a whole size, such as 2Gi or 500M"))
+        bytes.map(Self).ok_or(InvalidScalar("a size without decimals, such as 2Gi or 500M"))
     }
 }
 

@@ -95,7 +95,7 @@ pub(crate) const RESERVED: Reserved = &[
     ("trusted-ca-file", FILE),
     (
         "client-cert-auth",
-        Reservation::because("without it, any client that reaches the port can read and write every object"),
+        Reservation::because("the supervisor always sets it, so that no unknown client can read and write every object"),
     ),
     ("auto-tls", FILE),
     ("peer-cert-file", FILE),
@@ -105,7 +105,7 @@ pub(crate) const RESERVED: Reserved = &[
     ("peer-trusted-ca-file", FILE),
     (
         "peer-client-cert-auth",
-        Reservation::because("without it, any client that reaches the port can act as a member"),
+        Reservation::because("the supervisor always sets it, so that no unknown client can act as a member"),
     ),
     ("peer-auto-tls", FILE),
     (
