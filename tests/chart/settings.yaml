@@ -217,6 +217,8 @@ invalidForAProcess:
   etcd:
     - [state.clusterRecord, --set=state.clusterRecord=null]
     - [instance.addresses, --set=instance.addresses=null]
+    - [restore.required, "--set=restore.required=false,restore.url=/backups"]
+    - [etcd.supervision.leaderShutdownDelay, --set=etcd.supervision.leaderShutdownDelay=1s]
     - [peers.etcd.bogus, --set=peers.etcd.bogus=1]
     - [peers.bogus, --set=peers.bogus.single=true]
     - [etcd.storage, --set=etcd.storage.size=1Gi]

@@ -153,13 +153,16 @@ fn directories(
     directory: PathBuf,
 ) -> Result<Directories, ConfigError> {
     // Ignoring these keys would create new CAs in place of the requested ones.
-    for (secret, key) in
-        [(&import.secret_name, "import.secretName"), (&restore.identity_secret, "restore.identitySecret")]
-    {
+    for (is_unset, key) in [
+        (import.secret_name.is_none(), "import.secretName"),
+        (import.directory.is_none(), "import.directory"),
+        (restore.identity_secret.is_none(), "restore.identitySecret"),
+        (restore.url.is_none(), "restore.url"),
+    ] {
         ensure(
-            secret.is_none(),
+            is_unset,
             key,
-            "a Secret needs management.release; on one machine, use `pilothouse up`",
+            "this process takes keys only from a Secret, which needs management.release; on one machine, use `pilothouse up`",
         )?;
     }
     let mut instances = Vec::new();

@@ -267,8 +267,8 @@ fn keys_for_directories_and_for_a_release_are_mutually_exclusive() {
     for key in ["callersDirectory", "desiredKeysFile", "kubeconfig"] {
         rejects(&format!("{release},state.authority.{key}=a"), "state.authority: cannot be used with");
     }
-    for key in ["import.secretName", "restore.identitySecret"] {
-        rejects(&format!("{local},{key}=a"), &format!("{key}: a Secret needs management.release"));
+    for key in ["import.directory", "restore.url", "import.secretName", "restore.identitySecret"] {
+        rejects(&format!("{local},{key}=a"), &format!("{key}: this process takes keys only from a Secret"));
     }
     rejects("management.release=demo", "instance.podUID");
     rejects(local, "state.authority.callersDirectory");

@@ -11,6 +11,9 @@ use supervisor_config::{Document, ValueArguments};
 
 use super::selection::{DownloadArguments, Selection, own_directory, positive_duration};
 
+/// Largest size, in bytes, of the merged values that `--detach` passes on.
+const MAX_VALUES_SIZE: u64 = 1024 * 1024;
+
 #[derive(Debug, Args)]
 pub(crate) struct UpArguments {
     /// Run in the background, and return when the control plane is ready
@@ -19,7 +22,8 @@ pub(crate) struct UpArguments {
     /// Longest time that --detach waits for readiness
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = positive_duration)]
     pub(crate) timeout: Duration,
-    /// Validate the values, and print them merged with the saved ones. Starts and saves nothing
+    /// Validate the values, and print them merged with the saved ones. Starts and saves nothing, and
+    /// checks neither the binaries nor an external etcd
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Marks the background process that --detach starts, and names the file with its values
@@ -83,10 +87,9 @@ impl UpArguments {
 
     fn document(&self) -> Result<Document, PrepareError> {
         if let Some(file) = &self.background {
-            let values =
-                ValueArguments { values: vec![file.clone()], ..ValueArguments::default() }.document();
+            let text = base_fs::read_private(file, MAX_VALUES_SIZE)?;
             base_fs::remove_file(file)?;
-            return Ok(values?);
+            return Ok(Document::parse(&String::from_utf8_lossy(&text), "--background")?);
         }
         let (mut values, given) = (self.values.document()?, &self.shortcuts);
         let addresses = |it: &str| Some(it).into_iter().filter(|it| *it != "none").collect();

@@ -73,8 +73,8 @@ fn summarize(
         Err(error) => return Summary { reason: base_telemetry::error_chain(&error), ..unknown },
     };
     let servers = || status.of(Component::KubeApiserver);
-    let unready = status.instances.iter().find(|it| !it.ready);
-    let health = match unready {
+    let failing = status.instances.iter().find(|it| !it.ready || !it.rejected_files.is_empty());
+    let health = match failing {
         None if servers().next().is_none() => "Unavailable",
         None if servers().all(|it| it.state == State::Asleep.to_string()) => "Asleep",
         None => "Ready",
@@ -92,11 +92,18 @@ fn summarize(
     Summary {
         versions: servers().filter_map(|it| it.signals.kubernetes_version.clone()).collect(),
         nodes: status.instances.iter().find_map(|it| it.signals.nodes),
-        reason: unready
+        reason: failing
             .or(service.filter(|_| backup != "OK"))
             .map(|it| {
-                let seen = it.last_observation.iter().find(|seen| **seen != it.reason);
-                format!("{}: {}: {}{}", it.name, it.state, it.reason, seen.map(|it| format!(": {it}")).unwrap_or_default())
+                let seen =
+                    it.rejected_files.iter().chain(&it.last_observation).find(|seen| **seen != it.reason);
+                format!(
+                    "{}: {}: {}{}",
+                    it.name,
+                    it.state,
+                    it.reason,
+                    seen.map(|it| format!(": {it}")).unwrap_or_default()
+                )
             })
             .unwrap_or_default(),
         health,

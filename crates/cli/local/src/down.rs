@@ -75,6 +75,15 @@ pub async fn down(
         }
         Err(error) => return Err(error.into()),
     };
+    let external =
+        manifest.as_ref().map(|it| &it.settings.config().etcd.external).filter(|it| it.is_enabled());
+    let removed = match external {
+        Some(etcd) => format!(
+            "its keys are removed. To remove its data from the external etcd, run `etcdctl del --prefix {}/`",
+            etcd.prefix()
+        ),
+        None => "all its data is removed".to_owned(),
+    };
     let plan = manifest.map(|manifest| Plan::recorded(&manifest, paths));
     let was_running = holder.is_some();
     if let Some(holder) = holder {
@@ -91,7 +100,7 @@ pub async fn down(
     if purge {
         // This creates at most the lock file, if a first start failed very early.
         StateDirectory::open_or_create(paths.clone(), name)?.remove()?;
-        display.message(&format!("The control plane {name} {stopped} and all its data is removed."));
+        display.message(&format!("The control plane {name} {stopped} and {removed}."));
     } else {
         display.message(&format!(
             "The control plane {name} {stopped}; its data is kept in {}.",

@@ -12,7 +12,7 @@ use crate::ports::PortBlock;
 use crate::values::Values;
 
 /// The version of the state directory layout that this code supports.
-pub const FORMAT_VERSION: u32 = 1;
+pub const FORMAT_VERSION: u32 = 2;
 
 /// The content of `pilothouse.json`, which identifies a state directory.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

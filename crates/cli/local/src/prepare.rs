@@ -240,6 +240,10 @@ fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Val
         document.remove(VERSION);
     }
     document.merge(request.values.clone());
+    // These have done their work, and a values file may not contain them.
+    for section in document.reset_sections(&Document::defaults()?) {
+        document.remove(&section);
+    }
     make_paths_absolute(&mut document, &absolute(".".into()));
     let values = Values::checked(document)?;
     if let Some(release) = release(&values.saved)? {

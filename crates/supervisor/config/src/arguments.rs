@@ -31,22 +31,30 @@ impl ValueArguments {
     /// Reads the files and merges all values in Helm's order.
     pub fn document(&self) -> Result<Document, ConfigError> {
         let defaults = Document::defaults()?;
-        let files = self.values.iter().map(|path| read(path));
+        let files = self.values.iter().map(|path| read(path, &defaults));
         let json = self.set_json.iter().map(|text| parse_set_json(text));
         let mut document = Document::default();
         for later in files.chain(json).chain(self.set.iter().map(|text| parse_set(text, &defaults))) {
-            document.merge(later?);
+            document.add(later?, &defaults)?;
         }
         Ok(document)
     }
 }
 
 /// Also reads pipes, such as `/dev/stdin`.
-fn read(path: &Path) -> Result<Document, ConfigError> {
+fn read(path: &Path, defaults: &Document) -> Result<Document, ConfigError> {
     let (name, mut text) = (path.display().to_string(), String::new());
     let size = File::open(path)
         .and_then(|file| file.take(MAX_FILE_SIZE + 1).read_to_string(&mut text))
         .map_err(|error| ConfigError::new(&name, format!("cannot read the values file: {error}")))?;
     ensure(size as u64 <= MAX_FILE_SIZE, &name, "a values file can have at most 1 MiB")?;
-    Document::parse(&text, &name)
+    let document = Document::parse(&text, &name)?;
+    // A heading whose keys are all commented out is null, and would erase what `pilothouse up` has saved.
+    match document.reset_sections(defaults).first() {
+        Some(key) => Err(ConfigError::new(
+            key,
+            format!("this section of {name} is empty; remove it, or reset it with --set {key}=null"),
+        )),
+        None => Ok(document),
+    }
 }

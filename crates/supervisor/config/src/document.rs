@@ -46,7 +46,9 @@ pub struct Document(pub Map<String, Value>);
 impl Document {
     /// Parses YAML or JSON. Errors name `source`, such as the file.
     pub fn parse(text: &str, source: &str) -> Result<Self, ConfigError> {
-        let parsed = serde_saphyr::from_str(text).map_err(|error| {
+        // Helm reads 0644 as octal.
+        let options = serde_saphyr::options! { legacy_octal_numbers: true };
+        let parsed = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
             // The snippet would quote lines of a file that may hold secrets.
             ConfigError::new(source, format!("invalid YAML: {}", error.without_snippet()))
         })?;
@@ -90,6 +92,23 @@ impl Document {
     /// Adds the keys of `later`. Maps are merged, and all other values are replaced.
     pub fn merge(&mut self, later: Self) {
         merge(&mut self.0, later.0);
+    }
+
+    /// Like [`Self::merge`], but fails if that would cancel the reset of a section.
+    pub(crate) fn add(&mut self, later: Self, defaults: &Self) -> Result<(), ConfigError> {
+        for key in self.reset_sections(defaults) {
+            let problem =
+                "this section is both null and given keys; set the keys to reset to null one by one";
+            ensure(!later.get(&key).is_some_and(Value::is_object), key, problem)?;
+        }
+        self.merge(later);
+        Ok(())
+    }
+
+    /// Returns the sections that are `null`, which resets all of their keys.
+    #[must_use]
+    pub fn reset_sections(&self, defaults: &Self) -> Vec<String> {
+        reset_sections(&self.0, &defaults.0, "")
     }
 
     /// Returns the keys that apply only to Pods and differ from their defaults.
@@ -165,6 +184,19 @@ fn resolve(
     }
 }
 
+fn reset_sections(given: &Map<String, Value>, defaults: &Map<String, Value>, parent: &str) -> Vec<String> {
+    let sections = given.iter().filter(|(name, _)| *name != "resources" && !is_pod_only(parent, name));
+    sections
+        .flat_map(|(name, value)| match (value, defaults.get(name)) {
+            (Value::Null, Some(Value::Object(keys))) if !keys.is_empty() => vec![join(parent, name)],
+            (Value::Object(inner), Some(Value::Object(keys))) => {
+                reset_sections(inner, keys, &join(parent, name))
+            }
+            _ => Vec::new(),
+        })
+        .collect()
+}
+
 fn key_outside(keys: &Map<String, Value>, parent: &str, allowed: &[&str]) -> Option<String> {
     keys.iter().find_map(|(name, value)| match (join(parent, name), value) {
         (key, _) if allowed.contains(&key.as_str()) => None,
@@ -181,7 +213,8 @@ fn is_pod_only(parent: &str, name: &str) -> bool {
 /// Finds misspelled keys in a value that has no type. Maps that take any key are not checked.
 fn reject_unknown_keys(given: Option<&Value>, default: Option<&Value>, key: &str) -> Result<(), ConfigError> {
     let (Some(Value::Object(given)), Some(Value::Object(known))) = (given, default) else { return Ok(()) };
-    if known.is_empty() || ["global", "resources", "labels", "annotations"].iter().any(|it| key.ends_with(it)) {
+    if known.is_empty() || ["global", "resources", "labels", "annotations"].iter().any(|it| key.ends_with(it))
+    {
         return Ok(());
     }
     given.iter().try_for_each(|(name, value)| {

@@ -25,7 +25,7 @@ pub(crate) fn parse_set(mut rest: &str, defaults: &Document) -> Result<Document,
                 text => scalar(text),
             }
         };
-        document.merge(nested(path, value));
+        document.add(nested(path, value), defaults)?;
         if rest.is_empty() {
             return Ok(document);
         }

@@ -1,5 +1,6 @@
 //! Tests of parsing and merging. The table in `tests/chart` covers the validation rules.
 
+use std::io::Write as _;
 use std::time::Duration;
 
 use base_names::Component;
@@ -44,6 +45,7 @@ fn errors_name_the_key_and_do_not_quote_the_value() {
         ("etcd.replica=hunter2", "etcd.replica: unknown key; use one of `replicas`"),
         ("network.image=hunter2", "network.image: unknown key"),
         ("etcd.replicas=hunter2", "etcd.replicas: expected a whole number"),
+        ("etcd=null,etcd.replicas=1", "etcd: this section is both null and given keys"),
         ("etcd=hunter2", "etcd: expected a map"),
         ("etcd.quota=1.5Gi", "etcd.quota: expected a size"),
         ("etcd.quota=99999999999Ti", "etcd.quota: expected a size"),
@@ -81,6 +83,20 @@ fn null_empties_lists_removes_entries_and_resets_other_values() {
     assert_eq!((config.etcd.replicas, config.backup.retention.0), (3, Duration::from_hours(7 * 24)));
     assert_eq!(config.addons.core_dns.resources.unwrap().keys().collect::<Vec<_>>(), ["requests"]);
     assert_eq!(json!(config.nodes.kubelet_configuration), json!({"clusterDNS": null}));
+}
+
+#[test]
+fn a_file_has_octal_numbers_and_no_empty_sections() {
+    let read = |text: &str| {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        file.write_all(text.as_bytes()).unwrap();
+        ValueArguments { values: vec![file.path().into()], ..ValueArguments::default() }.document()
+    };
+    assert_eq!(read("mode: 0644").unwrap().0["mode"], 0o644);
+    assert_eq!(
+        read("apiServer:\n  encryption:\n    # resources: []").unwrap_err().key,
+        "apiServer.encryption"
+    );
 }
 
 #[test]

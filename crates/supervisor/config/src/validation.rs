@@ -61,6 +61,14 @@ impl Config {
         if component == Component::KubeControllerManager {
             subnets::pod_subnets(&self.network, arguments)?;
         }
+        if component == Component::Etcd {
+            let expects_data = self.restore.url.is_some()
+                || self.import.await_snapshot
+                || self.import.snapshot_file.is_some();
+            let problem = "etcd would start empty; set it to true, and provide the data with `etcd-backup restore` or \
+                           `etcd-supervisor recover`";
+            ensure(self.restore.required || !expects_data, "restore.required", problem)?;
+        }
         if component == Component::KubeApiserver {
             external_etcd::check_client(self, arguments)?;
             let problem = "missing; set it, or remove peers.kube-apiserver.hibernates";
@@ -125,6 +133,12 @@ fn sections(config: &Config) -> Checked {
             supervision.max_crashes != Some(0),
             format_args!("{section}.supervision.maxCrashes"),
             "use at least 1",
+        )?;
+        ensure(
+            supervision.leader_shutdown_delay.is_none()
+                || !["etcd", "apiServer", "konnectivity"].contains(&section),
+            format_args!("{section}.supervision.leaderShutdownDelay"),
+            "only the controller managers and the scheduler have this key; remove it",
         )?;
         positive(supervision.liveness_timeout, format_args!("{section}.supervision.livenessTimeout"))?;
         positive(supervision.startup_timeout, format_args!("{section}.supervision.startupTimeout"))?;

@@ -95,7 +95,9 @@ pub(crate) const RESERVED: Reserved = &[
     ("trusted-ca-file", FILE),
     (
         "client-cert-auth",
-        Reservation::because("the supervisor always sets it, so that no unknown client can read and write every object"),
+        Reservation::because(
+            "the supervisor always sets it, so that no unknown client can read and write every object",
+        ),
     ),
     ("auto-tls", FILE),
     ("peer-cert-file", FILE),

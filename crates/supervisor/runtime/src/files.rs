@@ -31,7 +31,7 @@ use crate::context::{Credentials, Paths};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Largest file, in bytes.
 const MAX_FILE_SIZE: u64 = 256 * 1024;
-/// A child that has been unready for this long gets any valid files, because they may repair it.
+/// A child that has been unready for this long gets any valid certificates, which may repair it.
 const PROTECTED_FOR: Duration = Duration::from_mins(5);
 /// A file in the runtime directory that tells the next container that the copies have worked.
 const WAS_READY: &str = "was-ready";
@@ -177,7 +177,9 @@ impl FileSource {
         let bundle = authority.map(|it| self.copies(Changed::Bundle(it)).concat()).unwrap_or_default();
         let signed = self.inputs.iter().map(|it| it.input.item).filter(|it| authority_of(*it) == authority);
         let (status, on_disk) = (self.registry.document(), bundle_fingerprints(bundle.as_bytes()).ok());
-        let is_protected = self.last_ready.is_some_and(|at| at.elapsed() < PROTECTED_FOR);
+        // An outage of etcd also makes a child unready, and the copy of a key may be the last one.
+        let is_key = matches!(item, Changed::Keys(_));
+        let is_protected = self.last_ready.is_some_and(|at| is_key || at.elapsed() < PROTECTED_FOR);
         Current {
             in_use: if is_protected { self.copies(item) } else { Vec::new() },
             bundle,

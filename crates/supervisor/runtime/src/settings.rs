@@ -36,7 +36,7 @@ impl Settings {
             ensure(!own.is_empty(), "instance.addresses", "missing; set it to the Pod's status.podIPs")?;
             Replicas::Service { service: service.into(), own }
         } else if peer.replicas.is_empty() {
-            Replicas::Discovered(tokio::sync::watch::Sender::default())
+            Replicas::Discovered(tokio::sync::watch::Sender::new(Some(Vec::new())))
         } else {
             let others = peer.replicas.iter().filter(|it| it.name != instance);
             Replicas::Listed(others.filter_map(Replica::health_url).collect())

@@ -232,14 +232,14 @@ async fn down_during_startup_works_and_a_damaged_state_directory_is_reported() {
     drop(taken);
 
     let named = manifest.to_str().unwrap();
-    for damaged in [&good[..good.len() / 2], "", "{\"formatVersion\": 1, \"name\": \"test\"}"] {
+    for damaged in [&good[..good.len() / 2], "", "{\"formatVersion\": 2, \"name\": \"test\"}"] {
         fs::write(&manifest, damaged).unwrap();
         assert_up_fails(&[], &state, 1, &[named, "damaged", "restore it from a copy"]).await;
         for command in [&["status"][..], &["down"], &["down", "--purge"]] {
             assert_fails(command, &state, 1, &[named, "damaged"]).await;
         }
     }
-    fs::write(&manifest, good.replace("\"formatVersion\": 1", "\"formatVersion\": 7")).unwrap();
+    fs::write(&manifest, good.replace("\"formatVersion\": 2", "\"formatVersion\": 7")).unwrap();
     let wanted = [state.to_str().unwrap(), "format version 7", "use the pilothouse that created it"];
     assert_up_fails(&[], &state, 1, &wanted).await;
     assert_fails(&["down", "--purge"], &state, 1, &wanted).await;

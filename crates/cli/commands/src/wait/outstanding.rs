@@ -15,6 +15,8 @@ pub(super) fn rollout(status: &ControlPlaneStatus) -> Vec<String> {
             let seen = it.last_observation.iter().find(|seen| **seen != it.reason);
             let seen = seen.map(|seen| format!(" (last seen: {seen})")).unwrap_or_default();
             lines.push(format!("{}: {}{seen}", it.name, it.reason));
+        } else if let Some(problem) = it.rejected_files.first() {
+            lines.push(format!("{}: {problem}", it.name));
         } else if it.signals.restart_pending {
             lines.push(format!("{}: a restart is pending", it.name));
         } else if it.component == Component::CertificateAuthority && applied(it).is_none() {
@@ -118,6 +120,7 @@ mod tests {
             ))),
             "api: not observed"
         );
+        assert!(after(|it| it.instances[0].rejected_files.push("tls.crt".into())).contains("tls.crt"));
         assert!(after(|it| it.replicas.clear()).contains("from 1 to 0 Pods"));
         assert!(after(|it| it.instances[0].signals.restart_pending = true).contains("restart"));
     }

@@ -59,11 +59,11 @@ fn the_directory_of_another_name_is_rejected() {
 fn other_formats_and_damaged_manifests_are_rejected() {
     let parent = TempDir::new().unwrap();
     let paths = made(&parent, "first");
-    base_fs::write_private(&paths.manifest(), br#"{"formatVersion": 2, "name": "first", "new": true}"#)
+    base_fs::write_private(&paths.manifest(), br#"{"formatVersion": 1, "name": "first", "new": true}"#)
         .unwrap();
     let error = read_manifest(&paths, &name("first")).unwrap_err();
-    assert!(matches!(error, StateError::OtherFormat { found: 2, .. }), "{error}");
-    for broken in [&b"{\"formatVersion\": 1, \"na"[..], b"", br#"{"formatVersion": 1, "name": "first"}"#] {
+    assert!(matches!(error, StateError::OtherFormat { found: 1, .. }), "{error}");
+    for broken in [&b"{\"formatVersion\": 2, \"na"[..], b"", br#"{"formatVersion": 2, "name": "first"}"#] {
         base_fs::write_private(&paths.manifest(), broken).unwrap();
         let error = StateDirectory::open_or_create(paths.clone(), &name("first")).unwrap_err();
         assert!(matches!(error, StateError::Damaged { .. }), "{error}");

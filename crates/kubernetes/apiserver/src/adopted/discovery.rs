@@ -32,6 +32,8 @@ enum DiscoveryError {
 /// Updates the context's replicas until dropped, unless they are configured. A failure keeps the last list.
 pub(super) async fn run(etcd: EtcdQuorum, context: Context) {
     let Replicas::Discovered(found) = &context.replicas else { return };
+    // Otherwise every replica would take itself for the only one, and all would restart together.
+    found.send_replace(None);
     let directory = etcd.key("supervisors/");
     loop {
         let Err(error) = Box::pin(follow(&etcd, &directory, &context, found)).await;
@@ -44,7 +46,7 @@ async fn follow(
     etcd: &EtcdQuorum,
     directory: &str,
     context: &Context,
-    found: &watch::Sender<Vec<String>>,
+    found: &watch::Sender<Option<Vec<String>>>,
 ) -> Result<Infallible, DiscoveryError> {
     let own = own_address(context).await.ok_or(DiscoveryError::NoAddress)?;
     let mut client = etcd.client().await?;
@@ -55,8 +57,9 @@ async fn follow(
         let all = GetOptions::new().with_prefix().with_limit(MAX_REPLICAS);
         let listed = client.get(directory, Some(all)).await.map_err(EtcdError::from)?;
         let addresses = listed.kvs().iter().filter_map(|it| it.value_str().ok()?.parse::<SocketAddr>().ok());
-        found.send_replace(addresses.filter(|it| *it != own).map(|it| format!("http://{it}")).collect());
-        context.registry.detail(DETAIL, &found.borrow().join(", "));
+        let urls: Vec<_> = addresses.filter(|it| *it != own).map(|it| format!("http://{it}")).collect();
+        context.registry.detail(DETAIL, &urls.join(", "));
+        found.send_replace(Some(urls));
         sleep(INTERVAL).await;
         timeout(KEEP_ALIVE_TIMEOUT, client.lease_keep_alive(lease)).await?.map_err(EtcdError::from)?;
     }

@@ -72,6 +72,26 @@ async fn an_unrelated_ca_is_accepted_only_while_no_child_works() {
     assert!(source.registry.document().rejected_files.is_empty());
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_unrelated_key_stays_rejected_during_a_long_outage() {
+    const KEYS: Credentials = Credentials {
+        certificates: &[],
+        shared_keys: &[RequiredKeys::all_of(SharedKeySet::ServiceAccount, NeedsRestart)],
+        bundles: &[],
+    };
+    let (root, first, second) = (tempfile::tempdir().unwrap(), secret(), secret());
+    RuntimeDirectory::new(root.path()).create().unwrap();
+    let inputs =
+        configured(&format!("credentials.files.service-account={}", root.path().display()), &KEYS).unwrap();
+    let mut source =
+        FileSource::new(inputs, &KEYS, root.path(), StatusRegistry::new("a", Component::KubeApiserver, "1"));
+    source.registry.readiness(Ok(()));
+    assert!(offer(&mut source, &first).contains(&first[2]));
+    source.registry.readiness(Err("etcd is down".to_owned()));
+    tokio::time::advance(PROTECTED_FOR).await;
+    assert!(offer(&mut source, &second).contains(&first[2]));
+}
+
 #[test]
 fn new_shared_keys_must_keep_old_data_readable() {
     let accepts = |set, in_use: &str, texts: &[String]| {

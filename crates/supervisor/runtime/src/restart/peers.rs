@@ -17,8 +17,8 @@ const ALONE_AFTER: Duration = Duration::from_secs(5 * 60);
 /// The source of the other replicas' addresses.
 #[derive(Debug, Clone)]
 pub enum Replicas {
-    /// Health URLs that the component finds itself, if it can.
-    Discovered(watch::Sender<Vec<String>>),
+    /// Health URLs that the component finds itself, if it can. `None` while it is still searching.
+    Discovered(watch::Sender<Option<Vec<String>>>),
     /// A fixed list of health URLs.
     Listed(Vec<String>),
     /// The addresses of a name that lists all replicas, ready or not.
@@ -34,7 +34,7 @@ impl Replicas {
     /// Returns the health URLs of the other replicas, or `None` if the lookup failed.
     pub async fn health_urls(&self) -> Option<Vec<String>> {
         match self {
-            Self::Discovered(found) => Some(found.borrow().clone()),
+            Self::Discovered(found) => found.borrow().clone(),
             Self::Listed(endpoints) => Some(endpoints.clone()),
             Self::Service { service, own } => resolve(service, own).await,
         }
