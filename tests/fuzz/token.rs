@@ -17,6 +17,7 @@ mod service_account {
     mod error;
     mod issuers;
     mod jwt;
+    mod timing;
 
     pub(crate) use error::TokenError;
 

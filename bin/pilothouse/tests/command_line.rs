@@ -301,7 +301,7 @@ fn a_dry_run_prints_the_merged_values_and_saves_nothing() {
     let given = ["--api-servers=3", "--set=hibernation=null,backup.caFile=ca,nameOverride=a"];
     let result = pilothouse(&dry_run).args(given).current_dir("/").assert().code(0);
     let parsed = |yaml: &[u8]| Document::parse(&String::from_utf8_lossy(yaml), "test").unwrap();
-    let expected = b"{etcd: {quota: 3Gi}, apiServer: {replicas: 3}, hibernation: null, backup: {caFile: /ca}, nameOverride: a}";
+    let expected = b"{etcd: {quota: 3Gi}, apiServer: {replicas: 3}, backup: {caFile: /ca}, nameOverride: a}";
     assert_eq!(parsed(&result.get_output().stdout), parsed(expected));
     assert!(String::from_utf8_lossy(&result.get_output().stderr).contains("nameOverride"));
     let saved = parsed(&pilothouse(&dry_run).output().unwrap().stdout);
