@@ -43,11 +43,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             archives.entry(image.name).or_default().push(directory.join(image.archive));
         }
         archive::write(&workspace, version, &arguments.profile, architecture, &commit, &output)?;
+        let mut trees = BTreeMap::new();
         for package in workspace.products() {
             let name = format!("{}-{version}-linux-{}.cdx.json", package.name, architecture.name());
             write_text(
                 &output.join(name),
-                &format!("{:#}\n", sbom::of(&workspace, package, architecture, &commit)?),
+                &format!("{:#}\n", sbom::of(&workspace, package, architecture, &commit, &mut trees)?),
             )?;
         }
     }

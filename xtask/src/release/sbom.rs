@@ -3,7 +3,8 @@
 //! The list comes from `cargo tree`, which resolves features like the build does. `cargo metadata`
 //! would also report crates that only tests or other binaries use.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -14,18 +15,24 @@ use crate::images::SourceCommit;
 use crate::{products, program};
 
 /// Lists the crates in the binary, the Rust standard library and the C library.
+///
+/// `outputs` caches `cargo tree` by its command line, because one run takes more than 10 s.
 pub(super) fn of(
     workspace: &Workspace,
     package: &Package,
     architecture: Architecture,
     commit: &SourceCommit,
+    outputs: &mut BTreeMap<String, String>,
 ) -> Result<Value> {
     let mut tree = program::cargo();
     tree.args(["tree", "--target", architecture.target()]);
     // Binaries that are built together share features, which can add dependencies.
     tree.args(products::built_with(workspace, package).flat_map(|other| ["--package", &other.name]));
     tree.args(["--edges=normal,no-proc-macro", "--prefix=none", "--no-dedupe", "--format={p}|{l}"]);
-    let trees = program::output(&mut tree)?;
+    let trees = match outputs.entry(program::line(&tree)) {
+        Entry::Occupied(cached) => cached.into_mut(),
+        Entry::Vacant(slot) => slot.insert(program::output(&mut tree)?),
+    };
     let own = trees.split("\n\n").find(|tree| tree.starts_with(&format!("{} v", package.name)));
     let mut components = crates(own.with_context(|| format!("`cargo tree` did not list {}", package.name))?);
 
