@@ -254,7 +254,9 @@ async fn many_create_one_record(management: &Management) {
 
 async fn a_scheduler_waits_for_an_api_server_behind_a_name(management: &Management) {
     management.account("demo-kube-scheduler", &[TRUST]).await;
-    management.admit("demo-kube-scheduler-0", "demo-kube-scheduler", Component::KubeScheduler, &[]).await;
+    management
+        .admit("demo-kube-scheduler-0", "demo-kube-scheduler", Component::KubeScheduler, &["127.0.1.4"])
+        .await;
     // The replicas behind a Service use the standard port.
     let standard = tokio::net::TcpListener::bind(("127.0.0.1", ports::KUBE_APISERVER)).await.unwrap();
     tokio::spawn(balance(standard, vec![([127, 0, 0, 1], management.plane.port()).into()]));
