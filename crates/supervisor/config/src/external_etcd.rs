@@ -18,8 +18,7 @@ pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
         let is_unset = external.prefix.is_none() && external.secret_name.is_none();
         return ensure(is_unset, key, "missing; set it, or remove the other keys of this section");
     }
-    let is_https =
-        |url: &String| url.strip_prefix("https://").is_some_and(|it| it.parse::<HostPort>().is_ok());
+    let is_https = |url: &String| HostPort::from_https_url(url).is_some();
     let is_valid = external.endpoints.len() <= MAX_ENDPOINTS && external.endpoints.iter().all(is_https);
     ensure(is_valid, key, format_args!("list at most {MAX_ENDPOINTS} URLs, each as https://HOST:PORT"))?;
     // With one segment each, the keys of one control plane never lie within the prefix of another.

@@ -102,6 +102,14 @@ pub struct HostPort {
     pub port: u16,
 }
 
+impl HostPort {
+    /// Parses `https://HOST:PORT`. Returns `None` for any other form.
+    #[must_use]
+    pub fn from_https_url(url: &str) -> Option<Self> {
+        url.strip_prefix("https://")?.parse().ok()
+    }
+}
+
 impl FromStr for HostPort {
     type Err = InvalidScalar;
 

@@ -263,8 +263,7 @@ fn peer(component: Component, peer: &Peer) -> Checked {
     let names: BTreeSet<_> = peer.replicas.iter().map(|it| &it.name).collect();
     ensure(names.len() == peer.replicas.len(), &key, "give each of the `replicas` its own name")?;
     let mut urls = peer.replicas.iter().flat_map(|it| [&it.url, &it.peer_url]).chain([&peer.url]).flatten();
-    let is_https =
-        |url: &String| url.strip_prefix("https://").is_some_and(|it| it.parse::<HostPort>().is_ok());
+    let is_https = |url: &String| HostPort::from_https_url(url).is_some();
     ensure(urls.all(is_https), &key, "write each URL as https://HOST:PORT")
 }
 

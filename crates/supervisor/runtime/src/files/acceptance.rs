@@ -36,7 +36,7 @@ enum Problem {
         "would invalidate all tokens; keep the previous public key in verify.pub or --service-account-key-file"
     )]
     DropsTokenKey,
-    #[error("would make data unreadable; add the new key last, and move it to the front in a second step")]
+    #[error("would make data unreadable; add the new key last, and list it first in a second step")]
     DropsEncryptionKey,
     #[error("is invalid: {0}; correct it")]
     Encryption(#[from] EncryptionKeyError),

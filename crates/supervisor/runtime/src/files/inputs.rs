@@ -116,7 +116,7 @@ pub(crate) fn from_config(
 
 /// Returns the names for which the supervisor and its peers verify a certificate.
 fn verified_names(profile: Profile, config: &Config, instance: &str) -> Vec<SubjectAltName> {
-    let host = |url: Option<String>| Some(url?.strip_prefix("https://")?.parse::<HostPort>().ok()?.host);
+    let host = |url: Option<String>| Some(HostPort::from_https_url(&url?)?.host);
     let etcd = config.peer(Component::Etcd);
     let pod = etcd.service.map(|service| SubjectAltName::Dns(format!("{instance}.{}", service.0)));
     let member = etcd.replicas.into_iter().find(|it| it.name == instance);
