@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [etcd, e2e, robustness, hosted, routes, backup, nightly]
+        suite: [etcd, e2e, robustness, hosted, routes, cluster-api, backup, nightly]
     steps:
       - uses: actions/checkout@v5
         with:

@@ -19,6 +19,12 @@ global: {imageRegistry: "", imagePullSecrets: []}
 # most 30 characters. Defaults to the release name.
 nameOverride: ""
 
+# -- Name of the hosted cluster in the controllers' `--cluster-name` and in kubeadm's configuration.
+# Cloud providers name load balancers and routes by it, so it must be unique in your cloud account.
+# Keep it when you move or restore the control plane. Defaults to the control plane's name and a
+# hash of that name and the namespace.
+clusterName: ""
+
 # -- Version of kube-apiserver, kube-controller-manager and kube-scheduler: 1.35.x, 1.36.x or
 # 1.37.x. Upgrade one minor version at a time. After all API servers are upgraded, you cannot return
 # to an older minor version.
@@ -230,6 +236,11 @@ etcd:
   # servers need it to resolve the address of the Pod that was just replaced. At least 8s.
   # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
   updateSettleTime: 15s
+  # -- Time that a member's Pod waits for its volume after the volume's Node was deleted. If the other
+  # members have a quorum, the leader then deletes the claim, and the member joins again with a new
+  # volume. `0s` never deletes a claim.
+  # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+  lostVolumeTimeout: 5m
   # Override when the supervisor restarts its child or exits. The defaults depend on the component.
   supervision:
     # -- Time that the liveness probe may keep failing before the child is restarted.
@@ -328,7 +339,8 @@ apiServer:
   # with an optional `:port` that defaults to the Service's node port or port. They must lead to the
   # API servers without routing by host name. Defaults to the IPs in `externalAddresses`, then to its
   # host names, then to the Service's address. IPs with another port than the first IP are skipped.
-  # With a TLSRoute or Ingress, this value is required unless the Service has type LoadBalancer.
+  # With a TLSRoute or Ingress, Pods need this value, `addons.apiServerProxy` or a Service of type
+  # LoadBalancer. They use the first of these that is set.
   # @schema {like: apiServer.externalAddresses}
   endpointAddresses: []
   # Expose the host names in `externalAddresses` through a Gateway. See docs/how-to/expose-the-api.md.
@@ -530,6 +542,11 @@ cloudControllerManager:
   # -- Path of the binary in the image, for example `/bin/cloud-controller-manager`. Required.
   # @schema {pattern: '^(/.+)?$'}
   command: ""
+  # -- ServiceAccounts in the hosted cluster's `kube-system` that your provider's own code uses with
+  # `--use-service-account-credentials`. The controller may request their tokens, and they get its
+  # ClusterRole. The defaults are those of AWS and Azure.
+  # @schema {items: {type: string, maxLength: 253, pattern: '^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'}}
+  serviceAccounts: [aws-cloud-provider, tagging-controller, azure-cloud-provider]
   # -- Override the image of the cloud-controller-manager supervisor.
   # @schema {like: etcd.image}
   supervisorImage: {repository: "", tag: "", digest: ""}
@@ -580,7 +597,8 @@ konnectivity:
   externalAddress: ""
   service:
     # -- Type of the Service for agents. Defaults to ClusterIP with a TLSRoute or Ingress, and
-    # otherwise to `apiServer.service.type`.
+    # otherwise to `apiServer.service.type`. If it is empty, agents share the API's load balancer
+    # where that is possible. See docs/how-to/expose-the-api.md.
     # @schema {enum: ["", ClusterIP, NodePort, LoadBalancer]}
     type: ""
     # -- Port of the Service and of its load balancer.
@@ -627,6 +645,10 @@ certificateAuthority:
   # -- Number of certificate-authority replicas. All replicas issue certificates.
   # @schema {minimum: 1, maximum: 8}
   replicas: 2
+  # -- Evict API server and konnectivity Pods within seconds if their node is dead, while another
+  # replica works. This lets the certificate authority evict any Pod in the namespace. It applies only
+  # with `podDisruptionBudgets`, which keep the last replica.
+  evictUnreachablePods: true
   # -- Override the certificate-authority image.
   # @schema {like: etcd.image}
   image: {repository: "", tag: "", digest: ""}
@@ -744,9 +766,13 @@ nodes:
     # without dots is always allowed. An empty list allows all names.
     # @schema {items: {type: string, pattern: '^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?(\.[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$'}}
     allowedDNSSuffixes: []
-  # -- Make a CA rotation wait until every node has joined again. If false, the rotation does not
+  # -- Make a CA rotation wait until every node has the new CA. If false, the rotation does not
   # wait, and nodes that still use the old CA lose access.
   delayCARotation: true
+  # -- Longest time to keep Nodes ready after most of them have lost the API, so that their Pods
+  # keep serving. `0s` turns the guard off.
+  # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
+  outageGuard: 30m
 
 # Add-ons that run on the hosted cluster's nodes. Disabling an add-on deletes its objects.
 addons:
@@ -765,9 +791,22 @@ addons:
     resources:
       requests: {cpu: 100m, memory: 70Mi}
       limits: {memory: 170Mi}
-    # -- Number of CoreDNS replicas.
-    # @schema {minimum: 1, maximum: 1000}
-    replicas: 2
+    # -- Number of CoreDNS replicas. If not set, there are 2, and the tenant or an autoscaler can
+    # change that.
+    # @schema {type: [integer, "null"], minimum: 1, maximum: 1000}
+    replicas:
+    # Where the Pods run. A value replaces the default and any edits. If it is empty, edits to the
+    # field in the hosted cluster are kept.
+    pod:
+      # -- Node selector. Defaults to Linux nodes.
+      # @schema {open: string}
+      nodeSelector: {}
+      # -- Tolerations, in the format of a Pod spec.
+      # @schema {items: {type: object}}
+      tolerations: []
+      # -- Affinity, in the format of a Pod spec.
+      # @schema {open: true}
+      affinity: {}
     # -- Corefile that replaces the default and any edits. If empty, edits to the ConfigMap
     # `kube-system/coredns` are kept.
     corefile: ""
@@ -785,9 +824,36 @@ addons:
     # iptables.
     # @schema {open: true, properties: {apiVersion: false, kind: false}}
     configuration: {}
+    # -- Where the Pods run. See `addons.coreDNS.pod`.
+    # @schema {like: addons.coreDNS.pod}
+    pod: {nodeSelector: {}, tolerations: [], affinity: {}}
+  # A proxy on every node, through which Pods reach the `kubernetes` Service if a TLSRoute or Ingress
+  # is the only way to the API. See docs/how-to/expose-the-api.md.
+  apiServerProxy:
+    # -- A third host name that leads to the router, with an optional `:port` that defaults to the
+    # API's. Enables the proxy.
+    # @schema {like: konnectivity.externalAddress}
+    externalAddress: ""
+    # -- IP at which the proxy listens on every node, on port 6443. Nothing else in the nodes'
+    # network may use it. Defaults to 240.0.0.1, or to fd70:696c:6f74::1 if the first Service subnet
+    # is IPv6.
+    # @schema {pattern: '^[0-9a-f:.]*$'}
+    nodeAddress: ""
+    # -- Override the image, which must contain `haproxy`, `sh` and `ip`. The default is
+    # docker.io/library/haproxy:3.2-alpine.
+    # @schema {like: etcd.image}
+    image: {repository: "", tag: "", digest: ""}
+    # -- Resources of the container and its init container.
+    # @schema {like: etcd.resources}
+    resources:
+      requests: {cpu: 20m, memory: 32Mi}
+      limits: {memory: 512Mi}
   konnectivityAgent:
     # -- Run a konnectivity agent on every node. Has no effect unless `konnectivity.enabled` is true.
     enabled: true
+    # -- Where the Pods run. See `addons.coreDNS.pod`.
+    # @schema {like: addons.coreDNS.pod}
+    pod: {nodeSelector: {}, tolerations: [], affinity: {}}
     # -- Override the agent image. The default tag is v0.37.2.
     # @schema {like: etcd.image}
     image: {repository: "", tag: "", digest: ""}
@@ -796,6 +862,34 @@ addons:
     resources:
       requests: {cpu: 10m, memory: 32Mi}
       limits: {memory: 256Mi}
+
+# -- ConfigMaps and Secrets whose keys hold objects for the hosted cluster, for example
+# `[{configMap: flannel}, {secret: cloud}]`. See docs/how-to/apply-manifests.md.
+# @schema {uniqueItems: true, items: {type: object, minProperties: 1, maxProperties: 1,
+#   additionalProperties: false, properties: {
+#   configMap: {type: string, pattern: '^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$'},
+#   secret: {type: string, pattern: '^[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$'},
+#   directory: {type: string, pattern: '^/'}}}}
+manifests: []
+
+# -- Kubeconfigs for controllers in the management cluster, each with its roles in the hosted cluster.
+# For example, `{ci: [{clusterRole: view}, {clusterRole: edit, namespace: shop}]}` creates the Secret
+# `RELEASE-kubeconfig-ci`. See docs/how-to/create-scoped-kubeconfigs.md.
+# @schema {open: true, maxProperties: 16, additionalProperties: false, patternProperties: {
+#   '^[a-z0-9]([-a-z0-9]{0,28}[a-z0-9])?$': {type: [array, "null"], items: {
+#     type: object, required: [clusterRole], additionalProperties: false, properties: {
+#       clusterRole: {type: string, pattern: '^[A-Za-z0-9][-A-Za-z0-9_.:]{0,199}$'},
+#       namespace: {type: string, pattern: '^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$'}}}}}}
+kubeconfigs: {}
+
+# Get nodes from Cluster API. See docs/how-to/use-cluster-api.md.
+clusterAPI:
+  # -- Act as the control plane of the Cluster that has the same name and namespace. The management
+  # cluster needs the chart's `cluster-api-crd.yaml`.
+  enabled: false
+  # -- ServiceAccount of the kubeadm bootstrap provider, as `NAMESPACE/NAME`.
+  # @schema {pattern: '^[-a-z0-9]+/[-.a-z0-9]+$'}
+  bootstrapServiceAccount: capi-kubeadm-bootstrap-system/capi-kubeadm-bootstrap-manager
 
 # Stop the API servers and controllers while there are no clients. See docs/how-to/hibernate.md.
 # With hibernation, the audit log does not show the addresses of clients.

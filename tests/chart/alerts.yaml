@@ -166,6 +166,14 @@ tests:
     promql_expr_test:
       - {eval_time: 99m, expr: 'count(ALERTS{alertname="PilothouseBackupTaskFailing", alertstate="firing"})', exp_samples: []}
       - {eval_time: 101m, expr: 'count(ALERTS{alertname="PilothouseBackupTaskFailing", alertstate="firing"})', exp_samples: [{value: 1}]}
+  - name: Nodes lose the API from minute 5 to minute 10
+    interval: 1m
+    input_series:
+      - {series: 'pilothouse_nodes_unreachable{job="tenants/demo"}', values: '0x4 2x5 0x5'}
+    promql_expr_test:
+      - {eval_time: 5m, expr: 'count(ALERTS{alertname="PilothouseNodesUnreachable", alertstate="firing"})', exp_samples: []}
+      - {eval_time: 7m, expr: 'count(ALERTS{alertname="PilothouseNodesUnreachable", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 12m, expr: 'count(ALERTS{alertname="PilothouseNodesUnreachable", alertstate="firing"})', exp_samples: []}
   - name: A second gap appears at minute 70
     interval: 1m
     input_series:

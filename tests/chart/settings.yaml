@@ -6,7 +6,16 @@
 # The chart and `pilothouse up` accept each row, and each container's binary accepts its arguments.
 valid:
   - {}
+  - {clusterName: Shop_1, cloudControllerManager.serviceAccounts: [cloud-provider, a.b]}
   - {kubernetesVersion: 1.38.0, allowUntestedKubernetes: true, konnectivity.enabled: false}
+  - {allowUntestedKubernetes: true, nodes.kubeletConfiguration: {newField: 1}}
+  - nodes.kubeletConfiguration:
+      kubeReserved: {cpu: "1"}
+      maxOpenFiles: 2000000
+      memoryThrottlingFactor: 0.8
+      shutdownGracePeriod: 1.5m30s
+      registerWithTaints: [{key: gpu, effect: NoSchedule}]
+    nodes.outageGuard: 0s
   # The lower limits.
   - etcd:
       replicas: 1
@@ -61,6 +70,8 @@ valid:
 # The chart and `pilothouse up` reject each entry, and name the key under which it is listed.
 # An entry is a value of that key, or a row.
 invalid:
+  kubeconfigs: [{kubeconfigs.CI: []}, {kubeconfigs.ci: [{namespace: shop}]}, {kubeconfigs.ci: [{clusterRole: a/b}]}]
+  clusterAPI: [{clusterAPI.enabled: true, hibernation.after: 1h}]
   # Unknown keys.
   bogus: [1]
   etcd.replica: [1]
@@ -68,7 +79,6 @@ invalid:
   certificateAuthority.lifetimes.bogus: [72h]
   addons.kubeProxy.replicas: [1]
   # The chart and `pilothouse up` derive these.
-  clusterName: [demo]
   peers: [{peers.etcd.url: "https://etcd:2379"}]
   # Wrong types.
   scheduler: [1]
@@ -79,6 +89,7 @@ invalid:
   kubernetesVersion: [1.34.9, 1.38.0, {kubernetesVersion: 1.34.9, allowUntestedKubernetes: true}]
   logging.level: [verbose]
   logging.format: [xml]
+  cloudControllerManager.serviceAccounts: [[Cloud_Provider], ["*"], [""]]
   network.dnsDomain: [cluster..local]
   network.serviceSubnets:
     - null
@@ -111,6 +122,7 @@ invalid:
   etcd.replicas: [2, three]
   etcd.quota: [99Mi, 1.5Gi]
   etcd.updateSettleTime: [7s]
+  etcd.lostVolumeTimeout: [never]
   etcd.defragmentation.minFreePercent: [0, 100]
   etcd.defragmentation.settleTime: [5s]
   etcd.supervision.maxCrashes: [0]
@@ -156,6 +168,14 @@ invalid:
 
   nodes.joinAddress: [api.example.com, "api.example.com:65536", "api..example.com:443", "[2001:db8]:443"]
   nodes.kubeletConfiguration: [{nodes.kubeletConfiguration.kind: Other}]
+  nodes.kubeletConfiguration.kubeReserved.cpu: [1, 0.5]
+  nodes.kubeletConfiguration.maxPod: [200]
+  nodes.kubeletConfiguration.maxPods: ["200", 1.5]
+  nodes.kubeletConfiguration.clusterDNS: [10.96.0.10, [10]]
+  nodes.kubeletConfiguration.shutdownGracePeriod: [30, "30", 1d]
+  addons.kubeProxy.configuration.conntrack: [0]
+  addons.kubeProxy.configuration.ipvs.strictARP: ["true"]
+  nodes.outageGuard: [30, 1500ms]
   nodes.servingCertificates.allowedCIDRs: [[10.0.0.1], [10.0.0.0/33]]
   nodes.servingCertificates.allowedDNSSuffixes:
     - [Example.com]

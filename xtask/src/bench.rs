@@ -42,6 +42,16 @@ enum Benchmark {
     Disruption(Disruption),
     /// Webhooks, logs and aggregated APIs during rollouts, compared with a sidecar. Needs root.
     Tunnel(Tunnel),
+    /// Latency from Pods through a shared Gateway, compared with a node port. Needs root and micromamba.
+    Gateway,
+    /// Time from `helm install` to a Pod on a Cluster API machine. Needs root.
+    ClusterApi {
+        /// Number of installs.
+        #[arg(long, default_value_t = 3)]
+        rounds: u32,
+    },
+    /// Failed requests when a management node dies. Needs root and micromamba.
+    NodeFailure,
     /// Time of a restore from MinIO, compared with etcdutl. Needs micromamba and 10 GB of disk.
     Restore(Restore),
     /// RPO and write latency with MinIO. Needs micromamba.
@@ -187,6 +197,8 @@ pub(crate) struct Conformance {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Extra {
     Nothing,
+    ClusterApi,
+    Gateway,
     Minio,
     PreviousVersion,
     Workers,
@@ -210,6 +222,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         Benchmark::Move { rounds } => {
             on_nodes(profile, &["move", "--rounds", &rounds.to_string()], Extra::Minio, &published())
         }
+        Benchmark::ClusterApi { rounds } => on_nodes(
+            profile,
+            &["cluster-api", "--rounds", &rounds.to_string()],
+            Extra::ClusterApi,
+            &published(),
+        ),
+        Benchmark::Gateway => on_nodes(profile, &["gateway"], Extra::Gateway, &published()),
+        Benchmark::NodeFailure => on_nodes(profile, &["node-failure"], Extra::Gateway, &published()),
         Benchmark::Density(density) => density.run(profile),
         Benchmark::Restore(restore) => restore.run(profile),
         Benchmark::Idle(idle) => idle.run(profile),
@@ -335,6 +355,15 @@ fn on_nodes(profile: &str, line: &[&str], extra: Extra, output: &Path) -> Result
     images::with_profile(profile)?;
     let mut bench = bench(profile, &products::static_directory(&workspace), &release, output)?;
     management_cluster::use_nodes(&mut bench)?;
+    if extra == Extra::ClusterApi {
+        requirements::ensure(&[Need::Workers])?;
+        management_cluster::use_cluster_api(&mut bench)?;
+    }
+    if extra == Extra::Gateway {
+        requirements::ensure(&[Need::Workers, Need::Routes])?;
+        management_cluster::use_workers(&mut bench)?;
+        crate::test::use_traefik(&mut bench)?;
+    }
     if extra == Extra::Minio {
         crate::test::use_minio(&mut bench)?;
     }

@@ -77,6 +77,15 @@ fn starts_cluster(words: &[OsString]) -> bool {
         && !words.iter().any(|word| word == "--help" || word == "-h")
 }
 
+/// Like [`use_workers`], and adds Cluster API's managers and their manifests.
+pub(crate) fn use_cluster_api(command: &mut Command) -> Result<()> {
+    command.env("PILOTHOUSE_CLUSTER_API", components::ensure_tools(Tools::ClusterApi)?);
+    let source =
+        components::module_directory(&components::pins().join("cluster-api"), "sigs.k8s.io/cluster-api")?;
+    command.env("PILOTHOUSE_CLUSTER_API_SOURCE", source);
+    use_workers(command)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

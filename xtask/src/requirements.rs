@@ -25,10 +25,14 @@ pub(crate) enum Need {
     Nodes,
     /// Programs that are copied into the images of workers.
     Workers,
+    /// Programs for the images of Flannel and of the API's proxy on nodes.
+    Routes,
     /// Tools that inject disk, network and clock faults.
     Faults,
     /// Prometheus and promtool.
     Prometheus,
+    /// Tools that run an emulated machine.
+    Emulator,
     /// An image registry.
     Registry,
     /// Tools that Cilium uses to enforce network policies.
@@ -75,9 +79,15 @@ const PACKAGES: &[Package] = &[
         is_installed: || find("ip").is_some(),
     },
     Package {
+        name: "haproxy",
+        purpose: "the proxy through which Pods reach a shared Gateway",
+        needs: &[Need::Routes],
+        is_installed: || find("haproxy").is_some(),
+    },
+    Package {
         name: "busybox-static",
         purpose: "the shell of the test images",
-        needs: &[Need::Workers],
+        needs: &[Need::Emulator, Need::Workers],
         is_installed: || find("busybox").is_some(),
     },
     Package {
@@ -113,8 +123,20 @@ const PACKAGES: &[Package] = &[
     Package {
         name: "e2fsprogs",
         purpose: "mkfs.ext4 creates the small disks that tests fill",
-        needs: &[Need::Faults],
+        needs: &[Need::Emulator, Need::Faults],
         is_installed: || find("mkfs.ext4").is_some(),
+    },
+    Package {
+        name: "qemu-system-x86",
+        purpose: "emulates a machine with cgroup v2",
+        needs: &[Need::Emulator],
+        is_installed: || find("qemu-system-x86_64").is_some(),
+    },
+    Package {
+        name: "kmod",
+        purpose: "loads the kernel modules of the emulated machine",
+        needs: &[Need::Emulator],
+        is_installed: || find("depmod").is_some(),
     },
     Package {
         name: "libfaketime",
@@ -142,8 +164,8 @@ const PACKAGES: &[Package] = &[
     },
     Package {
         name: "iptables",
-        purpose: "Cilium uses it to mark traffic from the node",
-        needs: &[Need::Policies],
+        purpose: "packet rules of Cilium, Flannel and kube-proxy",
+        needs: &[Need::Policies, Need::Routes],
         is_installed: || find("iptables").is_some(),
     },
 ];

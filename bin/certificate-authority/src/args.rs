@@ -110,6 +110,8 @@ fn release(config: &Config, name: &str) -> Result<ReleaseSettings, ConfigError> 
         } else {
             TokenVerification::PublishedKeys
         },
+        cluster_api: config.cluster_api.enabled,
+        kubeconfigs: config.kubeconfigs.keys().cloned().collect(),
         metrics_client: config.pod_monitor.enabled,
         external_addresses: external.collect::<Result<_, _>>()?,
         service_port: config.api_server.service.port,

@@ -2,18 +2,20 @@
 
 mod args;
 
+use std::convert::Infallible;
 use std::io::Write as _;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use args::{ABOUT, Extra, Inspect, Output};
-use base_names::Component;
+use base_names::{Component, ReleaseObjects};
 use base_process::Signals;
+use kubernetes_eviction::Monitor;
 use net_health::{HealthServer, State, StatusRegistry};
 use pki_authority::{ServerSettings, inspect, serve};
 use supervisor_config::{Config, ValueArguments};
-use supervisor_runtime::{ExtraCommand, FatalError, load_config, process_main};
+use supervisor_runtime::{ExtraCommand, FatalError, load_config, management_access, process_main};
 use tokio_util::sync::CancellationToken;
 
 /// The exit code of `inspect` if a certificate cannot be read.
@@ -45,10 +47,22 @@ async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals
     tokio::select! {
         served = serve(settings, registry.clone(), stop.clone()) => served?,
         () = async { health.await; std::future::pending().await } => {}
+        never = evict_unreachable_pods(&config, registry.clone()) => match never? {},
         () = stopping => {}
     }
     registry.enter(State::Stopped, "all requests have completed");
     Ok(0)
+}
+
+/// This process holds the permission to evict, because no tenant can connect to it (ADR 56).
+async fn evict_unreachable_pods(config: &Config, registry: StatusRegistry) -> anyhow::Result<Infallible> {
+    match &config.management.release {
+        Some(release) if config.certificate_authority.evict_unreachable_pods => {
+            let api = management_access(config).connect()?;
+            Ok(Monitor::new(api, ReleaseObjects::of(release), registry)?.run().await)
+        }
+        _ => std::future::pending().await,
+    }
 }
 
 impl ExtraCommand for Extra {

@@ -246,6 +246,9 @@ pub(crate) struct JoinArguments {
     /// Time until the token expires
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = positive_duration)]
     pub(crate) ttl: Duration,
+    /// Print a script that gives a joined node the current CAs and new certificates, without a drain
+    #[arg(long)]
+    pub(crate) refresh: bool,
     #[command(flatten)]
     pub(crate) plane: ControlPlane,
 }

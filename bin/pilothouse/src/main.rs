@@ -342,7 +342,7 @@ fn print_result(text: &str, success: bool) -> Result<u8> {
     print(text.as_bytes()).map(|_| if success { SUCCESS } else { FAILURE })
 }
 
-async fn join_command(JoinArguments { ttl, plane }: JoinArguments) -> Result<u8> {
+async fn join_command(JoinArguments { ttl, refresh, plane }: JoinArguments) -> Result<u8> {
     let target = plane.target()?;
     if let Target::Local(paths, name) = &target {
         anyhow::ensure!(
@@ -361,7 +361,7 @@ async fn join_command(JoinArguments { ttl, plane }: JoinArguments) -> Result<u8>
             command.address
         ));
     }
-    print_line(&command.to_string())
+    print_line(&if refresh { command.refresh_script() } else { command.to_string() })
 }
 
 /// Writes to stdout. Returns false if the reader has closed the pipe, as `| head` does.

@@ -52,6 +52,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Requests failed because the API server in Pod {{ $labels.pod }} did not wake in time.
+      - alert: PilothouseNodesUnreachable
+        expr: max(pilothouse_nodes_unreachable{job="$job"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} nodes stopped sending heartbeats together. They probably cannot reach the API."
   - name: pilothouse.etcd
     rules:
       - alert: PilothouseEtcdMemberDown

@@ -41,15 +41,18 @@
 {{- end }}
 
 {{/* The endpoints of the hosted cluster's `kubernetes` Service, as JSON. Argument: context.
-     The addresses are `endpointAddresses`, or else the external addresses unless they lead to a
-     router. The endpoints are their IPs, or else their host names, or else the chart's own
+     The addresses are `endpointAddresses`, or else the proxy on each node, or else the external
+     addresses unless they lead to a router.
+     The endpoints are their IPs, or else their host names, or else the chart's own
      Service. All endpoints share one port, so entries whose port differs from the first are
      skipped. Loopback addresses are skipped too: they are only useful for port forwarding. */}}
 {{- define "pilothouse.advertisedEndpoints" -}}
 {{- $ports := dict -}}
 {{- $hosts := dict "addresses" list "names" list -}}
 {{- $addresses := include "pilothouse.endpointAddresses" . | fromYamlArray -}}
-{{- if not (or $addresses (include "pilothouse.isRouted" .)) -}}
+{{- if and (not $addresses) (include "pilothouse.nodeProxyAddress" .) -}}
+{{- $addresses = list (printf "[%s]:6443" (include "pilothouse.nodeProxyIP" .)) -}}
+{{- else if not (or $addresses (include "pilothouse.isRouted" .)) -}}
 {{- $addresses = include "pilothouse.externalAddresses" . | fromYamlArray -}}
 {{- end -}}
 {{- range $addresses -}}

@@ -43,7 +43,7 @@
      So a list with a non-empty default must be passed explicitly, with `default list`. Argument: dict. */}}
 {{- define "pilothouse.removeEmpty" -}}
 {{- range $key, $value := . -}}
-{{- if and (kindIs "map" $value) (not (hasSuffix "configuration" (lower $key))) -}}
+{{- if and (kindIs "map" $value) (not (hasSuffix "configuration" (lower $key))) (ne $key "nodeSelector") -}}
 {{- include "pilothouse.removeEmpty" $value -}}
 {{- end -}}
 {{- if has (toJson $value) (list "null" `""` "[]" "{}") -}}

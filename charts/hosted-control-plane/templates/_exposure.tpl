@@ -35,7 +35,13 @@ annotations:
 {{- end -}}
 {{ toYaml $fields }}
 selector:
+  {{- if include "pilothouse.sharesLoadBalancer" $root }}
+  {{- /* Each port leads only to the Pods that have its named target port. */}}
+  {{- omit (include "pilothouse.selector" (list $root (index . 1)) | fromYaml) "app.kubernetes.io/component" | toYaml | nindent 2 }}
+  pilothouse.io/exposed: "true"
+  {{- else }}
   {{- include "pilothouse.selector" (list $root (index . 1)) | nindent 2 }}
+  {{- end }}
 {{- end }}
 
 {{/* Whether external clients connect through a router that selects the backend by host name. */}}
@@ -53,6 +59,53 @@ selector:
 {{- end -}}
 {{- end -}}
 {{ uniq $hosts | toYaml }}
+{{- end }}
+
+{{/* The router's port. */}}
+{{- define "pilothouse.routerPort" -}}
+{{ include "pilothouse.externalAddresses" . | fromYamlArray | first | default "443" | regexFind "[0-9]+$" }}
+{{- end }}
+
+{{/* Each HOST:PORT at which the router leads to a certificate of the cluster CA, as JSON. */}}
+{{- define "pilothouse.routedAddresses" -}}
+{{- $addresses := list (include "pilothouse.nodeProxyAddress" .) -}}
+{{- if include "pilothouse.konnectivityIsRouted" . -}}
+{{- $addresses = append $addresses (include "pilothouse.konnectivityAddress" .) -}}
+{{- end -}}
+{{- if not (include "pilothouse.flagValue" (list .Values.apiServer.extraArgs "tls-sni-cert-key")) -}}
+{{- range include "pilothouse.externalAddresses" . | fromYamlArray -}}
+{{- if not (include "pilothouse.externalHost" . | regexMatch "^[0-9.]+$|:") -}}
+{{- $addresses = append $addresses . -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{ compact $addresses | toJson }}
+{{- end }}
+
+{{/* Whether the API's load balancer also has the port for agents. With the traffic policy Local, a
+     node with either kind of Pod would pass the health check of both ports. A numeric target port
+     would lead to both kinds of Pods. */}}
+{{- define "pilothouse.sharesLoadBalancer" -}}
+{{- $api := .Values.apiServer.service -}}
+{{- $own := .Values.konnectivity.service -}}
+{{- $separate := or (include "pilothouse.isRouted" .) (eq (toString $api.externalTrafficPolicy) "Local")
+      (eq (int $api.port) (int $own.port)) (omit $own "port" "nodePort" | values | compact) -}}
+{{- range $api.additionalPorts -}}
+{{- $separate = or $separate (not (kindIs "string" .targetPort)) (eq .name "agent") (eq (int .port) (int $own.port))
+      (has .targetPort (list "health" "metrics" "tunnel")) -}}
+{{- end -}}
+{{- if and .Values.konnectivity.enabled (eq $api.type "LoadBalancer") (not $separate) }}true{{ end -}}
+{{- end }}
+
+{{/* The Service port for agents, as a YAML list. */}}
+{{- define "pilothouse.agentPort" -}}
+{{- $service := include "pilothouse.konnectivityService" . | fromYaml -}}
+- name: agent
+  port: {{ $service.port }}
+  targetPort: agent
+  {{- with $service.nodePort }}
+  nodePort: {{ . }}
+  {{- end }}
 {{- end }}
 
 {{/* Whether agents connect through the router. */}}
@@ -85,7 +138,7 @@ selector:
 {{- $address := .Values.konnectivity.externalAddress -}}
 {{- $port := $service.port -}}
 {{- if include "pilothouse.konnectivityIsRouted" . -}}
-{{- $port = include "pilothouse.externalAddresses" . | fromYamlArray | first | default "443" | regexFind "[0-9]+$" -}}
+{{- $port = include "pilothouse.routerPort" . -}}
 {{- else if eq $service.type "NodePort" -}}
 {{- $port = $service.nodePort -}}
 {{- $address = $address | default ($api.endpointAddresses | default $api.externalAddresses | default (list "") | first) -}}
@@ -103,7 +156,7 @@ selector:
 {{- with include "pilothouse.konnectivityAddress" . -}}
 {address: {{ quote . }}}
 {{- else -}}
-{service: {{ include "pilothouse.name" (list . "konnectivity") }}}
+{service: {{ include "pilothouse.name" (list . (include "pilothouse.sharesLoadBalancer" . | empty | ternary "konnectivity" "kube-apiserver")) }}}
 {{- end -}}
 {{- end }}
 
@@ -114,7 +167,8 @@ selector:
 {{- $konnectivity := .Values.konnectivity -}}
 {{- $hosts := include "pilothouse.routedHosts" . | fromYamlArray -}}
 
-{{- range $key, $addresses := dict "apiServer.endpointAddresses" $api.endpointAddresses "konnectivity.externalAddress" (compact (list $konnectivity.externalAddress)) -}}
+{{- range $key, $addresses := dict "apiServer.endpointAddresses" $api.endpointAddresses "konnectivity.externalAddress" (compact (list $konnectivity.externalAddress))
+      "addons.apiServerProxy.externalAddress" (compact (list (include "pilothouse.nodeProxyAddress" .))) -}}
 {{- range $address := $addresses -}}
 {{- with include "pilothouse.externalAddressError" $address -}}
 {{- $errors = append $errors (printf "%s: %s %s." $key $address .) -}}
@@ -147,8 +201,8 @@ selector:
 {{- if not $hosts -}}
 {{- $errors = append $errors "A TLSRoute or Ingress selects the control plane by host name. Add a host name to apiServer.externalAddresses." -}}
 {{- end -}}
-{{- if and (not $api.endpointAddresses) (ne $api.service.type "LoadBalancer") -}}
-{{- $errors = append $errors "Pods reach the `kubernetes` Service by IP, which a TLSRoute or Ingress cannot route. Set apiServer.endpointAddresses to a node port or TCP listener that leads to the API servers, or set apiServer.service.type to LoadBalancer." -}}
+{{- if and (not $api.endpointAddresses) (not (include "pilothouse.nodeProxyAddress" .)) (ne $api.service.type "LoadBalancer") -}}
+{{- $errors = append $errors "Pods reach the `kubernetes` Service by IP, which a TLSRoute or Ingress cannot route. Set addons.apiServerProxy.externalAddress to another host name that leads to the router, or set apiServer.endpointAddresses to a node port or TCP listener that leads to the API servers." -}}
 {{- end -}}
 {{- end -}}
 {{- if $api.tlsRoute.enabled -}}
@@ -177,7 +231,7 @@ selector:
 {{- end -}}
 {{- /* Annotations cannot be copied, because they may claim an IP or a DNS name. Without them, the
        second load balancer of a private control plane would be public. */ -}}
-{{- if and (eq $service.type "LoadBalancer") $api.service.annotations (not $konnectivity.service.type) (not $service.annotations) -}}
+{{- if and (eq $service.type "LoadBalancer") $api.service.annotations (not $konnectivity.service.type) (not $service.annotations) (not (include "pilothouse.sharesLoadBalancer" .)) -}}
 {{- $errors = append $errors "Konnectivity gets a load balancer of its own, without apiServer.service.annotations. Set konnectivity.service.annotations, or set konnectivity.service.type to LoadBalancer if it needs none." -}}
 {{- end -}}
 {{- $direct := $api.directEgress | default list -}}

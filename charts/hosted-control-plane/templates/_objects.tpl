@@ -158,3 +158,14 @@ strategy:
 ipFamilyPolicy: {{ . }}
 {{- end }}
 {{- end }}
+
+{{/*
+The rules of a leader-elected component. A standby reads the leader's Pod, whose name is not known in
+advance, to see whether its container has exited (ADR 57). Takes (list $ component).
+*/}}
+{{- define "pilothouse.leaderElectedRules" -}}
+{{ include "pilothouse.supervisorRules" . }}
+- apiGroups: [""]
+  resources: [pods]
+  verbs: [get]
+{{- end }}

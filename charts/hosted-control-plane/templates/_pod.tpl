@@ -24,6 +24,8 @@ Parts that all control plane Pods share. Unless noted, the argument is a "compon
 {{- define "pilothouse.podMetadata" -}}
 {{- $pod := include "pilothouse.podValues" . | fromYaml -}}
 {{- $own := dict "labels" (include "pilothouse.podLabels" (list .root .name) | fromYaml) -}}
+{{- /* Always set, so that the running Pods match when a Service begins to select by it. */ -}}
+{{- if has .name (list "kube-apiserver" "konnectivity") }}{{ $_ := set $own.labels "pilothouse.io/exposed" "true" }}{{ end -}}
 {{- with .annotations }}{{ $_ := set $own "annotations" (deepCopy .) }}{{ end -}}
 {{ include "pilothouse.withPodValues" (list $own $pod) }}
 {{- end }}

@@ -144,6 +144,7 @@ backup:
 {{- $names = append $names (include "pilothouse.externalHost" .) -}}
 {{- end -}}
 {{- $values := dict
+      "clusterName" (include "pilothouse.clusterName" .)
       "import" (dict "acceptedChanges" .Values.import.acceptedChanges)
       "network" (set (deepCopy .Values.network) "podSubnets" (.Values.network.podSubnets | default list))
       "nodes" (dict

@@ -1,9 +1,12 @@
-{{- /* Routes that pass TLS through by host name: one to the API servers, and one to konnectivity. */}}
+{{- /* Routes that pass TLS through by host name: for clients, agents and the proxies on nodes. */}}
 {{- $api := .Values.apiServer }}
 {{- $backends := dict "kube-apiserver" (dict "hosts" (include "pilothouse.routedHosts" . | fromYamlArray) "port" $api.service.port) }}
 {{- if include "pilothouse.konnectivityIsRouted" . }}
 {{- $host := include "pilothouse.externalHost" .Values.konnectivity.externalAddress | lower }}
 {{- $_ := set $backends "konnectivity" (dict "hosts" (list $host) "port" .Values.konnectivity.service.port) }}
+{{- end }}
+{{- with include "pilothouse.nodeProxyAddress" . }}
+{{- $_ := set $backends "kube-apiserver-proxy" (dict "hosts" (list (include "pilothouse.externalHost" .)) "port" 6445) }}
 {{- end }}
 {{- range $name, $backend := $backends }}
 {{- $service := include "pilothouse.name" (list $ $name) }}

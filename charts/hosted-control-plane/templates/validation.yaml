@@ -26,6 +26,12 @@
 {{- $errors = append $errors (printf "etcd %s is not supported. Set etcd.version to 3.6.x or 3.7.x." .Values.etcd.version) }}
 {{- end }}
 
+{{- /* The configuration of nodes. */}}
+{{- $types := .Files.Get "node-configuration-types.json" | fromJson }}
+{{- range $key, $fields := dict "nodes.kubeletConfiguration" .Values.nodes.kubeletConfiguration "addons.kubeProxy.configuration" .Values.addons.kubeProxy.configuration }}
+{{- $errors = concat $errors (include "pilothouse.fieldTypeErrors" (list $fields (get $types $key) $key $.Values.allowUntestedKubernetes) | fromYamlArray) }}
+{{- end }}
+
 {{- /* Extra arguments and environment variables. */}}
 {{- $errors = concat $errors (include "pilothouse.extraSettingErrors" . | fromYamlArray) }}
 
@@ -237,7 +243,12 @@
 {{- $errors = append $errors "A CA rotation replaces the imported CA with a generated, self-signed CA. Remove the import values to accept that, or set certificateAuthority.rotation.certificateAuthorities to 1." }}
 {{- end }}
 
+{{- $errors = concat $errors (include "pilothouse.nodeProxyErrors" . | fromYamlArray) }}
+
+{{- $errors = concat $errors (include "pilothouse.clusterAPIErrors" . | fromYamlArray) }}
+
 {{- /* The cloud controller manager. */}}
+{{- $errors = concat $errors (include "pilothouse.clusterNameErrors" . | fromYamlArray) }}
 {{- $cloud := .Values.cloudControllerManager }}
 {{- if and $cloud.enabled (or (not $cloud.image.repository) (not (or $cloud.image.tag $cloud.image.digest)) (not $cloud.command)) }}
 {{- $errors = append $errors "The cloud controller manager needs an image and a command. Set cloudControllerManager.image.repository, its tag or digest, and cloudControllerManager.command." }}

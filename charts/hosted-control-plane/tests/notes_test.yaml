@@ -10,7 +10,7 @@ tests:
       - matchRegexRaw: {pattern: "pilothouse status --namespace tenants --release demo --watch"}
       - matchRegexRaw: {pattern: "kubectl --namespace tenants wait secret/demo-kubeconfig --for=create"}
       - matchRegexRaw: {pattern: "get secret demo-kubeconfig --output=jsonpath='\\{.data.value\\}' \\| base64 --decode > demo.kubeconfig"}
-      - matchRegexRaw: {pattern: "port-forward service/demo-kube-apiserver 6443"}
+      - matchRegexRaw: {pattern: "port-forward deployment/demo-kube-apiserver 6443:https"}
       - matchRegexRaw: {pattern: "helm test demo --namespace tenants"}
   - it: explains which state is kept and how to delete it
     asserts:

@@ -115,7 +115,7 @@ tests:
     asserts: [{failedTemplate: {errorPattern: "POD_IP is not allowed"}}]
   - it: rejects a route without an address for Pods
     set: {apiServer.ingress.enabled: true, apiServer.externalAddresses: [api.example.com]}
-    asserts: [{failedTemplate: {errorPattern: "Set apiServer.endpointAddresses"}}]
+    asserts: [{failedTemplate: {errorPattern: "Set addons.apiServerProxy.externalAddress .* or set apiServer.endpointAddresses"}}]
   - it: rejects a route without a host name
     set: {apiServer.ingress.enabled: true, apiServer.externalAddresses: [192.0.2.1]}
     asserts: [{failedTemplate: {errorPattern: "Add a host name to apiServer.externalAddresses"}}]
@@ -138,7 +138,7 @@ tests:
     set: {apiServer.service.additionalPorts: [{name: other, port: 6443}]}
     asserts: [{failedTemplate: {errorPattern: "Set another name and port"}}]
   - it: rejects a load balancer that may be public by accident
-    set: {apiServer.service: {type: LoadBalancer, annotations: {internal: "true"}}}
+    set: {apiServer.service: {type: LoadBalancer, externalTrafficPolicy: Local, annotations: {internal: "true"}}}
     asserts: [{failedTemplate: {errorPattern: "Set konnectivity.service.annotations"}}]
   - it: rejects a node port for konnectivity without an address
     set: {konnectivity.service.type: NodePort}

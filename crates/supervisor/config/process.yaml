@@ -3,9 +3,6 @@
 # The chart and `pilothouse up` fill them in for each process. `cargo xtask docs` builds
 # docs/reference/configuration.md from the comments in this file.
 
-# -- Name of the cluster in cloud resources, in kubeadm's configuration and in a backup store.
-clusterName: ""
-
 instance:
   # -- Name of this instance. In a cluster, it must be the Pod's name. Defaults to the hostname.
   name: ""
@@ -25,6 +22,8 @@ instance:
     etcdHTTP: 2381
     # -- Port on which the supervisor of a hibernating API server accepts clients.
     wake: 6444
+    # -- Port on which the supervisor of an API server accepts the proxies on nodes. Off by default.
+    nodeProxy:
   # -- Directory for certificates, keys and generated files. In a Pod, use a memory-backed volume.
   runtimeDirectory: /run/pilothouse
   # -- Volume of an etcd member.
@@ -66,7 +65,8 @@ state:
     kubeconfig: ""
 
 management:
-  # -- Prefix of the objects that the certificate authority and a restore use. At most 30 characters.
+  # -- Prefix of the objects that the certificate authority, cluster-bootstrap and a restore use.
+  # At most 30 characters.
   release: ""
   # -- URL of the management cluster's API server. Defaults to the one in the Pod's environment.
   url: ""
@@ -93,6 +93,12 @@ advertise:
     address: ""
     # -- Service whose load balancer, or else cluster IP, is the default address.
     service: ""
+  # -- `{address: HOST:PORT, nodeAddress: IP}`. Enables the proxies on nodes, which listen at
+  # `nodeAddress` and connect to `address`. That must lead to `instance.ports.nodeProxy`.
+  apiServerProxy:
+  # -- Each `HOST:PORT` at which a shared router should lead to this control plane. cluster-bootstrap
+  # warns if another server responds there.
+  routes: []
   # -- Names and IP addresses of the control plane that no kubelet may get in a certificate.
   reservedNames: []
 

@@ -6,19 +6,23 @@ mod backup;
 mod bare;
 mod baseline;
 mod cleanup;
+mod cluster_api;
 mod conformance;
 mod density;
 mod disruption;
+mod gateway;
 mod hosted;
 mod idle;
 mod large_tenant;
 mod machine;
 mod memory;
 mod moving;
+mod node_failure;
 mod page;
 mod plot;
 mod restore;
 mod sample;
+mod soak;
 mod start;
 mod timeout;
 mod tunnel;
@@ -54,6 +58,16 @@ enum Command {
     Disruption(disruption::Arguments),
     /// Measure the effect of rollouts on webhooks, logs and aggregated APIs
     Tunnel(tunnel::Arguments),
+    /// Measure the latency of requests from Pods through a shared Gateway
+    Gateway,
+    /// Measure the time from `helm install` to a Pod on a Cluster API machine
+    ClusterApi {
+        /// Number of installs
+        #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+        rounds: u32,
+    },
+    /// Measure the effect of a dead management node on clients
+    NodeFailure,
     /// Measure the time of a restore and of its steps
     Restore(restore::Arguments),
     /// Measure the RPO and the cost of backups
@@ -64,6 +78,8 @@ enum Command {
     LargeTenant(large_tenant::Arguments),
     /// Run upstream's conformance tests
     Conformance(conformance::Arguments),
+    /// Look for leaks and lost writes during hours of faults
+    Soak(soak::Arguments),
     /// Render the pages that have saved results, without measuring
     Render,
 }
@@ -80,10 +96,14 @@ async fn main() -> Result<()> {
         Command::Disruption(options) => disruption::run(options, &arguments.output).await?,
         Command::Restore(options) => Box::pin(restore::run(options)).await?,
         Command::Tunnel(options) => tunnel::run(options).await?,
+        Command::ClusterApi { rounds } => Box::pin(cluster_api::run(*rounds)).await?,
+        Command::Gateway => Box::pin(gateway::run()).await?,
+        Command::NodeFailure => Box::pin(node_failure::run()).await?,
         Command::Backup(options) => backup::run(options).await?,
         Command::Idle(options) => idle::run(options, &arguments.output).await?,
         Command::LargeTenant(options) => large_tenant::run(options).await?,
         Command::Conformance(options) => conformance::run(options, &arguments.output).await?,
+        Command::Soak(options) => soak::run(options, &arguments.output).await?,
         Command::Render => {
             conformance::render_saved(&arguments.output)?.write(&arguments.output)?;
             idle::render_saved(&arguments.output)?.write(&arguments.output)?;

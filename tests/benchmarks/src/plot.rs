@@ -1,5 +1,4 @@
-//! Dot plots: one dot per measurement and a line at the median. Rendering needs the feature
-//! `plots`.
+//! Dot plots with a line at the median, and plots over time. Rendering needs the feature `plots`.
 #![cfg_attr(not(feature = "plots"), allow(dead_code, reason = "only the renderer reads the rows"))]
 
 use anyhow::Result;
@@ -82,6 +81,46 @@ pub(crate) fn dots(axis: &str, title: &str, groups: &[Group<'_>]) -> Result<Stri
                 chart.draw_series([PathElement::new(median, color.stroke_width(3))])?;
                 y -= 1.0;
             }
+        }
+        root.present()?;
+    }
+    Ok(svg)
+}
+
+/// One of several small plots.
+pub(crate) struct Panel {
+    pub(crate) title: String,
+    pub(crate) lines: Vec<Vec<(f64, f64)>>,
+}
+
+#[cfg(not(feature = "plots"))]
+pub(crate) fn lines(axis: &str, _panels: &[Panel]) -> Result<String> {
+    dots(axis, "", &[])
+}
+
+/// Renders the panels as SVG, in two columns. `axis` describes the horizontal axis.
+#[cfg(feature = "plots")]
+pub(crate) fn lines(axis: &str, panels: &[Panel]) -> Result<String> {
+    use plotters::prelude::*;
+
+    const COLORS: [RGBColor; 3] = [RGBColor(15, 76, 92), RGBColor(227, 100, 20), RGBColor(120, 125, 134)];
+
+    let (rows, mut svg) = (panels.len().div_ceil(2).max(1), String::new());
+    {
+        let root = SVGBackend::with_string(&mut svg, (860, 160 * rows as u32)).into_drawing_area();
+        root.fill(&WHITE)?;
+        for (area, panel) in root.split_evenly((rows, 2)).iter().zip(panels) {
+            let (right, top) =
+                panel.lines.iter().flatten().fold((1.0, 1.0), |max, (x, y)| (x.max(max.0), y.max(max.1)));
+            let mut chart = ChartBuilder::on(area)
+                .caption(&panel.title, ("sans-serif", 16))
+                .margin(8)
+                .x_label_area_size(32)
+                .y_label_area_size(40)
+                .build_cartesian_2d(0.0..right, 0.0..top * 1.1)?;
+            chart.configure_mesh().max_light_lines(0).y_labels(5).x_desc(axis).draw()?;
+            let lines = panel.lines.iter().zip(COLORS.iter().cycle());
+            chart.draw_series(lines.map(|(line, color)| PathElement::new(line.clone(), color)))?;
         }
         root.present()?;
     }

@@ -192,6 +192,44 @@ fn trial(random: &mut XorShiftRng, change: Change) -> Trial {
     Trial { change, steps: steps.collect() }
 }
 
+/// A fault of the soak suite. The suite chooses targets so that other processes live long.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SoakFault {
+    /// A fault that the supervisors survive.
+    Survivable(Fault),
+    /// A crash of a management node, followed by a restart.
+    NodeDead(Duration),
+    /// SIGKILL of all processes in a container.
+    ContainerKilled(Component),
+    /// Loss of all packets between the workers and the API.
+    WorkersCutOff(Duration),
+    /// 100 pending certificate signing requests of 250 kB each.
+    LargeCsrs,
+}
+
+/// Returns endless rounds of faults. Each round has every kind once, in random order.
+pub fn soak_faults(seed: u64) -> impl Iterator<Item = SoakFault> {
+    let mut random = XorShiftRng::seed_from_u64(seed);
+    let round = move || {
+        let mut supervised: Vec<_> = COMPONENTS.into_iter().filter(|it| it.has_child()).collect();
+        supervised.shuffle(&mut random);
+        let which = random.random_range(0..60);
+        let mut faults = [
+            SoakFault::Survivable(Fault::ChildKilled(supervised[0], which)),
+            SoakFault::Survivable(Fault::ChildFrozen(supervised[1], which, short_duration(&mut random))),
+            SoakFault::Survivable(Fault::LeaderPartitioned(short_duration(&mut random))),
+            SoakFault::NodeDead(Duration::from_millis(random.random_range(LONG_FAULT_MILLIS))),
+            SoakFault::ContainerKilled(supervised[2]),
+            // Longer than the 50 s after which Kubernetes declares a node dead.
+            SoakFault::WorkersCutOff(Duration::from_secs(random.random_range(70..=120))),
+            SoakFault::LargeCsrs,
+        ];
+        faults.shuffle(&mut random);
+        faults
+    };
+    std::iter::repeat_with(round).flatten()
+}
+
 fn light_fault(random: &mut XorShiftRng) -> Fault {
     let component = COMPONENTS.choose(random).copied().unwrap_or(Component::Etcd);
     let which = random.random_range(0..60);

@@ -11,11 +11,15 @@
     reason = "test code panics on failure and prints measurements"
 )]
 
+pub mod cluster_api;
 pub mod fault_plan;
+pub mod gateway;
+pub mod node_failure;
 
 mod api;
 mod control_plane;
 mod helm;
+mod inject;
 mod load;
 mod moving;
 mod network;
@@ -25,6 +29,7 @@ mod release;
 mod rotation;
 mod setup;
 mod status;
+mod takeover;
 mod tenant;
 mod test_nodes;
 mod upgrade;
@@ -33,6 +38,7 @@ mod workers;
 pub use api::{HostedApi, Location};
 pub use control_plane::{COMPONENTS, HostedControlPlane, node_of};
 pub use helm::{Helm, HelmOutput, chart};
+pub use inject::{inject, kill_whole_container};
 pub use load::{
     Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
     assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
@@ -45,6 +51,7 @@ pub use release::Release;
 pub use rotation::{create_secrets, current_key, read_secrets, rotation_value, until_rotated};
 pub use setup::{with_release, with_release_on};
 pub use status::{Status, StatusRow};
+pub use takeover::Takeover;
 pub use tenant::Tenant;
 pub use test_nodes::{TestNodes, helm_3_binary, helm_binary, older_clusters};
 pub use upgrade::{Upgrade, etcd_version, kubernetes_version, series};

@@ -150,6 +150,11 @@ impl Workers<'_> {
 
     /// Runs `pilothouse join-command` outside both clusters, and returns the line that it prints.
     pub async fn join_command(&self) -> String {
+        self.join_command_with(&[]).await
+    }
+
+    /// Like [`Self::join_command`], with more flags.
+    pub async fn join_command_with(&self, flags: &[&str]) -> String {
         let (release, kubeconfig) = (self.plane.release, self.tenant.kubeconfig().to_str().unwrap());
         let line = [
             "join-command",
@@ -160,7 +165,7 @@ impl Workers<'_> {
             "--kubeconfig",
             kubeconfig,
         ];
-        self.plane.cluster.outside_exec(binary("pilothouse"), line).await.unwrap().output
+        self.plane.cluster.outside_exec(binary("pilothouse"), line.iter().chain(flags)).await.unwrap().output
     }
 
     /// Joins all workers at once, and waits for the add-ons.

@@ -22,7 +22,9 @@ pub(crate) fn build(recipe: &Recipe, place: &Path, title: &str) -> Result<()> {
     let stopwatch = Stopwatch::start();
     let still_building = |elapsed: Stopwatch| eprintln!("{title}: still building, {elapsed}");
     with_progress(Duration::from_secs(30), still_building, || {
-        if recipe.copied_from.is_empty() {
+        if recipe.name == "flanneld" {
+            program::output(&mut go_build(&with_fewer_backends(recipe, directory)?, &incoming)).map(drop)
+        } else if recipe.copied_from.is_empty() {
             program::output(&mut go_build(recipe, &incoming)).map(drop)
         } else {
             copy(recipe, &incoming)
@@ -46,6 +48,19 @@ fn go_build(recipe: &Recipe, target: &Path) -> Command {
     command.arg("-gcflags=all=-dwarf=false");
     command.arg("-ldflags").arg(&recipe.linker_flags).arg("-o").arg(target).arg(&recipe.package);
     command
+}
+
+/// Returns a recipe for Flannel's main.go without two imports. The UDP backend needs cgo, and some Go
+/// proxies do not serve the SDK of the Tencent Cloud backend.
+#[expect(clippy::disallowed_methods, reason = "each build writes this public file again")]
+fn with_fewer_backends(recipe: &Recipe, directory: &Path) -> Result<Recipe> {
+    let mut source = fs::read_to_string(module_directory(&recipe.folder, &recipe.package)?.join("main.go"))?;
+    for backend in ["udp", "tencentvpc"] {
+        source = source.replace(&format!("_ \"{}/pkg/backend/{backend}\"", recipe.package), "");
+    }
+    let file = directory.join("main.go");
+    fs::write(&file, source)?;
+    Ok(Recipe { package: file.to_string_lossy().into_owned(), ..recipe.clone() })
 }
 
 /// Copies a folder out of Go's module cache, which is read-only and may be cleaned at any time.
@@ -84,8 +99,12 @@ fn go() -> Command {
 fn check_version(recipe: &Recipe, binary: &Path) -> Result<()> {
     let arguments: &[&str] = match recipe.name.as_str() {
         // These have no command that prints the module's version.
-        "helm-unittest" | "kms-plugin-fake" | "cilium-cni" | "proxy-agent" | "proxy-server"
-        | "sample-apiserver" | "agnhost" | "ginkgo" => return Ok(()),
+        "open-loop-clients" | "helm-unittest" | "kms-plugin-fake" | "cilium-cni" | "proxy-agent"
+        | "proxy-server" | "sample-apiserver" | "agnhost" | "ginkgo" | "flanneld" | "flannel"
+        | "install_conf" | "bridge" => {
+            return Ok(());
+        }
+        name if name.starts_with("capi-") => return Ok(()),
         _ if !recipe.copied_from.is_empty() => return Ok(()),
         "kubectl" => &["version", "--client"],
         "kubeadm" => &["version", "--output=short"],

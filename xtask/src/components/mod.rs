@@ -20,7 +20,7 @@ use crate::requirements;
 use crate::stopwatch::Stopwatch;
 
 pub(crate) use build::module_directory;
-pub(crate) use release::Release;
+pub(crate) use release::{Release, pins};
 pub(crate) use set::Tools;
 
 pub(crate) use self::release::DEFAULT_KUBERNETES;

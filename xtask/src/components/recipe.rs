@@ -132,6 +132,22 @@ impl Recipe {
         Ok(recipes)
     }
 
+    /// Our own clients, built with the client-go of a Kubernetes module.
+    pub(crate) fn open_loop_clients(module: &GoModule) -> Result<Self> {
+        let (name, flags) = ("open-loop-clients", "-s -w");
+        let source = pins().join(name).join("main.go");
+        Ok(Self {
+            name: name.to_owned(),
+            version: "1.0.0".to_owned(),
+            folder: module.folder.clone(),
+            package: source.to_string_lossy().into_owned(),
+            linker_flags: flags.to_owned(),
+            tags: KUBERNETES_TAGS,
+            built_in: format!("{name}-{}", fingerprint(&[&module.folder.join("go.sum"), &source], flags)?),
+            copied_from: "",
+        })
+    }
+
     /// All binaries of a release, fastest build first.
     pub(crate) fn all(release: &Release) -> Result<Vec<Self>> {
         let mut recipes = etcd(release)?;
@@ -214,9 +230,12 @@ fn recipes(
 fn binary_name(package: &str) -> String {
     match package {
         "go.etcd.io/etcd/server/v3" => return "etcd".to_owned(),
+        "github.com/flannel-io/flannel" => return "flanneld".to_owned(),
         "github.com/cilium/cilium/daemon" => return "cilium-agent".to_owned(),
         "sigs.k8s.io/apiserver-network-proxy/cmd/agent" => return "proxy-agent".to_owned(),
         "sigs.k8s.io/apiserver-network-proxy/cmd/server" => return "proxy-server".to_owned(),
+        "sigs.k8s.io/cluster-api/core" => return "capi-manager".to_owned(),
+        "sigs.k8s.io/cluster-api/bootstrap/kubeadm" => return "capi-kubeadm-bootstrap-manager".to_owned(),
         _ => {}
     }
     let is_major = |element: &str| {

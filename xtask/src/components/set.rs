@@ -32,6 +32,10 @@ pub(crate) enum Tools {
     Policies,
     /// KWOK and its stages, to simulate nodes.
     Kwok,
+    /// Flannel, its manifest and its CNI plugins.
+    Flannel,
+    /// Cluster API's core and kubeadm bootstrap managers.
+    ClusterApi,
 }
 
 const PAUSE_VERSION: &str = "1.0.0";
@@ -112,6 +116,14 @@ const KWOK: [Source; 1] = [Source {
     ..Source::folder("kwok")
 }];
 
+const CLUSTER_API: [Source; 1] =
+    [Source { module: "sigs.k8s.io/cluster-api", tags: KUBERNETES_TAGS, ..Source::folder("cluster-api") }];
+
+const FLANNEL: [Source; 2] = [
+    Source { module: "github.com/flannel-io/flannel", data: "Documentation", ..Source::folder("flannel") },
+    Source { module: "github.com/containernetworking/plugins", ..Source::folder("flannel-cni") },
+];
+
 impl ComponentSet {
     /// All control plane binaries of a release.
     pub(crate) fn of_release(release: &Release) -> Result<Self> {
@@ -161,6 +173,8 @@ impl ComponentSet {
             }
             Tools::Chart => Self::of_sources("Chart tools", "chart", CHART.iter()),
             Tools::Policies => Self::of_sources("Cilium", "policies", POLICIES.iter()),
+            Tools::Flannel => Self::of_sources("Flannel", "flannel", FLANNEL.iter()),
+            Tools::ClusterApi => Self::of_sources("Cluster API", "cluster-api", CLUSTER_API.iter()),
             Tools::Kwok => Self::of_sources("KWOK", "kwok", KWOK.iter()),
         }
     }
@@ -184,6 +198,9 @@ impl ComponentSet {
         for source in sources {
             let module = GoModule::read(&pins().join(source.folder))?;
             recipes.extend(Recipe::of_source(source, &module)?);
+            if source.folder == WORKERS.folder {
+                recipes.insert(0, Recipe::open_loop_clients(&module)?);
+            }
             if compare_versions(&minimum_go, &module.go).is_lt() {
                 minimum_go = module.go;
             }
@@ -207,9 +224,9 @@ mod tests {
         assert_eq!(names(Tools::Kwok), ["stage", "kwok"]);
         assert_eq!(
             names(Tools::Conformance),
-            ["images", "ginkgo", "kubeadm", "agnhost", "sample-apiserver", "e2e.test"]
+            ["open-loop-clients", "images", "ginkgo", "kubeadm", "agnhost", "sample-apiserver", "e2e.test"]
         );
-        assert_eq!(names(Tools::Workers), names(Tools::Conformance)[..5]);
+        assert_eq!(names(Tools::Workers), names(Tools::Conformance)[..6]);
         let node = names(Tools::Node);
         assert!(node.ends_with(&["proxy-agent".to_owned(), "proxy-server".to_owned()]), "{node:?}");
         for name in

@@ -10,6 +10,7 @@ mod suites;
 use anyhow::{Result, ensure};
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
+pub(crate) use routes::use_traefik;
 pub(crate) use stores::use_minio;
 pub(crate) use suites::use_static_binaries;
 
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn every_suite_runs_in_ci_or_at_night() {
+    fn every_suite_runs_in_ci_at_night_or_on_request() {
         let listed = |file: &str, prefix: &str| {
             let text = std::fs::read_to_string(crate::checkout::root().join(file)).unwrap();
             text.lines()
@@ -132,7 +133,8 @@ mod tests {
         };
         let in_ci = listed(".ci/run", "cargo --locked xtask test --suite");
         let at_night = listed(".github/workflows/nightly.yaml", "suite: [");
-        let all = [names(&selected(&[])).join(","), in_ci, at_night].join(",");
+        let on_request = "cgroup-v2,soak".to_owned();
+        let all = [names(&selected(&[])).join(","), in_ci, at_night, on_request].join(",");
         assert_eq!(names(&selected(&["--suite", &all])), names(&selected(&["--suite", ALL])));
     }
 

@@ -11,7 +11,7 @@ const TRAEFIK: &str = "traefik=3.7.1";
 const GATEWAY_API: &str = "sigs.k8s.io/gateway-api@v1.5.1";
 
 /// Installs both into the caches if needed, and tells `command` where they are.
-pub(super) fn use_traefik(command: &mut Command) -> Result<()> {
+pub(crate) fn use_traefik(command: &mut Command) -> Result<()> {
     let traefik = super::conda::ensure(TRAEFIK, "traefik")?;
     program::run(program::program("go").args(["mod", "download", GATEWAY_API]))?;
     let modules = program::output(program::program("go").args(["env", "GOMODCACHE"]))?;

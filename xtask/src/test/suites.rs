@@ -28,7 +28,7 @@ pub(super) struct Suite {
     pub(super) run: fn(&Context<'_>) -> Result<()>,
 }
 
-pub(super) static SUITES: [Suite; 12] = [
+pub(super) static SUITES: [Suite; 15] = [
     Suite {
         name: "unit",
         help: "Unit and property tests, the same as `cargo test`. 3 min",
@@ -100,10 +100,17 @@ pub(super) static SUITES: [Suite; 12] = [
     },
     Suite {
         name: "routes",
-        help: "A TLSRoute and an Ingress with a real Traefik. 5 min, needs root, Go and micromamba",
-        needs: &[Root, Protoc, Images, Nodes, Workers],
+        help: "A shared Gateway, an Ingress, a load balancer and Flannel. 15 min, needs root, Go and micromamba",
+        needs: &[Root, Protoc, Images, Nodes, Workers, Need::Routes],
         needs_go: true,
         run: routes,
+    },
+    Suite {
+        name: "cluster-api",
+        help: "Cluster API's managers with a fake infrastructure provider. 15 min, needs root and Go",
+        needs: &[Root, Protoc, Images, Nodes, Workers],
+        needs_go: true,
+        run: cluster_api,
     },
     Suite {
         name: "backup",
@@ -118,6 +125,20 @@ pub(super) static SUITES: [Suite; 12] = [
         needs: &[Root, Protoc, Images, Nodes, Workers, Faults, Policies],
         needs_go: true,
         run: nightly,
+    },
+    Suite {
+        name: "cgroup-v2",
+        help: "A node and an out-of-memory kill in an emulated machine. 30 min, needs root, Go and Debian",
+        needs: &[Root, Protoc, Images, Nodes, Need::Emulator],
+        needs_go: true,
+        run: cgroup_v2,
+    },
+    Suite {
+        name: "soak",
+        help: "Leaks and lost writes under seeded faults. 2 h, needs root, Go and micromamba",
+        needs: &[Root, Protoc, Images, Nodes, Workers],
+        needs_go: true,
+        run: soak,
     },
 ];
 
@@ -173,6 +194,13 @@ fn routes(context: &Context<'_>) -> Result<()> {
     let mut command = context.on_nodes("routes")?;
     management_cluster::use_workers(&mut command)?;
     super::routes::use_traefik(&mut command)?;
+    command.env("PILOTHOUSE_FLANNEL", components::ensure_tools(Tools::Flannel)?);
+    context.run(&mut command, &[])
+}
+
+fn cluster_api(context: &Context<'_>) -> Result<()> {
+    let mut command = context.on_nodes("cluster-api")?;
+    management_cluster::use_cluster_api(&mut command)?;
     context.run(&mut command, &[])
 }
 
@@ -186,6 +214,28 @@ fn backup(context: &Context<'_>) -> Result<()> {
     // All stores run even if one fails.
     let results: Vec<_> = stores::selected().iter().map(run).collect();
     results.into_iter().collect()
+}
+
+fn cgroup_v2(context: &Context<'_>) -> Result<()> {
+    let mut command = context.on_nodes("cgroup-v2")?;
+    let runner = crate::checkout::root().join("tests/support/virtual-machine/run");
+    command.env("CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER", runner);
+    command.env("PILOTHOUSE_KERNEL", crate::checkout::cache_directory()?.join("debian-kernel"));
+    context.run(&mut command, &[])
+}
+
+/// The suite is part of tests/benchmarks, because it writes a page with plots.
+fn soak(context: &Context<'_>) -> Result<()> {
+    let mut command = program::cargo();
+    command.args(["run", "--quiet", "--package", "benchmarks", "--features", "plots", "--", "--output"]);
+    command.arg(context.workspace.target_directory.join("soak")).arg("soak");
+    command.env(scratch::VARIABLE, context.scratch).env("PILOTHOUSE_PROFILE", products::TEST_PROFILE);
+    use_static_binaries(&mut command, &context.workspace, &Release::pinned(DEFAULT_KUBERNETES)?)?;
+    images::with_profile(products::TEST_PROFILE)?;
+    management_cluster::use_nodes(&mut command)?;
+    management_cluster::use_workers(&mut command)?;
+    stores::use_minio(&mut command)?;
+    program::run(&mut command)
 }
 
 fn nightly(context: &Context<'_>) -> Result<()> {

@@ -6,7 +6,7 @@ etcd:
   - {resource: configmaps, names: [etcd-record], verbs: [get, create, patch, update]}
   - {resource: leases, group: coordination.k8s.io, names: [restart-etcd], verbs: [get, create, patch, update]}
   - {resource: statefulsets, group: apps, names: [etcd], verbs: [get, watch]}
-  - {resource: pods, names: [etcd-0, etcd-1, etcd-2, etcd-3, etcd-4], verbs: [get]}
+  - {resource: pods, names: [etcd-0, etcd-1, etcd-2, etcd-3, etcd-4], verbs: [get, watch]}
   - {resource: pods/eviction, names: [etcd-0, etcd-1, etcd-2, etcd-3, etcd-4], verbs: [create]}
 kube-apiserver:
   - {resource: configmaps, names: [trust], verbs: [get, watch]}

@@ -54,6 +54,9 @@ spec:
             {{- else }}
             - {name: https, containerPort: 6443}
             {{- end }}
+            {{- if include "pilothouse.nodeProxyAddress" . }}
+            - {name: node-proxy, containerPort: 6445}
+            {{- end }}
             - {name: health, containerPort: 8686}
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
@@ -95,6 +98,9 @@ apiServer:
   {{- if .Values.apiServer.jwtAuthenticators }}
   jwtAuthenticatorsFile: /etc/pilothouse/authentication/jwt.json
   {{- end }}
+{{- if include "pilothouse.nodeProxyAddress" . }}
+instance: {ports: {nodeProxy: 6445}}
+{{- end }}
 featureGates: {{ toJson .Values.featureGates }}
 network: {{ pick .Values.network "serviceSubnets" | toJson }}
 {{- if (.Values.hibernation).after }}

@@ -12,6 +12,9 @@
 {{- /* Every component that sleeps asks whether the API servers are idle. */}}
 {{- $controllers = concat $controllers (list "konnectivity" "cluster-bootstrap") }}
 {{- end }}
+{{- if include "pilothouse.nodeProxyAddress" . }}
+{{- $ports = append $ports (dict "protocol" "TCP" "port" 6445) }}
+{{- end }}
 {{- $health := include "pilothouse.ingressFrom" (list $ $controllers (list 8686)) | fromYamlArray }}
 {{- range .Values.apiServer.service.additionalPorts }}
 {{- $ports = append $ports (dict "protocol" (.protocol | default "TCP") "port" (.targetPort | default .port)) }}

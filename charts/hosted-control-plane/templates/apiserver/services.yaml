@@ -13,6 +13,9 @@ spec:
       {{- with $service.nodePort }}
       nodePort: {{ . }}
       {{- end }}
+    {{- if include "pilothouse.sharesLoadBalancer" . }}
+    {{- include "pilothouse.agentPort" . | nindent 4 }}
+    {{- end }}
     {{- with $service.additionalPorts }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
@@ -68,4 +71,19 @@ spec:
     {{- include "pilothouse.selector" (list $ "kube-apiserver") | nindent 4 }}
   ports:
     - {name: https, port: 6443, targetPort: 6443}
+{{- end }}
+{{- if include "pilothouse.nodeProxyAddress" . }}
+---
+{{- /* The router's backend for the proxies on nodes. */}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "pilothouse.name" (list $ "kube-apiserver-proxy") }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "pilothouse.labels" (list $ "kube-apiserver") | nindent 4 }}
+spec:
+  {{- include "pilothouse.exposedServiceSpec" (list $ "kube-apiserver" (dict "type" "ClusterIP" "ipFamilies" $service.ipFamilies)) | nindent 2 }}
+  ports:
+    - {name: node-proxy, port: 6445, targetPort: node-proxy}
 {{- end }}

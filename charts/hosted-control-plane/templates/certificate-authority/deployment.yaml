@@ -24,7 +24,7 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.arguments" (list $component "certificateAuthority" (list "tokenReview")) | nindent 12 }}
+            {{- include "pilothouse.arguments" (list $component "certificateAuthority" (list "evictUnreachablePods" "tokenReview")) | nindent 12 }}
             - --set=instance.podUID=$(POD_UID)
           ports:
             - {name: https, containerPort: 8443}
@@ -37,12 +37,20 @@ spec:
 {{- define "pilothouse.settings.certificate-authority" }}
 {{- $api := .Values.apiServer }}
 certificateAuthority:
+  evictUnreachablePods: {{ and .Values.certificateAuthority.evictUnreachablePods .Values.podDisruptionBudgets }}
   tokenReview: {{ omit .Values.certificateAuthority.tokenReview "createClusterRole" | toJson }}
 management:
   release: {{ include "pilothouse.release" . | quote }}
 keepStateOnUninstall: {{ toJson .Values.keepStateOnUninstall }}
 network: {{ pick .Values.network "serviceSubnets" "dnsDomain" | toJson }}
 nodes: {{ pick .Values.nodes "delayCARotation" | toJson }}
+{{- if .Values.clusterAPI.enabled }}
+clusterAPI: {enabled: true}
+{{- end }}
+kubeconfigs:
+  {{- range $name, $_ := include "pilothouse.kubeconfigs" . | fromJson }}
+  {{ quote $name }}: []
+  {{- end }}
 podMonitor: {{ pick .Values.podMonitor "enabled" | toJson }}
 apiServer:
   service: {{ pick $api.service "port" | toJson }}

@@ -11,8 +11,15 @@
       (include "pilothouse.rule" (list $ "" "serviceaccounts" $components (list "get")))
       (include "pilothouse.rule" (list $ "" "services" (list "kube-apiserver" "konnectivity") (list "get" "watch")))
       "# Pods are read to authenticate callers, and listed to track a rotation.\n- apiGroups: [\"\"]\n  resources: [pods]\n  verbs: [get, list]" }}
+{{- $replicas := max .Values.apiServer.replicas (.Values.konnectivity.enabled | ternary .Values.konnectivity.replicas 0) }}
+{{- if and .Values.certificateAuthority.evictUnreachablePods .Values.podDisruptionBudgets (gt $replicas 1) }}
+{{- $rules = append $rules "# Pods on a dead node are evicted. Their names are not known in advance.\n- apiGroups: [\"\"]\n  resources: [pods/eviction]\n  verbs: [create]" }}
+{{- end }}
 {{- if .Values.podMonitor.enabled }}
 {{- $rules = append $rules (include "pilothouse.rule" (list $ "" "secrets" (list "metrics-client") (list "get" "create" "patch" "update" "watch"))) }}
+{{- end }}
+{{- with concat (include "pilothouse.kubeconfigSecrets" . | fromYamlArray) (and .Values.clusterAPI.enabled (list "ca") | default list) }}
+{{- $rules = append $rules (include "pilothouse.rule" (list $ "" "secrets" . (list "get" "create" "patch" "update" "watch"))) }}
 {{- end }}
 {{- with include "pilothouse.keySourceRules" . }}
 {{- $rules = append $rules . }}

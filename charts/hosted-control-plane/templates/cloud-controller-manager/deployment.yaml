@@ -22,7 +22,7 @@ spec:
       containers:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
-            {{- include "pilothouse.arguments" (list $component "cloudControllerManager" (list "enabled" "command")) | nindent 12 }}
+            {{- include "pilothouse.arguments" (list $component "cloudControllerManager" (list "enabled" "command" "serviceAccounts")) | nindent 12 }}
             {{- include "pilothouse.child" (list $component $values.command list) | nindent 12 }}
           ports:
             - {name: https, containerPort: 10258}
@@ -35,5 +35,5 @@ spec:
 
 {{- define "pilothouse.settings.cloud-controller-manager" }}
 {{ include "pilothouse.leaderElectedSettings" (list . "cloudControllerManager") }}
-clusterName: {{ include "pilothouse.release" . | quote }}
+clusterName: {{ include "pilothouse.clusterName" . | quote }}
 {{- end }}

@@ -1,3 +1,3 @@
 {{- if .Values.cloudControllerManager.enabled }}
-{{- include "pilothouse.identity" (list $ "cloud-controller-manager" (include "pilothouse.supervisorRules" (list $ "cloud-controller-manager"))) }}
+{{- include "pilothouse.identity" (list $ "cloud-controller-manager" (include "pilothouse.leaderElectedRules" (list $ "cloud-controller-manager"))) }}
 {{- end }}

@@ -29,12 +29,33 @@ spec:
             - {name: health, containerPort: 8686}
           volumeMounts:
             {{- include "pilothouse.volumeMounts" $component | nindent 12 }}
+            {{- range $index, $source := .Values.manifests }}
+            {{- range $kind, $name := omit $source "directory" }}
+            - {name: manifests-{{ $index }}, mountPath: /manifests/{{ lower $kind }}/{{ $name }}, readOnly: true}
+            {{- end }}
+            {{- end }}
       volumes:
         {{- include "pilothouse.volumes" $component | nindent 8 }}
+        {{- /* A missing source must not keep the Pod from starting. The status reports it. */}}
+        {{- range $index, $source := .Values.manifests }}
+        {{- with $source.configMap }}
+        - {name: manifests-{{ $index }}, configMap: {name: {{ quote . }}, optional: true}}
+        {{- end }}
+        {{- with $source.secret }}
+        - {name: manifests-{{ $index }}, secret: {secretName: {{ quote . }}, optional: true}}
+        {{- end }}
+        {{- end }}
 
 {{- define "pilothouse.settings.cluster-bootstrap" }}
 {{ include "pilothouse.nodeSettings" . }}
-clusterName: {{ include "pilothouse.release" . | quote }}
+clusterName: {{ include "pilothouse.clusterName" . | quote }}
+manifests: {{ .Values.manifests | default list | toJson }}
+management:
+  release: {{ include "pilothouse.release" . | quote }}
+kubeconfigs: {{ include "pilothouse.kubeconfigs" . }}
+{{- if .Values.clusterAPI.enabled }}
+clusterAPI: {enabled: true}
+{{- end }}
 network:
   serviceSubnets: {{ toJson .Values.network.serviceSubnets }}
   podSubnets: {{ .Values.network.podSubnets | default list | toJson }}
@@ -42,7 +63,18 @@ network:
 apiServer:
   anonymousIssuerDiscovery: {{ toJson .Values.apiServer.anonymousIssuerDiscovery }}
   encryption: {resources: {{ .Values.apiServer.encryption.resources | default list | toJson }}}
+{{- if .Values.cloudControllerManager.enabled }}
+cloudControllerManager:
+  enabled: true
+  serviceAccounts: {{ .Values.cloudControllerManager.serviceAccounts | default list | toJson }}
+{{- end }}
 advertise:
+  {{- with include "pilothouse.nodeProxyAddress" . }}
+  apiServerProxy: {address: {{ quote . }}, nodeAddress: {{ include "pilothouse.nodeProxyIP" $ | quote }}}
+  {{- end }}
+  {{- if include "pilothouse.isRouted" . }}
+  routes: {{ include "pilothouse.routedAddresses" . }}
+  {{- end }}
   endpoints: {{ include "pilothouse.advertisedEndpoints" . }}
   {{- include "pilothouse.joinSettings" . | nindent 2 }}
   {{- if .Values.konnectivity.enabled }}

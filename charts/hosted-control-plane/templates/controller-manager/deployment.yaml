@@ -22,7 +22,13 @@ spec:
         - {{- include "pilothouse.container" $component | nindent 10 }}
           args:
             {{- include "pilothouse.arguments" (list $component "controllerManager" list) | nindent 12 }}
-            {{- include "pilothouse.child" (list $component "/usr/local/bin/kube-controller-manager" list) | nindent 12 }}
+            {{- /* A kubelet needs 45 s to leave an API server whose node died, and its last heartbeat
+                   can be 10 s older. That exceeds upstream's grace period of 50 s (ADR 56). */}}
+            {{- $own := list }}
+            {{- if and (gt (int .Values.apiServer.replicas) 1) (not (include "pilothouse.flagValue" (list $values.extraArgs "node-monitor-grace-period"))) }}
+            {{- $own = list "--node-monitor-grace-period=60s" }}
+            {{- end }}
+            {{- include "pilothouse.child" (list $component "/usr/local/bin/kube-controller-manager" $own) | nindent 12 }}
           ports:
             - {name: https, containerPort: 10257}
             - {name: health, containerPort: 8686}
@@ -33,7 +39,7 @@ spec:
 
 {{- define "pilothouse.settings.kube-controller-manager" }}
 {{ include "pilothouse.leaderElectedSettings" (list . "controllerManager") }}
-clusterName: {{ include "pilothouse.release" . | quote }}
+clusterName: {{ include "pilothouse.clusterName" . | quote }}
 featureGates: {{ toJson .Values.featureGates }}
 network:
   serviceSubnets: {{ toJson .Values.network.serviceSubnets }}

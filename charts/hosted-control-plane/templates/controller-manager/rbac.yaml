@@ -1,1 +1,1 @@
-{{- include "pilothouse.identity" (list $ "kube-controller-manager" (include "pilothouse.supervisorRules" (list $ "kube-controller-manager"))) }}
+{{- include "pilothouse.identity" (list $ "kube-controller-manager" (include "pilothouse.leaderElectedRules" (list $ "kube-controller-manager"))) }}

@@ -27,6 +27,7 @@
       "etcd.storage" (or (ne $etcd.storage.size "10Gi") $etcd.storage.className $etcd.storage.emptyDir)
       "etcd.defragmentation" (ne (toJson $etcd.defragmentation) `{"enabled":true,"minFreeBytes":"100Mi","minFreePercent":50,"settleTime":"30s"}`)
       "etcd.updateSettleTime" (ne $etcd.updateSettleTime "15s")
+      "etcd.lostVolumeTimeout" (ne $etcd.lostVolumeTimeout "5m")
       "etcd.terminationGracePeriodSeconds" (ne (int $etcd.terminationGracePeriodSeconds) 120)
       "etcd.supervision" ($etcd.supervision | default dict | values | compact)
       "etcd.metricsPort" $etcd.metricsPort

@@ -1,4 +1,5 @@
 {{- if .Values.konnectivity.enabled }}
+{{- if not (include "pilothouse.sharesLoadBalancer" .) }}
 {{- $service := include "pilothouse.konnectivityService" . | fromYaml }}
 {{- /* The Service for agents. An agent reconnects until it has met every server, so the Service must
        have no session affinity and no local traffic policy. */}}
@@ -9,13 +10,9 @@ metadata:
 spec:
   {{- include "pilothouse.exposedServiceSpec" (list $ "konnectivity" $service) | nindent 2 }}
   ports:
-    - name: agent
-      port: {{ $service.port }}
-      targetPort: agent
-      {{- with $service.nodePort }}
-      nodePort: {{ . }}
-      {{- end }}
+    {{- include "pilothouse.agentPort" . | nindent 4 }}
 ---
+{{- end }}
 {{- /* Resolves to all servers, including terminating ones. Supervisors probe each server. */}}
 apiVersion: v1
 kind: Service

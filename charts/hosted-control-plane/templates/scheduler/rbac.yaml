@@ -1,1 +1,1 @@
-{{- include "pilothouse.identity" (list $ "kube-scheduler" (include "pilothouse.supervisorRules" (list $ "kube-scheduler"))) }}
+{{- include "pilothouse.identity" (list $ "kube-scheduler" (include "pilothouse.leaderElectedRules" (list $ "kube-scheduler"))) }}

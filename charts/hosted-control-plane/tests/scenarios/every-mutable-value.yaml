@@ -40,6 +40,7 @@ etcd:
   quota: 6Gi
   defragmentation: {enabled: false, minFreePercent: 40, minFreeBytes: 200Mi, settleTime: 1m}
   updateSettleTime: 20s
+  lostVolumeTimeout: 1h
   supervision: &supervision {livenessTimeout: 1m, startupTimeout: 1h, maxCrashes: 9, crashWindow: 20m}
   metricsPort: 2382
   terminationGracePeriodSeconds: 90
@@ -93,7 +94,9 @@ controllerManager: &controller
   extraEnv: *environment
   pod: *pod
 scheduler: *controller
+clusterName: shop
 cloudControllerManager:
+  serviceAccounts: [cloud-provider]
   enabled: true
   replicas: 1
   image: *image
@@ -124,6 +127,7 @@ konnectivity:
   extraEnv: *environment
   pod: *pod
 certificateAuthority:
+  evictUnreachablePods: false
   serviceAccountAlgorithm: RS256
   replicas: 1
   image: *image
@@ -146,11 +150,23 @@ nodes:
   kubeletConfiguration: {maxPods: 200}
   servingCertificates: {approve: false, allowedCIDRs: [192.0.2.0/24], allowedDNSSuffixes: [example.org]}
   delayCARotation: false
+  outageGuard: 1h
+manifests: [{configMap: flannel}, {secret: cloud}]
 addons:
   imagePullSecrets: [registry]
-  coreDNS: {enabled: false, image: *image, resources: *resources, replicas: 3, corefile: ". { whoami }"}
-  kubeProxy: {enabled: false, image: *image, resources: *resources, configuration: {mode: nftables}}
-  konnectivityAgent: {enabled: false, image: *image, resources: *resources}
+  coreDNS:
+    enabled: false
+    image: *image
+    resources: *resources
+    replicas: 3
+    corefile: ". { whoami }"
+    pod: &scheduling
+      nodeSelector: {node-role.kubernetes.io/system: ""}
+      tolerations: [{operator: Exists}]
+      affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: zone}]}}
+  kubeProxy: {enabled: false, image: *image, resources: *resources, configuration: {mode: nftables}, pod: *scheduling}
+  apiServerProxy: {nodeAddress: 240.0.0.2, image: *image, resources: *resources}
+  konnectivityAgent: {enabled: false, pod: *scheduling, image: *image, resources: *resources}
 backup:
   url: gs://backups/harbor
   recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]
@@ -174,3 +190,5 @@ networkPolicies:
 test: {image: *image, timeout: 10m, stepTimeout: 30s, resources: *resources}
 grafanaDashboard: {enabled: true, labels: {grafana_dashboard: "2"}}
 hibernation: {after: 30m}
+kubeconfigs: {ci: [{clusterRole: view}, {clusterRole: edit, namespace: shop}]}
+clusterAPI: {bootstrapServiceAccount: providers/kubeadm}

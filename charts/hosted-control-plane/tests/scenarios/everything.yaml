@@ -76,3 +76,4 @@ networkPolicies:
 podMonitor: {enabled: true, labels: {release: prometheus}}
 prometheusRule: {enabled: true, alertLabels: {team: platform}}
 grafanaDashboard: {enabled: true}
+kubeconfigs: {ci: [{clusterRole: view}]}

@@ -13,12 +13,13 @@ use crate::setting::{Setting, items, text};
 const MAX_DOCUMENT_BYTES: usize = 64 * 1024;
 /// The fields of a `ClusterConfiguration` that are read separately, or that describe only the old
 /// machines, their certificates and the add-ons that stay.
-const HANDLED: [&str; 14] = [
+const HANDLED: [&str; 15] = [
     "apiServer.certSANs",
     "apiServer.timeoutForControlPlane",
     "caCertificateValidityPeriod",
     "certificateValidityPeriod",
     "certificatesDir",
+    "clusterName",
     "controlPlaneEndpoint",
     "dns.",
     "encryptionAlgorithm",
@@ -62,6 +63,9 @@ pub(crate) fn settings(maps: &ConfigMaps) -> (Vec<Setting>, Option<String>) {
     if cluster.is_object() {
         found.extend(network(&cluster));
         found.extend(addresses(&cluster));
+        // kubeadm's default would give all imported clusters the same name.
+        let name = cluster["clusterName"].as_str().filter(|name| *name != "kubernetes");
+        found.extend(name.map(|name| Setting::field("clusterName", &[], name.into())));
         found.extend(components(&cluster));
     }
     found.extend(kubelet_settings(&kubelet, &cluster));
@@ -122,7 +126,7 @@ fn components(cluster: &Value) -> Vec<Setting> {
         issuers.push(format!("https://kubernetes.default.svc.{}", dns_domain(cluster)));
     }
     found.extend(issuers.iter().map(|it| Setting::item("apiServer.serviceAccountIssuers", it)));
-    let defaults = json!({"clusterName": "kubernetes", "imageRepository": "registry.k8s.io"});
+    let defaults = json!({"imageRepository": "registry.k8s.io"});
     for (path, old) in changed_fields(cluster, &defaults) {
         let name = path.join(".");
         if !name.contains(".extraArgs") && !HANDLED.iter().any(|it| name.starts_with(it)) {

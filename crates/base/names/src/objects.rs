@@ -143,6 +143,18 @@ impl ReleaseObjects {
         self.named("kubeconfig")
     }
 
+    /// The Secret with the kubeconfig for an entry of `kubeconfigs`.
+    #[must_use]
+    pub fn scoped_kubeconfig(&self, client: &str) -> String {
+        self.named(&format!("kubeconfig-{client}"))
+    }
+
+    /// The Secret from which Cluster API reads the cluster CA bundle.
+    #[must_use]
+    pub fn cluster_api_bundle(&self) -> String {
+        self.named("ca")
+    }
+
     /// The Secret with the client certificate for Prometheus.
     #[must_use]
     pub fn metrics_client(&self) -> String {

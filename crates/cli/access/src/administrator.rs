@@ -130,7 +130,7 @@ impl Administrator {
             Some(bundle_certificates(&identity.bundle).map_err(|it| failed(it.to_string()))?);
         configuration.auth_info = identity.credentials.clone();
         let client = Client::try_from(configuration).map_err(|error| failed(describe_kube_error(&error)))?;
-        Ok(Self { client, identity, timeout, _forward: forward })
+        Ok(Self { client: net_tls::limit_responses(client), identity, timeout, _forward: forward })
     }
 }
 

@@ -57,10 +57,10 @@ impl Target {
             shell_quote(management.source.files.as_ref())
         ));
         if !is_reachable {
-            let service = ReleaseObjects::of(access.release.as_str()).component(Component::KubeApiserver);
+            let name = ReleaseObjects::of(access.release.as_str()).component(Component::KubeApiserver);
             print_stderr(&format!(
                 "This machine cannot reach the API's address. Keep this command running in another terminal:\n  \
-                 {kubectl} port-forward service/{service} {port}:https"
+                 {kubectl} port-forward deployment/{name} {port}:https"
             ));
         }
         if !std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())

@@ -29,6 +29,8 @@ const RESOURCES: [(&str, &str); 8] = [
 const INIT_CONTAINERS: [&str; 2] = ["install", "restore"];
 /// More lines than usually fit into the archive's limit for one log.
 const TAIL_LINES: u32 = 10_000;
+/// A tenant can cause long lines. By default, the kubelet rotates a log at 10 MiB.
+const MAX_LOG_BYTES: u32 = 16 << 20;
 /// A log comes from the kubelet and can have megabytes, so it gets at least this long.
 const MIN_LOG_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -76,7 +78,9 @@ pub async fn collect_hosted(access: &Access) -> Result<Archive, DiagnoseError> {
     }
     let mut requests = JoinSet::new();
     for (name, query) in logs {
-        let path = format!("/api/v1/namespaces/{namespace}/pods/{query}&tailLines={TAIL_LINES}");
+        let path = format!(
+            "/api/v1/namespaces/{namespace}/pods/{query}&tailLines={TAIL_LINES}&limitBytes={MAX_LOG_BYTES}"
+        );
         let log = get(client.clone(), path, access.timeout.max(MIN_LOG_TIMEOUT));
         requests.spawn(async move { (name, log.await) });
     }

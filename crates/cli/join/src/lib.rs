@@ -1,5 +1,5 @@
 //! Implements `pilothouse join-command`: creates a bootstrap token, and the `kubeadm join` command
-//! for it.
+//! or the refresh script for it.
 
 use std::fmt;
 use std::time::Duration;
@@ -27,6 +27,8 @@ pub struct JoinCommand {
     token: String,
     /// The SHA-256 of each CA's public key, in hexadecimal.
     pins: Vec<String>,
+    /// The CA bundle in base64, which is safe in a script.
+    bundle: String,
 }
 
 /// The command cannot be created.
@@ -60,7 +62,8 @@ impl JoinCommand {
     /// Creates a token that expires after `lifetime`. `client` is an administrator of the cluster
     /// that the node joins.
     pub async fn create(client: kube::Client, lifetime: Duration) -> Result<Self, JoinError> {
-        let (address, pins) = discover(&cluster_info(&client).await?).ok_or(JoinError::InvalidClusterInfo)?;
+        let (address, pins, bundle) =
+            discover(&cluster_info(&client).await?).ok_or(JoinError::InvalidClusterInfo)?;
         let expiry = lifetime.try_into().ok().and_then(|it| OffsetDateTime::now_utc().checked_add(it));
         let expiry = expiry.and_then(|it| it.format(&Rfc3339).ok()).ok_or(JoinError::Lifetime)?;
         let (id, secret) = (random_text(6), random_text(16));
@@ -81,7 +84,15 @@ impl JoinCommand {
         };
         let secrets: Api<Secret> = Api::namespaced(client, "kube-system");
         request("create the token in kube-system", secrets.create(&PostParams::default(), &token)).await?;
-        Ok(Self { address, token: format!("{id}.{secret}"), pins })
+        Ok(Self { address, token: format!("{id}.{secret}"), pins, bundle })
+    }
+
+    /// Returns a shell script that gives a joined node the current CAs and new certificates, while its
+    /// Pods keep running. The script includes the secret token.
+    #[must_use]
+    pub fn refresh_script(&self) -> String {
+        let script = include_str!("refresh.sh").trim_end().replace("@ADDRESS@", &self.address);
+        script.replace("@BUNDLE@", &self.bundle).replace("@TOKEN@", &self.token)
     }
 
     /// Returns whether the address is a Service's name, which only resolves in the management cluster.
@@ -115,19 +126,20 @@ async fn cluster_info(client: &kube::Client) -> Result<String, JoinError> {
     Err(JoinError::NoClusterInfo)
 }
 
-/// Returns the address and the pins. The address is restricted to the characters of a host and port,
-/// because a tenant can edit cluster-info and the result is pasted into a root shell.
-fn discover(kubeconfig: &str) -> Option<(String, Vec<String>)> {
+/// Returns the address, the pins and the bundle. The address is restricted to the characters of a host
+/// and port, because a tenant can edit cluster-info and the result is pasted into a root shell.
+fn discover(kubeconfig: &str) -> Option<(String, Vec<String>, String)> {
     let cluster = Kubeconfig::from_yaml(kubeconfig).ok()?.clusters.pop()?.cluster?;
     let address = cluster.server?.strip_prefix("https://")?.to_owned();
     let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-:[]".contains(it);
     if address.starts_with('-') || !address.chars().all(is_plain) {
         return None;
     }
-    let bundle = bundle_certificates(&STANDARD.decode(cluster.certificate_authority_data?).ok()?).ok()?;
+    let pem = STANDARD.decode(cluster.certificate_authority_data?).ok()?;
+    let bundle = bundle_certificates(&pem).ok()?;
     let pin =
         |der: &Vec<u8>| Some(sha256_hex(x509_parser::parse_x509_certificate(der).ok()?.1.public_key().raw));
-    Some((address, bundle.iter().map(pin).collect::<Option<_>>()?))
+    Some((address, bundle.iter().map(pin).collect::<Option<_>>()?, STANDARD.encode(pem)))
 }
 
 async fn request<T>(
@@ -160,7 +172,7 @@ mod tests {
         let address = |server: &str| {
             let data = STANDARD.encode(&ca);
             let cluster = format!("{{server: '{server}', certificate-authority-data: '{data}'}}");
-            discover(&format!("clusters: [{{name: '', cluster: {cluster}}}]")).map(|(address, _)| address)
+            discover(&format!("clusters: [{{name: '', cluster: {cluster}}}]")).map(|(address, ..)| address)
         };
         assert_eq!(address("https://[2001:db8::9]:443").as_deref(), Some("[2001:db8::9]:443"));
         for edited in ["https://a:1; id", "https://$(id):1", "https://--config", "http://a:1"] {

@@ -31,8 +31,8 @@ use crate::{PrepareError, caller_tokens, components, instance_values, port_check
 const NAME: &str = "drill";
 /// The backup does not say which quota its source had.
 const QUOTA: &str = "64Gi";
-/// Keys per read. A value has at most 1.5 MiB by default.
-const PAGE: i64 = 128;
+/// The most keys per read.
+const PAGE: usize = 128;
 
 /// The arguments of a drill.
 pub struct Drill {
@@ -210,12 +210,12 @@ async fn read(member: &Instance, paths: &StatePaths, content: &mut Content) -> R
     let files = net_tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };
     let url = format!("https://{}", member.listener(PortUse::Secure));
     let client = net_tls::etcd_client_without_timeout(&[url], &files).await?;
-    let mut client = client.kv_client().max_decoding_message_size(usize::MAX);
+    let (client, mut pages) = (client.kv_client(), net_tls::EtcdPages::new(PAGE));
     let mut from = b"/registry/".to_vec();
     loop {
-        let options = GetOptions::new().with_range("/registry0").with_limit(PAGE);
+        let options = GetOptions::new().with_range("/registry0");
         let page =
-            client.get(from, Some(options)).await.map_err(|error| DrillError::Read(Box::new(error)))?;
+            pages.read(&client, &from, options).await.map_err(|error| DrillError::Read(Box::new(error)))?;
         for pair in page.kvs() {
             content.add(&String::from_utf8_lossy(pair.key()), pair.value());
         }

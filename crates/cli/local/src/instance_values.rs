@@ -35,7 +35,7 @@ pub(crate) fn write(
 
 fn add_wiring(values: &mut Document, manifest: &Manifest, plan: &Plan, paths: &StatePaths) {
     let settings = &manifest.settings;
-    values.set("clusterName", manifest.name.as_str());
+    values.set("clusterName", settings.config().cluster_name.as_deref().unwrap_or(manifest.name.as_str()));
     values.set("listenAddress", LOOPBACK.to_string());
     for (key, path) in [
         ("trust.path", paths.trust()),
@@ -142,6 +142,10 @@ fn for_instance(
     let (Instance { name, component, ordinal, .. }, block) = (instance, manifest.port_block);
     if *component != Component::KubeApiserver {
         values.remove(ETCD_CLIENT);
+    }
+    if *component == Component::EtcdBackup {
+        // As in the chart, the name in a store does not depend on the name in a cloud.
+        values.set("clusterName", manifest.name.as_str());
     }
     values.set("instance", json!({"name": name, "addresses": [LOOPBACK]}));
     for (key, port_use) in

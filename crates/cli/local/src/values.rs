@@ -9,6 +9,7 @@ use backup_store::{StoreConfig, StoreUrl};
 use base_names::Component;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use supervisor_config::nodes::ManifestSource;
 use supervisor_config::{Config, ConfigError, Document, HostPort, ensure, parse};
 
 use crate::ports::max_replicas;
@@ -32,7 +33,7 @@ const SECTIONS: [(Component, &str); 7] = [
 /// Keys that `up` sets for each instance.
 #[rustfmt::skip]
 const DERIVED: &[&str] = &[
-    "clusterName", "listenAddress", "instance", "credentials", "peers", "state", "management", "advertise",
+    "listenAddress", "instance", "credentials", "peers", "state", "management", "advertise",
     "restore.required", "restore.expect",
 ];
 
@@ -57,8 +58,10 @@ pub(crate) const INLINE: [(&str, &str); 3] = [
 /// Keys that processes read only in a management cluster. Local API servers need no tunnel to nodes.
 #[rustfmt::skip]
 const HOSTED_ONLY: &[&str] = &[
+    "etcd.lostVolumeTimeout", "certificateAuthority.evictUnreachablePods",
     "keepStateOnUninstall", "podMonitor", "certificateAuthority.tokenReview", "konnectivity",
-    "addons.konnectivityAgent", "apiServer.directEgress",
+    "addons.konnectivityAgent", "addons.apiServerProxy", "apiServer.directEgress", "kubeconfigs",
+    "clusterAPI",
 ];
 
 /// The values that a user has set, and what follows from them.
@@ -116,6 +119,8 @@ impl Values {
         check_keys(values.saved.clone())?;
         check_advertised(&values.config)?;
         check_stores(&values.config)?;
+        let are_local = values.config.manifests.iter().all(|it| matches!(it, ManifestSource::Directory(_)));
+        ensure(are_local, "manifests", "one machine has no ConfigMaps or Secrets; use [{directory: PATH}]")?;
         Ok(values)
     }
 
@@ -229,6 +234,12 @@ fn with_local_defaults(saved: &Document) -> Document {
 pub(crate) fn make_paths_absolute(values: &mut Document, base: &Path) {
     if let Some(directory) = values.get(ETCD_CLIENT).and_then(Value::as_str).map(|it| base.join(it)) {
         values.set(ETCD_CLIENT, directory.to_string_lossy());
+    }
+    let sources = values.0.get_mut("manifests").and_then(Value::as_array_mut).into_iter().flatten();
+    for directory in sources.filter_map(|it| it.get_mut("directory")) {
+        if let Value::String(path) = directory {
+            *path = base.join(&*path).to_string_lossy().into_owned();
+        }
     }
     for (section, keys) in &mut values.0 {
         for (name, value) in keys.as_object_mut().into_iter().flatten() {

@@ -1,7 +1,7 @@
 //! Summarizes the hosted cluster's nodes and their konnectivity agents. No I/O.
 
 use base_names::Component;
-use net_health::State;
+use net_health::{NodeOutage, State};
 
 use crate::row::InstanceStatus;
 
@@ -12,6 +12,18 @@ pub(crate) fn summary(statuses: &[InstanceStatus]) -> String {
     let api_servers = || statuses.iter().filter(|status| status.component == Component::KubeApiserver);
     if api_servers().next().is_some() && api_servers().all(|it| it.state == State::Asleep.to_string()) {
         return "\nThe control plane is asleep. The next connection to its API wakes it.\n".to_owned();
+    }
+    if let Some(NodeOutage { unreachable, guarded, seconds_left }) =
+        statuses.iter().find_map(|it| it.signals.node_outage)
+    {
+        let guard = match (guarded, seconds_left.div_ceil(60)) {
+            (0, _) => "The outage guard is not keeping them ready.".to_owned(),
+            (_, minutes) => format!("The outage guard keeps {guarded} ready for up to {minutes} more minutes."),
+        };
+        return format!(
+            "\nNodes: {unreachable} unreachable. {guard}\nCheck the load balancer, DNS name and network \
+             through which nodes reach the API.\n"
+        );
     }
     let nodes = statuses.iter().find_map(|it| it.signals.nodes).map(|it| (it.ready, it.total));
     // Every agent connects to every server.

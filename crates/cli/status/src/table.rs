@@ -84,6 +84,9 @@ fn reason(status: &InstanceStatus, now: OffsetDateTime) -> String {
     if let Some(waits) = status.details.get(RESTART_DETAIL) {
         let _ = write!(reason, "; restart pending {waits}");
     }
+    for text in NODE_FAILURE.iter().filter_map(|name| status.details.get(*name)) {
+        let _ = write!(reason, "; {text}");
+    }
     if let Some(problem) = status.rejected_files.first().filter(|it| !reason.contains(*it)) {
         let _ = write!(reason, "; {problem}");
     }
@@ -96,6 +99,8 @@ fn reason(status: &InstanceStatus, now: OffsetDateTime) -> String {
 
 /// The detail in which a controller's supervisor reports that lease release is off, and why.
 const LEASE_RELEASE: &str = "leaseRelease";
+/// The details that say what a failed node has left to do.
+const NODE_FAILURE: [&str; 2] = ["eviction", "lostVolume"];
 
 /// Formats the child's restart count, and the supervisor's if it is not zero.
 fn restarts(status: &InstanceStatus) -> String {

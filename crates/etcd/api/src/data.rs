@@ -10,8 +10,8 @@ use crate::{EtcdError, MemberClient};
 
 /// Allows for a large transaction on a slow disk.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Keys per read. A value has at most 1.5 MiB by default.
-const PAGE: i64 = 128;
+/// The most keys per read.
+const PAGE: usize = 128;
 /// A lease must outlive the transaction that uses it.
 const MIN_TTL_SECONDS: u32 = 10;
 
@@ -39,10 +39,10 @@ impl MemberClient {
 
     /// Calls `visit` with each value whose key is in `start..end`, in the order of the keys.
     pub async fn scan(&self, start: &str, end: &str, mut visit: impl FnMut(&[u8])) -> Result<(), EtcdError> {
-        let mut client = self.client.kv_client().max_decoding_message_size(usize::MAX);
+        let (client, mut pages) = (self.client.kv_client(), net_tls::EtcdPages::new(PAGE));
         let mut from = start.as_bytes().to_vec();
         loop {
-            let read = client.get(from, Some(GetOptions::new().with_range(end).with_limit(PAGE)));
+            let read = pages.read(&client, &from, GetOptions::new().with_range(end));
             let page = self.request(TIMEOUT, "read keys", read).await?;
             page.kvs().iter().for_each(|pair| visit(pair.value()));
             match page.kvs().last() {

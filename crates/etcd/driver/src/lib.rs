@@ -6,7 +6,7 @@
 //! | Modules | Purpose |
 //! |---|---|
 //! | `supervisor` | The `Supervised` implementation. Starts the background tasks for each etcd process. |
-//! | `rollout` | On the leader: evicts outdated Pods one at a time. |
+//! | `rollout`, `lost_volume` | On the leader: evict outdated Pods, and replace the volumes of deleted nodes. |
 //! | `membership` | Bootstraps, joins and leaves the cluster. Promotes and removes members. |
 //! | `recovery`, `defrag`, `health` | Disaster recovery, defragmentation, and probes. |
 //! | `member`, `child` | State that lasts as long as the supervisor, and state of one etcd process. |
@@ -19,6 +19,7 @@ mod configuration;
 mod defrag;
 mod error;
 mod health;
+mod lost_volume;
 mod member;
 mod membership;
 pub mod record;

@@ -21,7 +21,7 @@ use crate::member::{Member, unix_time};
 use crate::membership::{self, Start, shutdown, version};
 use crate::recovery::{self, Recovery};
 use crate::volume::{acquire_lock, is_crash};
-use crate::{defrag, health, rollout};
+use crate::{defrag, health, lost_volume, rollout};
 
 /// Supervises one etcd member. It spawns local tasks, so it must run inside a `LocalSet`.
 pub struct EtcdSupervisor {
@@ -153,6 +153,7 @@ impl EtcdSupervisor {
         tasks.spawn_local(health::monitor(member(), self.child()));
         tasks.spawn_local(defrag::run(member(), self.child(), self.context.restart_requester.clone()));
         tasks.spawn_local(rollout::run(member(), self.child()));
+        tasks.spawn_local(lost_volume::run(member(), self.child()));
         tasks.spawn_local(recovery::monitor(member(), self.child(), Rc::clone(&self.recovery)));
     }
 }

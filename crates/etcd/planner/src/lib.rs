@@ -5,6 +5,7 @@
 mod defragmentation;
 mod ids;
 mod learners;
+mod lost_volume;
 mod observation;
 mod preconditions;
 #[cfg(test)]
@@ -23,6 +24,7 @@ pub use defragmentation::{
 };
 pub use ids::{ClusterId, MemberId};
 pub use learners::{ClusterView, LEARNER_STALL_TIMEOUT, LearnerAction, LearnerMonitor};
+pub use lost_volume::{Placement, VolumeEvidence, VolumeVerdict};
 pub use observation::{
     Crashes, Data, DesiredMember, Identity, ListedMember, LiveView, Observation, PeerView, PeerVolume,
     Quorum, Record, RecordEntry, Volume,

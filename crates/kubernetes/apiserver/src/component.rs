@@ -23,6 +23,7 @@ use supervisor_probes::preflight::{
 };
 use supervisor_runtime::{Context, Fence, HIBERNATION_POLL_INTERVAL, RuntimeError};
 use supervisor_store::VersionRecord;
+use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::config_files::{ConfigFiles, RenderError};
@@ -62,6 +63,7 @@ pub struct Apiserver {
     serving: Rc<Cell<Option<EtcdCluster>>>,
     _proxy: Option<Proxy>,
     _egress: Option<Egress>,
+    _node_proxy: Option<DropGuard>,
     _key_scan: AbortOnDropHandle<()>,
     /// Updates `serving` if there is no proxy to do so.
     _cluster_id_poller: Option<AbortOnDropHandle<()>>,
@@ -121,6 +123,7 @@ impl Apiserver {
         Ok(Self {
             hibernator: context.config.hibernation.after.map(hibernate).transpose()?,
             _egress: Egress::start(&configuration.egress, peers, paths, &context.registry)?,
+            _node_proxy: crate::node_proxy::start(configuration.listen_address, &context)?,
             _key_scan: crate::key_scan::start(
                 etcd.clone(),
                 external.clone(),

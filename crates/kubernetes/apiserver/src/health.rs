@@ -82,7 +82,7 @@ impl Probes {
         self.readiness.take();
         self.etcd_read.take();
         self.last_slow.take();
-        self.registry.signal(|it| it.slow = false);
+        self.registry.signal(|it| (it.slow, it.suspects_etcd) = (false, false));
     }
 
     /// Polls the child once. Also returns the response of /readyz, if one has arrived. Must be
@@ -112,7 +112,9 @@ impl Probes {
         let poll =
             Poll { readyz: readyz.clone(), alive: alive.clone(), late_etcd_read: self.late_etcd_read.take() };
         let verdict = self.readiness.borrow_mut().update(poll, self.began.elapsed());
-        if self.readiness.borrow().suspects_etcd() {
+        let suspects_etcd = self.readiness.borrow().suspects_etcd();
+        self.registry.signal(|it| it.suspects_etcd = suspects_etcd);
+        if suspects_etcd {
             self.read_etcd();
         }
         if matches!(verdict, Verdict::Slow(_)) {

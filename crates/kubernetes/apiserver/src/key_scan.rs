@@ -9,7 +9,7 @@ use std::time::Duration;
 use base_names::files;
 use etcd_client::{GetOptions, KvClient};
 use net_health::StatusRegistry;
-use net_tls::etcd_client_without_timeout;
+use net_tls::{EtcdPages, etcd_client_without_timeout};
 use pki_certificates::PublishedGenerations;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -20,11 +20,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A scan that takes longer continues with a new connection.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// etcd counts all remaining keys for each open-ended request, so there should be few of them.
-const KEYS_PER_REQUEST: i64 = 1024;
+const KEYS_PER_REQUEST: usize = 1024;
 /// A value has up to 1.5 MiB by default.
 const VALUES_PER_REQUEST: usize = 16;
-/// Allows for values of 10 MiB, the largest that etcd recommends.
-const MAX_RESPONSE_BYTES: usize = (VALUES_PER_REQUEST * 10) << 20;
 /// The longest etcd key in a status message, in bytes.
 const MAX_SHOWN_KEY: usize = 400;
 
@@ -114,17 +112,18 @@ impl Scan {
             client
         } else {
             let client = etcd_client_without_timeout(&etcd.working_endpoints().await?, &etcd.files).await?;
-            client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES)
+            client.kv_client()
         };
+        let (mut key_pages, mut value_pages) =
+            (EtcdPages::new(KEYS_PER_REQUEST), EtcdPages::new(VALUES_PER_REQUEST));
         loop {
-            let first = client.get(self.next.clone(), None).await?;
+            let first = value_pages.read(&client, &self.next, GetOptions::new()).await?;
             if first.kvs().iter().any(|entry| self.needs_old_key(entry.value())) {
                 self.client = Some(client);
                 return Ok(Some(self.next[..self.next.len().min(MAX_SHOWN_KEY)].escape_ascii().to_string()));
             }
-            let keys =
-                GetOptions::new().with_range(self.end.clone()).with_keys_only().with_limit(KEYS_PER_REQUEST);
-            let keys = client.get(self.next.clone(), Some(keys)).await?;
+            let keys = GetOptions::new().with_range(self.end.clone()).with_keys_only();
+            let keys = key_pages.read(&client, &self.next, keys).await?;
             // A wrong prefix, or an etcd that has lost the data, would look clean.
             if let Some(external) = external
                 && !external.is_owned(&mut client).await?
@@ -137,15 +136,18 @@ impl Scan {
             }
             // At this revision, each range has a known number of values.
             let revision = keys.header().ok_or(EtcdError::NoHeader)?.revision();
-            for last in keys.kvs().chunks(VALUES_PER_REQUEST).filter_map(<[_]>::last) {
+            'keys: for last in keys.kvs().chunks(VALUES_PER_REQUEST).filter_map(<[_]>::last) {
                 let end = [last.key(), &[0]].concat();
                 let range = GetOptions::new().with_range(end.clone()).with_revision(revision);
-                let values = client.get(self.next.clone(), Some(range)).await?;
-                if let Some(old) = values.kvs().iter().find(|entry| self.needs_old_key(entry.value())) {
-                    self.next = old.key().to_vec();
-                    break;
+                while self.next < end {
+                    let values = value_pages.read(&client, &self.next, range.clone()).await?;
+                    if let Some(old) = values.kvs().iter().find(|entry| self.needs_old_key(entry.value())) {
+                        self.next = old.key().to_vec();
+                        break 'keys;
+                    }
+                    let partial = values.kvs().last().filter(|_| values.more());
+                    self.next = partial.map_or_else(|| end.clone(), |last| [last.key(), &[0]].concat());
                 }
-                self.next = end;
             }
         }
     }

@@ -20,6 +20,7 @@ mod hibernation;
 mod key_scan;
 mod liveness;
 mod mode;
+mod node_proxy;
 mod readiness;
 mod reload;
 mod upgrade;

@@ -225,7 +225,9 @@ async fn scrape(client: &reqwest::Client, url: &str) -> Result<String, String> {
     if !response.status().is_success() {
         return Err(format!("{url} returned HTTP {}", response.status().as_u16()));
     }
-    response.text().await.map_err(|error| supervisor_probes::health::describe_request_error(&error))
+    supervisor_probes::body::lines_starting_with(response, &[ENCRYPTION_METRIC, AUTHENTICATION_METRIC])
+        .await
+        .map_err(|error| supervisor_probes::health::describe_request_error(&error))
 }
 
 /// Returns whether the last loaded file has this hash, or `None` if the metric is absent.

@@ -11,13 +11,15 @@ use base_telemetry::error_chain;
 use base_wait::Backoff;
 use net_health::{State, StatusRegistry};
 use pki_certificates::PublishedGenerations;
+use supervisor_config::Config;
 use tokio::time::{Instant, sleep};
 
 use self::objects::HostedObjects;
+use crate::bounded::one_line;
 use crate::endpoints::source::EndpointSource;
 use crate::nodes::support::warnings;
 use crate::rbac::components;
-use crate::reconcile::drift::until_drift;
+use crate::reconcile::drift::Drift;
 use crate::reconcile::{Outcome, ReconcileError, Reconciler};
 
 /// The shortest pause after a successful round, and the interval at which the inputs are compared.
@@ -45,12 +47,12 @@ const NOT_BOUND: &str = "cannot confirm the update of ClusterRoleBinding pilotho
 pub(crate) async fn reconcile_forever(
     reconciler: &Reconciler,
     source: &EndpointSource,
-    api_server_port: u16,
-    anonymous_issuer_discovery: bool,
+    config: &Config,
     published: &Path,
     registry: &StatusRegistry,
 ) {
     let last = RefCell::new(Last { good: None, error: "the first round has not finished".to_owned() });
+    let cloud = &config.cloud_controller_manager;
     let inputs = async || {
         let addresses = source.addresses().await;
         let generations = std::fs::read(published.join(files::GENERATIONS)).unwrap_or_default();
@@ -58,8 +60,9 @@ pub(crate) async fn reconcile_forever(
         let objects = HostedObjects {
             // Without an address the endpoints stay as they are.
             api_server_addresses: addresses.clone().unwrap_or_default(),
-            api_server_port,
-            anonymous_issuer_discovery,
+            api_server_port: config.advertise.endpoints.port,
+            anonymous_issuer_discovery: config.api_server.anonymous_issuer_discovery,
+            cloud_accounts: if cloud.enabled { cloud.service_accounts.clone() } else { Vec::new() },
             admin_kubeconfig,
         }
         .desired();
@@ -70,6 +73,7 @@ pub(crate) async fn reconcile_forever(
         let mut bound = None;
         loop {
             let (addresses, admin_kubeconfig, objects) = inputs().await;
+            let drift = Drift::from_now(reconciler, &objects).await;
             let outcomes = reconciler.round(&objects).await;
             // The stored kubeconfig follows this report, so only the binding itself counts. A round
             // can fail for another object, or succeed although a webhook has undone the change.
@@ -89,8 +93,7 @@ pub(crate) async fn reconcile_forever(
                 (Ok(outcomes), Ok(_)) => {
                     succeeded(&last, registry, &outcomes);
                     pauses = RetryDelays::new();
-                    let drift =
-                        async { tokio::join!(until_drift(reconciler, &objects), sleep(ROUND_INTERVAL)) };
+                    let drift = async { tokio::join!(drift.wait(reconciler), sleep(ROUND_INTERVAL)) };
                     let other_inputs = async {
                         sleep(ROUND_INTERVAL).await;
                         while matches!(inputs().await, (Ok(_), _, now) if now == objects) {
@@ -106,7 +109,7 @@ pub(crate) async fn reconcile_forever(
                     continue;
                 }
                 (Ok(_), Err(lacking)) => (lacking, true),
-                (Err(error), _) => (error_chain(&error), error.is_rejection()),
+                (Err(error), _) => (one_line(&error_chain(&error)), error.is_rejection()),
             };
             let changed = last.borrow().error != failure;
             if changed {
@@ -162,10 +165,9 @@ fn succeeded(last: &RefCell<Last>, registry: &StatusRegistry, outcomes: &[Outcom
     let mut last = last.borrow_mut();
     last.good = Some(Instant::now());
     last.error.clear();
-    registry.enter(
-        State::Running,
-        &format!("all {} objects are reconciled{}", outcomes.len(), warnings(registry)),
-    );
+    let reason =
+        warnings(registry).unwrap_or_else(|| format!("all {} objects are reconciled", outcomes.len()));
+    registry.enter(State::Running, &reason);
     registry.readiness(Ok(()));
 }
 

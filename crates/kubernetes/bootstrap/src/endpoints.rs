@@ -2,4 +2,5 @@
 
 pub(crate) mod advertised;
 pub(crate) mod objects;
+pub(crate) mod routes;
 pub(crate) mod source;

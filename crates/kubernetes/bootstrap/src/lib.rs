@@ -2,11 +2,15 @@
 //! components, and the endpoints of the `kubernetes` Service. Also re-encrypts Secrets after a key
 //! rotation.
 //!
-//! For nodes, it adds kubeadm's objects, the add-ons and serving certificates.
+//! For nodes, it adds kubeadm's objects, the add-ons and serving certificates, applies the operator's
+//! manifests, and keeps Nodes ready while they cannot reach the API.
 
 mod addons;
+mod bounded;
+mod client_bindings;
 mod control_plane;
 mod endpoints;
+mod events;
 #[cfg(test)]
 mod fake_api_server;
 mod hibernation;

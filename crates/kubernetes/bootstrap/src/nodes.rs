@@ -3,10 +3,15 @@
 //! None of it affects readiness: a control plane works without nodes, and a tenant's webhook can
 //! reject an add-on. Problems are reported as warnings in the status.
 
+mod addon_health;
+mod cluster_api;
 mod kubeadm;
+mod manifests;
 mod monitor;
 mod node;
 mod objects;
+mod outage_guard;
+mod pending;
 mod serving_policy;
 mod signing_request;
 pub(crate) mod support;
@@ -22,11 +27,24 @@ use self::support::{NodeSupport, Shared};
 pub(crate) async fn run(support: &NodeSupport) {
     let shared = Shared::default();
     let loops = async {
-        // Leave a starting API server to the objects that the control plane itsupport needs.
+        // Leave a starting API server to the objects that the control plane itself needs.
         while !support.registry.document().is_responsive() {
             sleep(Duration::from_millis(200)).await;
         }
-        tokio::join!(support.maintain_objects(&shared), NodeMonitor::new(support, &shared).run());
+        tokio::join!(
+            support.maintain_objects(&shared),
+            Box::pin(cluster_api::run(support, &shared)),
+            Box::pin(manifests::run(support, &shared)),
+            NodeMonitor::new(support, &shared).run()
+        );
     };
-    tokio::join!(loops, support.join.watch(), support.tunnel.watch(), support.watch_version(&shared));
+    // The guard must not wait for readiness, which needs the address that may have just failed.
+    let guard = Box::pin(outage_guard::run(support, &shared));
+    tokio::join!(
+        Box::pin(loops),
+        guard,
+        support.join.watch(),
+        support.tunnel.watch(),
+        support.watch_version(&shared)
+    );
 }

@@ -5,20 +5,29 @@
 
 pub(crate) mod desired;
 pub(crate) mod drift;
+mod edits;
 mod subset;
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
-use kube::core::{GroupVersionKind, Status};
+use http::Method;
+use kube::Client;
+use kube::core::Status;
 use net_tls::{TlsError, TlsFiles, kube_cause, kubernetes_client, watching_client};
+use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
-use self::desired::{Desired, Resource};
+use self::desired::{Desired, short_hash};
 use self::subset::contains_fields;
+use crate::bounded::{self, APPLY, Projected, Projection, one_line, request};
+use crate::events::Warning;
 
+/// Memory for the fields of a live object that Pilothouse sets. The largest is a Corefile.
+const MAX_OBJECT_BYTES: usize = 2 * 1024 * 1024;
 /// The server-side apply field manager.
-const FIELD_MANAGER: &str = "pilothouse-cluster-bootstrap";
+pub(crate) const FIELD_MANAGER: &str = "pilothouse-cluster-bootstrap";
 /// A round that takes longer has failed.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -27,6 +36,9 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct Reconciler {
     server: String,
     files: TlsFiles,
+    /// For each path, the hash of the last desired state that was reached, and the [`fingerprint`] of
+    /// the live object if it was seen to be correct.
+    reconciled: RefCell<BTreeMap<String, (String, Option<String>)>>,
 }
 
 /// The result of reconciling one object.
@@ -46,15 +58,6 @@ pub(crate) enum ReconcileError {
     /// The client's TLS files are unusable.
     #[error("cannot create a client for the API server")]
     Client(#[source] TlsError),
-    /// The live object cannot be converted to JSON.
-    #[error("cannot serialize {object}")]
-    Object {
-        /// Kind and name.
-        object: String,
-        /// The serializer's error.
-        #[source]
-        source: serde_json::Error,
-    },
     /// The API server rejected a request or did not respond.
     #[error("request to the API server at {server} failed for {object}")]
     Request {
@@ -90,44 +93,48 @@ impl Reconciler {
     /// Returns a reconciler for the API server at `server`, with the identity in `files`.
     #[must_use]
     pub(crate) fn new(server: String, files: TlsFiles) -> Self {
-        Self { server, files }
+        Self { server, files, reconciled: RefCell::default() }
     }
 
     /// Reconciles all objects in order. Each round has a new client, because the certificate may
     /// have been renewed.
     pub(crate) async fn round(&self, list: &[Desired]) -> Result<Vec<Outcome>, ReconcileError> {
-        let client = kubernetes_client(&self.server, None, &self.files).map_err(ReconcileError::Client)?;
+        let client = self.client().map_err(ReconcileError::Client)?;
         self.round_with(&client, list).await
     }
 
     /// Reads an object back, and returns whether it is as desired.
     pub(crate) async fn is_applied(&self, desired: &Desired) -> bool {
-        let Ok(client) = kubernetes_client(&self.server, None, &self.files) else { return false };
-        let read = tokio::time::timeout(ROUND_TIMEOUT, api(&client, desired).get(&desired.name)).await;
-        let Ok(Ok(live)) = read else { return false };
-        serde_json::to_value(live).is_ok_and(|live| contains_fields(&live, &desired.body))
+        let Ok(client) = self.client() else { return false };
+        let fields = Projection::new(&[], MAX_OBJECT_BYTES).with_fields_of(&desired.body);
+        let read = tokio::time::timeout(ROUND_TIMEOUT, bounded::get(&client, &desired.path(), &fields)).await;
+        matches!(read, Ok(Ok(Some(live))) if has_fields(&live, &desired.body))
+    }
+
+    pub(crate) fn client(&self) -> Result<Client, TlsError> {
+        kubernetes_client(&self.server, None, &self.files)
     }
 
     /// Returns a client without a read timeout.
-    pub(crate) fn watching_client(&self) -> Result<kube::Client, TlsError> {
+    pub(crate) fn watching_client(&self) -> Result<Client, TlsError> {
         watching_client(&self.server, &self.files)
     }
 
     /// An object that is rejected, for example by an admission webhook, does not block the others.
     /// The first rejection takes precedence over later errors.
-    async fn round_with(
-        &self,
-        client: &kube::Client,
-        list: &[Desired],
-    ) -> Result<Vec<Outcome>, ReconcileError> {
+    async fn round_with(&self, client: &Client, list: &[Desired]) -> Result<Vec<Outcome>, ReconcileError> {
         let mut outcomes = Vec::with_capacity(list.len());
         let mut rejected = None;
         let until = Instant::now() + ROUND_TIMEOUT;
         for desired in list {
-            let timed_out = |_elapsed| {
-                Err(ReconcileError::Timeout { server: self.server.clone(), object: desired.describe() })
+            let (server, object) = (self.server.clone(), desired.describe());
+            let result = match timeout_at(until, Box::pin(self.reconcile(client, desired))).await {
+                Ok(result) => {
+                    result.map_err(|it| ReconcileError::Request { server, object, source: kube_cause(it) })
+                }
+                Err(_elapsed) => Err(ReconcileError::Timeout { server, object }),
             };
-            match timeout_at(until, self.reconcile(client, desired)).await.unwrap_or_else(timed_out) {
+            match result {
                 Ok(outcome) => {
                     if outcome != Outcome::Unchanged {
                         tracing::info!(object = desired.describe(), ?outcome, "reconciled an object");
@@ -141,80 +148,122 @@ impl Reconciler {
         rejected.map_or(Ok(outcomes), Err)
     }
 
-    async fn reconcile(&self, client: &kube::Client, desired: &Desired) -> Result<Outcome, ReconcileError> {
-        let failed = |source| ReconcileError::Request {
-            server: self.server.clone(),
-            object: desired.describe(),
-            source: kube_cause(source),
-        };
-        let malformed = |source| ReconcileError::Object { object: desired.describe(), source };
-        let api = api(client, desired);
-        let live = api.get_opt(&desired.name).await.map_err(failed)?;
-        let outcome = match &live {
-            Some(live) if !desired.exists && is_managed(live) => {
-                let parameters = DeleteParams::default().preconditions(exactly(live));
-                return match api.delete(&desired.name, &parameters).await {
-                    Ok(_) => Ok(Outcome::Repaired),
-                    Err(error) => Err(failed(error)),
-                };
-            }
-            _ if !desired.exists => return Ok(Outcome::Unchanged),
-            None => Outcome::Created,
-            Some(live) if contains_fields(&serde_json::to_value(live).map_err(malformed)?, &desired.body) => {
-                return Ok(Outcome::Unchanged);
-            }
-            Some(_) => Outcome::Repaired,
-        };
-        let parameters = PatchParams { force: !desired.keep_edits, ..PatchParams::apply(FIELD_MANAGER) };
-        let applied = api.patch(&desired.name, &parameters, &Patch::Apply(&desired.body)).await;
-        match (applied, live) {
-            // The API server normalizes some values, such as quantities, so they never compare equal.
-            (Ok(new), Some(old)) if new.metadata.resource_version == old.metadata.resource_version => {
-                Ok(Outcome::Unchanged)
-            }
-            (Ok(_), _) => Ok(outcome),
-            // Another field manager has set a different value.
-            (Err(kube::Error::Api(status)), _) if status.code == 409 && desired.keep_edits => {
-                Ok(Outcome::Unchanged)
-            }
-            // An immutable field needs a new object. The preconditions limit the deletion to the
-            // one that was read.
-            (Err(kube::Error::Api(status)), Some(live))
-                if status.code == 422 && has_an_immutable_field(desired.resource) =>
-            {
-                let parameters = DeleteParams::default().preconditions(exactly(&live));
-                api.delete(&desired.name, &parameters).await.map_err(failed)?;
-                let parameters = PatchParams::apply(FIELD_MANAGER).force();
-                api.patch(&desired.name, &parameters, &Patch::Apply(&desired.body)).await.map_err(failed)?;
-                Ok(outcome)
-            }
-            (Err(error), _) => Err(failed(error)),
+    async fn reconcile(&self, client: &Client, desired: &Desired) -> kube::Result<Outcome> {
+        let (path, wanted) = (desired.path(), short_hash(&format!("{desired:?}")));
+        let live = bounded::get(client, &path, &fields(desired)).await?;
+        if !desired.exists {
+            self.reconciled.borrow_mut().remove(&path);
+            return match live.filter(|it| managers(it).any(|name| name == FIELD_MANAGER)) {
+                Some(live) => delete(client, &path, &live).await.map(|()| Outcome::Repaired),
+                None => Ok(Outcome::Unchanged),
+            };
         }
+        let before = live.as_ref().map(fingerprint);
+        let known = self.reconciled.borrow().get(&path).filter(|it| it.0 == wanted).map(|it| it.1.clone());
+        let remember = |state| self.reconciled.borrow_mut().insert(path.clone(), (wanted.clone(), state));
+        let seems_correct = live.as_ref().is_some_and(|it| has_fields(it, &desired.body));
+        // Only the API server knows whether an added field conflicts with ours, as in a selector. Such
+        // a field must go now, and not with some later change.
+        let is_edited = live.iter().flat_map(managers).any(|name| name != FIELD_MANAGER);
+        if (seems_correct && !is_edited) || (before.is_some() && known.as_ref() == Some(&before)) {
+            remember(before);
+            return Ok(Outcome::Unchanged);
+        }
+        let mut body = desired.body.clone();
+        let (new, reverted) = match repair(client, desired, &mut body, live.as_ref()).await {
+            // A webhook that fails closed must not make correct objects count as failed.
+            Err(_) if seems_correct => return Ok(Outcome::Unchanged),
+            other => other?,
+        };
+        let after = Some(fingerprint(&new));
+        // A mutating webhook can undo the write, and the API server normalizes quantities.
+        remember(after.clone().filter(|_| has_fields(&new, &body)));
+        if after == before {
+            return Ok(Outcome::Unchanged);
+        }
+        if known.is_some() || !reverted.is_empty() {
+            reverted_event(desired, &new, &reverted).publish(client).await;
+        }
+        Ok(if live.is_some() { Outcome::Repaired } else { Outcome::Created })
     }
 }
 
-/// A binding's role and a slice's address family are immutable.
-fn has_an_immutable_field(resource: Resource) -> bool {
-    matches!(resource, Resource::ClusterRoleBinding | Resource::RoleBinding | Resource::EndpointSlice)
+/// Applies `body`, from which it removes the editable fields that a tenant has changed. Returns the
+/// new object, and the other fields that a tenant had changed.
+async fn repair(
+    client: &Client,
+    desired: &Desired,
+    body: &mut Value,
+    live: Option<&Projected>,
+) -> kube::Result<(Projected, Vec<String>)> {
+    let apply = async |body: &Value, force: bool| {
+        let path = format!("{}?fieldManager={FIELD_MANAGER}&force={force}", desired.path());
+        bounded::send(client, request(Method::PATCH, &path, APPLY, body.to_string())?, &fields(desired)).await
+    };
+    let (mut result, mut reverted) = (apply(body, false).await, Vec::new());
+    if let Err(kube::Error::Api(status)) = &result
+        && status.code == 409
+    {
+        let conflicts = status.details.iter().flat_map(|it| &it.causes).map(|it| it.field.clone());
+        reverted = edits::give_way(body, &desired.editable, conflicts.collect());
+        result = apply(body, !reverted.is_empty()).await;
+    }
+    if let (Err(kube::Error::Api(status)), Some(live)) = (&result, live)
+        && status.code == 422
+        // Only these immutable fields need a new object. An admission policy also rejects with 422.
+        && ["roleRef", "addressType"].iter().any(|field| live.value[field] != body[field])
+    {
+        delete(client, &desired.path(), live).await?;
+        result = apply(body, true).await;
+    }
+    Ok((result?, reverted))
 }
 
-pub(crate) fn is_managed(live: &DynamicObject) -> bool {
-    let managers = live.metadata.managed_fields.iter().flatten();
-    managers.filter_map(|entry| entry.manager.as_deref()).any(|manager| manager == FIELD_MANAGER)
+/// Deletes only the object that was read.
+async fn delete(client: &Client, path: &str, live: &Projected) -> kube::Result<()> {
+    let (uid, version) = (live.text("/metadata/uid"), live.text("/metadata/resourceVersion"));
+    let options = json!({ "preconditions": { "uid": uid, "resourceVersion": version } });
+    bounded::write(client, request(Method::DELETE, path, "application/json", options.to_string())?).await
 }
 
-fn exactly(live: &DynamicObject) -> Preconditions {
-    Preconditions { uid: live.metadata.uid.clone(), resource_version: live.metadata.resource_version.clone() }
+fn fields(desired: &Desired) -> Projection {
+    #[rustfmt::skip]
+    let paths = [
+        "metadata.uid", "metadata.resourceVersion", "metadata.generation",
+        "metadata.managedFields.manager", "metadata.managedFields.subresource",
+    ];
+    Projection::new(&paths, MAX_OBJECT_BYTES).with_fields_of(&desired.body)
 }
 
-pub(crate) fn api(client: &kube::Client, desired: &Desired) -> Api<DynamicObject> {
-    let api_version = desired.resource.api_version();
-    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    let kind = GroupVersionKind::gvk(group, version, desired.resource.kind());
-    let resource = ApiResource::from_gvk_with_plural(&kind, desired.resource.plural());
-    match desired.namespace {
-        Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
-        None => Api::all_with(client.clone(), &resource),
+fn has_fields(live: &Projected, body: &Value) -> bool {
+    live.is_complete && contains_fields(&live.value, body)
+}
+
+/// Returns the field managers that have written more than the status.
+fn managers(live: &Projected) -> impl Iterator<Item = &Value> {
+    let entries = live.items("/metadata/managedFields").iter();
+    entries.filter(|it| it["subresource"] != "status").map(|it| &it["manager"])
+}
+
+/// Changes with the object, but not with the status of a workload.
+fn fingerprint(live: &Projected) -> String {
+    let metadata = &live.value["metadata"];
+    let version = metadata.get("generation").unwrap_or(&metadata["resourceVersion"]);
+    short_hash(&json!([metadata["uid"], version, metadata["labels"], metadata["annotations"]]).to_string())
+}
+
+fn reverted_event(desired: &Desired, live: &Projected, fields: &[String]) -> Warning {
+    let what = if fields.is_empty() { "this object".to_owned() } else { one_line(&fields.join(", ")) };
+    Warning {
+        object: json!({
+            "apiVersion": desired.resource.api_version(), "kind": desired.resource.kind(),
+            "namespace": desired.namespace, "name": desired.name, "uid": live.text("/metadata/uid"),
+        }),
+        reason: "Reverted",
+        message: format!(
+            "Reverted a change to {what}, which the control plane manages. Ask the control plane's operator to \
+             change the Helm values instead."
+        ),
     }
 }
 
@@ -223,9 +272,7 @@ mod tests {
     use std::cell::RefCell;
     use std::rc::Rc;
 
-    use http::Method;
     use net_http::Request;
-    use serde_json::{Value, json};
 
     use super::*;
     use crate::control_plane::objects::HostedObjects;
@@ -239,6 +286,7 @@ mod tests {
             api_server_addresses,
             api_server_port: 6443,
             anonymous_issuer_discovery: true,
+            cloud_accounts: Vec::new(),
             admin_kubeconfig: Some(1),
         }
         .desired()
@@ -285,8 +333,12 @@ mod tests {
         let rejected = list.iter().position(|desired| desired.name == REJECTED).unwrap();
         let before: Vec<String> = list[..rejected].iter().map(|desired| desired.name.clone()).collect();
         let error = round_with_rejection(move |name| {
-            // After the rejection, respond with something that is not an object.
-            if before.contains(&name) { json!({"metadata": {"name": name}}) } else { json!("nothing") }
+            // After the rejection, respond with something that is too large to read.
+            if before.contains(&name) {
+                json!({"metadata": {"name": name}})
+            } else {
+                json!("x".repeat(5 << 20))
+            }
         })
         .await;
         assert!(error.to_string().ends_with(REJECTED), "{error}");

@@ -1,5 +1,5 @@
 //! Re-encrypts the hosted cluster's Secrets and other encrypted objects after a rotation of the
-//! encryption key. Each object is written back unchanged, which makes the API server encrypt it
+//! encryption key. Each object gets an empty patch, which makes the API server encrypt it
 //! with the current key or KMS plugin.
 
 mod resources;
@@ -11,13 +11,14 @@ use std::time::Duration;
 use base_names::{ResourceName, files};
 use base_telemetry::error_chain;
 use base_wait::Backoff;
+use http::Method;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, ApiResource, DynamicObject, ListParams, PostParams};
-use kube::core::PartialObjectMeta;
+use kube::api::{ApiResource, ListParams};
 use net_health::StatusRegistry;
 use net_tls::{TlsFiles, kube_cause, kubernetes_client};
 use pki_certificates::PublishedGenerations;
 
+use crate::bounded::{self, MERGE, Projected, Projection, Query, api_path, object_path, one_line, request};
 use crate::reconcile::ReconcileError;
 
 /// Poll interval for a request from the certificate authority.
@@ -29,13 +30,10 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 /// While a rotation waits after a pass: the time until the next one. A pass misses objects if their
 /// resource is briefly not served.
 const REPEAT_AFTER: Duration = Duration::from_mins(10);
-/// The longest failure in the status, in characters. A tenant's webhook chooses the text.
-const MAX_FAILURE_LENGTH: usize = 600;
-/// Objects per list request. A list of metadata includes annotations, of up to 256 KiB per object
-/// (`kubectl apply` copies the whole Secret there), and the process has 64 MiB.
+/// Objects per list request. The API server decodes a whole page, and a Secret can have 1 MiB.
 const PAGE: u32 = 10;
-/// Retries after a conflict. A client that keeps changing a Secret re-encrypts it anyway.
-const TRIES: usize = 10;
+/// The list pauses while the remaining names take this much memory, which is at about 20,000.
+const MAX_NAME_BYTES: usize = 2 * 1024 * 1024;
 /// The /statusz detail that shows the progress.
 const DETAIL: &str = "reencryptingSecrets";
 
@@ -55,7 +53,10 @@ pub(crate) struct Reencryptor {
 struct Pass {
     /// The generation of the encryption keys.
     generation: u64,
-    listed: bool,
+    /// The number of `resources` that are completely listed.
+    listed: usize,
+    /// Where the list of the next one continues.
+    continue_token: Option<String>,
     /// The resources to re-encrypt, Secrets first.
     resources: Vec<ApiResource>,
     /// The index in `resources`, the namespace and the name of each remaining object.
@@ -106,11 +107,7 @@ impl Reencryptor {
                         backoff.reset();
                     }
                     Err(error) => {
-                        let why: String = error_chain(&error)
-                            .replace(char::is_control, " ")
-                            .chars()
-                            .take(MAX_FAILURE_LENGTH)
-                            .collect();
+                        let why = one_line(&error_chain(&error));
                         self.registry.detail(PublishedGenerations::REWRITE_FAILURE_DETAIL, &why);
                         tracing::warn!(generation, why, "cannot re-encrypt all Secrets; retrying");
                         if pass.written > written_before {
@@ -156,7 +153,7 @@ impl Reencryptor {
     /// renewed.
     async fn reencrypt(&self, pass: &mut Pass) -> Result<(), ReconcileError> {
         let client = kubernetes_client(&self.server, None, &self.identity).map_err(ReconcileError::Client)?;
-        if !pass.listed {
+        if pass.listed == 0 {
             let others = resources::served(&client, &self.resources).await;
             let failed = |source| self.failed(format!("the resources in {}", resources::RECORD), source);
             pass.resources.truncate(1);
@@ -167,14 +164,7 @@ impl Reencryptor {
 
     async fn reencrypt_with(&self, client: &kube::Client, pass: &mut Pass) -> Result<(), ReconcileError> {
         self.registry.detail(DETAIL, &pass.summary());
-        if !pass.listed {
-            pass.left.clear();
-            for (index, resource) in pass.resources.iter().enumerate() {
-                let names = self.names(client, resource).await?;
-                pass.left.extend(names.into_iter().map(|(namespace, name)| (index, namespace, name)));
-            }
-            pass.listed = true;
-        }
+        self.list_more(client, pass).await?;
         while let Some((index, namespace, name)) = pass.left.front() {
             let written = self.reencrypt_one(client, &pass.resources[*index], namespace, name).await;
             // Move it to the back, so that a rejected Secret does not block the others.
@@ -182,40 +172,55 @@ impl Reencryptor {
             written?;
             pass.left.pop_back();
             pass.written += 1;
+            if pass.left.is_empty() {
+                self.list_more(client, pass).await?;
+            }
             self.registry.detail(DETAIL, &pass.summary());
         }
         Ok(())
     }
 
-    /// Lists all objects of a resource. Those created later use the current key anyway.
-    ///
-    /// The list is completed before the first write, because writing can take hours and a continue
-    /// token expires after five to ten minutes (kube-apiserver's compaction of etcd).
-    async fn names(
-        &self,
-        client: &kube::Client,
-        resource: &ApiResource,
-    ) -> Result<VecDeque<(String, String)>, ReconcileError> {
-        let all: Api<DynamicObject> = Api::all_with(client.clone(), resource);
-        let mut parameters = ListParams::default().limit(PAGE);
-        let mut names = VecDeque::new();
-        loop {
-            let page = all
-                .list_metadata(&parameters)
-                .await
-                .map_err(|source| self.failed(format!("the list of {}", resource.plural), source))?;
-            names.extend(page.items.into_iter().map(|PartialObjectMeta { metadata, .. }| {
-                (metadata.namespace.unwrap_or_default(), metadata.name.unwrap_or_default())
-            }));
-            match page.metadata.continue_.filter(|token| !token.is_empty()) {
-                Some(token) => parameters = parameters.continue_token(&token),
-                None => return Ok(names),
+    /// Continues the lists until they are complete or the names fill their memory. Objects that are
+    /// created later use the current key anyway.
+    async fn list_more(&self, client: &kube::Client, pass: &mut Pass) -> Result<(), ReconcileError> {
+        let size = |entry: &(usize, String, String)| size_of_val(entry) + entry.1.len() + entry.2.len();
+        let mut bytes: usize = pass.left.iter().map(size).sum();
+        while let Some(resource) = pass.resources.get(pass.listed).filter(|_| bytes < MAX_NAME_BYTES) {
+            let path = format!("{}/{}", api_path(&resource.api_version), resource.plural);
+            let parameters =
+                ListParams { continue_token: pass.continue_token.clone(), ..ListParams::default() };
+            let fields = Projection::new(&["metadata.namespace", "metadata.name"], 8192);
+            let mut query =
+                Query { metadata_only: true, ..Query::new(&path, parameters.limit(PAGE), fields) };
+            let mut page = Vec::new();
+            let mut add = |it: Projected| {
+                page.push((
+                    pass.listed,
+                    it.text("/metadata/namespace").to_owned(),
+                    it.text("/metadata/name").to_owned(),
+                ));
+            };
+            match query.page(client, &mut add).await {
+                Ok(_) => pass.continue_token = query.parameters.continue_token,
+                // A token expires after five to ten minutes. The error has one for the rest of the list.
+                Err(kube::Error::Api(status)) if status.code == 410 && pass.continue_token.is_some() => {
+                    pass.continue_token = status.metadata.and_then(|it| it.continue_);
+                    continue;
+                }
+                // The tenant has deleted the CustomResourceDefinition. The scan of etcd finds what remains.
+                Err(kube::Error::Api(status)) if status.code == 404 && pass.listed > 0 => {
+                    pass.continue_token = None
+                }
+                Err(error) => return Err(self.failed(format!("the list of {}", resource.plural), error)),
             }
+            pass.listed += usize::from(pass.continue_token.is_none());
+            bytes += page.iter().map(size).sum::<usize>();
+            pass.left.extend(page);
         }
+        Ok(())
     }
 
-    /// Writes an object back unchanged. The API server stores it again if it was encrypted with
-    /// another key.
+    /// Sends an empty patch. The API server stores the object again if it was encrypted with another key.
     async fn reencrypt_one(
         &self,
         client: &kube::Client,
@@ -223,21 +228,14 @@ impl Reencryptor {
         namespace: &str,
         name: &str,
     ) -> Result<(), ReconcileError> {
-        let objects: Api<DynamicObject> = if namespace.is_empty() {
-            Api::all_with(client.clone(), resource)
-        } else {
-            Api::namespaced_with(client.clone(), namespace, resource)
-        };
-        let failed = |source| self.failed(format!("{} {namespace}/{name}", resource.kind), source);
-        let mut tries = 0;
-        loop {
-            let Some(object) = objects.get_opt(name).await.map_err(failed)? else { return Ok(()) };
-            match objects.replace(name, &PostParams::default(), &object).await {
-                Ok(_) => return Ok(()),
-                // Deleted in the meantime.
-                Err(kube::Error::Api(status)) if status.code == 404 => return Ok(()),
-                Err(kube::Error::Api(status)) if status.code == 409 && tries < TRIES => tries += 1,
-                Err(error) => return Err(failed(error)),
+        let path = object_path(&resource.api_version, &resource.plural, namespace, name);
+        let write =
+            async { bounded::write(client, request(Method::PATCH, &path, MERGE, "{}".to_owned())?).await };
+        match write.await {
+            // Deleted in the meantime.
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            other => {
+                other.map_err(|source| self.failed(format!("{} {namespace}/{name}", resource.kind), source))
             }
         }
     }
@@ -258,7 +256,8 @@ impl Pass {
             let resources = vec![ApiResource::erase::<Secret>(&())];
             Self {
                 generation,
-                listed: false,
+                listed: 0,
+                continue_token: None,
                 resources,
                 left: VecDeque::new(),
                 written: 0,
@@ -270,7 +269,7 @@ impl Pass {
     /// Returns the progress, for the status.
     fn summary(&self) -> String {
         let (left, all) = (self.left.len(), self.left.len() + self.written);
-        let left = self.listed.then(|| format!(", {left} of {all} left"));
+        let left = (self.listed == self.resources.len()).then(|| format!(", {left} of {all} left"));
         let failure = self.last_failure.as_ref().map(|why| format!("; last failure: {why}"));
         format!(
             "for generation {} of the encryption keys{}{}",
@@ -288,7 +287,6 @@ mod tests {
     use std::rc::Rc;
 
     use base_names::Component;
-    use http::Method;
     use net_http::Request;
     use serde_json::{Value, json};
 
@@ -302,6 +300,7 @@ mod tests {
     #[derive(Default)]
     struct Fake {
         pages: usize,
+        expired: usize,
         secret_was_read: bool,
         written: BTreeMap<String, usize>,
         /// The number of times each Secret is rejected before it is accepted.
@@ -317,11 +316,11 @@ mod tests {
             self.secret_was_read = true;
             let rejections = self.rejections.entry(name.clone()).or_default();
             match request.method {
-                Method::PUT if *rejections > 0 => {
+                Method::PATCH if *rejections > 0 => {
                     *rejections -= 1;
                     return rejection(403, "rejected by a webhook");
                 }
-                Method::PUT => *self.written.entry(name.clone()).or_default() += 1,
+                Method::PATCH => *self.written.entry(name.clone()).or_default() += 1,
                 _ => {}
             }
             let metadata = json!({"name": name, "namespace": "n", "resourceVersion": "1"});
@@ -334,12 +333,17 @@ mod tests {
                 pairs.find(|(key, _)| *key == name).and_then(|(_, value)| value.parse::<usize>().ok())
             };
             let (from, limit) = (value("continue").unwrap_or(0), value("limit").unwrap_or(SECRETS));
-            if from > 0 && self.secret_was_read {
-                return rejection(410, "Expired");
+            if from > 0 && std::mem::take(&mut self.secret_was_read) {
+                let (code, mut status) = rejection(410, "Expired");
+                status["metadata"] = json!({"continue": from.to_string()});
+                self.expired += 1;
+                return (code, status);
             }
             self.pages += 1;
             let until = SECRETS.min(from + limit);
-            let item = |index| json!({"metadata": {"name": format!("s{index}"), "namespace": "n"}});
+            // The names of all Secrets do not fit into memory together.
+            let namespace = "n".repeat(4000);
+            let item = |index| json!({"metadata": {"name": format!("s{index}"), "namespace": namespace}});
             let items: Vec<Value> = (from..until).map(item).collect();
             let next = if until < SECRETS { until.to_string() } else { String::new() };
             (200, json!({"metadata": {"continue": next, "resourceVersion": "1"}, "items": items}))
@@ -379,6 +383,7 @@ mod tests {
             assert_eq!((status, failures.len()), (vec![true; 3], 3), "{failures:?}");
             assert_eq!(in_progress.as_ref().map(|pass| pass.written), Some(SECRETS));
             assert_eq!(fake.borrow().pages, SECRETS / PAGE as usize);
+            assert!(fake.borrow().expired > 0);
             let written = &fake.borrow().written;
             assert!(written.len() == SECRETS && written.values().all(|times| *times == 1), "{written:?}");
         })
@@ -391,7 +396,7 @@ mod tests {
         let pass = Pass::resume(&mut in_progress, 3);
         assert_eq!(pass.summary(), "for generation 3 of the encryption keys");
         pass.left = VecDeque::from([(0, "n".to_owned(), "s".to_owned())]);
-        (pass.listed, pass.written, pass.last_failure) = (true, 2, Some("refused".to_owned()));
+        (pass.listed, pass.written, pass.last_failure) = (1, 2, Some("refused".to_owned()));
         let status = "for generation 3 of the encryption keys, 1 of 3 left; last failure: refused";
         assert_eq!(Pass::resume(&mut in_progress, 3).summary(), status);
         assert_eq!(Pass::resume(&mut in_progress, 6).summary(), "for generation 6 of the encryption keys");

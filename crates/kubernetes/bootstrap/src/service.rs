@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base_names::Component;
+use base_names::{Component, ReleaseObjects};
 use net_health::ReloadBehavior::OwnClient;
 use net_tls::TlsFiles;
 use pki_certificates::{Authority, Profile, SubjectAltName};
@@ -11,9 +11,11 @@ use supervisor_config::{Config, ConfigError, ensure, parse};
 use supervisor_runtime::{Context, Credentials, Hibernation, RuntimeError, Service};
 use tokio_util::sync::CancellationToken;
 
+use crate::client_bindings::ClientBindings;
 use crate::control_plane::reconcile_forever;
 use crate::endpoints::advertised::Advertised;
 use crate::endpoints::objects::ApiServerAddress;
+use crate::endpoints::routes::check_routes;
 use crate::endpoints::source::{EndpointService, EndpointSource};
 use crate::hibernation::while_awake;
 use crate::node_inputs::Network;
@@ -36,6 +38,9 @@ impl Service for ClusterBootstrap {
             [!endpoints.addresses.is_empty(), !endpoints.names.is_empty(), endpoints.service.is_some()];
         let problem = "set only one of `addresses`, `names` and `service`";
         ensure(sources.into_iter().filter(|it| *it).count() <= 1, "advertise.endpoints", problem)?;
+        let needs_release = config.cluster_api.enabled || !config.kubeconfigs.is_empty();
+        let problem = "missing; clusterAPI and kubeconfigs need the name of the release";
+        ensure(!needs_release || config.management.release.is_some(), "management.release", problem)?;
         let addresses =
             endpoints.addresses.iter().map(|it| parse("advertise.endpoints.addresses", &it.to_string()));
         Ok(Self {
@@ -77,32 +82,38 @@ impl Service for ClusterBootstrap {
                 .with_resources(
                     config.api_server.encryption.resources.iter().map(|it| it.0.clone()).collect(),
                 );
+        let bindings = ClientBindings::new(&nodes);
         let work = async || {
             tokio::join!(
-                reconcile_forever(
-                    &reconciler,
-                    &source,
-                    endpoints.port,
-                    config.api_server.anonymous_issuer_discovery,
-                    &context.published,
-                    &context.registry
-                ),
+                reconcile_forever(&reconciler, &source, config, &context.published, &context.registry),
                 reencryptor.run(),
+                Box::pin(bindings.run()),
+                check_routes(config, &nodes.identity.authority, &context.registry),
                 crate::nodes::run(&nodes),
             )
         };
         let hibernation = Hibernation::new(&context)?;
         let bundle = context.paths.trust(Authority::Cluster);
-        let keep = Box::pin(while_awake(&hibernation, &context.registry, &context.published, &bundle, work));
-        let _stopped = stop.run_until_cancelled(keep).await;
+        let is_revoking = || bindings.is_pending();
+        let keep = Box::pin(while_awake(
+            &hibernation,
+            &context.registry,
+            &context.published,
+            &bundle,
+            is_revoking,
+            work,
+        ));
+        let _stopped = stop.run_until_cancelled(async { tokio::join!(keep, bindings.watch_secrets()) }).await;
         Ok(())
     }
 }
 
 fn node_support(server: String, identity: TlsFiles, context: &Context) -> Result<NodeSupport, RuntimeError> {
     let Config { advertise, network, nodes, state, cluster_name, .. } = Config::clone(&context.config);
-    let advertised = |address, service: Option<String>| match service {
-        Some(name) => context.management.api().map(|api| Advertised::new(address).with_service(api, &name)),
+    let advertised = |address, service: Option<String>, port| match service {
+        Some(name) => {
+            context.management.api().map(|api| Advertised::new(address).with_service(api, &name, port))
+        }
         None => Ok(Advertised::new(address)),
     };
     // The control plane answers at its own address even if nodes use another.
@@ -123,8 +134,12 @@ fn node_support(server: String, identity: TlsFiles, context: &Context) -> Result
             Some(Location::Path(file)) => VersionSource::File(file),
             None => VersionSource::ApiServer,
         },
-        join: advertised(nodes.join_address.or(advertise.join.address), advertise.join.service)?,
-        tunnel: advertised(advertise.konnectivity.address, advertise.konnectivity.service)?,
+        join: advertised(nodes.join_address.or(advertise.join.address), advertise.join.service, "https")?,
+        tunnel: advertised(advertise.konnectivity.address, advertise.konnectivity.service, "agent")?,
+        release: match &context.config.management.release {
+            Some(name) => Some((context.management.api()?, ReleaseObjects::of(name))),
+            None => None,
+        },
         settings: Arc::clone(&context.config),
         reserved_names,
     })

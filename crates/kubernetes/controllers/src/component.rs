@@ -30,6 +30,7 @@ use crate::proxy::{ApiServerBackends, DISCONNECT_AFTER};
 use crate::restore::RestoreDetector;
 use crate::scheduler_configuration::names_kubeconfig;
 use crate::shutdown::no_api_server_remains;
+use crate::standby::Standby;
 use crate::{ControllerConfiguration, Kind};
 
 /// Longest time that releasing the Lease may delay a start or a shutdown. An unreleased Lease
@@ -104,7 +105,7 @@ impl Controller {
             hibernation: Hibernation::new(&context)?,
             binary: UpstreamBinary::new(context.child.program.clone()),
             probes: Probes::new(kind, &base, &bundle),
-            _observation: Rc::clone(&leadership).observe(),
+            _observation: Rc::clone(&leadership).observe(Standby::new(&context)?),
             leadership,
             identity,
             api_server,

@@ -5,10 +5,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::lease::{LeaderLease, ReleaseOutcome, is_held_by_host, own_hostname};
+use crate::lease::{LeaderLease, ReleaseOutcome, holder_of, is_held_by_host, own_hostname, version_of};
 use crate::restore::RestoreDetector;
+use crate::standby::Standby;
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use k8s_openapi::api::coordination::v1::Lease;
 use net_health::{State, StatusRegistry};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -43,11 +45,17 @@ impl Leadership {
     }
 
     /// Polls the Lease until the handle is dropped. Must be called in a `LocalSet`.
-    pub(crate) fn observe(self: Rc<Self>) -> AbortOnDropHandle<()> {
+    pub(crate) fn observe(self: Rc<Self>, mut standby: Option<Standby>) -> AbortOnDropHandle<()> {
         AbortOnDropHandle::new(tokio::task::spawn_local(async move {
             loop {
                 self.registry.until_awake().await;
-                self.poll().await;
+                if let Some(lease) = self.poll().await
+                    && let Some(standby) = &mut standby
+                    && let Some(pause) = standby.check(&lease, &self.lease).await
+                {
+                    tokio::time::sleep(pause).await;
+                    continue;
+                }
                 base_wait::next_tick(POLL_INTERVAL).await;
                 for _ in 0..SKIPPED_WHILE_LEADING {
                     if self.is_settled_leader() {
@@ -65,18 +73,20 @@ impl Leadership {
         renewed && document.ready && document.signals.leader == Some(true)
     }
 
-    async fn poll(&self) {
+    async fn poll(&self) -> Option<Lease> {
         match self.lease.read().await {
-            Ok((holder, version)) => {
-                if let Some(version) = version {
+            Ok(lease) => {
+                if let Some(version) = lease.as_ref().and_then(version_of) {
                     self.restore.set(self.restore.get().observe(version));
                 }
-                self.publish(holder.as_deref());
+                self.publish(lease.as_ref().map(holder_of).filter(|holder| !holder.is_empty()));
+                lease
             }
             Err(error) => {
                 tracing::debug!(error = error_chain(&error), "cannot read the leader Lease");
                 // Unknown, not false: the child may still lead.
                 self.registry.signal(|it| it.leader = None);
+                None
             }
         }
     }

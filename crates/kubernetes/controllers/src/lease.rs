@@ -20,6 +20,9 @@ use self::holder::released;
 pub(crate) use holder::is_held_by_host;
 pub(crate) use hostname::own_hostname;
 
+/// A real identity has a hostname and a UUID. A tenant can write a longer one.
+const MAX_HOLDER_CHARACTERS: usize = 128;
+
 /// One component's Lease, accessed with that component's client certificate.
 pub(crate) struct LeaderLease {
     server: String,
@@ -65,12 +68,9 @@ impl LeaderLease {
         Self { server, server_name, files, namespace, name, client: RefCell::new(None) }
     }
 
-    /// Returns the current holder and the resource version, if any.
-    pub(crate) async fn read(&self) -> Result<(Option<String>, Option<u64>), LeaseError> {
-        let api = self.api()?;
-        let lease = self.handle_error(api.get_opt(self.name).await)?;
-        let holder = lease.as_ref().map(holder_of).filter(|holder| !holder.is_empty()).map(str::to_owned);
-        Ok((holder, lease.and_then(|lease| lease.metadata.resource_version?.parse().ok())))
+    /// Returns the Lease, if it exists.
+    pub(crate) async fn read(&self) -> Result<Option<Lease>, LeaseError> {
+        self.handle_error(self.api()?.get_opt(self.name).await)
     }
 
     /// Releases the Lease if a process on `hostname` holds it. The caller must know that this
@@ -79,8 +79,7 @@ impl LeaderLease {
         &self,
         hostname: &str,
     ) -> Result<Option<ReleaseOutcome>, LeaseError> {
-        let api = self.api()?;
-        let Some(mut lease) = self.handle_error(api.get_opt(self.name).await)? else {
+        let Some(lease) = self.read().await? else {
             return Ok(Some(ReleaseOutcome::Absent));
         };
         let holder = holder_of(&lease).to_owned();
@@ -90,12 +89,17 @@ impl LeaderLease {
         if !is_held_by_host(&holder, hostname) {
             return Ok(Some(ReleaseOutcome::HeldByOther { holder }));
         }
+        Ok(self.release(lease).await?.then_some(ReleaseOutcome::Released { holder }))
+    }
+
+    /// Releases `lease`, whose holder must have exited. Returns false if it has changed since.
+    pub(crate) async fn release(&self, mut lease: Lease) -> Result<bool, LeaseError> {
         lease.spec = lease.spec.map(|spec| released(&spec, &MicroTime(Timestamp::now())));
         // The object carries the resourceVersion that was read, so a concurrent write causes a
         // conflict.
-        match api.replace(self.name, &PostParams::default(), &lease).await {
-            Ok(_) => Ok(Some(ReleaseOutcome::Released { holder })),
-            Err(kube::Error::Api(status)) if status.code == 409 || status.code == 404 => Ok(None),
+        match self.api()?.replace(self.name, &PostParams::default(), &lease).await {
+            Ok(_) => Ok(true),
+            Err(kube::Error::Api(status)) if status.code == 409 || status.code == 404 => Ok(false),
             Err(error) => self.handle_error(Err(error)),
         }
     }
@@ -133,8 +137,14 @@ impl LeaderLease {
     }
 }
 
-fn holder_of(lease: &Lease) -> &str {
-    lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default()
+/// Returns the holder, shortened for the status and the log. Empty if the Lease is free.
+pub(crate) fn holder_of(lease: &Lease) -> &str {
+    let holder = lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default();
+    holder.char_indices().nth(MAX_HOLDER_CHARACTERS).map_or(holder, |(end, _)| &holder[..end])
+}
+
+pub(crate) fn version_of(lease: &Lease) -> Option<u64> {
+    lease.metadata.resource_version.as_ref()?.parse().ok()
 }
 
 /// Returns whether the API server authenticated the client. An expired certificate gets 401.

@@ -1,7 +1,8 @@
 //! Supervision of kube-controller-manager, kube-scheduler and any cloud-controller-manager.
 //!
 //! The child starts once the API servers are ready and at least as new as the child. After the
-//! child exits, the supervisor releases its leader Lease.
+//! child exits, the supervisor releases its leader Lease. If the supervisor dies too, a standby's
+//! supervisor releases it.
 
 mod api_server;
 mod component;
@@ -14,6 +15,8 @@ mod proxy;
 mod restore;
 mod scheduler_configuration;
 mod shutdown;
+mod standby;
+mod takeover;
 
 pub use component::Controller;
 pub use configuration::ControllerConfiguration;

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use net_health::HealthClientError;
+use supervisor_probes::body::lines_starting_with;
 use supervisor_probes::health::describe_request_error;
 use tokio::time::Instant;
 
@@ -57,11 +58,11 @@ impl AgentCounter {
         Ok(last.map_or(ready.into(), |last| last.agents))
     }
 
-    /// Returns the body of a successful response.
+    /// Returns the lines with [`METRIC`] of a successful response.
     async fn get(&self, path: &str) -> Result<Option<String>, reqwest::Error> {
         let response = self.client.get(format!("http://{}/{path}", self.address)).send().await?;
         let succeeded = response.status().is_success();
-        Ok(Some(response.text().await?).filter(|_| succeeded))
+        Ok(Some(lines_starting_with(response, &[METRIC]).await?).filter(|_| succeeded))
     }
 }
 

@@ -179,6 +179,18 @@ pub struct NodeCount {
     pub total: usize,
 }
 
+/// The nodes that stopped sending heartbeats together, usually because they cannot reach the API.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NodeOutage {
+    /// The number of these nodes.
+    pub unreachable: usize,
+    /// How many of them the outage guard keeps ready.
+    pub guarded: usize,
+    /// The time in seconds until the guard ends for the last of them.
+    pub seconds_left: u64,
+}
+
 /// The nodes that a CA rotation waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -222,6 +234,9 @@ pub struct Signals {
     pub awaits_restore: bool,
     /// Whether an API server has responded slowly in the last few seconds.
     pub slow: bool,
+    /// Whether an API server's `/readyz` is pending or fails because of etcd. The instance can still
+    /// be ready.
+    pub suspects_etcd: bool,
     /// Whether hibernation is on and nothing keeps this API server awake.
     pub idle: bool,
     /// The port on which a connection wakes an API server.
@@ -232,6 +247,8 @@ pub struct Signals {
     pub draining: bool,
     /// The nodes of the hosted cluster. Only cluster-bootstrap reports them.
     pub nodes: Option<NodeCount>,
+    /// Set while most nodes send no heartbeats. Only cluster-bootstrap reports it.
+    pub node_outage: Option<NodeOutage>,
     /// The progress of the nodes during a CA rotation. Only cluster-bootstrap reports it.
     pub nodes_on_old_authority: Option<NodesOnOldAuthority>,
 }

@@ -15,7 +15,7 @@ mod server;
 pub use client::{HealthClient, HealthClientError};
 pub use document::{
     ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, HIBERNATION_DETAIL, LAST_CRASH_DETAIL,
-    NodeCount, NodesOnOldAuthority, RESTART_DETAIL, ReloadBehavior, RotationStatus, Signals, State,
+    NodeCount, NodeOutage, NodesOnOldAuthority, RESTART_DETAIL, ReloadBehavior, RotationStatus, Signals, State,
     StatusDocument,
 };
 pub use registry::{MAX_READINESS_AGE, StatusRegistry};

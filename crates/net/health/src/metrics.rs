@@ -13,7 +13,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::document::{BackupStatus, State, StatusDocument};
+use crate::document::{BackupStatus, NodeOutage, State, StatusDocument};
 
 /// Content type of the OpenMetrics text format.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -141,8 +141,24 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
     if let Some(backup) = &document.backup {
         encode_registry(&mut text, &backup_metrics(backup))?;
     }
+    if document.signals.nodes.is_some() || document.signals.node_outage.is_some() {
+        encode_registry(&mut text, &node_metrics(document.signals.node_outage.unwrap_or_default()))?;
+    }
     encode_eof(&mut text)?;
     Ok(text)
+}
+
+fn node_metrics(outage: NodeOutage) -> Registry {
+    let mut registry = Registry::with_prefix("pilothouse_nodes");
+    for (name, help, value) in [
+        ("unreachable", "Number of nodes that stopped sending heartbeats together", outage.unreachable),
+        ("guarded", "Number of unreachable nodes that the outage guard keeps ready", outage.guarded),
+    ] {
+        let gauge = Gauge::<i64>::default();
+        gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
+        registry.register(name, help, gauge);
+    }
+    registry
 }
 
 fn backup_metrics(backup: &BackupStatus) -> Registry {

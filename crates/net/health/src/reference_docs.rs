@@ -24,6 +24,7 @@ fn metrics_page_is_up_to_date() {
     // A metric with labels appears in the output only if it has a sample.
     let registry = StatusRegistry::new("etcd-0", Component::Etcd, "0");
     registry.key_generation("encryption", 1);
+    registry.signal(|it| it.node_outage = Some(crate::NodeOutage::default()));
     registry.backup(crate::BackupStatus::default());
     let time = OffsetDateTime::UNIX_EPOCH;
     registry.certificate(CertificateStatus {
@@ -37,7 +38,8 @@ fn metrics_page_is_up_to_date() {
     let mut page = format!(
         "# Metrics\n\nEvery supervisor and service serves these metrics at `/metrics` on its health port ({} in a\n\
          Pod), in the OpenMetrics text format. The upstream components serve their own metrics.\n\
-         Only etcd-backup serves the `pilothouse_backup` metrics.\n\n\
+         Only etcd-backup serves the `pilothouse_backup` metrics, and only cluster-bootstrap the\n\
+         `pilothouse_nodes` metrics.\n\n\
          | Name | Type | Labels | Meaning |\n|---|---|---|---|\n",
         base_names::ports::HEALTH
     );

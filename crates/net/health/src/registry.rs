@@ -327,8 +327,9 @@ mod tests {
         let written = serde_json::json!({
             "version": Signals::VERSION, "leader": true, "kubernetesVersion": "1.37.2", "crashed": true,
             "restartPending": true, "claimsRestart": true, "rejectsWrites": true, "awaitsRestore": true,
-            "slow": true, "idle": true, "wakePort": 6444, "agents": 2, "draining": true,
+            "slow": true, "suspectsEtcd": true, "idle": true, "wakePort": 6444, "agents": 2, "draining": true,
             "nodes": {"ready": 1, "total": 2}, "members": 3, "voters": 2,
+            "nodeOutage": {"unreachable": 2, "guarded": 2, "secondsLeft": 60},
             "nodesOnOldAuthority": {"newAuthority": "ab", "count": 1, "names": "node-1"},
         });
         let signals: Signals = serde_json::from_value(written.clone()).unwrap();

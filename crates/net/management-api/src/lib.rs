@@ -1,10 +1,11 @@
 //! A client for the management cluster, the Kubernetes cluster that hosts the control plane.
 //!
 //! It accesses objects by name in the Pod's own namespace, so that RBAC rules can be restricted to
-//! those names. The only exceptions are listing Pods and creating Events.
+//! those names. The only exceptions are listing and evicting Pods, and creating Events.
 
 mod access;
 mod breaker;
+mod claim;
 mod error;
 mod event;
 mod evict;
@@ -13,9 +14,10 @@ mod object;
 mod service;
 
 pub use access::{ManagementAccess, ManagementApi};
+pub use claim::delete_claim;
 pub use error::{ManagementError, RecentFailure};
 pub use event::{PodReference, create_warning_event};
 pub use evict::{Evicted, evict};
 pub use follow::{Followed, follow};
-pub use object::{Creation, Object, create_only, find, pods, replace};
+pub use object::{Creation, Object, create_only, find, merge_patch, pods, replace};
 pub use service::load_balancer;

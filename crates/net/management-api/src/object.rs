@@ -87,6 +87,23 @@ pub async fn replace<K: Object>(api: &ManagementApi, object: &K) -> Result<K, Ma
     with_timeout::<K, _>("replace", api, &name, objects.replace(&name, &PostParams::default(), object)).await
 }
 
+/// Applies a JSON merge patch to an existing object, or to one of its subresources.
+pub async fn merge_patch<K: Object>(
+    api: &ManagementApi,
+    name: &str,
+    subresource: Option<&str>,
+    patch: &(impl Serialize + Debug),
+) -> Result<K, ManagementError> {
+    let (objects, parameters, patch) = (api.objects::<K>(), PatchParams::default(), Patch::Merge(patch));
+    let call = async {
+        match subresource {
+            Some(subresource) => objects.patch_subresource(subresource, name, &parameters, &patch).await,
+            None => objects.patch(name, &parameters, &patch).await,
+        }
+    };
+    with_timeout::<K, _>("patch", api, name, call).await
+}
+
 /// Sends a request, unless the circuit breaker blocks it.
 pub(crate) async fn with_timeout<K: Object, T>(
     action: &'static str,

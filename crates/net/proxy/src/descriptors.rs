@@ -28,6 +28,13 @@ pub(crate) fn permits() -> Arc<Semaphore> {
     Arc::clone(&PERMITS)
 }
 
+/// Returns a new semaphore for a port to which anyone can connect. It has half of the process's
+/// permits, which leaves file descriptors for an API server's own connections to etcd.
+#[must_use]
+pub fn public_permits() -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(permits().available_permits().div_ceil(2)))
+}
+
 /// Raises the soft file descriptor limit to the hard limit and returns it.
 ///
 /// Children inherit the limit safely: supervisors do not use select(2), and Go programs raise the

@@ -6,36 +6,32 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncWriteExt as _, copy};
-use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::accept::accept_connections;
-use crate::descriptors;
 use crate::forward::keep_alive_slowly;
+use crate::{client_hello, descriptors};
 
 /// The longest time that a connection is held. client-go fails a request whose TLS handshake takes
 /// 10 s, but repeats a read whose connection was closed earlier.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(9);
-/// A connection that sends nothing for this long is closed.
+/// A connection that sends no `ClientHello` for this long is closed.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The first byte of a TLS connection.
-const TLS_HANDSHAKE: u8 = 0x16;
-/// The only byte that [`wake`] sends.
-const WAKE: u8 = b'!';
+/// The server name in the `ClientHello` that [`wake`] sends.
+const WAKE_NAME: &str = "wake.pilothouse.invalid";
 /// How long one call of [`wake`] counts.
 const WAKE_LASTS: Duration = Duration::from_secs(3);
 /// How long a client has to read the last response and close, after the server has closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The use of a [`Gate`]. A connection counts once it begins a TLS handshake, so the TCP health
-/// checks of load balancers do not count.
+/// The use of a [`Gate`]. A connection counts once it has sent a TLS `ClientHello`, so stray bytes
+/// and the TCP health checks of load balancers do not count.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Clients {
     /// The number of held and forwarded connections.
@@ -112,28 +108,24 @@ impl Gate {
 
 /// Makes the gate at `address` count as used for three seconds. Nothing reaches its server.
 pub async fn wake(address: SocketAddr) -> io::Result<()> {
-    TcpStream::connect(address).await?.write_all(&[WAKE]).await
+    TcpStream::connect(address).await?.write_all(&client_hello::encode(WAKE_NAME)?).await
 }
 
 async fn accept(listener: TcpListener, shared: Rc<Shared>, on_timeout: Rc<dyn Fn()>) -> Infallible {
-    // Anyone can connect here. The other half is for the server's own connections to etcd.
-    let permits = Semaphore::new(descriptors::permits().available_permits().div_ceil(2));
     let serve = |(client, peer): (TcpStream, SocketAddr)| {
         let (shared, on_timeout) = (Rc::clone(&shared), Rc::clone(&on_timeout));
         async move { shared.serve(client, peer.ip().to_canonical(), &*on_timeout).await }
     };
     let remedy = "Add API server replicas, or turn hibernation off";
-    accept_connections(Arc::new(permits), remedy, async || listener.accept().await, serve).await
+    accept_connections(descriptors::public_permits(), remedy, async || listener.accept().await, serve).await
 }
 
 impl Shared {
     async fn serve(&self, mut client: TcpStream, peer: IpAddr, on_timeout: &dyn Fn()) -> io::Result<()> {
-        let mut first = [0];
-        timeout(SILENCE_TIMEOUT, client.peek(&mut first)).await??;
-        if !matches!(first, [TLS_HANDSHAKE | WAKE]) {
+        let Ok(hello) = timeout(SILENCE_TIMEOUT, client_hello::read(&mut client)).await? else {
             return Ok(());
-        }
-        if first == [WAKE] {
+        };
+        if hello.server_name.as_deref() == Some(WAKE_NAME) {
             let _counted = Counted::new(&self.clients, peer, |it| &mut it.wake_requests);
             sleep(WAKE_LASTS).await;
             return Ok(());
@@ -148,18 +140,20 @@ impl Shared {
         let mut server = TcpStream::connect(self.server).await?;
         keep_alive_slowly(&client);
         server.set_nodelay(true)?;
+        server.write_all(&hello.bytes).await?;
+        drop(hello);
         relay(&mut client, &mut server).await
     }
 }
 
 /// Copies in both directions, but ends soon after the server has closed. Some connection pools, such
 /// as Python's urllib3, notice that only at their next request, and would prevent sleep until then.
-async fn relay(client: &mut TcpStream, server: &mut TcpStream) -> io::Result<()> {
-    async fn send(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
+pub async fn relay(client: impl AsyncRead + AsyncWrite, server: &mut TcpStream) -> io::Result<()> {
+    async fn send(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
         copy(&mut from, &mut to).await?;
         to.shutdown().await
     }
-    let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
+    let ((from_client, to_client), (from_server, to_server)) = (tokio::io::split(client), server.split());
     let mut requests = pin!(send(from_client, to_server));
     let mut responses = pin!(send(from_server, to_client));
     tokio::select! {
@@ -219,18 +213,24 @@ mod tests {
             let address = listener.local_addr().unwrap();
             let gate = Gate::start(listener, server.local_addr().unwrap(), || ()).unwrap();
 
-            let mut health_check = TcpStream::connect(address).await.unwrap();
-            health_check.shutdown().await.unwrap();
-            assert_eq!(health_check.read(&mut [0]).await.unwrap(), 0);
+            let hello = client_hello::encode("api.test").unwrap();
+            for stray in [&b""[..], b"!", b"\x16", b"GET / HTTP/1.1\r\n\r\n", &hello[..hello.len() - 1]] {
+                let mut scanner = TcpStream::connect(address).await.unwrap();
+                scanner.write_all(stray).await.unwrap();
+                scanner.shutdown().await.unwrap();
+                assert_eq!(scanner.read(&mut [0]).await.unwrap(), 0);
+            }
             assert_eq!(gate.clients(), Clients::default());
 
             let mut client = TcpStream::connect(address).await.unwrap();
-            client.write_u8(TLS_HANDSHAKE).await.unwrap();
+            client.write_all(&hello).await.unwrap();
             gate.until_used().await;
             timeout(Duration::from_millis(100), server.accept()).await.expect_err("the gate is closed");
             gate.open();
             let (mut forwarded, _) = server.accept().await.unwrap();
-            assert_eq!(forwarded.read_u8().await.unwrap(), TLS_HANDSHAKE);
+            let mut received = vec![0; hello.len()];
+            forwarded.read_exact(&mut received).await.unwrap();
+            assert_eq!(received, hello);
             forwarded.write_all(b"response").await.unwrap();
             drop(forwarded);
             let mut response = String::new();
@@ -256,7 +256,7 @@ mod tests {
             assert_eq!((gate.clients().wake_requests, gate.clients().connections), (1, 0));
 
             let mut client = TcpStream::connect(address).await.unwrap();
-            client.write_u8(TLS_HANDSHAKE).await.unwrap();
+            client.write_all(&client_hello::encode("api.test").unwrap()).await.unwrap();
             let mut clients = gate.shared.clients.subscribe();
             clients.wait_for(|it| it.connections == 1).await.unwrap();
             tokio::time::pause();

@@ -3,28 +3,55 @@
 use std::path::Path;
 use std::time::Duration;
 
+use http_body_util::Limited;
+use kube::client::Body;
 use kube::config::{AuthInfo, Config};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
 use crate::files::{TlsError, TlsFiles, read};
 
+/// The largest response that is read into memory. A tenant decides what a hosted cluster returns, and
+/// parsed JSON can take 90 times the size of its text.
+const MAX_RESPONSE_BYTES: usize = 256 * 1024;
+
+/// A request extension that lifts the size limit of a successful response. The caller must then read
+/// the body in bounded memory.
+#[derive(Debug, Clone, Copy)]
+pub struct Streamed;
+
+/// Returns a client for which a response fails after 256 KiB, unless the request is [`Streamed`].
+#[must_use]
+pub fn limit_responses(client: kube::Client) -> kube::Client {
+    let namespace = client.default_namespace().to_owned();
+    let send = move |request: http::Request<Body>| {
+        let client = client.clone();
+        async move {
+            let is_streamed = request.extensions().get::<Streamed>().is_some();
+            let response = client.send(request).await?;
+            let limit = if is_streamed && response.status().is_success() { usize::MAX } else { MAX_RESPONSE_BYTES };
+            Ok::<_, kube::Error>(response.map(|body| Limited::new(body, limit)))
+        }
+    };
+    kube::Client::new(tower::service_fn(send), namespace)
+}
+
 /// Creates a client for `server` (an HTTPS URL) with the identity in `files`.
 ///
 /// If `server_name` is set, the server's certificate is verified against it instead of the URL's
-/// host. The timeouts are 2s to connect and 5s to read.
+/// host. The timeouts are 2s to connect and 5s to read. Responses are [limited](limit_responses).
 pub fn kubernetes_client(
     server: &str,
     server_name: Option<&str>,
     files: &TlsFiles,
 ) -> Result<kube::Client, TlsError> {
-    client(server, server_name, &files.authority, identity(files), Some(Duration::from_secs(5)))
+    client(server, server_name, &files.authority, identity(files), Some(Duration::from_secs(5))).map(limit_responses)
 }
 
 /// Like [`kubernetes_client`], but without a read timeout, so that a watch can be idle. Callers must
 /// set a timeout on other requests.
 pub fn watching_client(server: &str, files: &TlsFiles) -> Result<kube::Client, TlsError> {
-    client(server, None, &files.authority, identity(files), None)
+    client(server, None, &files.authority, identity(files), None).map(limit_responses)
 }
 
 fn identity(files: &TlsFiles) -> AuthInfo {

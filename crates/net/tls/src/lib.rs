@@ -7,6 +7,8 @@
 mod cached;
 #[cfg(feature = "etcd")]
 mod etcd;
+#[cfg(feature = "etcd")]
+mod etcd_pages;
 mod files;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
@@ -15,9 +17,11 @@ mod rustls_configuration;
 pub use cached::CachedClient;
 #[cfg(feature = "etcd")]
 pub use etcd::{etcd_client, etcd_client_for_address, etcd_client_without_timeout};
+#[cfg(feature = "etcd")]
+pub use etcd_pages::EtcdPages;
 pub use files::{TlsError, TlsFiles, TlsMaterial};
 #[cfg(feature = "kubernetes")]
-pub use kubernetes::{bearer_client, kube_cause, kubernetes_client, watching_client};
+pub use kubernetes::{Streamed, bearer_client, limit_responses, kube_cause, kubernetes_client, watching_client};
 pub use rustls_configuration::{
     client_configuration, http_client, http_client_for_address, install_provider, server_configuration,
     unverified_probe_client, verify_server,

@@ -5,6 +5,7 @@
 //! is missing, the replica waits and reports the reason.
 
 pub(crate) mod addresses;
+mod client_secrets;
 pub(crate) mod import;
 mod kubeconfig_secret;
 mod metrics_secret;
@@ -43,7 +44,7 @@ use self::addresses::{Addresses, load_balancer_names, reachable_names};
 use self::ownership::Owner;
 use self::readiness::Reports;
 use self::reconcile::{RESYNC_INTERVAL, ReconcileError, Triggers, reconcile_forever};
-use self::release::{LONGEST_RETRY, Release};
+use self::release::{ClientSecret, LONGEST_RETRY, Release};
 use self::rotation_backend::{ClusterBackend, FRESH_FOR};
 use self::secret_store::{OpenedSecrets, SecretStore};
 use self::startup::{AuthenticationWorks, KeysOpened, ServiceRead, StatusProgress};
@@ -86,6 +87,7 @@ pub(crate) async fn serve_release(
         key_source: release.key_source,
         creator: release.pod_uid.clone(),
         metrics_client: release.metrics_client,
+        client_secrets: ClientSecret::all(&objects, release.kubeconfigs, release.cluster_api),
         token_algorithm: rotation.token_algorithm,
         owner: Owner::new(api.clone(), &objects, release.keep_state),
         addresses: Addresses::new(
@@ -296,6 +298,12 @@ impl Release {
             let triggers = Triggers { wake: &self.metrics_client_due, resync };
             reconcile_forever::<Secret>(&self.api, &name, triggers, |_| (), report, write).await
         };
+        let clients = futures_util::future::join_all(self.client_secrets.iter().map(async |secret| {
+            let report = |outcome| self.reports.optional(&secret.name, outcome);
+            let write = async || self.write_client_secret(secret, ca, registry).await;
+            let triggers = Triggers { wake: &secret.due, resync };
+            reconcile_forever::<Secret>(&self.api, &secret.name, triggers, |_| (), report, write).await
+        }));
         let service = self.objects.component(Component::KubeApiserver);
         let service = follow::<Service>(&self.api, &service, |seen| {
             let discovered = match &seen {
@@ -316,6 +324,7 @@ impl Release {
             never = trust => never,
             never = kubeconfig => never,
             never = metrics, if self.metrics_client => never,
+            Some(never) = async { clients.await.pop() } => never,
             never = service => never,
             never = self.follow_konnectivity_service(ca) => never,
         }

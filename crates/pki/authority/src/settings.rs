@@ -30,6 +30,10 @@ pub struct ReleaseSettings {
     pub token_verification: TokenVerification,
     /// Whether to keep a client certificate for Prometheus in a Secret.
     pub metrics_client: bool,
+    /// Whether to publish the cluster CA bundle for Cluster API.
+    pub cluster_api: bool,
+    /// The names of the scoped kubeconfigs.
+    pub kubeconfigs: Vec<String>,
     /// Addresses of the API servers for external clients. The admin kubeconfig uses the first.
     pub external_addresses: Vec<ExternalAddress>,
     /// The port of the API servers' Service and of its load balancer.

@@ -57,6 +57,13 @@ pub fn administrators_group(number: u64) -> String {
     if number <= 1 { ADMINISTRATORS_GROUP.to_owned() } else { format!("{ADMINISTRATORS_GROUP}:{number}") }
 }
 
+/// The user of a scoped kubeconfig. It ends with the last 48 random bits of its Secret's UID, so
+/// that deleting the Secret revokes the kubeconfig.
+#[must_use]
+pub fn client_user(client: &str, secret_uid: &str) -> String {
+    format!("pilothouse:client:{client}:{}", secret_uid.rsplit('-').next().unwrap_or_default())
+}
+
 /// The inverse of [`administrators_group`].
 pub(crate) fn administrators_number(group: &str) -> Option<u64> {
     match group.strip_prefix(ADMINISTRATORS_GROUP)? {

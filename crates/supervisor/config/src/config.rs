@@ -11,11 +11,11 @@ use serde::Deserialize;
 
 use crate::document::Document;
 use crate::error::{ConfigError, required};
-use crate::nodes::{Addons, Nodes};
+use crate::nodes::{Addons, ManifestSource, Nodes};
 use crate::process::{Advertise, Credentials, Instance, Management, Peer, State};
 use crate::values::{
-    ApiServer, Backup, CertificateAuthority, CloudControllerManager, Etcd, Hibernation, Import, Network,
-    Replicated, Restore, Supervision, Switch,
+    ApiServer, Backup, CertificateAuthority, CloudControllerManager, Etcd, Grant, Hibernation, Import,
+    Network, Replicated, Restore, Supervision, Switch,
 };
 
 /// Only the hosted cluster itself verifies the tokens of this issuer.
@@ -44,6 +44,10 @@ pub struct Config {
     pub certificate_authority: CertificateAuthority,
     pub nodes: Nodes,
     pub addons: Addons,
+    pub manifests: Vec<ManifestSource>,
+    pub kubeconfigs: BTreeMap<String, Vec<Grant>>,
+    #[serde(rename = "clusterAPI")]
+    pub cluster_api: Switch,
     pub hibernation: Hibernation,
     pub backup: Backup,
     pub restore: Restore,

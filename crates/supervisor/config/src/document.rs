@@ -31,7 +31,9 @@ const POD_ONLY: &[(&str, &[&str])] = &[
     ("konnectivity", &["enabled", "version", "externalAddress", "service"]),
     ("certificateAuthority", &["replicas"]),
     ("certificateAuthority.tokenReview", &["createClusterRole"]),
+    ("addons.apiServerProxy", &["externalAddress", "nodeAddress"]),
     ("backup", &["egress"]),
+    ("clusterAPI", &["bootstrapServiceAccount"]),
     ("podMonitor", &["labels", "interval", "metricRelabelings"]),
 ];
 

@@ -38,6 +38,7 @@ pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
         (etcd.quota == default.quota, "etcd.quota"),
         (etcd.defragmentation == default.defragmentation, "etcd.defragmentation"),
         (etcd.update_settle_time == default.update_settle_time, "etcd.updateSettleTime"),
+        (etcd.lost_volume_timeout == default.lost_volume_timeout, "etcd.lostVolumeTimeout"),
         (etcd.supervision == default.supervision, "etcd.supervision"),
         (etcd.extra_args.is_empty(), "etcd.extraArgs"),
     ] {

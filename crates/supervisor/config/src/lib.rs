@@ -9,6 +9,7 @@ mod config;
 mod document;
 mod error;
 mod external_etcd;
+mod field_types;
 pub mod nodes;
 pub mod process;
 mod scalars;

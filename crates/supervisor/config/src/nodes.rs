@@ -1,11 +1,13 @@
-//! The values `nodes` and `addons`. No I/O.
+//! The values `nodes`, `addons` and `manifests`. No I/O.
 #![expect(missing_docs, reason = "values.yaml describes each key")]
+
+use std::path::PathBuf;
 
 use ipnet::IpNet;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::scalars::HostPort;
+use crate::scalars::{HostPort, Period};
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -15,6 +17,7 @@ pub struct Nodes {
     pub serving_certificates: ServingCertificates,
     #[serde(rename = "delayCARotation")]
     pub delay_ca_rotation: bool,
+    pub outage_guard: Period,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -34,6 +37,7 @@ pub struct Addons {
     #[serde(rename = "coreDNS")]
     pub core_dns: CoreDns,
     pub kube_proxy: KubeProxy,
+    pub api_server_proxy: ApiServerProxy,
     pub konnectivity_agent: KonnectivityAgent,
 }
 
@@ -43,7 +47,8 @@ pub struct CoreDns {
     pub enabled: bool,
     pub image: Image,
     pub resources: Option<Map<String, Value>>,
-    pub replicas: u16,
+    pub replicas: Option<u16>,
+    pub pod: Scheduling,
     pub corefile: Option<String>,
 }
 
@@ -54,12 +59,21 @@ pub struct KubeProxy {
     pub image: Image,
     pub resources: Option<Map<String, Value>>,
     pub configuration: Map<String, Value>,
+    pub pod: Scheduling,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct KonnectivityAgent {
     pub enabled: bool,
+    pub pod: Scheduling,
+    pub image: Image,
+    pub resources: Option<Map<String, Value>>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct ApiServerProxy {
     pub image: Image,
     pub resources: Option<Map<String, Value>>,
 }
@@ -70,6 +84,22 @@ pub struct Image {
     pub repository: Option<String>,
     pub tag: Option<String>,
     pub digest: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Scheduling {
+    pub node_selector: Map<String, Value>,
+    pub tolerations: Vec<Value>,
+    pub affinity: Map<String, Value>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ManifestSource {
+    ConfigMap(String),
+    Secret(String),
+    Directory(PathBuf),
 }
 
 impl Image {

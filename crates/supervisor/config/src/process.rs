@@ -32,6 +32,7 @@ pub struct Ports {
     #[serde(rename = "etcdHTTP")]
     pub etcd_http: u16,
     pub wake: u16,
+    pub node_proxy: Option<u16>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -109,7 +110,16 @@ pub struct Advertise {
     pub endpoints: Endpoints,
     pub join: AdvertisedAddress,
     pub konnectivity: AdvertisedAddress,
+    pub api_server_proxy: Option<ProxyAddresses>,
+    pub routes: Vec<HostPort>,
     pub reserved_names: Vec<String>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct ProxyAddresses {
+    pub address: HostPort,
+    pub node_address: IpAddr,
 }
 
 #[derive(Debug, Clone, Deserialize)]

@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::error::{ConfigError, ensure};
 use crate::process::Peer;
 use crate::scalars::{HostPort, Period};
-use crate::{external_etcd, subnets};
+use crate::{external_etcd, field_types, subnets};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Smallest `etcd.quota`, in bytes, that leaves a Kubernetes cluster room for its history.
@@ -28,6 +28,7 @@ impl Config {
     /// Checks the description of a whole control plane.
     pub fn validate(&self) -> Checked {
         sections(self)?;
+        field_types::check(self, self.allow_untested_kubernetes)?;
         subnets::pod_subnets(&self.network, &self.controller_manager.extra_args)?;
         for component in Component::ALL {
             self.validate_arguments(component, &self.child_arguments(component))?;
@@ -60,6 +61,10 @@ impl Config {
         sections(self)?;
         if component == Component::KubeControllerManager {
             subnets::pod_subnets(&self.network, arguments)?;
+        }
+        if component == Component::ClusterBootstrap {
+            // This process does not get `allowUntestedKubernetes`.
+            field_types::check(self, true)?;
         }
         if component == Component::Etcd {
             let expects_data = self.restore.url.is_some()
@@ -127,6 +132,9 @@ fn sections(config: &Config) -> Checked {
     within(&config.controller_manager.replicas, 1..=8, "controllerManager.replicas")?;
     within(&config.scheduler.replicas, 1..=8, "scheduler.replicas")?;
     within(&config.cloud_controller_manager.replicas, 1..=8, "cloudControllerManager.replicas")?;
+    let mut labels = config.cloud_controller_manager.service_accounts.iter().flat_map(|it| it.split('.'));
+    let problem = "use names of ServiceAccounts, such as cloud-provider";
+    ensure(labels.all(is_dns_label), "cloudControllerManager.serviceAccounts", problem)?;
     within(&config.konnectivity.replicas, 1..=8, "konnectivity.replicas")?;
     for (section, _, supervision) in Component::ALL.into_iter().filter_map(|it| config.section(it)) {
         ensure(
@@ -145,12 +153,37 @@ fn sections(config: &Config) -> Checked {
         positive(supervision.crash_window, format_args!("{section}.supervision.crashWindow"))?;
     }
     seconds(config.hibernation.after, SECOND, "hibernation.after")?;
+    clients(config)?;
     etcd(config)?;
     external_etcd::check(config)?;
     api_server(config)?;
     certificate_authority(config)?;
     nodes(config)?;
     backup(config)
+}
+
+fn clients(config: &Config) -> Checked {
+    let problem =
+        "Cluster API stays connected, so the control plane would never sleep; remove hibernation.after";
+    ensure(!(config.cluster_api.enabled && config.hibernates()), "clusterAPI.enabled", problem)?;
+    ensure(config.kubeconfigs.len() <= 16, "kubeconfigs", "use at most 16 entries")?;
+    for (name, grants) in &config.kubeconfigs {
+        // The user name must fit into the 64 characters of a certificate's common name.
+        let problem = "use names that are DNS labels of at most 30 characters";
+        ensure(is_dns_label(name) && name.len() <= 30, "kubeconfigs", problem)?;
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.:".contains(it);
+        let are_valid = grants.iter().all(|it| {
+            (1..=200).contains(&it.cluster_role.len())
+                && it.cluster_role.chars().all(is_plain)
+                && it.namespace.as_deref().is_none_or(is_dns_label)
+        });
+        ensure(
+            are_valid,
+            format_args!("kubeconfigs.{name}"),
+            "use valid names for clusterRole and namespace",
+        )?;
+    }
+    Ok(())
 }
 
 fn etcd(Config { etcd, .. }: &Config) -> Checked {
@@ -209,14 +242,8 @@ fn nodes(Config { nodes, addons, .. }: &Config) -> Checked {
     for suffix in &nodes.serving_certificates.allowed_dns_suffixes {
         domain(suffix, "nodes.servingCertificates.allowedDNSSuffixes")?;
     }
-    for (fields, key) in [
-        (&nodes.kubelet_configuration, "nodes.kubeletConfiguration"),
-        (&addons.kube_proxy.configuration, "addons.kubeProxy.configuration"),
-    ] {
-        let has_type = fields.contains_key("apiVersion") || fields.contains_key("kind");
-        ensure(!has_type, key, "remove apiVersion and kind, which cannot be changed")?;
-    }
-    within(&addons.core_dns.replicas, 1..=1000, "addons.coreDNS.replicas")
+    seconds(nodes.outage_guard, Duration::ZERO, "nodes.outageGuard")?;
+    within(&addons.core_dns.replicas.unwrap_or(1), 1..=1000, "addons.coreDNS.replicas")
 }
 
 fn backup(Config { backup, restore, .. }: &Config) -> Checked {

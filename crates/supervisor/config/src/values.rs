@@ -23,6 +23,14 @@ pub struct Network {
     pub dns_domain: String,
 }
 
+/// A role of a scoped kubeconfig, in one namespace or in the whole hosted cluster.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Grant {
+    pub cluster_role: String,
+    pub namespace: Option<String>,
+}
+
 /// Overrides of a component's lifecycle timings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -47,6 +55,7 @@ pub struct Etcd {
     pub quota: Bytes,
     pub defragmentation: Defragmentation,
     pub update_settle_time: Period,
+    pub lost_volume_timeout: Period,
     pub extra_args: Vec<String>,
     pub supervision: Supervision,
 }
@@ -143,6 +152,7 @@ pub struct CloudControllerManager {
     pub enabled: bool,
     pub replicas: u32,
     pub command: Option<PathBuf>,
+    pub service_accounts: Vec<String>,
     pub extra_args: Vec<String>,
     pub supervision: Supervision,
 }
@@ -154,6 +164,7 @@ pub struct CertificateAuthority {
     pub lifetimes: BTreeMap<Profile, Period>,
     pub service_account_algorithm: Option<TokenAlgorithm>,
     pub rotation: Rotation,
+    pub evict_unreachable_pods: bool,
     pub token_review: Switch,
 }
 

@@ -161,7 +161,7 @@ async fn send(request: RequestBuilder) -> HealthResponse {
     match request.send().await {
         Ok(response) => {
             let status = response.status().as_u16();
-            HealthResponse::parse(status, &response.text().await.unwrap_or_default())
+            HealthResponse::parse(status, &crate::body::beginning(response).await.unwrap_or_default())
         }
         Err(error) if error.is_timeout() => HealthResponse::TimedOut,
         Err(error) => HealthResponse::Unreachable(describe_request_error(&error)),

@@ -5,5 +5,6 @@
 //! - [`api_servers`]: against the API servers that the child depends on.
 
 pub mod api_servers;
+pub mod body;
 pub mod health;
 pub mod preflight;

@@ -8,7 +8,7 @@ use test_harness::{
 use crate::{BACKUP, TIMEOUT, start};
 
 /// Runs a drill, and checks that it leaves nothing behind. Returns the exit code and all output.
-async fn drill(backups: &Backups, arguments: &[&str], signal: Option<Signal>) -> (i32, String) {
+pub(crate) async fn drill(backups: &Backups, arguments: &[&str], signal: Option<Signal>) -> (i32, String) {
     let (scratch, log) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
     let mut process = Spawn::new(binary("pilothouse"))
         .arguments(["backup", "drill", "--timeout=3m", "--store-url", &backups.url, "--identity"])

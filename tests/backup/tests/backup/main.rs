@@ -11,6 +11,7 @@ mod bad_input;
 mod connection;
 mod drill;
 mod history;
+mod large_objects;
 mod lost_objects;
 mod outages;
 mod revocation;

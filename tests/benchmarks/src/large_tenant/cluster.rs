@@ -37,7 +37,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Starts KWOK from the directory `tools`.
-    pub(super) fn start(tools: &Path, server: &str, files: &TlsFiles) -> Result<Self> {
+    pub(super) async fn start(tools: &Path, server: &str, files: &TlsFiles) -> Result<Self> {
         let directory = TempDir::with_prefix("pilothouse-kwok-")?;
         let kubeconfig = directory.path().join("kubeconfig");
         let document = json!({
@@ -57,7 +57,9 @@ impl Cluster {
             .output(Output::Append(directory.path().join("log")))
             .allow_any_thread()
             .start()?;
-        Ok(Self { client: net_tls::watching_client(server, files)?, _kwok: kwok, directory })
+        let read = kube::config::Kubeconfig::read_from(kubeconfig)?;
+        let configuration = kube::Config::from_custom_kubeconfig(read, &kube::config::KubeConfigOptions::default()).await?;
+        Ok(Self { client: configuration.try_into()?, _kwok: kwok, directory })
     }
 
     /// Creates the nodes and waits until all of them accept Pods.

@@ -120,7 +120,7 @@ async fn measure(
     files: &TlsFiles,
     processes: &[Process],
 ) -> Result<Measurement> {
-    let cluster = Cluster::start(&arguments.kwok, server, files)?;
+    let cluster = Cluster::start(&arguments.kwok, server, files).await?;
     cluster.add_nodes(arguments.nodes).await?;
     cluster.warm_up().await?;
     let began = tokio::time::Instant::now();

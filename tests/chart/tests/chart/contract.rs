@@ -7,7 +7,7 @@ use base_names::objects::{CLUSTER_RECORD_KEY, KUBECONFIG_KEY, MAX_RELEASE_NAME_L
 use base_names::{Component, ReleaseObjects, labels, ports};
 use chart_tests::{Process, Rendered, container, strings};
 use serde_json::Value;
-use test_harness::{Permission, metrics_client_permission, permissions_of};
+use test_harness::{Permission, kubeconfig_permission, metrics_client_permission, permissions_of};
 
 use crate::{CHART, EVERY_MUTABLE_VALUE, EVERYTHING, EXAMPLE, NAMED, RESTORE};
 
@@ -223,7 +223,8 @@ fn roles_grant_exactly_the_permissions_that_the_binaries_use() -> Result<()> {
             expected.push(metrics_client_permission(&demo()));
             expected.sort_unstable();
         }
-        assert_eq!(permissions(&rendered, component)?, expected, "{component}");
+        expected.extend(kubeconfig_permission(component, demo().scoped_kubeconfig("ci")));
+        assert_eq!(permissions(&rendered, component)?, sorted(expected), "{component}");
     }
     assert_eq!(rendered.kind("Role").count(), Component::ALL.len());
     assert_eq!(rendered.kind("ClusterRole").count() + rendered.kind("ClusterRoleBinding").count(), 0);
@@ -233,7 +234,9 @@ fn roles_grant_exactly_the_permissions_that_the_binaries_use() -> Result<()> {
 /// The certificate-authority needs all its permissions. The other components may have a subset.
 #[test]
 fn example_chart_grants_matching_permissions() -> Result<()> {
-    let (example, chart) = (Rendered::of(EXAMPLE, &[], &[])?, Rendered::of(CHART, &[], &[])?);
+    // The example has no disruption budgets, so it must not evict Pods.
+    let chart = Rendered::of(CHART, &[], &["podDisruptionBudgets=false"])?;
+    let example = Rendered::of(EXAMPLE, &[], &[])?;
     let without_names = |rendered: &Rendered, component: Component| -> Result<BTreeSet<_>> {
         let permissions = permissions(rendered, component)?;
         Ok(permissions

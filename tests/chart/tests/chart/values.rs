@@ -13,6 +13,7 @@ use crate::{CHART, EVERY_MUTABLE_VALUE};
 
 /// Values that the scenario does not change, with the reason. `admission.rs` applies the scenario.
 const UNCHANGED: &[(&str, &str)] = &[
+    ("clusterAPI.enabled", "needs a CRD, and excludes hibernation"),
     ("platformAssignedIDs", "another user ID cannot read etcd's volumes"),
     ("nameOverride", "another name is another control plane"),
     ("network.serviceSubnets", "cannot be changed"),

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use crate::leader_election::{MAX_FAILOVER, Replicas, TERMINATIONS, Termination};
+use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::Service;
 use kube::Client;
 use kube::api::{Api, PostParams};
 use serde_json::json;
-use test_harness::{ControlPlane, Instance, SMALLEST, client, eventually};
+use test_harness::{ControlPlane, Instance, SMALLEST, client, component, eventually};
 use tokio::time::Instant;
 
 const COMPONENT: &str = "cloud-controller-manager";
@@ -39,6 +40,28 @@ async fn services_get_addresses_before_and_after_failovers() {
     println!("a Service got its address {:?} after the last failover", asked_at.elapsed());
     replicas.replace_the_standby(Termination::ChildKilled).await;
     replicas.assert_no_live_leader_lost_the_lease();
+}
+
+/// The fake cloud has no account of its own, so the test sends the requests of AWS's provider.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_provider_can_use_its_own_service_accounts_and_no_others() {
+    let plane = ControlPlane::ready_with_cloud(&SMALLEST).await;
+    let may = async |user: &str, line: &str| {
+        let kubectl = Spawn::new(component("kubectl"))
+            .arguments(["--namespace=kube-system", "--as", user, "--kubeconfig"])
+            .arguments([plane.kubeconfig()])
+            .arguments(line.split(' '))
+            .allow_any_thread();
+        capture(&kubectl, Duration::from_secs(60)).await.unwrap().exit == ChildExit::Exited(0)
+    };
+    let controller = "system:cloud-controller-manager";
+    for (name, is_listed) in [("aws-cloud-provider", true), ("tagging-controller", true), ("other", false)] {
+        assert!(may(controller, &format!("create serviceaccount {name}")).await);
+        assert_eq!(may(controller, &format!("create token {name}")).await, is_listed, "{name}");
+        let account = format!("system:serviceaccount:kube-system:{name}");
+        assert_eq!(may(&account, "auth can-i patch nodes").await, is_listed, "{name}");
+        assert!(!may(&account, "get secrets").await, "{name}");
+    }
 }
 
 /// Creates a Service of type `LoadBalancer` and waits for its address.

@@ -97,6 +97,7 @@ async fn a_snapshot_that_does_not_belong_to_the_keys_is_rejected() {
 
 const SETTINGS: &str = "networking: {podSubnet: 10.32.0.0/12}
 clusterName: shop
+imageRepository: mirror.example.com
 controllerManager: {extraArgs: [{name: node-cidr-mask-size, value: '23'}]}
 ---
 apiVersion: kubelet.config.k8s.io/v1beta1
@@ -125,8 +126,9 @@ async fn changed_settings_are_named_and_the_printed_values_keep_them() {
     let values =
         String::from_utf8(capture(&command.allow_any_thread(), TIMEOUT).await.unwrap().stdout).unwrap();
     println!("{values}");
-    assert!(values.contains("# - kubeadm.clusterName"));
+    assert!(values.contains("# - kubeadm.imageRepository"));
     let parsed: serde_json::Value = serde_saphyr::from_str(&values).unwrap();
+    assert_eq!(parsed["clusterName"], "shop");
     // Defaults are left out.
     assert_eq!(parsed["addons"]["kubeProxy"]["configuration"], serde_json::json!({"mode": "nftables"}));
     assert_eq!(
@@ -138,7 +140,7 @@ async fn changed_settings_are_named_and_the_printed_values_keep_them() {
         // Without a join address, cluster-bootstrap would leave the ConfigMaps alone.
         "--set=nodes.joinAddress=localhost:6443",
         // The suite also runs with other versions than that of kubeadm.
-        "--set=kubernetesVersion=null,import.acceptedChanges={kubeadm.clusterName}",
+        "--set=kubernetesVersion=null,import.acceptedChanges={kubeadm.imageRepository}",
         &format!("--values={}", old.file("values.yaml").display()),
     ];
     let mut plane = importing(&old, &snapshot, &flags);

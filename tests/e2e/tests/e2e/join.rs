@@ -1,6 +1,10 @@
 //! Nodes join with the real kubeadm, get their certificates and add-ons, and survive a CA rotation.
 
+mod add_ons;
+mod large_objects;
 mod machine;
+mod objects;
+mod outage;
 
 use std::time::Duration;
 
@@ -41,6 +45,7 @@ async fn kubeadm_joins_a_node_that_gets_only_its_own_names() {
     for line in [
         "maxPods: 42",
         "serverTLSBootstrap: true",
+        "mergeDefaultEvictionSettings: true",
         "- 10.96.0.10",
         "clientCAFile: /etc/kubernetes/pki/ca.crt",
     ] {

@@ -35,6 +35,7 @@ mod import;
 mod join;
 mod key_rotation;
 mod keys;
+mod large_responses;
 mod leader_election;
 mod operator_errors;
 mod own_ca;

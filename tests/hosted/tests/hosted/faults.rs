@@ -10,7 +10,6 @@
 
 mod changes;
 mod diagnostics;
-mod inject;
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 
@@ -18,12 +17,12 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use hosted_tests::fault_plan::{DEFAULT_SEED, Trial, trials_of_all};
 use hosted_tests::{
-    Load, Release, TestNodes, create_secrets, etcd_version, kubernetes_version, read_secrets, with_release_on,
+    Load, Release, TestNodes, create_secrets, etcd_version, inject, kubernetes_version, read_secrets,
+    with_release_on,
 };
 use tokio::time::{Instant, sleep};
 
 use changes::Operator;
-use inject::inject;
 
 const HA_PODS: usize = 14;
 

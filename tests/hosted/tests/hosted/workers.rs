@@ -1,6 +1,7 @@
 //! Workers behind NAT join with kubeadm and run Pods. The API servers reach them only through the
 //! tunnel.
 
+mod api_outage;
 mod ca_rotation;
 mod isolation;
 mod log_stream;

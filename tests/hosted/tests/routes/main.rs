@@ -1,4 +1,4 @@
-//! Tests a `TLSRoute` and an Ingress with a real Traefik and a real worker. It needs root.
+//! Tests the ways to expose a control plane, with a real Traefik, real workers and Flannel. It needs root.
 //!
 //! Run it with `cargo xtask test --suite routes`, which installs Traefik from conda-forge.
 #![allow(
@@ -10,22 +10,24 @@
     reason = "test code panics on failure, prints its progress and writes files that are not secret"
 )]
 
-use std::path::Path;
+mod flannel;
+mod load_balancer;
+mod shared_gateway;
 
-use base_process::{Child, Signal, Spawn};
+use std::path::PathBuf;
+
+use hosted_tests::gateway::{PORT, start_traefik};
 use hosted_tests::{Helm, HostedApi, Release, Tenant, TestNodes, WORKER_TIMEOUT, helm_binary, worker_tools};
-use management_cluster::{HOSTED_API, HUB_ADDRESS, ManagementCluster, WorkerOptions, values_for_workers};
+use management_cluster::{HOSTED_API, ManagementCluster, WorkerOptions, values_for_workers};
 use serde_json::json;
 use test_harness::{binary, eventually, free_port, with_slow_polling};
 
 const API: &str = "api.demo.test";
 const TUNNEL: &str = "tunnel.demo.test";
-/// Traefik's port on the first node.
-const PORT: u16 = 9443;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_joins_and_is_reached_through_a_router_that_selects_by_host_name() {
-    let nodes = TestNodes::up("routes", None).await;
+    let nodes = TestNodes::with_nodes("routes", 1).await;
     with_slow_polling(Box::pin(run(&nodes.cluster))).await;
     nodes.cluster.down().await.unwrap();
 }
@@ -55,7 +57,7 @@ async fn run(cluster: &ManagementCluster) {
     release.install().await;
     let options = WorkerOptions {
         tools: worker_tools(),
-        image_cache: variable("PILOTHOUSE_IMAGE_CACHE").into(),
+        image_cache: variable("PILOTHOUSE_IMAGE_CACHE"),
         api_port: free_port(),
     };
     let worker = cluster.start_workers(&[1], &options).await.unwrap().remove(0);
@@ -119,58 +121,6 @@ async fn the_management_api_is_not_reached_by_its_name(hosted: &HostedApi<'_>) {
     assert!(why.contains("127.0.0.1:443"), "{why}");
 }
 
-/// Installs the Gateway API and a Gateway, and runs Traefik in the first node's network.
-async fn start_traefik(cluster: &ManagementCluster, directory: &Path) -> Child {
-    let definitions = format!("--filename={}/config/crd/standard", variable("PILOTHOUSE_GATEWAY_API"));
-    cluster.kubectl(["apply", "--server-side", &definitions]).await.unwrap();
-    cluster.kubectl(["wait", "crds", "--all", "--for=condition=Established"]).await.unwrap();
-    let gateway = "gateway.networking.k8s.io";
-    let listener = json!({
-        "name": "tls", "port": PORT, "protocol": "TLS", "tls": { "mode": "Passthrough" },
-        "allowedRoutes": { "namespaces": { "from": "All" } },
-    });
-    let objects = json!({ "apiVersion": "v1", "kind": "List", "items": [
-        {
-            "apiVersion": format!("{gateway}/v1"), "kind": "GatewayClass", "metadata": { "name": "traefik" },
-            "spec": { "controllerName": "traefik.io/gateway-controller" },
-        },
-        {
-            "apiVersion": format!("{gateway}/v1"), "kind": "Gateway",
-            "metadata": { "name": "shared", "namespace": "default" },
-            "spec": { "gatewayClassName": "traefik", "listeners": [listener] },
-        },
-        {
-            "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": { "name": "nginx" },
-            "spec": { "controller": "k8s.io/ingress-nginx" },
-        },
-        {
-            "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
-            "metadata": { "name": "routes", "labels": { "rbac.authorization.k8s.io/aggregate-to-admin": "true" } },
-            "rules": [{ "apiGroups": [gateway], "resources": ["tlsroutes"], "verbs": ["*"] }],
-        },
-    ] });
-    let (file, kubeconfig) = (directory.join("objects.json"), directory.join("kubeconfig"));
-    std::fs::write(&file, objects.to_string()).unwrap();
-    cluster.kubectl(["apply", "--filename", file.to_str().unwrap()]).await.unwrap();
-    let from_nodes =
-        std::fs::read_to_string(cluster.kubeconfig()).unwrap().replace("127.0.0.1", &HUB_ADDRESS.to_string());
-    base_fs::write_private(&kubeconfig, from_nodes.as_bytes()).unwrap();
-    Spawn::new("/usr/bin/nsenter")
-        .arguments([
-            &format!("--net={}", cluster.node_network(1).unwrap().display()),
-            &variable("PILOTHOUSE_TRAEFIK"),
-            &format!("--entrypoints.tls.address=:{PORT}"),
-            "--providers.kubernetesgateway",
-            "--providers.kubernetesingressnginx",
-            "--global.checknewversion=false",
-        ])
-        .environment("KUBECONFIG", kubeconfig.to_str().unwrap())
-        .death_signal(Some(Signal::SIGKILL))
-        .allow_any_thread()
-        .start()
-        .unwrap()
-}
-
-fn variable(name: &str) -> String {
-    std::env::var(name).expect("run `cargo xtask test --suite routes`")
+fn variable(name: &str) -> PathBuf {
+    std::env::var_os(name).expect("run `cargo xtask test --suite routes`").into()
 }

@@ -63,7 +63,7 @@ pub use namespaces::{reexec_in_namespaces, shell};
 pub use net_health::BackupStatus;
 pub use nobody::Nobody;
 pub use packets::nft_drop_rule;
-pub use permissions::{Permission, metrics_client_permission, permissions_of};
+pub use permissions::{Permission, kubeconfig_permission, metrics_client_permission, permissions_of};
 pub use plain_etcd::PlainEtcd;
 pub use ports::free_port;
 pub use process_clock::ProcessClock;

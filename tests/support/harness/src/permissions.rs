@@ -67,12 +67,21 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
     if component == Component::KubeApiserver {
         permissions.push(Permission::config_maps(vec![objects.version_record()], MANAGE));
     }
+    if matches!(
+        component,
+        Component::KubeControllerManager | Component::KubeScheduler | Component::CloudControllerManager
+    ) {
+        // A standby checks whether the leader's container has exited.
+        permissions.push(Permission::new("", "pods", Vec::new(), &["get"]));
+    }
     if component == Component::Etcd {
         let members: Vec<String> = (0..5).map(|ordinal| objects.etcd_member(ordinal)).collect();
+        let claims = members.iter().map(|member| format!("data-{member}")).collect();
         permissions.extend([
             Permission::config_maps(vec![objects.cluster_record()], MANAGE),
             Permission::new("apps", "statefulsets", vec![objects.component(component)], &["get", "watch"]),
-            Permission::new("", "pods", members.clone(), &["get"]),
+            Permission::new("", "pods", members.clone(), &["get", "watch"]),
+            Permission::new("", "persistentvolumeclaims", claims, &["delete"]),
             Permission::new("", "pods/eviction", members, &["create"]),
         ]);
     }
@@ -84,6 +93,17 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
 #[must_use]
 pub fn metrics_client_permission(objects: &ReleaseObjects) -> Permission {
     Permission::new("", "secrets", vec![objects.metrics_client()], &[MANAGE, &["watch"]].concat())
+}
+
+/// The permission that a component also needs for one entry of `kubeconfigs`.
+#[must_use]
+pub fn kubeconfig_permission(component: Component, secret: String) -> Option<Permission> {
+    let verbs = match component {
+        Component::CertificateAuthority => MANAGE,
+        Component::ClusterBootstrap => &["get"],
+        _ => return None,
+    };
+    Some(Permission::new("", "secrets", vec![secret], &[verbs, &["watch"]].concat()))
 }
 
 fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {
@@ -103,6 +123,7 @@ fn authority_permissions(objects: &ReleaseObjects) -> Vec<Permission> {
         Permission::config_maps(vec![objects.cluster_record(), objects.version_record()], &["get", "update"]),
         // Callers' Pod names are not known in advance, and rotations query every Pod for its keys.
         Permission::new("", "pods", Vec::new(), &["get", "list"]),
+        Permission::new("", "pods/eviction", Vec::new(), &["create"]),
         Permission::new("", "serviceaccounts", accounts, &["get"]),
         api_service(objects),
     ]

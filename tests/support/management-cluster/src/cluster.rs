@@ -196,10 +196,9 @@ impl ManagementCluster {
         crate::router::reconnect(&crate::router::machine(&destroyed.layout), &self.hub()).await
     }
 
-    /// Kills a node, numbered from 1. Its init gets SIGKILL, and the kernel kills all its
-    /// processes.
+    /// Kills a node, numbered from 1, like a power cut. No peer sees a connection close.
     pub async fn kill_node(&self, number: u8) -> Result<()> {
-        self.node(number)?.machine.kill().await
+        self.node(number)?.machine.power_off().await
     }
 
     /// Restarts a dead node with its existing disk. Returns when its kubelet reports Ready.

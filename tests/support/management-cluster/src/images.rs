@@ -4,6 +4,7 @@
 //! and the archive is cached by content.
 
 mod files;
+pub(crate) mod network;
 mod workers;
 
 use std::fmt::Write as _;

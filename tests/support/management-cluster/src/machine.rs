@@ -96,6 +96,15 @@ impl Machine {
         process.exited().await.map_err(failed())
     }
 
+    /// Kills the machine like a power cut. The link goes down first, because the kernel would
+    /// otherwise tell every peer that its connection is closed.
+    pub(crate) async fn power_off(&self) -> Result<()> {
+        if self.is_alive() {
+            self.in_network("ip")?.arguments(["link", "set", "eth0", "down"]).run().await?;
+        }
+        self.kill().await
+    }
+
     /// Sends a command to init and returns the response.
     pub(crate) async fn send_command(&self, command: &str) -> Result<String> {
         let socket = self.layout.control_socket();

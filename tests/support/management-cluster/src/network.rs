@@ -10,11 +10,15 @@ use crate::machine::Machine;
 
 /// The name of the bridge, on the hub and on the router.
 pub(crate) const BRIDGE: &str = "hub0";
+/// Without its own address, a bridge uses that of one port. The death of that port's machine would
+/// then cut off all other machines until their ARP entries expire.
+pub(crate) const BRIDGE_MAC: &str = "02:00:00:00:00:01";
 
 /// Creates the bridge and a route to each node's Pods.
 pub(crate) async fn prepare_hub(hub: &Machine, nodes: &[NodeNumber]) -> Result<()> {
     let mut batch = format!(
-        "link set lo up\nlink add {BRIDGE} type bridge\naddress add {HUB_ADDRESS}/{HUB_PREFIX} dev {BRIDGE}\n\
+        "link set lo up\nlink add {BRIDGE} address {BRIDGE_MAC} type bridge\n\
+         address add {HUB_ADDRESS}/{HUB_PREFIX} dev {BRIDGE}\n\
          link set {BRIDGE} up\n"
     );
     routes(&mut batch, nodes);

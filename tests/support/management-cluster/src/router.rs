@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use crate::error::Result;
 use crate::layout::{HOSTED_API, HUB_PREFIX, Layout, ROUTER_ADDRESS, WORKER_GATEWAY};
 use crate::machine::Machine;
-use crate::network::{self, BRIDGE};
+use crate::network::{self, BRIDGE, BRIDGE_MAC};
 use crate::record::Record;
 use crate::specification::{MachineSpecification, PortForward};
 
@@ -31,7 +31,8 @@ pub(crate) async fn boot(router: &Machine, hub: &Machine, record: &Record, api_p
     network::plug(hub, router).await?;
     let batch = format!(
         "link set lo up\naddress add {ROUTER_ADDRESS}/{HUB_PREFIX} dev eth0\nlink set eth0 up\n\
-         link add {BRIDGE} type bridge\naddress add {WORKER_GATEWAY}/24 dev {BRIDGE}\nlink set {BRIDGE} up\n"
+         link add {BRIDGE} address {BRIDGE_MAC} type bridge\n\
+         address add {WORKER_GATEWAY}/24 dev {BRIDGE}\nlink set {BRIDGE} up\n"
     );
     network::ip(router, "network", &batch).await?;
     router.in_network("nft")?.arguments([NAT]).run().await.map(drop)

@@ -162,6 +162,29 @@ impl Worker {
         Ok(joined)
     }
 
+    /// Loads the image of `addons.apiServerProxy`.
+    pub async fn load_api_server_proxy(&self, image_cache: &Path) -> Result<()> {
+        self.load(&[images::network::of_api_server_proxy().await?], image_cache).await
+    }
+
+    /// Provides what Flannel's manifest and kube-proxy's iptables mode need. `tools` comes from
+    /// `cargo xtask components --tools flannel`. Then join with [`Self::kubeadm`].
+    pub async fn prepare_for_flannel(&self, tools: &Path, image_cache: &Path) -> Result<()> {
+        // The mounts keep the host unchanged, and last until the worker is killed.
+        let script = "mount -t tmpfs tmpfs /opt && mkdir -p /opt/cni/bin /etc/cni/net.d && \
+                      cp \"$0/bridge\" /opt/cni/bin && mount --bind \"$1/cni\" /etc/cni/net.d";
+        let configuration = self.machine.layout.configuration();
+        self.execute("sh", [Path::new("-c"), Path::new(script), tools, &configuration]).await?;
+        self.load(&images::network::of_flannel(tools, &self.record.binaries).await?, image_cache).await
+    }
+
+    async fn load(&self, stand_ins: &[images::StandIn], cache: &Path) -> Result<()> {
+        for archive in images::build_all(stand_ins, cache).await? {
+            self.containerd().load(&archive).await?;
+        }
+        Ok(())
+    }
+
     /// Runs `kubeadm reset`, after which the worker can join again.
     pub async fn reset(&self) -> Result<()> {
         self.machine.send_command(&format!("stop {KUBELET}")).await?;
@@ -172,15 +195,43 @@ impl Worker {
         self.machine.send_command(&format!("start {KUBELET}")).await.map(drop)
     }
 
+    /// Runs a shell script with a fake `systemctl`, which passes `start` and `stop` to the machine's init.
+    pub async fn run_script(&self, script: &str) -> Result<CommandOutput> {
+        let fake = r#"systemctl() { echo "$1 $2" | socat -t 60 - "UNIX-CONNECT:$0" | grep -qx ok; }"#;
+        let socket = self.machine.layout.control_socket();
+        self.execute("sh", ["-c", &format!("{fake}\n{script}"), &socket.to_string_lossy()]).await
+    }
+
     /// Restarts the kubelet, as `systemctl restart kubelet` does.
     pub async fn restart_kubelet(&self) -> Result<()> {
         self.machine.send_command(&format!("stop {KUBELET}")).await?;
         self.machine.send_command(&format!("start {KUBELET}")).await.map(drop)
     }
 
+    /// Drops all packets between the worker, including its Pods, and the management cluster, as a dead
+    /// load balancer does. Workers still reach each other, and the host still reaches the hosted API.
+    pub async fn cut_off_from_api(&self) -> Result<()> {
+        let (table, address) = (self.name(), self.address());
+        let routes = ["route", "show", "via", &address.to_string()];
+        let routes = self.router.in_network("ip")?.arguments(routes).run().await?.output;
+        let pod_subnets: Vec<_> = routes.lines().filter_map(|route| route.split(' ').next()).collect();
+        let worker = format!("{{ {address}, {} }}", pod_subnets.join(", "));
+        let rules = format!(
+            "add table ip {table}; add chain ip {table} cut {{ type filter hook forward priority 0; }}; \
+             add rule ip {table} cut oifname eth0 ip saddr {worker} drop; \
+             add rule ip {table} cut iifname eth0 ip daddr {worker} drop"
+        );
+        self.router.in_network("nft")?.arguments([rules]).run().await.map(drop)
+    }
+
+    /// Undoes [`Self::cut_off_from_api`].
+    pub async fn reconnect_to_api(&self) -> Result<()> {
+        self.router.in_network("nft")?.arguments(["delete", "table", "ip", self.name()]).run().await.map(drop)
+    }
+
     /// Kills the worker, like a power cut.
     pub async fn kill(&self) -> Result<()> {
-        self.machine.kill().await
+        self.machine.power_off().await
     }
 
     /// Starts the machine with its existing disk. Does not wait for its Node.
@@ -229,7 +280,10 @@ impl Worker {
         for (path, content) in [
             (
                 configuration.join("containerd.toml"),
-                node_configuration::containerd(&[&binaries.node_tools], &configuration),
+                node_configuration::containerd(
+                    &[&binaries.node_tools, Path::new("/opt/cni/bin")],
+                    &configuration,
+                ),
             ),
             (configuration.join(KUBELET).join("10-shared-host.conf"), kubelet.to_string()),
             (etc.join("hosts"), format!("127.0.0.1 localhost\n{} {}\n", self.address(), self.name())),

@@ -66,6 +66,8 @@ pub(crate) struct Condition {
     #[serde(rename = "type")]
     pub(crate) kind: String,
     pub(crate) status: String,
+    pub(crate) reason: String,
+    pub(crate) message: String,
 }
 
 macro_rules! resource {

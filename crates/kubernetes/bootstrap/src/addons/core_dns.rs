@@ -24,10 +24,10 @@ pub(super) fn desired(objects: &NodeObjects<'_>) -> Vec<Desired> {
     // The ConfigMap is never deleted, because it may hold a user's Corefile.
     if settings.enabled {
         let given = settings.corefile.clone();
-        let keep_edits = given.is_none();
+        let editable = Vec::from_iter(given.is_none().then_some(".data.Corefile"));
         let corefile = given.unwrap_or_else(|| default_corefile(&objects.network.dns_domain));
         let data = json!({ "data": { "Corefile": corefile } });
-        list.push(Desired { keep_edits, ..object(Resource::ConfigMap, KUBE_SYSTEM, NAME, data) });
+        list.push(Desired { editable, ..object(Resource::ConfigMap, KUBE_SYSTEM, NAME, data) });
     }
     list.extend(objects.network.dns_address().map(|address| {
         let port = |name, port, protocol| json!({ "name": name, "port": port, "protocol": protocol });
@@ -60,7 +60,7 @@ fn deployment(objects: &NodeObjects<'_>) -> Desired {
         // The default Corefile reloads itself, but a given one need not.
         configuration: settings.corefile.as_deref().unwrap_or_default(),
         spec: json!({
-            "replicas": settings.replicas,
+            "replicas": settings.replicas.unwrap_or(2),
             "strategy": { "type": "RollingUpdate", "rollingUpdate": { "maxUnavailable": 0, "maxSurge": 1 } },
         }),
         pod: json!({
@@ -91,7 +91,9 @@ fn deployment(objects: &NodeObjects<'_>) -> Desired {
             "volumeMounts": [{ "name": "config-volume", "mountPath": "/etc/coredns", "readOnly": true }],
         }),
     };
-    workload.desired(objects)
+    let mut deployment = workload.desired(objects, &settings.pod);
+    deployment.editable.extend(settings.replicas.is_none().then_some(".spec.replicas"));
+    deployment
 }
 
 fn default_corefile(domain: &str) -> String {

@@ -114,5 +114,5 @@ fn daemon_set(objects: &NodeObjects<'_>, api_server: &HostPort, server: &HostPor
             "volumeMounts": [{ "name": "token", "mountPath": TOKEN_DIRECTORY, "readOnly": true }],
         }),
     };
-    workload.desired(objects)
+    workload.desired(objects, &settings.pod)
 }

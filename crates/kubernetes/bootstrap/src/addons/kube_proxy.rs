@@ -70,7 +70,7 @@ pub(super) fn desired(objects: &NodeObjects<'_>, api_server: &HostPort) -> [Desi
             ],
         }),
     };
-    let daemon_set = daemon_set.desired(objects);
+    let daemon_set = daemon_set.desired(objects, &settings.pod);
     // `kubeadm join` prints a warning if it may not read the configuration.
     let [role, readers] =
         grant(KUBE_SYSTEM, NAME, &[read_config_map(NAME)], &[subject("Group", JOINING_NODES_GROUP)]);

@@ -1,6 +1,7 @@
 //! What the objects of all add-ons have in common.
 
 use serde_json::{Value, json};
+use supervisor_config::nodes::Scheduling;
 
 use crate::node_inputs::NodeObjects;
 use crate::reconcile::desired::{Desired, KUBE_SYSTEM, Resource, object, short_hash};
@@ -35,7 +36,7 @@ pub(super) struct Workload<'a> {
 }
 
 impl Workload<'_> {
-    pub(super) fn desired(self, objects: &NodeObjects<'_>) -> Desired {
+    pub(super) fn desired(self, objects: &NodeObjects<'_>, scheduling: &Scheduling) -> Desired {
         let Self { mut spec, mut pod, mut container, .. } = self;
         container["name"] = self.name.into();
         container["imagePullPolicy"] = "IfNotPresent".into();
@@ -43,6 +44,18 @@ impl Workload<'_> {
         pod["containers"] = json!([container]);
         pod["serviceAccountName"] = self.name.into();
         pod["nodeSelector"] = json!({ "kubernetes.io/os": "linux" });
+        let mut editable = Vec::new();
+        for (path, given) in [
+            (".spec.template.spec.nodeSelector", json!(scheduling.node_selector)),
+            (".spec.template.spec.tolerations", json!(scheduling.tolerations)),
+            (".spec.template.spec.affinity", json!(scheduling.affinity)),
+        ] {
+            if given == json!({}) || given == json!([]) {
+                editable.push(path);
+            } else {
+                pod[path.trim_start_matches(".spec.template.spec.")] = given;
+            }
+        }
         let secrets = &objects.settings.addons.image_pull_secrets;
         if !secrets.is_empty() {
             pod["imagePullSecrets"] = secrets.iter().map(|name| json!({ "name": name })).collect();
@@ -60,6 +73,6 @@ impl Workload<'_> {
         let mut desired = object(self.resource, KUBE_SYSTEM, self.name, json!({ "spec": spec }));
         desired.body["metadata"]["labels"]["k8s-app"] = self.app.into();
         desired.body["metadata"]["annotations"] = json!({ "pilothouse.io/spec-hash": hash });
-        desired
+        Desired { editable, ..desired }
     }
 }

@@ -15,6 +15,8 @@ pub(crate) struct HostedObjects {
     pub(crate) api_server_port: u16,
     /// Whether anyone may read the discovery documents of the ServiceAccount issuer.
     pub(crate) anonymous_issuer_discovery: bool,
+    /// The ServiceAccounts in kube-system that the cloud provider's own code uses.
+    pub(crate) cloud_accounts: Vec<String>,
     /// The sequence number of the valid admin kubeconfigs. If it is unknown, their binding is left
     /// alone, because a guess could undo a revocation.
     pub(crate) admin_kubeconfig: Option<u64>,
@@ -27,7 +29,7 @@ impl HostedObjects {
     pub(crate) fn desired(&self) -> Vec<Desired> {
         let mut list = endpoints::objects::desired(&self.api_server_addresses, self.api_server_port);
         list.extend(self.admin_kubeconfig.map(components::administrators));
-        list.extend(components::desired());
+        list.extend(components::desired(&self.cloud_accounts));
         list.push(components::issuer_discovery(self.anonymous_issuer_discovery));
         list
     }
@@ -46,6 +48,7 @@ mod tests {
             api_server_addresses: ["192.0.2.10", "2001:db8::10"].map(|text| text.parse().unwrap()).to_vec(),
             api_server_port: 6443,
             anonymous_issuer_discovery: true,
+            cloud_accounts: Vec::new(),
             admin_kubeconfig: Some(2),
         };
         let bodies: Vec<Value> = objects.desired().into_iter().map(|desired| desired.body).collect();

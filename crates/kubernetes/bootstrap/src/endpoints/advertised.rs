@@ -21,6 +21,7 @@ pub(crate) struct Advertised {
 pub(crate) struct WatchedService {
     api: ManagementApi,
     name: String,
+    port: &'static str,
     /// The last known addresses, which stay in use while the management API is unavailable. `None`
     /// until the first response.
     addresses: RefCell<Option<Vec<HostPort>>>,
@@ -33,10 +34,11 @@ impl Advertised {
         Self { given, ..Self::default() }
     }
 
-    /// Adds the Service `name`. Its address and first port apply unless there is a fixed address.
+    /// Adds the Service `name`. Its address applies unless there is a fixed one. The port is the one
+    /// named `port`, or else the first.
     #[must_use]
-    pub(crate) fn with_service(self, api: ManagementApi, name: &str) -> Self {
-        let service = WatchedService { api, name: name.to_owned(), addresses: RefCell::default() };
+    pub(crate) fn with_service(self, api: ManagementApi, name: &str, port: &'static str) -> Self {
+        let service = WatchedService { api, name: name.to_owned(), port, addresses: RefCell::default() };
         Self { service: Some(Rc::new(service)), ..self }
     }
 
@@ -78,7 +80,9 @@ impl Advertised {
 impl WatchedService {
     pub(crate) fn update(&self, followed: &Followed<Service>) {
         match followed {
-            Followed::Present(service) => *self.addresses.borrow_mut() = Some(addresses_of(service)),
+            Followed::Present(service) => {
+                *self.addresses.borrow_mut() = Some(addresses_of(service, self.port));
+            }
             Followed::Absent => *self.addresses.borrow_mut() = Some(Vec::new()),
             Followed::Unavailable(_) => {}
         }
@@ -87,8 +91,10 @@ impl WatchedService {
 
 /// Returns the load balancer's IPs and host names, or the cluster IP for other types. A pending load
 /// balancer has no fallback, because a node keeps the address with which it joined.
-fn addresses_of(service: &Service) -> Vec<HostPort> {
-    let port = service.spec.as_ref().and_then(|spec| u16::try_from(spec.ports.as_ref()?.first()?.port).ok());
+fn addresses_of(service: &Service, port: &str) -> Vec<HostPort> {
+    let ports = service.spec.as_ref().and_then(|spec| spec.ports.as_deref()).unwrap_or_default();
+    let port = ports.iter().find(|it| it.name.as_deref() == Some(port)).or(ports.first());
+    let port = port.and_then(|it| u16::try_from(it.port).ok());
     let ingress = load_balancer(service);
     let inside = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("LoadBalancer"));
     let addresses = ingress.iter().filter_map(|entry| entry.ip.as_deref());
@@ -124,7 +130,7 @@ mod tests {
                 "spec": {"type": type_, "clusterIP": "10.96.0.9", "ports": [{"port": 443}]},
                 "status": {"loadBalancer": {"ingress": ingress}},
             });
-            addresses_of(&serde_json::from_value(service).unwrap())
+            addresses_of(&serde_json::from_value(service).unwrap(), "https")
                 .iter()
                 .map(ToString::to_string)
                 .collect::<Vec<_>>()

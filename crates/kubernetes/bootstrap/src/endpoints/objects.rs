@@ -104,7 +104,7 @@ fn endpoints(addresses: &[ApiServerAddress], port: u16) -> Desired {
         name: SERVICE.to_owned(),
         body,
         exists: true,
-        keep_edits: false,
+        editable: Vec::new(),
     }
 }
 
@@ -131,7 +131,7 @@ fn slice(name: &str, family: &str, addresses: &[ApiServerAddress], port: u16) ->
         name: name.to_owned(),
         body,
         exists: !addresses.is_empty(),
-        keep_edits: false,
+        editable: Vec::new(),
     }
 }
 

@@ -100,6 +100,8 @@ fn kubelet_configuration(objects: &NodeObjects<'_>) -> Value {
         "clusterDNS": objects.network.dns_address().as_slice(),
         "clusterDomain": objects.network.dns_domain,
         "rotateCertificates": true,
+        // Without this, one threshold in `evictionHard` turns all the others off.
+        "mergeDefaultEvictionSettings": true,
         // The API servers verify kubelets, so logs and exec fail with a self-signed certificate.
         "serverTLSBootstrap": true,
     });

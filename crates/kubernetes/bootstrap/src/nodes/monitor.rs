@@ -1,64 +1,43 @@
 //! Follows Nodes and their certificate requests. It approves serving certificates, and reports the
-//! nodes that are too new or that still depend on an old CA.
+//! nodes that are not ready, are too new, or still depend on an old CA.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::time::Duration;
 
 use base_names::labels::NODE_AUTHORITY;
-use base_telemetry::error_chain;
-use futures_util::StreamExt as _;
-use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ListMeta, Time};
-use k8s_openapi::jiff::Timestamp;
-use kube::api::{ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
-use kube::{Client, ResourceExt as _};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kube::Client;
+use kube::api::{ListParams, WatchParams};
 use net_health::{NodeCount, NodesOnOldAuthority};
 use pki_certificates::identities::NODE_USER_PREFIX;
 use pki_certificates::{CertificateInfo, bundle_fingerprints};
-use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::node::{Node, names};
+use super::node::{self, NODES, Node, names};
+use super::pending::{Claims, Pending, Sample};
 use super::serving_policy::{Policy, Request};
-use super::signing_request::SigningRequest;
-use super::support::{NodeSupport, REQUESTS_WARNING, Shared, VERSIONS_WARNING, failed};
-use crate::reconcile::desired::short_hash;
+use super::support::{NODES_WARNING, NodeSupport, REQUESTS_WARNING, Shared, VERSIONS_WARNING, first_of};
+use crate::bounded::{self, Projected, Projection, Query, failed, object_path, one_line};
+use crate::events::Warning;
 
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
-const NODES: &str = "/api/v1/nodes";
-const SERVING_SIGNER: &str = "kubernetes.io/kubelet-serving";
-const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client-kubelet";
+const SERVING_SIGNER: &str = "spec.signerName=kubernetes.io/kubelet-serving";
+const CLIENT_SIGNER: &str = "spec.signerName=kubernetes.io/kube-apiserver-client-kubelet";
 /// The pause between passes doubles from the first value to the second. A change to a request ends
 /// the pause and resets it, because a joining node's status changes soon afterward.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 const PASS_TIMEOUT: Duration = Duration::from_secs(60);
-/// Objects per list request.
-const PAGE: u32 = 100;
-/// Longest reason in an Event or a warning, in characters. A request can hold very long names.
-const MAX_REASON: usize = 400;
+/// How many Nodes get an Event about their version.
+const MAX_NODE_EVENTS: usize = 100;
 
 pub(crate) struct NodeMonitor<'a> {
     support: &'a NodeSupport,
     shared: &'a Shared,
     /// The names of the Events whose cause persists, so that each is created once.
     reported: BTreeSet<String>,
-}
-
-#[derive(Deserialize)]
-struct Page<T> {
-    metadata: ListMeta,
-    items: Vec<T>,
-}
-
-/// A Warning Event.
-struct Warning {
-    object: Value,
-    reason: &'static str,
-    message: String,
 }
 
 impl<'a> NodeMonitor<'a> {
@@ -72,11 +51,14 @@ impl<'a> NodeMonitor<'a> {
             let started = Instant::now();
             let timed_out = |_elapsed| Err(format!("checking the nodes took longer than {PASS_TIMEOUT:?}"));
             let passed = timeout(PASS_TIMEOUT, self.pass()).await.unwrap_or_else(timed_out);
-            // While many nodes join, spend at most half of the time on passes.
-            sleep(started.elapsed().min(MIN_PAUSE * 5)).await;
+            // While many nodes join, spend at most half of the time on passes. A watch can also end at once.
+            sleep(started.elapsed().clamp(MIN_PAUSE / 4, MIN_PAUSE * 5)).await;
             let request_changed = async {
                 match &passed {
-                    Ok((client, version)) if next_change(client, version).await.is_some() => {}
+                    Ok((client, version))
+                        if bounded::next_change(client, REQUESTS, WatchParams::default(), version)
+                            .await
+                            .is_ok() => {}
                     _ => std::future::pending().await,
                 }
             };
@@ -86,6 +68,9 @@ impl<'a> NodeMonitor<'a> {
                 self.support.registry.signal(|it| it.nodes_on_old_authority = None);
                 // Nothing is watched now, so a joining node waits for the next pass.
                 pause = pause.min(MIN_PAUSE * 4);
+            }
+            if self.support.registry.document().signals.nodes.is_some_and(|it| it.ready < it.total) {
+                pause = pause.min(MAX_PAUSE / 4);
             }
             pause = tokio::select! {
                 () = request_changed => MIN_PAUSE,
@@ -97,81 +82,87 @@ impl<'a> NodeMonitor<'a> {
 
     /// Returns the client, and the resource version from which to watch the requests.
     async fn pass(&mut self) -> Result<(Client, String), String> {
-        let NodeSupport { server, identity, registry, settings, .. } = self.support;
+        let NodeSupport { registry, settings, .. } = self.support;
         let bundle = self.support.bundle()?;
         let authorities = bundle_fingerprints(bundle.as_bytes()).unwrap_or_default();
         // During a rotation, the bundle holds the old CA and then the new one.
         let new_ca = authorities.last().filter(|_| authorities.len() > 1);
-        let client = net_tls::watching_client(server, identity).map_err(|error| error_chain(&error))?;
+        let client = self.support.watching_client()?;
         // A node that joins gets the new CA only if cluster-info is current.
         let published_ca = new_ca.filter(|_| *self.shared.published_bundle.borrow() == bundle);
-        let (mut pending, mut rejoined) = (Vec::new(), BTreeSet::new());
-        let version = list(&client, REQUESTS, |request: CertificateSigningRequest| {
-            rejoined.extend(published_ca.and_then(|ca| joined_with(&request, &bundle, ca)));
-            if settings.nodes.serving_certificates.approve && is_pending(&request) {
-                pending.push(request);
-            }
-        })
-        .await?;
-        let mut nodes: Vec<Node> = Vec::new();
-        list(&client, NODES, |node| nodes.push(node)).await?;
-        let ready = nodes.iter().filter(|node| node.ready).count();
-        registry.signal(|it| it.nodes = Some(NodeCount { ready, total: nodes.len() }));
+        let mut sample = Sample::default();
+        let version = list(&client, SERVING_SIGNER, Sample::fields(), &mut |it| sample.add(it)).await?;
+        let sample = if settings.nodes.serving_certificates.approve { sample } else { Sample::default() };
+        let (all_pending, pending) = (sample.count, sample.parse());
+        let nodes = self.list_nodes(&client, &pending).await?;
 
         let mut problems = Vec::new();
         let mut events = self.check_versions(&nodes);
-        for request in &pending {
-            let name = request.name_any();
-            match self.check(request, &nodes) {
-                Ok(()) => problems.extend(approve(&client, request).await.err()),
+        for (object, request) in &pending {
+            let name = one_line(object.text("/metadata/name"));
+            match request.as_ref().map_err(String::clone).and_then(|it| self.check(it, &nodes)) {
+                Ok(()) => problems.extend(approve(&client, object).await.err()),
                 Err(reason) => {
-                    let reason: String = reason.chars().take(MAX_REASON).collect();
+                    let reason = one_line(&reason);
                     problems.push(format!("CertificateSigningRequest {name:.63} is not approved: {reason}"));
-                    events.push(not_approved(request, &reason));
+                    events.push(not_approved(object, &reason));
                 }
             }
         }
-        let mut on_old_ca = Vec::new();
-        for (node, ca) in
-            nodes.iter().filter_map(|node| Some((node, new_ca.filter(|ca| node.needs_older_ca(ca))?)))
-        {
-            if !rejoined.contains(&node.name) {
-                on_old_ca.push(node);
-            } else if let Err(problem) = mark(&client, node, ca).await {
-                problems.push(problem);
-                on_old_ca.push(node);
+        let mut on_old_ca: Vec<&Node> =
+            nodes.iter().filter(|it| new_ca.is_some_and(|ca| it.needs_older_ca(ca))).collect();
+        if let Some(ca) = published_ca.filter(|_| !on_old_ca.is_empty()) {
+            let (fields, mut rejoined) =
+                (Projection::new(&["spec.username", "status.certificate"], 64 * 1024), Vec::new());
+            let mut add = |request| {
+                let name = joined_with(&request, &bundle, ca);
+                rejoined.extend(on_old_ca.extract_if(.., |node| name.as_ref() == Some(&node.name)));
+            };
+            list(&client, CLIENT_SIGNER, fields, &mut add).await?;
+            for node in rejoined {
+                if let Err(problem) = mark(&client, node, ca).await {
+                    problems.push(problem);
+                    on_old_ca.push(node);
+                }
             }
         }
         let (count, names) = (on_old_ca.len(), names(on_old_ca));
         let report = new_ca.map(|ca| NodesOnOldAuthority { new_authority: ca.clone(), count, names });
         registry.signal(|it| it.nodes_on_old_authority = report);
-        self.support.warn(
-            REQUESTS_WARNING,
-            &match problems.as_slice() {
-                [first, others @ ..] if !others.is_empty() => format!("{first} (and {} more)", others.len()),
-                at_most_one => at_most_one.concat(),
-            },
-        );
+        self.support
+            .warn(REQUESTS_WARNING, &first_of(&problems, problems.len() + all_pending - pending.len()));
         self.create_events(&client, events).await;
         Ok((client, version))
     }
 
-    fn check(&self, request: &CertificateSigningRequest, nodes: &[Node]) -> Result<(), String> {
+    /// Reports the Nodes' readiness. Returns them with only the addresses that matter to `pending`.
+    async fn list_nodes(&self, client: &Client, pending: &[Pending]) -> Result<Vec<Node>, String> {
+        let (mut nodes, mut claims, mut first_unready) = (Vec::new(), Claims::new(pending), None);
+        let mut add = |mut node: Node| {
+            claims.reduce(&mut node, pending);
+            let message = std::mem::take(&mut node.message);
+            if !node.ready {
+                first_unready
+                    .get_or_insert_with(|| format!("Node {} is not ready: {message:.200}", node.name));
+            }
+            nodes.push(node);
+        };
+        node::list(client, &mut add).await?;
+        let (ready, total) = (nodes.iter().filter(|node| node.ready).count(), nodes.len());
+        self.support.registry.signal(|it| it.nodes = Some(NodeCount { ready, total }));
+        self.support.warn(NODES_WARNING, &first_of(first_unready.as_slice(), total - ready));
+        Ok(nodes)
+    }
+
+    fn check(&self, request: &Request, nodes: &[Node]) -> Result<(), String> {
         let NodeSupport { network, settings, join, tunnel, reserved_names, .. } = self.support;
         let (Some(join), Some(tunnel)) = (join.hosts(), tunnel.hosts()) else {
             return Err("the control plane's own addresses are not known yet".to_owned());
         };
         let mut reserved = reserved_names.clone();
         reserved.extend(join.iter().chain(&tunnel).map(ToString::to_string));
-        let spec = &request.spec;
-        let request = Request {
-            user: spec.username.clone().unwrap_or_default(),
-            groups: spec.groups.clone().unwrap_or_default(),
-            usages: spec.usages.clone().unwrap_or_default(),
-            content: SigningRequest::parse(&spec.request.0).map_err(|why| format!("the request {why}"))?,
-        };
         let policy = Policy { network, settings: &settings.nodes.serving_certificates, reserved: &reserved };
-        policy.check(&request, nodes).map_err(|objection| objection.to_string())
+        policy.check(request, nodes).map_err(|objection| objection.to_string())
     }
 
     /// Neither kubeadm nor the API server stops a kubelet that is one minor version ahead.
@@ -193,59 +184,38 @@ impl<'a> NodeMonitor<'a> {
             reason: "KubeletTooNew",
             message: message(&node.name),
         };
-        too_new.into_iter().map(event).collect()
+        too_new.into_iter().take(MAX_NODE_EVENTS).map(event).collect()
     }
 
     /// Creates the Events that are new. A failure is retried in the next pass.
     async fn create_events(&mut self, client: &Client, warnings: Vec<Warning>) {
         let before = std::mem::take(&mut self.reported);
-        for Warning { object, reason, message } in warnings {
-            // Replicas choose the same name, so only one of them creates the Event.
-            let name = format!("pilothouse.{}", short_hash(&format!("{object}{message}")));
-            if !before.contains(&name) {
-                let now = Time(Timestamp::now());
-                let event = json!({
-                    "metadata": { "name": name }, "involvedObject": object, "type": "Warning",
-                    "reason": reason, "message": message, "source": { "component": "cluster-bootstrap" },
-                    "firstTimestamp": now, "lastTimestamp": now, "count": 1,
-                });
-                // Events of cluster-scoped objects belong in this namespace.
-                let events = kube::core::Request::new("/api/v1/namespaces/default/events");
-                let request = events.create(&PostParams::default(), event.to_string().into_bytes());
-                if let Err(error) = write(client, request).await {
-                    tracing::debug!(error = failed("create an Event", error), "retrying later");
-                    continue;
-                }
+        for warning in warnings {
+            if before.contains(&warning.name()) || warning.publish(client).await {
+                self.reported.insert(warning.name());
             }
-            self.reported.insert(name);
         }
     }
-}
-
-fn is_pending(request: &CertificateSigningRequest) -> bool {
-    let conditions = request.status.as_ref().and_then(|status| status.conditions.as_deref());
-    request.spec.signer_name == SERVING_SIGNER && conditions.unwrap_or_default().is_empty()
 }
 
 /// Returns the node that has joined with this request, if the CA `new_ca` signed it.
 ///
 /// A node that presents a bootstrap token has just read the bundle from cluster-info. A renewal proves
 /// nothing, because the kubelet keeps the bundle with which it joined.
-fn joined_with(request: &CertificateSigningRequest, bundle: &str, new_ca: &str) -> Option<String> {
-    let by_token = request.spec.username.as_deref()?.starts_with("system:bootstrap:");
-    let issued = request.status.as_ref()?.certificate.as_ref();
-    let issued = issued.filter(|_| by_token && request.spec.signer_name == CLIENT_SIGNER)?;
-    let info = CertificateInfo::parse(&issued.0, None, Some(bundle.as_bytes())).ok()?;
+fn joined_with(request: &Projected, bundle: &str, new_ca: &str) -> Option<String> {
+    let by_token = request.text("/spec/username").starts_with("system:bootstrap:");
+    let issued = STANDARD.decode(request.text("/status/certificate")).ok().filter(|_| by_token)?;
+    let info = CertificateInfo::parse(&issued, None, Some(bundle.as_bytes())).ok()?;
     let node = info.contents.common_name.strip_prefix(NODE_USER_PREFIX)?;
     (info.issued_by.as_deref() == Some(new_ca)).then(|| node.to_owned())
 }
 
-fn not_approved(request: &CertificateSigningRequest, reason: &str) -> Warning {
-    let name = request.name_any();
+fn not_approved(request: &Projected, reason: &str) -> Warning {
+    let name = request.text("/metadata/name");
     Warning {
         object: json!({
             "apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest",
-            "name": name, "uid": request.uid(),
+            "name": name, "uid": request.text("/metadata/uid"),
         }),
         reason: "NotApproved",
         message: format!(
@@ -254,23 +224,22 @@ fn not_approved(request: &CertificateSigningRequest, reason: &str) -> Warning {
     }
 }
 
-async fn approve(client: &Client, request: &CertificateSigningRequest) -> Result<(), String> {
-    let name = request.name_any();
+async fn approve(client: &Client, request: &Projected) -> Result<(), String> {
+    let name = request.text("/metadata/name");
     let patch = json!({
         // Approve only the object that was checked, not a replacement with the same name.
-        "metadata": { "resourceVersion": request.resource_version() },
+        "metadata": { "resourceVersion": request.text("/metadata/resourceVersion") },
         "status": { "conditions": [{
             "type": "Approved", "status": "True", "reason": "AutoApproved",
             "message": "cluster-bootstrap checked the names against the requesting Node",
         }] },
     });
-    let requests = kube::core::Request::new(REQUESTS);
-    let patch = requests.patch_subresource("approval", &name, &PatchParams::default(), &Patch::Merge(patch));
-    let written = write(client, patch).await;
+    let object = object_path("certificates.k8s.io/v1", "certificatesigningrequests", "", name);
+    let written = bounded::patch(client, &format!("{object}/approval"), &patch).await;
     if written.map_err(|error| failed(&format!("approve CertificateSigningRequest {name:.63}"), error))? {
         tracing::info!(
             request = name,
-            user = request.spec.username,
+            user = request.text("/spec/username"),
             "approved a kubelet serving certificate"
         );
     }
@@ -279,55 +248,20 @@ async fn approve(client: &Client, request: &CertificateSigningRequest) -> Result
 
 /// Records on the Node that it has the new CA, because its request is deleted after an hour.
 async fn mark(client: &Client, node: &Node, new_ca: &str) -> Result<(), String> {
-    let patch = Patch::Merge(json!({ "metadata": { "annotations": { NODE_AUTHORITY: new_ca } } }));
-    let patch = kube::core::Request::new(NODES).patch(&node.name, &PatchParams::default(), &patch);
-    write(client, patch).await.map_err(|error| failed(&format!("annotate Node {}", node.name), error))?;
+    let patch = json!({ "metadata": { "annotations": { NODE_AUTHORITY: new_ca } } });
+    let written = bounded::patch(client, &format!("{NODES}/{}", node.name), &patch).await;
+    written.map_err(|error| failed(&format!("annotate Node {}", node.name), error))?;
     tracing::info!(node = node.name, "the node has joined with the new CA");
     Ok(())
 }
 
-/// Returns false if another client has changed, created or deleted the object first.
-async fn write(
+/// Passes the requests for a signer to `each`, and returns the resource version of the list.
+async fn list(
     client: &Client,
-    request: Result<http::Request<Vec<u8>>, kube::core::request::Error>,
-) -> Result<bool, kube::Error> {
-    match client.request::<IgnoredAny>(request.map_err(kube::Error::BuildRequest)?).await {
-        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(false),
-        other => other.map(|_| true),
-    }
-}
-
-/// Passes all objects at `path` to `each`, and returns the resource version of the list.
-async fn list<T: DeserializeOwned>(
-    client: &Client,
-    path: &str,
-    mut each: impl FnMut(T),
+    signer: &str,
+    fields: Projection,
+    each: &mut dyn FnMut(Projected),
 ) -> Result<String, String> {
-    let failed = |error| failed(&format!("list {path}"), error);
-    let mut parameters = ListParams::default().limit(PAGE);
-    loop {
-        let request = kube::core::Request::new(path).list(&parameters);
-        let request = request.map_err(kube::Error::BuildRequest).map_err(failed)?;
-        let page: Page<T> = client.request(request).await.map_err(failed)?;
-        page.items.into_iter().for_each(&mut each);
-        match page.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => parameters = parameters.continue_token(&token),
-            None => return Ok(page.metadata.resource_version.unwrap_or_default()),
-        }
-    }
-}
-
-/// Waits until a request changes after `version`, or until the API server ends the watch. Returns
-/// `None` if it cannot watch.
-async fn next_change(client: &Client, version: &str) -> Option<()> {
-    let request =
-        kube::core::Request::new(REQUESTS).watch(&WatchParams::default().disable_bookmarks(), version);
-    let events = client.request_events::<IgnoredAny>(request.ok()?).await.ok()?;
-    let mut events = pin!(events);
-    let started = Instant::now();
-    match events.next().await {
-        Some(Ok(WatchEvent::Added(_) | WatchEvent::Modified(_) | WatchEvent::Deleted(_))) => Some(()),
-        // A watch that fails at once would otherwise cause passes without a pause.
-        _ => (started.elapsed() >= MIN_PAUSE).then_some(()),
-    }
+    let query = Query::new(REQUESTS, ListParams::default().fields(signer), fields);
+    query.all(client, each).await.map_err(|error| failed("list the CertificateSigningRequests", error))
 }

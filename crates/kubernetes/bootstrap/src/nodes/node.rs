@@ -1,22 +1,29 @@
-//! The few fields of a Node that cluster-bootstrap needs, and what follows from them. No I/O.
+//! The few fields of a Node that cluster-bootstrap needs, and what follows from them.
 //!
 //! A whole Node is mostly a list of images. A large cluster's Nodes would exceed the memory limit.
 
-use std::collections::BTreeMap;
-
 use base_names::labels::NODE_AUTHORITY;
-use serde::Deserialize;
+use kube::api::ListParams;
+use serde_json::json;
 use supervisor_flags::Release;
 
+use crate::bounded::{Projected, Projection, Query, failed, one_line};
+
+pub(crate) const NODES: &str = "/api/v1/nodes";
+/// Twice as many as Kubernetes supports.
+pub(crate) const MAX_NODES: usize = 10_000;
+/// Memory for the selected fields of one Node. It holds 1,000 addresses.
+const MAX_NODE_BYTES: usize = 1024 * 1024;
 /// How many nodes a status message names before it only counts the rest.
 const MAX_NAMED: usize = 5;
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "Stored")]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) uid: String,
     pub(crate) ready: bool,
+    /// The message of its `Ready` condition.
+    pub(crate) message: String,
     /// The host names and IP addresses in its status.
     pub(crate) addresses: Vec<String>,
     /// `None` if no kubelet has registered the Node.
@@ -25,43 +32,48 @@ pub(crate) struct Node {
     pub(crate) authority: Option<String>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Stored {
-    metadata: Metadata,
-    status: Status,
+/// Passes all Nodes to `each`. The error is a status message.
+pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> Result<(), String> {
+    #[rustfmt::skip]
+    let paths = [
+        "metadata.name", "metadata.uid", "status.conditions.type", "status.conditions.status",
+        "status.conditions.message", "status.addresses.address", "status.nodeInfo.kubeletVersion",
+    ];
+    let annotation = json!({ "metadata": { "annotations": { NODE_AUTHORITY: "" } } });
+    let query = Query::new(
+        NODES,
+        ListParams::default(),
+        Projection::new(&paths, MAX_NODE_BYTES).with_fields_of(&annotation),
+    );
+    let mut count = 0;
+    let mut add = |object| {
+        count += 1;
+        if count <= MAX_NODES {
+            each(Node::from(&object));
+        }
+    };
+    query.all(client, &mut add).await.map_err(|error| failed("list the Nodes", error))?;
+    if count > MAX_NODES {
+        return Err(format!("the cluster has more than {MAX_NODES} Nodes; delete the unused ones"));
+    }
+    Ok(())
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Metadata {
-    name: String,
-    uid: String,
-    annotations: BTreeMap<String, String>,
-}
-
-/// The entries and `nodeInfo` are read as maps, of which only a few keys are used.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Status {
-    addresses: Vec<serde_json::Value>,
-    conditions: Vec<serde_json::Value>,
-    node_info: serde_json::Value,
-}
-
-impl From<Stored> for Node {
-    fn from(Stored { mut metadata, status }: Stored) -> Self {
+impl From<&Projected> for Node {
+    fn from(object: &Projected) -> Self {
+        let ready = object.items("/status/conditions").iter().find(|it| it["type"] == "Ready");
+        let addresses = object.items("/status/addresses").iter().filter_map(|it| it["address"].as_str());
+        let authority = object.value["metadata"]["annotations"][NODE_AUTHORITY].as_str();
         Self {
-            name: metadata.name,
-            uid: metadata.uid,
-            ready: status.conditions.iter().any(|it| it["type"] == "Ready" && it["status"] == "True"),
-            addresses: status
-                .addresses
-                .iter()
-                .filter_map(|it| Some(it["address"].as_str()?.to_owned()))
-                .collect(),
-            kubelet: status.node_info["kubeletVersion"].as_str().and_then(|text| Release::parse(text).ok()),
-            authority: metadata.annotations.remove(NODE_AUTHORITY),
+            name: object.text("/metadata/name").to_owned(),
+            uid: object.text("/metadata/uid").to_owned(),
+            ready: ready.is_some_and(|it| it["status"] == "True"),
+            message: one_line(
+                ready.and_then(|it| it["message"].as_str()).unwrap_or("no kubelet has reported"),
+            ),
+            addresses: addresses.map(str::to_owned).collect(),
+            kubelet: Release::parse(object.text("/status/nodeInfo/kubeletVersion")).ok(),
+            authority: authority.filter(|it| it.len() <= 128).map(str::to_owned),
         }
     }
 }
@@ -89,8 +101,6 @@ pub(crate) fn names<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn node(version: &str, authority: &str) -> Node {
@@ -98,7 +108,7 @@ mod tests {
             "metadata": { "name": "a", "annotations": { NODE_AUTHORITY: authority } },
             "status": { "nodeInfo": { "kubeletVersion": version } },
         });
-        serde_json::from_value(node).unwrap()
+        Node::from(&Projected { value: node, is_complete: true })
     }
 
     #[test]

@@ -35,10 +35,13 @@ mod tests {
             pod_subnets: vec!["10.244.0.0/16".parse().unwrap()],
             dns_domain: "cluster.local".to_owned(),
         };
+        let mut settings = settings.clone();
+        settings["advertise"]["apiServerProxy"] =
+            json!({"address": "pods.example.com:443", "nodeAddress": "240.0.0.1"});
         let mut objects = NodeObjects {
             cluster_name: "demo",
             network: &network,
-            settings: &Config::new(&serde_json::from_value(settings.clone()).unwrap()).unwrap(),
+            settings: &Config::new(&serde_json::from_value(settings).unwrap()).unwrap(),
             version: Release::parse("1.36.3").unwrap(),
             bundle: "the bundle",
             pod_bundle_hash: "hash".to_owned(),

@@ -1,7 +1,8 @@
 //! Decides whether a kubelet's request for a serving certificate is approved. No I/O.
 //!
 //! The cluster CA also vouches for the API servers, and a kubelet writes its own Node's addresses. So
-//! a node must not get a name of the control plane, of a Service or Pod, or of another node.
+//! a node must not get a name of the control plane, of a Service or Pod, or of another node. Addresses
+//! in the Pod subnets are allowed, because nodes and Pods share a subnet in many clouds.
 
 use std::net::IpAddr;
 
@@ -55,9 +56,7 @@ pub(crate) enum Objection {
     InvalidName(String),
     #[error("{0} belongs to the control plane; give the node a name and address of its own")]
     ControlPlane(SubjectAltName),
-    #[error(
-        "{0} is reserved for Services and Pods; use a name and address outside the cluster's domain and subnets"
-    )]
+    #[error("{0} is reserved for Services and Pods; give the node a name and address of its own")]
     InsideCluster(SubjectAltName),
     #[error("{0} is a loopback, unspecified or multicast address; set the kubelet's --node-ip")]
     NotAHost(IpAddr),
@@ -110,22 +109,30 @@ impl Policy<'_> {
 
     fn check_host_name(&self, host: &str, node: &str) -> Result<(), Objection> {
         let name = || SubjectAltName::Dns(host.to_owned());
-        if !host.split('.').all(is_dns_label) || host.parse::<IpAddr>().is_ok() {
+        // DHCP and OpenStack give names with a trailing dot, and vSphere names with underscores.
+        let host = host.strip_suffix('.').unwrap_or(host);
+        if !host.replace('_', "x").split('.').all(is_dns_label) || host.parse::<IpAddr>().is_ok() {
             return Err(Objection::InvalidName(host.to_owned()));
         }
         let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}")).unwrap_or_default();
-        let covers = |reserved: &String| {
-            reserved.eq_ignore_ascii_case(host) || reserved.eq_ignore_ascii_case(&wildcard)
+        // The management cluster's domain is unknown, so `SERVICE.NAMESPACE.svc.` counts in any domain.
+        let service = host.split_once(".svc.").map(|(service, _)| service).filter(|it| it.contains('.'));
+        let covers = |reserved: &str| {
+            [host, &wildcard].into_iter().chain(service).any(|it| reserved.eq_ignore_ascii_case(it))
         };
-        if BUILT_IN_NAMES.contains(&host) || self.reserved.iter().any(covers) {
+        if self.reserved.iter().map(String::as_str).chain(BUILT_IN_NAMES).any(covers) {
             return Err(Objection::ControlPlane(name()));
         }
-        // `svc` in any place also covers the management cluster's Services, whatever its domain.
-        if host.split('.').skip(1).any(|label| label == "svc") || is_within(host, &self.network.dns_domain) {
+        let (domain, suffixes) = (&self.network.dns_domain, &self.settings.allowed_dns_suffixes);
+        let is_in_zone = ["svc".to_owned(), format!("svc.{domain}"), format!("pod.{domain}")]
+            .iter()
+            .any(|it| is_within(host, it));
+        let is_listed =
+            suffixes.iter().any(|it| is_within(host, it) && it.split('.').any(|label| label == "svc"));
+        if is_in_zone || (service.is_some() && !is_listed) {
             return Err(Objection::InsideCluster(name()));
         }
-        let suffixes = &self.settings.allowed_dns_suffixes;
-        let is_short_name = host == node && !host.contains('.');
+        let is_short_name = node.split('.').next() == Some(host);
         if !(suffixes.is_empty() || is_short_name || suffixes.iter().any(|suffix| is_within(host, suffix))) {
             return Err(Objection::NotAllowed(name(), "allowedDNSSuffixes"));
         }
@@ -140,13 +147,7 @@ impl Policy<'_> {
         if self.reserved.iter().any(|reserved| is_same(reserved, &name)) {
             return Err(Objection::ControlPlane(name));
         }
-        if self
-            .network
-            .service_subnets
-            .iter()
-            .chain(&self.network.pod_subnets)
-            .any(|it| it.contains(&address))
-        {
+        if self.network.service_subnets.iter().any(|it| it.contains(&address)) {
             return Err(Objection::InsideCluster(name));
         }
         let allowed = &self.settings.allowed_cidrs;
@@ -157,9 +158,19 @@ impl Policy<'_> {
     }
 }
 
+/// Returns the same text for all spellings of a host name or IP address.
+pub(super) fn normalized(text: &str) -> String {
+    match text.parse::<IpAddr>() {
+        Ok(address) => address.to_canonical().to_string(),
+        Err(_) => text.trim_end_matches('.').to_ascii_lowercase(),
+    }
+}
+
 fn is_same(text: &str, name: &SubjectAltName) -> bool {
     match name {
-        SubjectAltName::Dns(host) => text.eq_ignore_ascii_case(host),
+        SubjectAltName::Dns(host) => {
+            text.trim_end_matches('.').eq_ignore_ascii_case(host.trim_end_matches('.'))
+        }
         SubjectAltName::Ip(address) => text.parse::<IpAddr>().is_ok_and(|it| it.to_canonical() == *address),
     }
 }

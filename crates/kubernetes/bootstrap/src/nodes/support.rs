@@ -7,26 +7,32 @@ use std::time::Duration;
 use base_names::objects::VERSION_RECORD_KEY;
 use base_telemetry::error_chain;
 use base_wait::Backoff;
+use futures_util::FutureExt as _;
+use futures_util::future::Fuse;
 use k8s_openapi::api::core::v1::ConfigMap;
 use net_health::StatusRegistry;
 use net_management_api::{Followed, ManagementApi, follow};
-use net_tls::{TlsFiles, kube_cause, kubernetes_client};
+use net_tls::{TlsFiles, kubernetes_client};
 use pki_certificates::fingerprints_without_parents;
 use supervisor_config::{Config, HostPort};
 use supervisor_flags::Release;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
+use super::addon_health;
 use super::kubeadm::CLUSTER_INFO;
+use crate::bounded::{self, Projection, failed, one_line};
 use crate::endpoints::advertised::Advertised;
+use crate::endpoints::routes::ROUTES_WARNING;
 use crate::node_inputs::{Network, NodeObjects};
 use crate::reconcile::Reconciler;
 use crate::reconcile::desired::{Desired, short_hash};
+use crate::reconcile::drift::Drift;
 
 /// How often the inputs are compared. They are files and watched objects, so this sends no request.
 const INPUT_INTERVAL: Duration = Duration::from_secs(5);
-/// Drift is repaired within this time. It is long because a round takes about 35 requests.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// How often unready add-ons are checked. The state of a Pod can change without its workload's.
+const UNREADY_INTERVAL: Duration = Duration::from_secs(15);
 /// Longest pause after a failure, before jitter.
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// Timeout of the requests that precede a round.
@@ -35,6 +41,12 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const OBJECTS_WARNING: &str = "nodeObjects";
 pub(crate) const REQUESTS_WARNING: &str = "kubeletCertificates";
 pub(crate) const VERSIONS_WARNING: &str = "kubeletVersions";
+pub(crate) const NODES_WARNING: &str = "unreadyNodes";
+pub(crate) const GUARD_WARNING: &str = "outageGuard";
+pub(crate) const MANIFESTS_WARNING: &str = "manifests";
+pub(crate) const KUBECONFIGS_WARNING: &str = "kubeconfigs";
+pub(crate) const CLUSTER_API_WARNING: &str = "clusterAPI";
+const ADDONS_WARNING: &str = "addons";
 
 /// The location of the version record (ADR 14).
 pub(crate) enum VersionSource {
@@ -60,6 +72,8 @@ pub(crate) struct NodeSupport {
     pub(crate) network: Network,
     /// The operator's settings.
     pub(crate) settings: std::sync::Arc<Config>,
+    /// The release in the management cluster, if there is one.
+    pub(crate) release: Option<(ManagementApi, base_names::ReleaseObjects)>,
     /// The version that nodes and kube-proxy follow.
     pub(crate) version: VersionSource,
     /// The API servers' address for nodes. Without one, nodes cannot join with kubeadm.
@@ -79,6 +93,8 @@ pub(crate) struct Shared {
     pub(crate) changed: Notify,
     /// The CA bundle that is known to be in cluster-info.
     pub(crate) published_bundle: RefCell<String>,
+    /// The address for nodes, once the API servers' certificate covers it.
+    pub(crate) join_address: RefCell<Option<HostPort>>,
     /// The content of the version record's ConfigMap.
     record: Cell<Record>,
 }
@@ -98,8 +114,14 @@ struct Known {
     verified: Option<HostPort>,
     bundle: String,
     pod_bundle_hash: String,
-    /// The last list that was applied, and when.
-    applied: Option<(Vec<Desired>, Instant)>,
+    /// The list of the last round.
+    list: Vec<Desired>,
+    /// Whether that round succeeded, and no object has changed since.
+    is_applied: bool,
+    /// The watches from before that round, until they are started.
+    drift: Option<Drift>,
+    /// When the add-ons are checked next. `None` while they are ready and unchanged.
+    addons_due: Option<Instant>,
 }
 
 impl NodeSupport {
@@ -133,17 +155,36 @@ impl NodeSupport {
         let reconciler = Reconciler::new(self.server.clone(), self.identity.clone());
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
         let mut known = Known::default();
+        let mut drift = Box::pin(Fuse::terminated());
         loop {
             let result = self.round(&reconciler, shared, &mut known).await;
             self.warn(OBJECTS_WARNING, result.as_ref().err().map_or("", String::as_str));
             if result.is_ok() {
                 backoff.reset();
             }
-            sleep(if result.is_ok() { INPUT_INTERVAL } else { backoff.next_delay() }).await;
+            self.check_addons(&mut known).await;
+            if let Some(watches) = known.drift.take() {
+                drift.set(watches.wait(&reconciler).fuse());
+            }
+            // The pause is never shortened, so a controller that fights back causes little load.
+            let until = Instant::now() + if result.is_ok() { INPUT_INTERVAL } else { backoff.next_delay() };
+            known.is_applied &= timeout_at(until, &mut drift).await.is_err();
+            sleep_until(until).await;
         }
     }
 
-    /// Applies the objects if they have changed or a resync is due. The error is a status message.
+    async fn check_addons(&self, known: &mut Known) {
+        if self.registry.document().signals.nodes.is_none_or(|it| it.total == 0) {
+            self.warn(ADDONS_WARNING, "");
+        } else if known.addons_due.is_some_and(|due| due <= Instant::now()) {
+            let check = async { addon_health::check(&self.client(None)?, &known.list).await };
+            let message = within(check).await.unwrap_or_else(|failure| failure);
+            known.addons_due = (!message.is_empty()).then(|| Instant::now() + UNREADY_INTERVAL);
+            self.warn(ADDONS_WARNING, &message);
+        }
+    }
+
+    /// Applies the objects if they or the inputs have changed. The error is a status message.
     async fn round(&self, reconciler: &Reconciler, shared: &Shared, known: &mut Known) -> Result<(), String> {
         let (version, bundle) = (within(self.version(shared)).await?, self.bundle()?);
         if shared.version.replace(Some(version)) != Some(version) || bundle != known.bundle {
@@ -154,6 +195,7 @@ impl NodeSupport {
             return Ok(());
         }
         let join_address = within(self.join_address(known)).await;
+        shared.join_address.replace(known.verified.clone());
         let tunnel_address = self.tunnel.address();
         if known.pod_bundle_hash != bundle_hash(&known.bundle) {
             known.pod_bundle_hash = bundle_hash(&within(self.pod_bundle(&known.bundle)).await?);
@@ -170,12 +212,10 @@ impl NodeSupport {
             tunnel_address: tunnel_address.clone().unwrap_or_default(),
         }
         .desired();
-        if known
-            .applied
-            .as_ref()
-            .is_none_or(|(applied, at)| *applied != list || at.elapsed() >= RESYNC_INTERVAL)
-        {
-            known.applied = None;
+        if !known.is_applied || known.list != list {
+            known.list.clone_from(&list);
+            (known.is_applied, known.addons_due) = (false, Some(Instant::now()));
+            known.drift = Some(Drift::from_now(reconciler, &list).await);
             // cluster-info has its own round, so that a rejected add-on cannot stall a CA rotation.
             let (public, others): (Vec<_>, Vec<_>) =
                 list.iter().cloned().partition(|object| object.name == CLUSTER_INFO);
@@ -183,8 +223,8 @@ impl NodeSupport {
             if published.is_ok() && matches!(join_address, Ok(Some(_))) {
                 shared.published_bundle.replace(known.bundle.clone());
             }
-            published.and(reconciler.round(&others).await).map_err(|error| error_chain(&error))?;
-            known.applied = Some((list, Instant::now()));
+            published.and(reconciler.round(&others).await).map_err(|error| one_line(&error_chain(&error)))?;
+            known.is_applied = true;
         }
         if self.network.dns_address().is_none() {
             return Err("the Service subnet has no tenth address for DNS, which kubeadm needs".to_owned());
@@ -233,27 +273,42 @@ impl NodeSupport {
     /// Returns the bundle that kube-controller-manager publishes for Pods. It lags behind `own`, and
     /// an add-on that restarted too early would keep the old bundle.
     async fn pod_bundle(&self, own: &str) -> Result<String, String> {
-        let maps: kube::Api<ConfigMap> = kube::Api::namespaced(self.client(None)?, "kube-system");
-        let found = maps.get_opt("kube-root-ca.crt").await;
+        let fields =
+            Projection::new(&[], 256 * 1024).with_fields_of(&serde_json::json!({"data": {"ca.crt": ""}}));
+        let path = "/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt";
+        let found = bounded::get(&self.client(None)?, path, &fields).await;
         let found = found.map_err(|error| failed("get ConfigMap kube-system/kube-root-ca.crt", error))?;
-        Ok(found.and_then(|map| map.data?.remove("ca.crt")).unwrap_or_else(|| own.to_owned()))
+        Ok(found.as_ref().and_then(|map| map.value["data"]["ca.crt"].as_str()).unwrap_or(own).to_owned())
     }
 
-    fn client(&self, server_name: Option<&str>) -> Result<kube::Client, String> {
+    /// Returns a client without a read timeout.
+    pub(super) fn watching_client(&self) -> Result<kube::Client, String> {
+        net_tls::watching_client(&self.server, &self.identity).map_err(|error| error_chain(&error))
+    }
+
+    pub(super) fn client(&self, server_name: Option<&str>) -> Result<kube::Client, String> {
         kubernetes_client(&self.server, server_name, &self.identity).map_err(|error| error_chain(&error))
     }
 }
 
-/// Returns the warnings in a form that can be appended to the status reason.
-pub(crate) fn warnings(registry: &StatusRegistry) -> String {
-    let details = registry.document().details;
-    let present = [OBJECTS_WARNING, REQUESTS_WARNING, VERSIONS_WARNING].map(|name| details.get(name));
-    present.into_iter().flatten().flat_map(|warning| ["; ", warning]).collect()
+/// Returns all warnings as one status reason, with likely causes before their effects.
+pub(crate) fn warnings(registry: &StatusRegistry) -> Option<String> {
+    #[rustfmt::skip]
+    let names = [
+        GUARD_WARNING, OBJECTS_WARNING, MANIFESTS_WARNING, NODES_WARNING, ADDONS_WARNING, REQUESTS_WARNING,
+        VERSIONS_WARNING, ROUTES_WARNING, KUBECONFIGS_WARNING, CLUSTER_API_WARNING,
+    ];
+    let mut details = registry.document().details;
+    let present: Vec<String> = names.iter().filter_map(|name| details.remove(*name)).collect();
+    (!present.is_empty()).then(|| format!("warning: {}", present.join("; ")))
 }
 
-/// Returns the status message for a failed request.
-pub(crate) fn failed(action: &str, error: kube::Error) -> String {
-    format!("cannot {action}: {}", error_chain(kube_cause(error).as_ref()))
+/// Summarizes `count` problems, of which `problems` are the first.
+pub(super) fn first_of(problems: &[String], count: usize) -> String {
+    match problems.first() {
+        Some(first) if count > 1 => format!("{first} (and {} more)", count - 1),
+        first => first.cloned().unwrap_or_default(),
+    }
 }
 
 async fn within<T>(lookup: impl Future<Output = Result<T, String>>) -> Result<T, String> {

@@ -11,15 +11,18 @@ use crate::reconcile::desired::{Desired, KUBE_SYSTEM};
 const CLOUD_CONTROLLER_MANAGER: &str = "pilothouse:cloud-controller-manager";
 const CLOUD_CONTROLLER_MANAGER_ACCOUNTS: &str = "pilothouse:cloud-controller-manager-accounts";
 
-pub(crate) fn desired() -> Vec<Desired> {
+pub(crate) fn desired(cloud_accounts: &[String]) -> Vec<Desired> {
     let (group, role) = (identities::KUBELET_CLIENTS_GROUP, "system:kubelet-api-admin");
     let mut list = vec![binding_of_group("pilothouse:kubelet-clients", group, role)];
     let user = [subject("User", identities::CLOUD_CONTROLLER_MANAGER_USER)];
-    list.extend(grant(None, CLOUD_CONTROLLER_MANAGER, &cloud_provider_rules(), &user));
+    // Kubernetes has roles for the accounts of its own controllers, but not for those of providers.
+    let accounts = cloud_accounts.iter().map(|name| subject("ServiceAccount", name));
+    let subjects: Vec<_> = user.iter().cloned().chain(accounts).collect();
+    list.extend(grant(None, CLOUD_CONTROLLER_MANAGER, &cloud_provider_rules(), &subjects));
     // Kubernetes includes this role but binds it only for its own components.
     let role = "extension-apiserver-authentication-reader";
     list.push(binding(KUBE_SYSTEM, "pilothouse:cloud-controller-manager-authentication-reader", role, &user));
-    list.extend(grant(KUBE_SYSTEM, CLOUD_CONTROLLER_MANAGER_ACCOUNTS, &account_rules(), &user));
+    list.extend(grant(KUBE_SYSTEM, CLOUD_CONTROLLER_MANAGER_ACCOUNTS, &account_rules(cloud_accounts), &user));
     list
 }
 
@@ -64,14 +67,15 @@ fn cloud_provider_rules() -> Vec<Value> {
 }
 
 /// The permissions for `--use-service-account-credentials` (k8s.io/cloud-provider
-/// `app/controllermanager.go`). Tokens are limited to upstream's controllers, because other
-/// accounts in this namespace can escalate privileges. A cloud with more controllers supplies its
-/// own role.
-fn account_rules() -> Vec<Value> {
+/// `app/controllermanager.go`). Tokens are limited to upstream's controllers and `cloud_accounts`,
+/// because other accounts in this namespace can escalate privileges.
+fn account_rules(cloud_accounts: &[String]) -> Vec<Value> {
+    let mut names = vec!["node-controller", "route-controller", "service-controller"];
+    names.extend(cloud_accounts.iter().map(String::as_str));
     let own_tokens = json!({
         "apiGroups": [""],
         "resources": ["serviceaccounts/token"],
-        "resourceNames": ["node-controller", "route-controller", "service-controller"],
+        "resourceNames": names,
         "verbs": ["create"],
     });
     vec![rule("", &["serviceaccounts"], &["get", "create"]), own_tokens]
@@ -83,7 +87,7 @@ mod tests {
 
     #[test]
     fn all_names_have_the_pilothouse_prefix() {
-        for desired in desired() {
+        for desired in desired(&[]) {
             assert!(desired.name.starts_with("pilothouse:"), "{}", desired.describe());
         }
     }

@@ -3,6 +3,10 @@
 use pki_certificates::sha256_hex;
 use serde_json::{Value, json};
 
+use crate::bounded::object_path;
+
+pub(crate) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+
 /// The kinds of managed objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Resource {
@@ -43,8 +47,8 @@ pub(crate) struct Desired {
     pub(crate) body: Value,
     /// Whether the object should exist. If not, it is deleted, provided that Pilothouse manages it.
     pub(crate) exists: bool,
-    /// Whether the object is left alone once a user has changed one of these fields.
-    pub(crate) keep_edits: bool,
+    /// The fields that are only defaults, such as `.spec.replicas`. A tenant's change to one is kept.
+    pub(crate) editable: Vec<&'static str>,
 }
 
 impl Resource {
@@ -99,6 +103,16 @@ impl Resource {
 }
 
 impl Desired {
+    /// Its path in the API.
+    pub(crate) fn path(&self) -> String {
+        object_path(
+            self.resource.api_version(),
+            self.resource.plural(),
+            self.namespace.unwrap_or_default(),
+            &self.name,
+        )
+    }
+
     /// Kind, namespace if it has one, and name: "Endpoints default/kubernetes".
     #[must_use]
     pub(crate) fn describe(&self) -> String {
@@ -115,7 +129,7 @@ pub(crate) fn object(
     name: &str,
     rest: Value,
 ) -> Desired {
-    let mut metadata = json!({ "name": name, "labels": { "app.kubernetes.io/managed-by": "pilothouse" } });
+    let mut metadata = json!({ "name": name, "labels": { MANAGED_BY: "pilothouse" } });
     if let Some(namespace) = namespace {
         metadata["namespace"] = namespace.into();
     }
@@ -124,7 +138,7 @@ pub(crate) fn object(
     if let (Some(body), Value::Object(rest)) = (body.as_object_mut(), rest) {
         body.extend(rest);
     }
-    Desired { resource, namespace, name: name.to_owned(), body, exists: true, keep_edits: false }
+    Desired { resource, namespace, name: name.to_owned(), body, exists: true, editable: Vec::new() }
 }
 
 pub(crate) const KUBE_SYSTEM: Option<&str> = Some("kube-system");

@@ -7,18 +7,19 @@
 use std::collections::BTreeSet;
 
 use base_names::ResourceName;
-use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::{Api, ApiResource, Patch, PatchParams};
-use kube::discovery::verbs;
+use http::Method;
+use kube::api::{ApiResource, GroupVersionKind};
 use serde_json::json;
 
-const NAMESPACE: &str = "kube-system";
+use crate::bounded::{self, APPLY, Projection, object_path, request};
+
+/// Memory for the record, which holds about 1,000 names, and for the versions of a group.
+const MAX_BYTES: usize = 192 * 1024;
 /// The name of the ConfigMap.
 pub(crate) const RECORD: &str = "pilothouse-encrypted-resources";
 
 /// Adds `listed` to the record.
 pub(crate) async fn record(client: &kube::Client, listed: &[ResourceName]) -> Result<(), kube::Error> {
-    let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), NAMESPACE);
     for name in listed {
         let body = json!({
             "apiVersion": "v1",
@@ -28,7 +29,8 @@ pub(crate) async fn record(client: &kube::Client, listed: &[ResourceName]) -> Re
         });
         // Each key has its own field manager, so that no apply removes another key.
         let manager = format!("pilothouse-{name}").chars().take(128).collect::<String>();
-        config_maps.patch(RECORD, &PatchParams::apply(&manager).force(), &Patch::Apply(&body)).await?;
+        let path = format!("{}?fieldManager={manager}&force=true", record_path());
+        bounded::write(client, request(Method::PATCH, &path, APPLY, body.to_string())?).await?;
     }
     Ok(())
 }
@@ -39,25 +41,39 @@ pub(crate) async fn served(
     client: &kube::Client,
     listed: &[ResourceName],
 ) -> Result<Vec<ApiResource>, kube::Error> {
-    let record = Api::<ConfigMap>::namespaced(client.clone(), NAMESPACE).get_opt(RECORD).await?;
-    let recorded = record.and_then(|record| record.data).unwrap_or_default().into_keys();
+    let record = bounded::get(client, &record_path(), &Projection::new(&["data"], MAX_BYTES)).await?;
+    let recorded =
+        record.iter().filter_map(|it| it.value["data"].as_object()).flat_map(serde_json::Map::keys);
     let names: BTreeSet<ResourceName> =
         recorded.filter_map(|name| name.parse().ok()).chain(listed.iter().cloned()).collect();
     let mut resources = Vec::new();
     for name in names.iter().filter(|name| name.parts() != ("secrets", "")) {
-        let (plural, group) = name.parts();
-        let group = match kube::discovery::group(client, group).await {
-            Ok(group) => Some(group),
-            Err(kube::Error::Discovery(_)) => None,
-            Err(error) => return Err(error),
-        };
-        let versions =
-            group.iter().flat_map(|it| it.versions().flat_map(|version| it.versioned_resources(version)));
-        let mut writable =
-            versions.filter(|(_, capabilities)| capabilities.supports_operation(verbs::UPDATE));
-        if let Some((resource, _)) = writable.find(|(resource, _)| resource.plural == plural) {
-            resources.push(resource);
-        }
+        resources.extend(find(client, name).await?);
     }
     Ok(resources)
+}
+
+/// Returns the first version in which a resource can be patched.
+async fn find(client: &kube::Client, name: &ResourceName) -> Result<Option<ApiResource>, kube::Error> {
+    let (plural, group) = name.parts();
+    let path = if group.is_empty() { "/api".to_owned() } else { format!("/apis/{group}") };
+    let found = bounded::get(client, &path, &Projection::new(&["versions"], MAX_BYTES)).await?;
+    for entry in found.iter().flat_map(|it| it.items("/versions")) {
+        // The core group lists plain strings. Valid versions and kinds have at most 63 characters.
+        let version = format!("{:.63}", entry.get("version").unwrap_or(entry).as_str().unwrap_or_default());
+        let mut kind = GroupVersionKind::gvk(group, &version, "");
+        let served = bounded::resources(client, &kind.api_version()).await?;
+        let mut patchable = served
+            .iter()
+            .filter(|it| it["verbs"].as_array().is_some_and(|verbs| verbs.contains(&json!("patch"))));
+        if let Some(resource) = patchable.find(|it| it["name"] == plural) {
+            kind.kind = format!("{:.63}", resource["kind"].as_str().unwrap_or_default());
+            return Ok(Some(ApiResource::from_gvk_with_plural(&kind, plural)));
+        }
+    }
+    Ok(None)
+}
+
+fn record_path() -> String {
+    object_path("v1", "configmaps", "kube-system", RECORD)
 }

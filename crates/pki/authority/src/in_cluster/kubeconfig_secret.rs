@@ -165,7 +165,7 @@ impl Release {
     }
 
     /// Applies the labels and the owner. Returns whether anything changed.
-    fn complete(
+    pub(super) fn complete(
         &self,
         metadata: &mut ObjectMeta,
         anchor: Option<&k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference>,

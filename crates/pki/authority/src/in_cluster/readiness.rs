@@ -9,7 +9,7 @@ use net_health::StatusRegistry;
 #[derive(Debug)]
 pub(super) struct Reports {
     registry: StatusRegistry,
-    last: RefCell<BTreeMap<&'static str, Report>>,
+    last: RefCell<BTreeMap<String, Report>>,
 }
 
 #[derive(Debug)]
@@ -24,20 +24,21 @@ impl Reports {
     }
 
     /// Records the result of a task that readiness depends on.
-    pub(super) fn required(&self, task: &'static str, outcome: Result<(), String>) {
+    pub(super) fn required(&self, task: &str, outcome: Result<(), String>) {
         self.record(task, true, outcome);
         // Update immediately, because a starting control plane waits for readiness.
         self.registry.readiness(self.readiness());
     }
 
     /// Records the result of a task that does not affect readiness.
-    pub(super) fn optional(&self, task: &'static str, outcome: Result<(), String>) {
+    pub(super) fn optional(&self, task: &str, outcome: Result<(), String>) {
         self.record(task, false, outcome);
     }
 
-    fn record(&self, task: &'static str, required: bool, outcome: Result<(), String>) {
+    fn record(&self, task: &str, required: bool, outcome: Result<(), String>) {
         let error = outcome.err();
-        let before = self.last.borrow_mut().insert(task, Report { required, error: error.clone() });
+        let before =
+            self.last.borrow_mut().insert(task.to_owned(), Report { required, error: error.clone() });
         let before = before.and_then(|report| report.error);
         if before == error {
             return;

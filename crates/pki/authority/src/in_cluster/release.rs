@@ -27,6 +27,7 @@ pub(super) struct Release {
     pub(super) creator: String,
     pub(super) key_source: Option<KeySource>,
     pub(super) metrics_client: bool,
+    pub(super) client_secrets: Vec<ClientSecret>,
     pub(super) token_algorithm: Option<pki_certificates::TokenAlgorithm>,
     pub(super) owner: Owner,
     pub(super) addresses: Addresses,
@@ -45,4 +46,22 @@ pub(super) struct Release {
     /// Wakes the self-check after a request to the management API has failed.
     pub(super) self_check_due: Notify,
     pub(super) trust_version: Rc<TrustVersion>,
+}
+
+/// A Secret for a controller that runs beside the control plane.
+#[derive(Debug)]
+pub(super) struct ClientSecret {
+    pub(super) name: String,
+    /// The name of the scoped kubeconfig. `None` stands for Cluster API's CA bundle.
+    pub(super) client: Option<String>,
+    /// Wakes its reconciler when the CAs may have changed.
+    pub(super) due: Notify,
+}
+
+impl ClientSecret {
+    pub(super) fn all(objects: &ReleaseObjects, kubeconfigs: Vec<String>, cluster_api: bool) -> Vec<Self> {
+        let scoped = kubeconfigs.into_iter().map(|client| (objects.scoped_kubeconfig(&client), Some(client)));
+        let bundle = cluster_api.then(|| (objects.cluster_api_bundle(), None));
+        scoped.chain(bundle).map(|(name, client)| Self { name, client, due: Notify::new() }).collect()
+    }
 }

@@ -122,6 +122,7 @@ impl RotationBackend for ClusterBackend {
             self.published.notify_one();
             self.release.kubeconfig_due.notify_one();
             self.release.metrics_client_due.notify_one();
+            self.release.client_secrets.iter().for_each(|secret| secret.due.notify_one());
         }
     }
 }

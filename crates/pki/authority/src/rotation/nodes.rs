@@ -29,7 +29,8 @@ pub(crate) fn wait_for_nodes(step: Step, stage: Stage, nodes: &Nodes) -> Step {
         Nodes::Unknown => Step::Wait("cluster-bootstrap to check the nodes".to_owned()),
         Nodes::Remaining { .. } if stage == Stage::Introduced => Step::Enter(Stage::Rejoining),
         Nodes::Remaining { names, new_authority } => Step::Wait(format!(
-            "nodes that still depend on the old CA: {names}; join each node again, or update it by hand \
+            "nodes that still depend on the old CA: {names}; replace each node, run the script from \
+             `pilothouse join-command --refresh` on it, or update it by hand \
              and annotate it with {NODE_AUTHORITY}={new_authority}"
         )),
     }

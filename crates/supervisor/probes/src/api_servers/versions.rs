@@ -121,7 +121,8 @@ async fn succeed(request: RequestBuilder) -> Option<reqwest::Response> {
 /// Returns `None` if the API server does not respond.
 async fn version(request: RequestBuilder, server: &ApiServer) -> Option<Queried> {
     let response = succeed(request).await?;
-    let document: VersionDocument = response.json().await.ok()?;
+    let document: VersionDocument =
+        serde_json::from_str(&crate::body::beginning(response).await.ok()?).ok()?;
     let version = Release::parse(&document.git_version);
     Some(version.map_err(|source| VersionQueryError::Invalid(server.describe(), source)))
 }

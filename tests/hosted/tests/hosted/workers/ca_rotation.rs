@@ -30,7 +30,11 @@ async fn nodes_survive_a_ca_rotation() {
             until_waiting_for(workers, remaining).await;
             println!("the rotation waits for {remaining}");
             assert_cluster_works(workers).await;
-            join_again(workers, worker).await;
+            if worker.name() == "worker-1" {
+                refresh(workers, worker).await;
+            } else {
+                join_again(workers, worker).await;
+            }
         }
         until_rotated(&workers.plane, workers.tenant, AUTHORITIES, 2, ROTATION_TIMEOUT).await;
         println!("the old CA is gone");
@@ -54,6 +58,34 @@ async fn until_waiting_for(workers: &Workers<'_>, nodes: &str) {
         if waits { Ok(()) } else { Err(format!("{rotations:?}")) }
     })
     .await;
+}
+
+/// Neither a failed nor a successful refresh replaces the Node or a container of its workloads.
+async fn refresh(workers: &Workers<'_>, worker: &Worker) {
+    let identities = async || {
+        let on_node = format!("--field-selector=spec.nodeName={}", worker.name());
+        let containers =
+            ["get", "pods", "--namespace=samples", &on_node, "--output=jsonpath={..containerID}"];
+        let node = ["get", "node", worker.name(), "--output=jsonpath={.metadata.uid}"];
+        [workers.until(&containers).await, workers.until(&node).await]
+    };
+    let files = async || {
+        let list = "find /etc/kubernetes /var/lib/kubelet/pki ! -type d | sort | xargs sha256sum";
+        worker.run_script(list).await.unwrap().output
+    };
+    let (before, old_files) = (identities().await, files().await);
+    assert!(before[0].contains("containerd://"), "{before:?}");
+    let expired = workers.join_command_with(&["--refresh"]).await;
+    let tokens = "--field-selector=type=bootstrap.kubernetes.io/token";
+    workers.until(&["--namespace=kube-system", "delete", "secrets", tokens]).await;
+    worker.run_script(&expired).await.unwrap_err();
+    assert_eq!(files().await, old_files);
+    assert_cluster_works(workers).await;
+    println!("a refresh with an expired token changed nothing");
+    worker.run_script(&workers.join_command_with(&["--refresh"]).await).await.unwrap();
+    assert!(!files().await.contains("bootstrap-kubelet.conf"), "the token is still on the node");
+    assert_cluster_works(workers).await;
+    assert_eq!(identities().await, before);
 }
 
 async fn join_again(workers: &Workers<'_>, worker: &Worker) {

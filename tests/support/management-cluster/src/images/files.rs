@@ -35,14 +35,20 @@ impl Files {
     pub(super) async fn with_programs(mut self, names: &[&str]) -> Result<Self> {
         for name in names {
             let program = find(name)?;
-            let needed = match Command::system("ldd")?.arguments([&program]).run().await {
-                Err(ClusterError::Failed { text, .. }) if text.contains("not a dynamic") => String::new(),
-                listed => listed?.output,
-            };
-            for library in needed.split_whitespace().filter(|word| word.starts_with('/')) {
-                self = self.with(library, Entry::Copy(library.into()));
-            }
+            self = self.with_libraries_of(&program).await?;
             self = self.with(&format!("/bin/{name}"), Entry::Copy(program));
+        }
+        Ok(self)
+    }
+
+    /// Adds the shared libraries that a host program or library needs.
+    pub(super) async fn with_libraries_of(mut self, program: &Path) -> Result<Self> {
+        let needed = match Command::system("ldd")?.arguments([program]).run().await {
+            Err(ClusterError::Failed { text, .. }) if text.contains("not a dynamic") => String::new(),
+            listed => listed?.output,
+        };
+        for library in needed.split_whitespace().filter(|word| word.starts_with('/')) {
+            self = self.with(library, Entry::Copy(library.into()));
         }
         Ok(self)
     }

@@ -99,7 +99,7 @@ pub(crate) async fn of_tests(tools: &Path, etcd: StandIn) -> Result<Vec<StandIn>
 }
 
 /// The host's busybox with its links, and the other files of a minimal system.
-async fn busybox() -> Result<Files> {
+pub(super) async fn busybox() -> Result<Files> {
     let mut files = Files::default()
         .with("/etc/passwd", Entry::Text(USERS.to_owned()))
         .with("/etc/group", Entry::Text(GROUPS.to_owned()))

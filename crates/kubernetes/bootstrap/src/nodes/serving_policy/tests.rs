@@ -70,14 +70,61 @@ fn foreign_name() -> impl Strategy<Value = String> {
         "[a-z]{1,5}\\.api\\.example\\.com",
         "\\*(\\.[a-z]{1,7}){0,3}",
         "[a-z]{1,5}\\.[a-z]{1,5}\\.svc(\\.[a-z]{1,7}){0,2}",
-        "([a-z]{1,5}\\.){0,3}cluster\\.local",
-        "(10\\.96|10\\.244|127\\.0)\\.[1-9][0-9]?\\.[1-9][0-9]?",
+        "([a-z]{1,5}\\.){0,3}(svc|pod)\\.cluster\\.local\\.?",
+        "(10\\.96|127\\.0)\\.[1-9][0-9]?\\.[1-9][0-9]?",
         "fd00:96::[0-9a-f]{1,4}",
         "203\\.0\\.113\\.9|2001:db8::9|::1|0\\.0\\.0\\.0",
     ]
 }
 
+/// A node's name, its domain, and the addresses that its cloud provider or kubelet reports.
+const REAL_NODES: &[(&str, &str, &[&str])] = &[
+    // AWS with the VPC plugin: the node is in the Pod subnet.
+    (
+        "ip-10-244-20-7.ec2.internal",
+        "ec2.internal",
+        &["10.244.20.7", "ip-10-244-20-7.ec2.internal", "ip-10-244-20-7"],
+    ),
+    (
+        "i-0abc",
+        "compute.amazonaws.com",
+        &["ec2-198-51-100-1.eu-west-1.compute.amazonaws.com", "2001:db8:0:1::7"],
+    ),
+    ("gke-1", "c.shop.internal", &["gke-1.europe-west1-b.c.shop.internal"]),
+    ("aks-vmss00000a", "internal.cloudapp.net", &["aks-vmss00000A", "10.244.0.4"]),
+    ("worker1.cluster.local", "cluster.local", &["worker1.cluster.local"]),
+    ("vm-1", "openstacklocal", &["vm-1.openstacklocal."]),
+    ("vm-2", "corp.example", &["VM_2.corp.example", "vm-2.svc.corp.example", "fe80::1"]),
+    ("10.0.10.5", "oraclevcn.com", &["10.0.10.5", "100.64.0.1"]),
+];
+
 proptest! {
+    #[test]
+    fn nodes_of_real_clouds_are_approved(
+        mut case in ordinary(), (node, domain, addresses) in select(REAL_NODES), place: Index,
+    ) {
+        case.nodes[0].name = node.to_owned();
+        case.request.user = format!("system:node:{node}");
+        case.request.content.common_name = case.request.user.clone();
+        case.request.content.names.clear();
+        for address in addresses {
+            case.claim(address, place);
+        }
+        prop_assert_eq!(case.check(), Ok(()));
+        case.settings.allowed_dns_suffixes = vec![domain.to_owned()];
+        prop_assert_eq!(case.check(), Ok(()));
+    }
+
+    #[test]
+    fn a_domain_named_svc_must_be_listed_and_never_opens_a_service(mut case in ordinary(), place: Index) {
+        case.claim("a.eu.svc.example", place);
+        prop_assert!(case.check().is_err());
+        case.settings.allowed_dns_suffixes = ["example", "svc.example", "svc.cluster.local"].map(str::to_owned).into();
+        prop_assert_eq!(case.check(), Ok(()));
+        case.claim(place.get::<&str>(&["kubernetes.default.svc.example", "a.b.svc.cluster.local"]), place);
+        prop_assert!(case.check().is_err());
+    }
+
     #[test]
     fn an_ordinary_request_is_approved(mut case in ordinary(), restricted: bool) {
         if restricted {

@@ -42,7 +42,8 @@ async fn round_without(rejected: &'static str) -> (String, bool) {
             version: VersionSource::File(version),
             join: Advertised::new(Some(address.clone())),
             tunnel: Advertised::default(),
-            reserved_names: Vec::new(),
+            release: None,
+        reserved_names: Vec::new(),
         };
         let mut known = Known { verified: Some(address), ..Known::default() };
         warning = support.round(&Reconciler::new(server, identity), &shared, &mut known).await.unwrap_err();

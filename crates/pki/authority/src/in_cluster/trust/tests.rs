@@ -75,6 +75,7 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
         addresses: Addresses::new(Vec::new(), 6443, &objects, "tenants"),
         konnectivity_service: None,
         metrics_client: false,
+        client_secrets: Vec::new(),
         reports: Reports::new(StatusRegistry::new("demo-0", Component::CertificateAuthority, "0")),
         published: RefCell::new(PublishedGenerations { key_sets: generations, ..Default::default() }),
         rolled_back: Cell::default(),

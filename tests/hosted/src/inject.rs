@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use base_names::Component;
 use base_process::{ProcessHandle, Signal};
-use hosted_tests::fault_plan::Fault;
-use hosted_tests::{HostedControlPlane, Load, PacketLoss, PodView, Tenant, node_of};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
 use management_cluster::ContainerProcess;
 use test_harness::{Disk, ProcessClock, eventually, open_process};
 use tokio::time::{Instant, sleep};
+
+use crate::fault_plan::Fault;
+use crate::{HostedControlPlane, Load, PacketLoss, PodView, Tenant, node_of};
 
 /// The time to wait for a target. Controllers do not run without an API server, and a deleted etcd
 /// member delays its shutdown for up to 85 s.
@@ -23,7 +24,7 @@ const LOSS: u32 = 20;
 const WRITES: u32 = 10;
 
 /// Injects a fault and returns when it is over, without waiting for recovery.
-pub(crate) async fn inject(plane: &HostedControlPlane<'_>, tenant: &Tenant, load: &Load, fault: Fault) {
+pub async fn inject(plane: &HostedControlPlane<'_>, tenant: &Tenant, load: &Load, fault: Fault) {
     match fault {
         Fault::ChildKilled(component, which) => {
             let (pod, child) = victim(plane, component, which, |pod| plane.upstream_process(pod)).await;
@@ -167,6 +168,11 @@ async fn victim<T>(
         which.checked_rem(found.len()).map(|index| found.swap_remove(index)).ok_or(pods)
     })
     .await
+}
+
+/// Kills all processes of a Pod's container, without waiting for its restart.
+pub fn kill_whole_container(plane: &HostedControlPlane<'_>, pod: &PodView) {
+    send(pod, &first_process(plane, pod).expect("the container runs"), Signal::SIGKILL);
 }
 
 /// Returns the container's main process.

@@ -1,0 +1,43 @@
+suite: node failure
+release: {name: demo}
+tests:
+  - it: allows evictions if either exposed component has two replicas
+    template: certificate-authority/rbac.yaml
+    documentIndex: 1
+    set: {apiServer.replicas: 1}
+    asserts:
+      - contains: {path: rules, any: true, content: {resources: [pods/eviction]}}
+  - it: allows no eviction with single replicas
+    template: certificate-authority/rbac.yaml
+    documentIndex: 1
+    set: {apiServer.replicas: 1, konnectivity.replicas: 1}
+    asserts:
+      - notContains: {path: rules, any: true, content: {resources: [pods/eviction]}}
+  - it: allows no eviction without budgets
+    template: certificate-authority/rbac.yaml
+    documentIndex: 1
+    set: {podDisruptionBudgets: false}
+    asserts:
+      - notContains: {path: rules, any: true, content: {resources: [pods/eviction]}}
+  - it: allows no eviction if it is turned off
+    template: certificate-authority/rbac.yaml
+    documentIndex: 1
+    set: {certificateAuthority.evictUnreachablePods: false}
+    asserts:
+      - notContains: {path: rules, any: true, content: {resources: [pods/eviction]}}
+  - it: allows no deletion of claims if it is turned off
+    template: etcd/rbac.yaml
+    documentIndex: 1
+    set: {etcd.lostVolumeTimeout: 0s}
+    asserts:
+      - notContains: {path: rules, any: true, content: {resources: [persistentvolumeclaims]}}
+  - it: gives kubelets time to leave a dead API server
+    template: controller-manager/deployment.yaml
+    set: {apiServer.replicas: 2}
+    asserts:
+      - contains: {path: "spec.template.spec.containers[0].args", content: --node-monitor-grace-period=60s}
+  - it: keeps the operator's grace period
+    template: controller-manager/deployment.yaml
+    set: {controllerManager.extraArgs: [--node-monitor-grace-period=40s]}
+    asserts:
+      - notContains: {path: "spec.template.spec.containers[0].args", content: --node-monitor-grace-period=60s}

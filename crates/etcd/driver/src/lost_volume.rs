@@ -1,0 +1,134 @@
+//! The background task that gives a member a new volume after its node was deleted (ADR 56).
+//!
+//! Every member collects the evidence, so that it outlasts an election. Only the leader acts on it.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use etcd_planner::{PeerIntent, Placement, VolumeEvidence, VolumeVerdict};
+use net_management_api::{Followed, ManagementApi, ManagementError, delete_claim, evict, find, follow};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::child::Child;
+use crate::cluster::objects::Pod;
+use crate::cluster::{KnownMember, REQUEST_TIMEOUT, count_voters};
+use crate::member::Member;
+use crate::status_line::StatusLine;
+
+/// Kubernetes deletes a Pod at least 40 s after its Node, and the watch must have begun by then.
+const INTERVAL: Duration = Duration::from_secs(15);
+
+/// A member whose supervisor does not respond.
+struct Absent {
+    evidence: Rc<RefCell<VolumeEvidence>>,
+    since: Instant,
+    /// Follows the member's Pod until it is dropped.
+    _watch: JoinSet<()>,
+}
+
+/// Runs until it is dropped. Returns at once if the member list is fixed or the timeout is zero.
+pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
+    let is_enabled = !member.config.etcd.lost_volume_timeout.0.is_zero();
+    let Some(set) = member.desired.set().filter(|_| is_enabled) else { return };
+    let mut status =
+        StatusLine::new(&member.status, "lostVolume", "a member cannot reach its volume").warning();
+    let mut absent = BTreeMap::new();
+    loop {
+        base_wait::next_tick(INTERVAL).await;
+        let (mut before, mut lines) = (std::mem::take(&mut absent), Vec::new());
+        for peer in member.peers.states().await {
+            if peer.intent != PeerIntent::Unknown {
+                continue;
+            }
+            let watched = before
+                .remove(&peer.name)
+                .unwrap_or_else(|| Absent::watch(set.api.clone(), peer.name.clone()));
+            if child.leads() && watched.evidence.borrow().has_conflict() {
+                let result = Box::pin(watched.reconcile(&member, &set.api, &peer.name)).await;
+                lines.extend(result.unwrap_or_else(|error| {
+                    Some(format!("cannot replace the volume of {}: {}", peer.name, error.summary()))
+                }));
+            }
+            absent.insert(peer.name, watched);
+        }
+        status.set(&lines.join("; "));
+    }
+}
+
+impl Absent {
+    fn watch(api: ManagementApi, name: String) -> Self {
+        let (evidence, since) = (Rc::<RefCell<VolumeEvidence>>::default(), Instant::now());
+        let (shared, mut watch) = (Rc::clone(&evidence), JoinSet::new());
+        watch.spawn_local(async move {
+            let observe = |event| {
+                let pod = if let Followed::Present(pod) = event { pod } else { Box::default() };
+                shared.borrow_mut().observe(placement(&pod), since.elapsed());
+            };
+            follow::<Pod>(&api, &name, observe).await;
+        });
+        Self { evidence, since, _watch: watch }
+    }
+
+    /// Replaces the volume of the member `name` if the planner says so. Returns a status.
+    async fn reconcile(
+        &self,
+        member: &Member,
+        api: &ManagementApi,
+        name: &str,
+    ) -> Result<Option<String>, ManagementError> {
+        let Some((serving, voters)) = Box::pin(serving_voters(member, name)).await else { return Ok(None) };
+        // The watch may have stalled.
+        let Some(pod) = find::<Pod>(api, name).await? else { return Ok(None) };
+        let (timeout, now) = (member.config.etcd.lost_volume_timeout.0, self.since.elapsed());
+        self.evidence.borrow_mut().observe(placement(&pod), now);
+        let verdict = self.evidence.borrow().verdict(serving, voters, timeout, now);
+        let claim = format!("data-{name}");
+        Ok(match verdict {
+            VolumeVerdict::Keep => None,
+            VolumeVerdict::Unproven => Some(format!(
+                "{name} waits for the node with its volume; if that node will not return, run: \
+                 kubectl -n {} delete pvc/{claim} pod/{name}",
+                api.namespace()
+            )),
+            VolumeVerdict::Wait => Some(format!(
+                "the node with the volume of {name} is gone; the member gets a new volume after {}s \
+                 (etcd.lostVolumeTimeout)",
+                timeout.as_secs()
+            )),
+            VolumeVerdict::Replace => {
+                delete_claim(api, &claim).await?;
+                self.evidence.take();
+                tracing::warn!(claim, "deleted the claim of a member whose node is gone");
+                // The StatefulSet controller does not watch claims. It creates one with the next Pod.
+                evict(api, name, &pod.metadata.uid.unwrap_or_default()).await?;
+                None
+            }
+        })
+    }
+}
+
+/// Counts the serving voters other than `absent`, and all voters. `None` unless this member leads.
+async fn serving_voters(member: &Member, absent: &str) -> Option<(usize, usize)> {
+    let etcd = member.etcd.grpc().await.ok()?;
+    let listed = etcd.quorum(REQUEST_TIMEOUT).await.ok()?.members;
+    let votes = |known: &KnownMember| listed.iter().any(|listed| known.is(listed) && !listed.learner);
+    let mut others = member.desired.others();
+    others.retain(|known| known.name != absent && votes(known));
+    let serving = 1 + member.peers.serving_among(others).await.len();
+    etcd.confirm_leadership(REQUEST_TIMEOUT).await.then(|| (serving, count_voters(&listed)))
+}
+
+fn placement(pod: &Pod) -> Placement<'_> {
+    let condition = |kind: &str| pod.status.conditions.iter().find(|condition| condition.kind == kind);
+    if condition("DisruptionTarget").is_some_and(|it| it.status == "True" && it.reason == "DeletionByPodGC") {
+        return Placement::NodeDeleted;
+    }
+    match condition("PodScheduled") {
+        Some(it) if it.status == "True" => Placement::Scheduled,
+        Some(it) if it.reason == "Unschedulable" => Placement::Unschedulable(&it.message),
+        _ => Placement::Unknown,
+    }
+}

@@ -1,0 +1,142 @@
+//! Decides when a member's volume counts as lost with its node (ADR 56). No I/O.
+//!
+//! A namespace cannot read Nodes. The evidence is what Kubernetes writes into the member's Pod, and a
+//! message that this module does not know leads to no action.
+
+use std::time::Duration;
+
+use crate::quorum::has_quorum;
+
+/// The scheduler's reason for a node that cannot reach a bound volume, in Kubernetes 1.35 to 1.37.
+const VOLUME_CONFLICT: &str = "node(s) didn't match PersistentVolume's node affinity";
+
+/// Where a member's Pod is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Placement<'a> {
+    /// The Pod is bound to a node, which may be dead.
+    Scheduled,
+    /// Kubernetes is deleting the Pod because its Node no longer exists.
+    NodeDeleted,
+    /// The scheduler has found no node. Holds its message.
+    Unschedulable(&'a str),
+    /// The Pod is missing, is new, or cannot be read.
+    Unknown,
+}
+
+/// What to do with a member's volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VolumeVerdict {
+    /// The volume is not why the member is down.
+    Keep,
+    /// The Pod cannot reach its volume, but the Node may only be cordoned, full or restarting.
+    Unproven,
+    /// The Node is gone, but the timeout has not passed or the other members have no quorum.
+    Wait,
+    /// Delete the claim, so that the member joins again with a new volume.
+    Replace,
+}
+
+/// The evidence about one member. Times are measured from any fixed point.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct VolumeEvidence {
+    node_was_deleted: bool,
+    has_conflict: bool,
+    lost_since: Option<Duration>,
+}
+
+impl VolumeEvidence {
+    /// Takes the next state of the member's Pod.
+    pub fn observe(&mut self, placement: Placement<'_>, now: Duration) {
+        let mut message = "";
+        match placement {
+            Placement::Scheduled => self.node_was_deleted = false,
+            Placement::NodeDeleted => self.node_was_deleted = true,
+            Placement::Unschedulable(text) => message = text,
+            Placement::Unknown => {}
+        }
+        self.has_conflict = message.contains(VOLUME_CONFLICT);
+        let is_lost = self.has_conflict && (self.node_was_deleted || all_nodes_conflict(message));
+        self.lost_since = is_lost.then(|| self.lost_since.unwrap_or(now));
+    }
+
+    /// Returns whether the volume keeps the Pod off at least one node.
+    #[must_use]
+    pub fn has_conflict(&self) -> bool {
+        self.has_conflict
+    }
+
+    /// `serving` counts the other voters that answer a linearizable read. A quorum of them has every
+    /// acknowledged write.
+    #[must_use]
+    pub fn verdict(&self, serving: usize, voters: usize, timeout: Duration, now: Duration) -> VolumeVerdict {
+        match self.lost_since {
+            Some(since) if now.saturating_sub(since) >= timeout && has_quorum(serving, voters) => {
+                VolumeVerdict::Replace
+            }
+            Some(_) => VolumeVerdict::Wait,
+            None if self.has_conflict => VolumeVerdict::Unproven,
+            None => VolumeVerdict::Keep,
+        }
+    }
+}
+
+/// The scheduler stops at a node's first failed filter. So any other reason may be the volume's node.
+fn all_nodes_conflict(message: &str) -> bool {
+    let parts = message.strip_prefix("0/").and_then(|rest| rest.split_once(" nodes are available: "));
+    parts.is_some_and(|(nodes, reasons)| reasons.starts_with(&format!("{nodes} {VOLUME_CONFLICT}.")))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::Placement::{NodeDeleted, Scheduled, Unknown, Unschedulable};
+    use super::VolumeVerdict::{Keep, Replace, Unproven, Wait};
+    use super::*;
+
+    const NO_NODE: Placement<'_> = Unschedulable(
+        "0/2 nodes are available: 2 node(s) didn't match PersistentVolume's node affinity. preemption: 0/2",
+    );
+    const TAINTED: Placement<'_> = Unschedulable(
+        "0/3 nodes are available: 1 node(s) had untolerated taint(s), 2 node(s) didn't match \
+         PersistentVolume's node affinity.",
+    );
+    const FULL: Placement<'_> = Unschedulable("0/2 nodes are available: 2 Insufficient cpu.");
+
+    /// Each state lasts for a minute, and the timeout is two minutes.
+    fn verdict(history: &[Placement<'_>], serving: usize, voters: usize) -> VolumeVerdict {
+        let (mut evidence, mut now) = (VolumeEvidence::default(), Duration::ZERO);
+        for placement in history {
+            evidence.observe(*placement, now);
+            now += Duration::from_mins(1);
+        }
+        evidence.verdict(serving, voters, Duration::from_mins(2), now)
+    }
+
+    fn histories(of: &'static [Placement<'static>]) -> impl Strategy<Value = Vec<Placement<'static>>> {
+        prop::collection::vec(prop::sample::select(of), 0..10)
+    }
+
+    #[test]
+    fn either_evidence_suffices_after_the_timeout() {
+        assert_eq!(verdict(&[NO_NODE, NO_NODE], 2, 3), Replace);
+        assert_eq!(verdict(&[NodeDeleted, Unknown, TAINTED, TAINTED], 2, 3), Replace);
+        assert_eq!(verdict(&[NO_NODE, Unknown, NO_NODE], 2, 3), Wait);
+        assert_eq!(verdict(&[TAINTED, TAINTED], 2, 3), Unproven);
+        assert_eq!(verdict(&[NodeDeleted, FULL, FULL], 2, 3), Keep);
+    }
+
+    proptest! {
+        #[test]
+        fn a_volume_stays_while_its_node_exists(
+            before in histories(&[NodeDeleted, NO_NODE]), since in histories(&[Scheduled, Unknown, TAINTED, FULL]),
+        ) {
+            prop_assert_ne!(verdict(&[before, vec![Scheduled], since].concat(), 2, 3), Replace);
+        }
+
+        #[test]
+        fn a_volume_stays_without_a_quorum(history in histories(&[NodeDeleted, NO_NODE, TAINTED]), voters in 1..6_usize) {
+            prop_assert_ne!(verdict(&history, voters / 2, voters), Replace);
+        }
+    }
+}

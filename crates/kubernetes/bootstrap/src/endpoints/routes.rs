@@ -1,0 +1,91 @@
+//! Checks that the host names on a shared router lead to this control plane.
+//!
+//! A router accepts two routes with one host name, and a release cannot read the routes of other
+//! namespaces. The certificate at that name shows which route has won.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use net_health::StatusRegistry;
+use supervisor_config::{Config, HostPort};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::CertificateError::{
+    BadSignature, UnknownIssuer, UnsupportedSignatureAlgorithmForPublicKeyContext,
+};
+use tokio_rustls::rustls::Error::InvalidCertificate;
+
+/// The /statusz detail that holds the warning.
+pub(crate) const ROUTES_WARNING: &str = "routes";
+const INTERVAL: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Responder {
+    Own,
+    Other,
+    /// Many management clusters cannot resolve or reach their own external names.
+    Unknown,
+}
+
+/// Keeps the warning up to date. `bundle` is the file of the cluster CA.
+pub(crate) async fn check_routes(config: &Config, bundle: &Path, registry: &StatusRegistry) {
+    let mut routes: Vec<_> = config.advertise.routes.iter().map(|it| (it, Responder::Unknown)).collect();
+    while !routes.is_empty() {
+        let checks = routes.iter_mut().map(async |(address, last)| {
+            let before = std::mem::replace(last, responder(address, bundle).await);
+            // A router responds with its own certificate until it has loaded a new route.
+            ([before, *last] == [Responder::Other; 2]).then(|| address.to_string())
+        });
+        let taken: Vec<_> = join_all(checks).await.into_iter().flatten().collect();
+        let message = warning(&taken);
+        if !taken.is_empty() && registry.document().details.get(ROUTES_WARNING) != Some(&message) {
+            tracing::warn!("{message}");
+        }
+        registry.detail(ROUTES_WARNING, &message);
+        // Each further handshake would keep the API servers awake.
+        routes.retain(|(_, last)| !(config.hibernates() && *last == Responder::Own));
+        sleep(INTERVAL).await;
+    }
+}
+
+fn warning(taken: &[String]) -> String {
+    if taken.is_empty() {
+        return String::new();
+    }
+    format!(
+        "another server responds at {}: if another control plane claims the name, change the newer one's \
+         apiServer.externalAddresses, konnectivity.externalAddress or \
+         addons.apiServerProxy.externalAddress; otherwise check that the router passes TLS through",
+        taken.join(", ")
+    )
+}
+
+async fn responder(address: &HostPort, bundle: &Path) -> Responder {
+    let handshake = async {
+        let mut configuration = net_tls::client_configuration(bundle, None).map_err(io::Error::other)?;
+        // The konnectivity server requires one of these, and the port for proxies the other.
+        configuration.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        let name = address.host.to_string().try_into().map_err(io::Error::other)?;
+        let stream = TcpStream::connect(address.to_string()).await?;
+        TlsConnector::from(Arc::new(configuration)).connect(name, stream).await?.shutdown().await
+    };
+    match timeout(TIMEOUT, handshake).await {
+        Ok(Ok(())) => Responder::Own,
+        Ok(Err(error)) => match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            // The CAs of two control planes can have the same subject.
+            Some(InvalidCertificate(
+                UnknownIssuer | BadSignature | UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+            )) => Responder::Other,
+            // Names are checked after the issuer. The name for proxies is in no certificate.
+            Some(InvalidCertificate(_)) => Responder::Own,
+            _ => Responder::Unknown,
+        },
+        Err(_elapsed) => Responder::Unknown,
+    }
+}

@@ -1,0 +1,164 @@
+//! Keeps Nodes ready while most of them cannot reach the API (ADR 61).
+//!
+//! The node controller only checks that a Lease's `renewTime` grows. The guard adds one microsecond,
+//! so the Lease still shows the last real heartbeat.
+
+mod planner;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+use k8s_openapi::jiff::Timestamp;
+use kube::Client;
+use kube::api::ListParams;
+use serde_json::json;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use self::planner::{Lease, Planner};
+use super::node::{self, MAX_NODES, Node};
+use super::support::{GUARD_WARNING, NodeSupport, Shared};
+use crate::bounded::{self, Projected, Projection, Query, failed};
+
+const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+/// `RENEW_TIME/SECONDS`: how long the Lease has been guarded. It is void once a kubelet has changed
+/// `renewTime`. It keeps a restart of this process from extending the guard.
+const GUARDED_FOR: &str = "pilothouse.io/guarded-for";
+/// The guard starts at most 30 s into an outage, and the node controller at least 40 s.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval while the cluster has too few nodes for an outage.
+const IDLE_INTERVAL: Duration = Duration::from_secs(20);
+/// Longest age of the list of ready Nodes while one of them is unresponsive.
+const NODES_INTERVAL: Duration = Duration::from_secs(30);
+const POLL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Renews 5,000 Leases in 10 s if a write takes 30 ms.
+const CONCURRENT_WRITES: usize = 16;
+
+struct Guard<'a> {
+    support: &'a NodeSupport,
+    shared: &'a Shared,
+    planner: Planner,
+    observed: Instant,
+    ready: BTreeSet<String>,
+    /// When `ready` was read, and which nodes were unresponsive then.
+    listed: (Instant, Vec<String>),
+    is_guarding: bool,
+}
+
+/// Runs forever, unless the guard is off. The future can be dropped at any time.
+pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
+    if support.settings.nodes.outage_guard.0.is_zero() {
+        return;
+    }
+    let (planner, observed, ready) = (Planner::default(), Instant::now(), BTreeSet::new());
+    let listed = (observed, Vec::new());
+    let mut guard = Guard { support, shared, planner, observed, ready, listed, is_guarding: false };
+    loop {
+        let started = Instant::now();
+        let timed_out =
+            |_elapsed| Err(format!("checking the nodes' Leases took longer than {POLL_TIMEOUT:?}"));
+        let result = timeout(POLL_TIMEOUT, guard.poll()).await.unwrap_or_else(timed_out);
+        // Until the first response, the reconcile loop reports the API server.
+        let failure =
+            result.as_ref().err().filter(|_| guard.observed > observed || observed.elapsed() > IDLE_INTERVAL);
+        support.warn(
+            GUARD_WARNING,
+            &failure.map(|it| format!("the outage guard fails: {it}")).unwrap_or_default(),
+        );
+        if result.is_err() {
+            support.registry.signal(|it| it.node_outage.iter_mut().for_each(|outage| outage.guarded = 0));
+        }
+        sleep_until(started + result.unwrap_or(POLL_INTERVAL)).await;
+    }
+}
+
+impl Guard<'_> {
+    /// Returns the time until the next poll.
+    async fn poll(&mut self) -> Result<Duration, String> {
+        let client = &self.support.client(None)?;
+        let leases = list_leases(client).await?;
+        let interval = if leases.len() < 2 { IDLE_INTERVAL } else { POLL_INTERVAL };
+        self.planner.observe(leases, std::mem::replace(&mut self.observed, Instant::now()).elapsed());
+        let listed = self.refresh_nodes(client).await;
+        let (outage, renewals) = self.planner.plan(&self.ready, self.support.settings.nodes.outage_guard.0);
+        let nodes = outage.map_or(0, |it| it.guarded);
+        match (std::mem::replace(&mut self.is_guarding, nodes > 0), nodes) {
+            (false, 1..) => {
+                tracing::warn!(nodes, "most nodes stopped sending heartbeats; keeping them ready");
+            }
+            (true, 0) => tracing::info!(outage_continues = outage.is_some(), "stopped keeping nodes ready"),
+            _ => {}
+        }
+        self.support.registry.signal(|it| it.node_outage = outage);
+        let writes = stream::iter(renewals).map(|(name, lease)| renew(client, name, lease));
+        let written =
+            writes.buffer_unordered(CONCURRENT_WRITES).fold(Ok(()), async |all, one| all.and(one)).await;
+        if written.is_err() {
+            self.planner.retry();
+        }
+        written.and(listed).map(|()| interval)
+    }
+
+    /// Nodes are much larger than Leases, so they are read only while heartbeats are missing.
+    async fn refresh_nodes(&mut self, client: &Client) -> Result<(), String> {
+        let unresponsive: Vec<String> = self.planner.unresponsive().cloned().collect();
+        let is_due = self.listed.0.elapsed() >= NODES_INTERVAL
+            && unresponsive.iter().any(|it| self.ready.contains(it));
+        if unresponsive == self.listed.1 && !is_due {
+            return Ok(());
+        }
+        let mut ready = BTreeSet::new();
+        node::list(client, &mut |node: Node| ready.extend(node.ready.then_some(node.name))).await?;
+        if ready != self.ready || unresponsive.is_empty() {
+            self.shared.changed.notify_one();
+        }
+        (self.ready, self.listed) = (ready, (Instant::now(), unresponsive));
+        Ok(())
+    }
+}
+
+async fn list_leases(client: &Client) -> Result<BTreeMap<String, Lease>, String> {
+    let paths = ["metadata.name", "metadata.resourceVersion", "spec.renewTime", "spec.leaseDurationSeconds"];
+    let fields = Projection::new(&paths, 8192)
+        .with_fields_of(&json!({"metadata": {"annotations": {GUARDED_FOR: ""}}}));
+    let mut leases = BTreeMap::new();
+    let mut add = |object: Projected| {
+        let lease = parse(&object, Timestamp::now()).filter(|_| leases.len() <= MAX_NODES);
+        leases.extend(lease.map(|lease| (object.text("/metadata/name").to_owned(), lease)));
+    };
+    let query = Query::new(LEASES, ListParams::default().limit(500), fields);
+    query.all(client, &mut add).await.map_err(|error| failed("list the nodes' Leases", error))?;
+    if leases.len() > MAX_NODES {
+        return Err(format!("kube-node-lease has more than {MAX_NODES} Leases; delete the unused ones"));
+    }
+    Ok(leases)
+}
+
+fn parse(object: &Projected, now: Timestamp) -> Option<Lease> {
+    let renewed: Timestamp = object.text("/spec/renewTime").parse().ok()?;
+    let annotation = object.value["metadata"]["annotations"][GUARDED_FOR].as_str().unwrap_or_default();
+    let guarded_for = annotation.strip_prefix(&format!("{renewed}/")).and_then(|it| it.parse::<u32>().ok());
+    Some(Lease {
+        resource_version: object.text("/metadata/resourceVersion").parse().ok()?,
+        renewed: renewed.as_microsecond(),
+        age: now.duration_since(renewed).try_into().unwrap_or_default(),
+        duration: Duration::from_secs(object.value["spec"]["leaseDurationSeconds"].as_u64()?),
+        guarded_for: Duration::from_secs(guarded_for.unwrap_or_default().into()),
+    })
+}
+
+/// Every write must advance `renewTime`. After any other write, Kubernetes 1.37 keeps a dead node ready.
+async fn renew(client: &Client, name: &str, lease: &Lease) -> Result<(), String> {
+    let Ok(renewed) = Timestamp::from_microsecond(lease.renewed + 1) else { return Ok(()) };
+    let patch = json!({
+        "metadata": {
+            // Never overwrite a heartbeat.
+            "resourceVersion": lease.resource_version.to_string(),
+            "annotations": { GUARDED_FOR: format!("{renewed}/{}", lease.guarded_for.as_secs()) },
+        },
+        "spec": { "renewTime": MicroTime(renewed) },
+    });
+    let written = bounded::patch(client, &format!("{LEASES}/{name}"), &patch).await;
+    written.map(drop).map_err(|error| failed(&format!("renew the Lease of Node {name}"), error))
+}

@@ -1,0 +1,154 @@
+//! Decides when a standby looks up the leader's Pod, and whether that Pod proves that the leader has
+//! exited (ADR 57). No I/O.
+//!
+//! A tenant can write the Lease, so its content must not cause arbitrary or unlimited lookups.
+
+use std::time::Duration;
+
+use k8s_openapi::api::coordination::v1::LeaseSpec;
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
+use k8s_openapi::jiff::SignedDuration;
+
+/// A leader renews its Lease every second, so a standby that polls this often sees a change each time.
+pub(crate) const OVERDUE_AFTER: Duration = Duration::from_millis(1250);
+/// A kubelet reports an exit within about 2 s. Until then, a standby polls at the short interval.
+const REPORTED_AFTER: Duration = Duration::from_secs(3);
+const SHORT_INTERVAL: Duration = Duration::from_millis(250);
+/// After this time the Lease has expired, and a release gains nothing.
+const LEASE_DURATION: Duration = Duration::from_secs(15);
+/// A standby earns one lookup in this time, and saves up to [`BURST`] of them (ADR 45).
+const LOOKUP_COST: Duration = Duration::from_secs(60);
+const BURST: u32 = 40;
+
+/// Tracks the renewals of another replica. Times are monotonic, from any origin.
+#[derive(Debug, Default)]
+pub(crate) struct Renewals {
+    /// The Lease's resource version, and when it was first seen.
+    last: Option<(u64, Duration)>,
+    /// When all lookups so far will have been earned.
+    earned_at: Duration,
+}
+
+impl Renewals {
+    /// Records a read of the Lease. If the holder's Pod should be looked up now, returns the pause
+    /// before the next read.
+    pub(crate) fn observe(&mut self, version: u64, now: Duration) -> Option<Duration> {
+        self.last.take_if(|(seen, _)| *seen != version);
+        let unchanged = now.saturating_sub(self.last.get_or_insert((version, now)).1);
+        // A slow etcd often delays renewals a little. That must not use up all lookups.
+        let (burst, pause) =
+            if unchanged < REPORTED_AFTER { (BURST / 2, SHORT_INTERVAL) } else { (BURST, OVERDUE_AFTER) };
+        let earned_at = self.earned_at.max(now) + LOOKUP_COST;
+        if !(OVERDUE_AFTER..LEASE_DURATION).contains(&unchanged) || earned_at > now + LOOKUP_COST * burst {
+            return None;
+        }
+        self.earned_at = earned_at;
+        Some(pause)
+    }
+}
+
+/// Returns the Pod that `holder` names, if it is named like another Pod of the Deployment of `own`.
+pub(crate) fn replica_of<'a>(holder: &'a str, own: &str) -> Option<&'a str> {
+    let (pod, _uuid) = holder.split_once('_')?;
+    let is_sibling = pod.rsplitn(3, '-').nth(2)? == own.rsplitn(3, '-').nth(2)?;
+    (is_sibling && pod != own && base_names::is_dns_label(pod)).then_some(pod)
+}
+
+/// Returns whether the kubelet has seen the exit of the run of `container` that holds `lease`.
+///
+/// A status can be outdated, and a later run may lead by now. The times identify the run. All of them
+/// come from the clock of the holder's node.
+pub(crate) fn has_exited(pod: &Pod, container: &str, lease: &LeaseSpec) -> bool {
+    let statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let states = statuses.filter(|it| it.name == container).flat_map(|it| [&it.state, &it.last_state]);
+    states.filter_map(|state| held_during(state.as_ref()?.terminated.as_ref()?, lease)).any(|held| held)
+}
+
+fn held_during(run: &ContainerStateTerminated, lease: &LeaseSpec) -> Option<bool> {
+    // A container that the kubelet or the runtime has lost track of is also reported as terminated.
+    let was_observed = matches!(run.reason.as_deref()?, "OOMKilled" | "Error" | "Completed");
+    // These two times are rounded down to seconds.
+    let (started, finished) = (run.started_at.as_ref()?.0, run.finished_at.as_ref()?.0);
+    let (acquired, renewed) = (lease.acquire_time.as_ref()?.0, lease.renew_time.as_ref()?.0);
+    let renewed_later = renewed.duration_since(finished) >= SignedDuration::from_secs(1);
+    Some(was_observed && (started..finished).contains(&acquired) && !renewed_later)
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+    use k8s_openapi::jiff::Timestamp;
+    use k8s_openapi::serde_json::{Value, from_value, json};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// The state of a container that ran from second 10 to second 50.
+    fn terminated(reason: &str) -> Value {
+        let (started, finished) = ("1970-01-01T00:00:10Z", "1970-01-01T00:00:50Z");
+        json!({"terminated": {"exitCode": 137, "reason": reason, "startedAt": started, "finishedAt": finished}})
+    }
+
+    /// The times are in milliseconds. The Pod's deletion and phase must not count as proof.
+    fn proves(status: &Value, acquired: i64, renewed: i64) -> bool {
+        let pod = json!({
+            "metadata": {"deletionTimestamp": "1970-01-01T00:00:50Z"},
+            "status": {"phase": "Failed", "containerStatuses": [status]},
+        });
+        let at = |time| Some(MicroTime(Timestamp::from_millisecond(time).unwrap()));
+        let lease = LeaseSpec { acquire_time: at(acquired), renew_time: at(renewed), ..LeaseSpec::default() };
+        has_exited(&from_value(pod).unwrap(), "main", &lease)
+    }
+
+    #[test]
+    fn only_an_observed_exit_of_the_holders_container_is_proof() {
+        for (status, expected) in [
+            (json!({"name": "main", "state": terminated("OOMKilled")}), true),
+            (json!({"name": "main", "state": {"waiting": {}}, "lastState": terminated("Error")}), true),
+            (json!({"name": "main", "state": terminated("ContainerStatusUnknown")}), false),
+            (json!({"name": "main", "state": {"running": {}}}), false),
+            (json!({"name": "main", "state": {"waiting": {}}}), false),
+            (json!({"name": "sidecar", "state": terminated("Error")}), false),
+        ] {
+            assert_eq!(proves(&status, 20_000, 50_900), expected, "{status}");
+        }
+    }
+
+    #[test]
+    fn a_forged_holder_selects_no_other_object() {
+        let replica = |holder| replica_of(holder, "a-scheduler-5d-x1");
+        assert_eq!(replica("a-scheduler-7f-y2_0a"), Some("a-scheduler-7f-y2"));
+        for holder in ["a-scheduler-5d-x1_0a", "b-scheduler-7f-y2_0a", "a-scheduler-7f-y2/log_0a", "_", ""] {
+            assert_eq!(replica(holder), None, "{holder}");
+        }
+    }
+
+    #[test]
+    fn slow_renewals_leave_lookups_for_an_exit() {
+        let mut renewals = Renewals::default();
+        for version in 0..100 {
+            let renewed = Duration::from_secs(2 * version);
+            assert_eq!(renewals.observe(version, renewed), None);
+            renewals.observe(version, renewed + OVERDUE_AFTER);
+        }
+        assert!(renewals.observe(99, Duration::from_secs(198) + REPORTED_AFTER).is_some());
+    }
+
+    proptest! {
+        #[test]
+        fn an_outdated_status_proves_nothing_about_a_later_run(later in 50_000..53_000_i64) {
+            let status = json!({"name": "main", "state": terminated("Error")});
+            prop_assert!(!proves(&status, later, later) && !proves(&status, 20_000, later + 1000));
+        }
+
+        #[test]
+        fn no_history_exceeds_the_budget(reads in prop::collection::vec((0..2_u64, 0..5000_u64), 0..1000)) {
+            let (mut renewals, mut now, mut lookups) = (Renewals::default(), Duration::ZERO, 0);
+            for (version, pause) in reads {
+                now += Duration::from_millis(pause);
+                lookups += u64::from(renewals.observe(version, now).is_some());
+                prop_assert!(lookups <= 40 + now.as_secs() / 60);
+            }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Reconciles the Secrets for controllers beside the control plane: the CA bundle for Cluster API
+//! (ADR 58), and the scoped kubeconfigs (ADR 59).
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use base_names::objects::KUBECONFIG_KEY;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use kube::api::ObjectMeta;
+use net_health::{AuthorityInUse, StatusRegistry};
+use net_management_api::{create_only, find, replace};
+use pki_certificates::identities::client_user;
+use pki_certificates::kubeconfig::{CredentialPaths, Server, render_embedded, render_with_files};
+use pki_certificates::{
+    Authority, CertificateContents, CertificateInfo, Expected, Observed, Profile, RenewalDecision, evaluate,
+    with_parents,
+};
+use rcgen::KeyPair;
+use time::OffsetDateTime;
+
+use super::reconcile::{ReconcileError, Reconciled, written};
+use super::release::{ClientSecret, Release};
+use crate::Signer;
+use crate::keys::SigningAuthority;
+
+const BUNDLE: &str = "ca.crt";
+const CERTIFICATE: &str = "tls.crt";
+const KEY: &str = "tls.key";
+/// The kubeadm bootstrap provider requires a key, but never parses it for a worker.
+const NO_KEY: &str = "Pilothouse does not share the CA key.\n";
+/// Gives scoped kubeconfigs their CA, usages and lifetime, but not their subject.
+const PROFILE: Profile = Profile::Administrator;
+
+type Data = BTreeMap<String, ByteString>;
+
+impl Release {
+    /// Reconciles one Secret once.
+    pub(super) async fn write_client_secret(
+        &self,
+        ClientSecret { name, client, .. }: &ClientSecret,
+        ca: &Signer,
+        registry: &StatusRegistry,
+    ) -> Result<Reconciled, ReconcileError> {
+        let anchor = self.owner.reference().await?;
+        let mut found = find::<Secret>(&self.api, name).await?;
+        // A kubeconfig depends on the Secret's UID, so the Secret starts empty.
+        if found.is_none() {
+            let mut metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
+            self.complete(&mut metadata, anchor.as_ref());
+            create_only(&self.api, &self.creator, &Secret { metadata, ..Secret::default() }).await?;
+            found = find(&self.api, name).await?;
+        }
+        let (Some(mut secret), Some(authority)) = (found, ca.keys().authority(Authority::Cluster)) else {
+            return Ok(Reconciled::Requeue);
+        };
+        let is_own = match client {
+            Some(_) => secret.labels().get("app.kubernetes.io/part-of").is_some_and(|it| it == "pilothouse"),
+            None => field(&secret, KEY) == NO_KEY.as_bytes(),
+        };
+        if !is_own && secret.data.as_ref().is_some_and(|data| !data.is_empty()) {
+            return Err(ReconcileError::Blocked(format!(
+                "Secret {name} has content that Pilothouse did not write; save it elsewhere, and delete the Secret"
+            )));
+        }
+        let desired = Some(match client {
+            Some(client) => self.scoped_kubeconfig(client, &secret, &authority, ca)?,
+            None => data(&[(CERTIFICATE, authority.bundle_pem.as_bytes()), (KEY, NO_KEY.as_bytes())]),
+        });
+        if !self.complete(&mut secret.metadata, anchor.as_ref()) && secret.data == desired {
+            // Each stage of a CA rotation waits for this report.
+            let (trusted, signed_by) = (authority.trusted.clone(), vec![authority.fingerprint.clone()]);
+            registry.authority(&format!("cluster/{name}"), AuthorityInUse { trusted, signed_by });
+            return Ok(Reconciled::UpToDate);
+        }
+        // A replica with older keys would undo the write of a newer replica.
+        if !self.is_in_sync().await? {
+            return Ok(Reconciled::Requeue);
+        }
+        tracing::info!(secret = name, "updating a client's Secret");
+        written(replace(&self.api, &Secret { data: desired, ..secret }).await.map(drop))
+    }
+
+    /// Returns the Secret's content. The stored certificate and key are reused until they are due.
+    fn scoped_kubeconfig(
+        &self,
+        client: &str,
+        secret: &Secret,
+        authority: &SigningAuthority,
+        ca: &Signer,
+    ) -> Result<Data, ReconcileError> {
+        let user = client_user(client, secret.metadata.uid.as_deref().unwrap_or_default());
+        let (bundle, now) = (with_parents(&authority.bundle_pem).into_bytes(), OffsetDateTime::now_utc());
+        let expected = Expected {
+            common_name: user,
+            organization: None,
+            usages: PROFILE.row().usages.to_vec(),
+            names: None,
+            signer: Some(authority.fingerprint.clone()),
+        };
+        let [mut certificate, mut key] = [CERTIFICATE, KEY].map(|name| field(secret, name).to_vec());
+        let stored = CertificateInfo::parse(&certificate, Some(&key), Some(&bundle));
+        let decision = stored.map(|info| evaluate(&Observed::Certificate(info), &expected, now));
+        if !matches!(decision, Ok(RenewalDecision::Valid { .. })) {
+            let Expected { common_name, organization, usages, .. } = expected;
+            let contents = CertificateContents { common_name, organization, usages, names: Vec::new() };
+            let pair = KeyPair::generate().map_err(ReconcileError::Key)?;
+            certificate = ca.issue(PROFILE, &contents, &pair, now)?.certificate.into_bytes();
+            key = pair.serialize_pem().into_bytes();
+        }
+        let (cluster, url) = (self.objects.release(), format!("https://{}", self.addresses.service()));
+        // client-go resolves these against the kubeconfig's directory, so any mount path works.
+        let paths = CredentialPaths {
+            certificate_authority: Path::new(BUNDLE),
+            client_certificate: Path::new(CERTIFICATE),
+            client_key: Path::new(KEY),
+        };
+        let with_files = render_with_files(cluster, Server { url: &url, name: None }, client, &paths);
+        let embedded = render_embedded(cluster, &url, client, &bundle, &certificate, &key);
+        Ok(data(&[
+            ("kubeconfig", with_files.as_bytes()),
+            (KUBECONFIG_KEY, embedded.as_bytes()),
+            (BUNDLE, &bundle),
+            (CERTIFICATE, &certificate),
+            (KEY, &key),
+        ]))
+    }
+}
+
+fn field<'a>(secret: &'a Secret, name: &str) -> &'a [u8] {
+    secret.data.as_ref().and_then(|data| data.get(name)).map_or(&[], |value| &value.0)
+}
+
+fn data(fields: &[(&str, &[u8])]) -> Data {
+    fields.iter().map(|(name, value)| ((*name).to_owned(), ByteString(value.to_vec()))).collect()
+}

@@ -1,0 +1,127 @@
+//! The operator and the tenant share the add-ons and the objects of manifests.
+
+use k8s_openapi::api::core::v1::Event;
+use kube::api::{Api, ListParams};
+use serde_json::{Value, json};
+use test_harness::{ControlPlane, SMALLEST, client, eventually};
+
+use super::objects::{create, get, patch, until_field};
+use super::{ADDRESS, NETWORK, TIMEOUT, in_own_network, restart_with, until_reason};
+
+const DNS: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
+const PROXY: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
+const SERVICE: &str = "/api/v1/namespaces/kube-system/services/kube-dns";
+const COREFILE: &str = "/api/v1/namespaces/kube-system/configmaps/coredns";
+const IMAGE: &str = "/spec/template/spec/containers/0/image";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
+    if !in_own_network().await {
+        return;
+    }
+    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &NETWORK].concat()).await;
+    let admin = &client(&plane.kubeconfig()).await;
+    until_field(admin, DNS, "/spec/replicas", 2).await;
+    let image = get(admin, DNS).await.pointer(IMAGE).unwrap().clone();
+    let pod = |spec: Value| json!({"spec": {"template": {"spec": spec}}});
+    patch(admin, DNS, pod(json!({"tolerations": [{"key": "dedicated", "operator": "Exists"}]}))).await;
+    patch(admin, &format!("{DNS}/scale"), json!({"spec": {"replicas": 4}})).await;
+    patch(admin, PROXY, pod(json!({"nodeSelector": {"non-calico": "true"}}))).await;
+    patch(admin, COREFILE, json!({"data": {"Corefile": "# edited"}})).await;
+    patch(admin, SERVICE, json!({"spec": {"selector": {"added": "true"}}})).await;
+    patch(admin, DNS, pod(json!({"containers": [{"name": "coredns", "image": "other"}]}))).await;
+    until_field(admin, DNS, IMAGE, image).await;
+    assert_eq!(get(admin, DNS).await["spec"]["replicas"], 4);
+    until_field(admin, SERVICE, "/spec/selector/added", Value::Null).await;
+    let only_two_reverts = async || {
+        let events =
+            Api::<Event>::all(admin.clone()).list(&ListParams::default().fields("reason=Reverted")).await;
+        let messages: Vec<String> = events.unwrap().into_iter().filter_map(|it| it.message).collect();
+        let has_both = [".image,", ".spec.selector,"].iter().all(|it| messages.concat().contains(it));
+        if has_both && messages.len() == 2 { Ok(()) } else { Err(messages) }
+    };
+    eventually("each revert has an Event", TIMEOUT, only_two_reverts).await;
+
+    restart_with(&mut plane, "addons.kubeProxy.image.tag=new,addons.coreDNS.image.tag=new").await;
+    until_field(admin, DNS, IMAGE, "registry.k8s.io/coredns/coredns:new").await;
+    until_field(admin, PROXY, IMAGE, "registry.k8s.io/kube-proxy:new").await;
+    until_field(admin, DNS, "/spec/replicas", 4).await;
+    until_field(admin, DNS, "/spec/template/spec/tolerations/0/key", "dedicated").await;
+    until_field(admin, PROXY, "/spec/template/spec/nodeSelector/non-calico", "true").await;
+    only_two_reverts().await.unwrap();
+
+    create(admin, "/api/v1/nodes", json!({"metadata": {"name": "tainted"}})).await;
+    restart_with(&mut plane, "addons.coreDNS.replicas=3,addons.kubeProxy.pod.nodeSelector.pool=a").await;
+    until_field(admin, PROXY, "/spec/template/spec/nodeSelector", json!({"pool": "a"})).await;
+    for part in ["Node tainted is not ready", "coredns has 0 of 3 Pods ready", "untolerated taint"] {
+        until_reason(&plane, part).await;
+    }
+}
+
+/// The objects come before what they need, and after some bad ones.
+const MANIFEST: &str = "\
+kind: [
+---
+{apiVersion: example.com/v1, kind: Unknown, metadata: {name: a}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: a}, type: [hunter2]}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, misspelled: {}}
+---
+{apiVersion: example.com/v1, kind: Pool, metadata: {name: a}}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: api, namespace: network}
+data: {host: '${PILOTHOUSE_API_HOST}'}
+---
+{apiVersion: v1, kind: Namespace, metadata: {name: network}}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: pools.example.com}
+spec:
+  group: example.com
+  scope: Cluster
+  names: {kind: Pool, plural: pools}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn manifests_apply_once_per_change_and_bad_ones_block_nothing() {
+    const API: &str = "/api/v1/namespaces/network/configmaps/api";
+    if !in_own_network().await {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let write =
+        |name, text: &str| base_fs::write_private(&directory.path().join(name), text.as_bytes()).unwrap();
+    write("large.yaml", &"#\n".repeat(600_000));
+    write("network.yaml", MANIFEST);
+    let source = format!("--set-json=manifests={}", json!([{"directory": directory.path()}]));
+    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &NETWORK, &[&source]].concat()).await;
+    let admin = &client(&plane.kubeconfig()).await;
+    until_field(admin, API, "/data/host", ADDRESS).await;
+    until_field(admin, "/apis/example.com/v1/pools/a", "/kind", "Pool").await;
+    for part in ["split it", "line 1: this is not", "no kind Unknown", "cannot apply Secret a", "misspelled"]
+    {
+        until_reason(&plane, part).await;
+    }
+    let bootstrap = plane.instance("cluster-bootstrap-0").await;
+    println!("{}", bootstrap.reason);
+    assert!(bootstrap.ready && !bootstrap.reason.contains("hunter2"));
+
+    patch(admin, API, json!({"data": {"host": "edited"}})).await;
+    restart_with(&mut plane, "logging.level=info").await;
+    let valid = MANIFEST.splitn(5, "---\n").last().unwrap();
+    write("large.yaml", "");
+    write(
+        "network.yaml",
+        &format!("{valid}---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: last}}}}"),
+    );
+    until_field(admin, "/api/v1/namespaces/default/configmaps/last", "/kind", "ConfigMap").await;
+    until_reason(&plane, "objects are reconciled").await;
+    assert_eq!(get(admin, API).await["data"]["host"], "edited");
+    write("network.yaml", &valid.replace("HOST", "PORT"));
+    until_field(admin, API, "/data/host", plane.port().to_string()).await;
+}

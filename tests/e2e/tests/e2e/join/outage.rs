@@ -1,0 +1,39 @@
+//! The outage guard with the real node controller. The nodes are fakes that never send a heartbeat.
+
+use serde_json::json;
+use test_harness::{ControlPlane, SMALLEST, client, eventually, with_slow_polling};
+
+use super::objects::{create, get, until_field};
+use super::{TIMEOUT, restart_with};
+
+const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_guard_holds_after_a_start_during_the_outage_and_then_ends() {
+    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &["--set=nodes.outageGuard=0s"]].concat()).await;
+    let admin = &client(&plane.kubeconfig()).await;
+    for name in ["a", "b"] {
+        let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+        create(admin, "/api/v1/nodes", json!({"metadata": {"name": name}, "status": status})).await;
+        // As in an old backup.
+        let spec = json!({"renewTime": "2026-01-01T00:00:00.000000Z", "leaseDurationSeconds": 40});
+        create(admin, LEASES, json!({"metadata": {"name": name}, "spec": spec})).await;
+    }
+    // The guard lasts longer than the node controller's grace period of 50 s.
+    restart_with(&mut plane, "nodes.outageGuard=80s").await;
+    let until_status = async |expected: &str| {
+        with_slow_polling(eventually(expected, 2 * TIMEOUT, async || {
+            let text = plane.command(&["status"]).await.1;
+            if text.contains(expected) { Ok(()) } else { Err(text) }
+        }))
+        .await;
+    };
+    until_status("Nodes: 2 unreachable. The outage guard keeps 2 ready").await;
+    until_status("Nodes: 2 unreachable. The outage guard is not").await;
+    assert_eq!(get(admin, "/api/v1/nodes/a").await["status"]["conditions"][0]["status"], "True");
+    for path in ["/api/v1/nodes/a", "/api/v1/nodes/b"] {
+        until_field(admin, path, "/status/conditions/0/status", "Unknown").await;
+    }
+    until_status("Node a is not ready").await;
+    until_status("Nodes: 2 unreachable").await;
+}
