@@ -25,6 +25,7 @@ const METHOD: &str = "## Method
 - The infrastructure provider is a fake. It starts a worker in namespaces of this host, loads its images
   and runs the bootstrap data with the real kubeadm. It configures the Pod network without a plugin's Pods.
 - In a cloud, add the time to create a load balancer, boot a machine and pull images.
+- The last step is polled once a second.
 - There is no baseline and no target.
 ";
 
@@ -54,8 +55,9 @@ async fn measure(management: &ManagementCluster) -> [f64; 4] {
     let api = ClusterApi::start(management).await;
     let started = Instant::now();
     let hosted = api.install(tenant, &[]).await;
-    let after = async |line| {
-        api.until(line).await;
+    // A wait that times out is followed by an equally long pause, which would be measured.
+    let after = async |line: &str| {
+        api.until(&format!("{line} --timeout=170s")).await;
         started.elapsed().as_secs_f64()
     };
     let steps = async {
@@ -64,7 +66,7 @@ async fn measure(management: &ManagementCluster) -> [f64; 4] {
         hosted.api.apply(1, &resolver()).await;
         let configured = after("wait machines --all --for=condition=BootstrapConfigReady").await;
         let joined = after("wait machines --all --for=jsonpath={.status.nodeRef.name}").await;
-        hosted.until("wait deployment/resolver --for=condition=Available --timeout=8s").await;
+        hosted.until("wait deployment/resolver --for=condition=Available --timeout=0").await;
         [initialized, configured, joined, started.elapsed().as_secs_f64()]
     };
     api.with_provider(&hosted, Box::pin(steps)).await

@@ -7,3 +7,4 @@ restore:
   serviceAccountAnnotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/restore"}
   caBundle: a certificate
   extraEnv: [{name: HTTPS_PROXY, value: "http://proxy.example.com:3128"}]
+clusterName: demo

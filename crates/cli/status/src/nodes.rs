@@ -18,7 +18,9 @@ pub(crate) fn summary(statuses: &[InstanceStatus]) -> String {
     {
         let guard = match (guarded, seconds_left.div_ceil(60)) {
             (0, _) => "The outage guard is not keeping them ready.".to_owned(),
-            (_, minutes) => format!("The outage guard keeps {guarded} ready for up to {minutes} more minutes."),
+            (_, minutes) => {
+                format!("The outage guard keeps {guarded} ready for up to {minutes} more minutes.")
+            }
         };
         return format!(
             "\nNodes: {unreachable} unreachable. {guard}\nCheck the load balancer, DNS name and network \

@@ -89,8 +89,10 @@ impl<'a> ClientBindings<'a> {
             let round = timeout(ROUND_TIMEOUT, self.round()).await;
             let round =
                 round.unwrap_or_else(|_| Err("the update of the kubeconfigs' bindings timed out".to_owned()));
-            self.support.warn(KUBECONFIGS_WARNING, round.as_ref().err().map_or("", String::as_str));
-            let Ok(Some((client, versions))) = round else {
+            // The main loop reports API servers that are starting or down.
+            let failure = round.as_ref().err().filter(|_| self.support.registry.document().is_responsive());
+            self.support.warn(KUBECONFIGS_WARNING, failure.map_or("", String::as_str));
+            let Ok((client, versions)) = round else {
                 let _elapsed = timeout(backoff.next_delay(), self.changed.notified()).await;
                 continue;
             };
@@ -107,21 +109,20 @@ impl<'a> ClientBindings<'a> {
         }
     }
 
-    /// Returns the resource versions at which both lists were correct, or `None` if the API servers
-    /// are down, which the main loop reports.
-    async fn round(&self) -> Result<Option<(Client, [String; 2])>, String> {
+    /// Returns the resource versions at which both lists were correct.
+    async fn round(&self) -> Result<(Client, [String; 2]), String> {
         let client =
             watching_client(&self.support.server, &self.support.identity).map_err(|it| error_chain(&it))?;
         let secrets = self.secrets.borrow().clone();
-        let Ok((mut plan, mut versions)) = self.plan(&client, &secrets).await else { return Ok(None) };
+        let unlisted = |error| failed("list the bindings of the kubeconfigs", error);
+        let (mut plan, mut versions) = self.plan(&client, &secrets).await.map_err(unlisted)?;
         let written = write(&client, &plan).await;
         if plan.first().is_some() {
             // A webhook or a finalizer can undo a write that succeeds.
-            let Ok(after) = self.plan(&client, &secrets).await else { return Ok(None) };
-            (plan, versions) = after;
+            (plan, versions) = self.plan(&client, &secrets).await.map_err(unlisted)?;
         }
         self.is_pending.set(*self.secrets.borrow() != secrets);
-        let Some(path) = plan.first() else { return Ok(Some((client, versions))) };
+        let Some(path) = plan.first() else { return Ok((client, versions)) };
         written?;
         Err(one_line(&format!(
             "a change to {path} had no effect; check its finalizers and the admission webhooks"

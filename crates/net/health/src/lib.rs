@@ -15,8 +15,8 @@ mod server;
 pub use client::{HealthClient, HealthClientError};
 pub use document::{
     ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, HIBERNATION_DETAIL, LAST_CRASH_DETAIL,
-    NodeCount, NodeOutage, NodesOnOldAuthority, RESTART_DETAIL, ReloadBehavior, RotationStatus, Signals, State,
-    StatusDocument,
+    NodeCount, NodeOutage, NodesOnOldAuthority, RESTART_DETAIL, ReloadBehavior, RotationStatus, Signals,
+    State, StatusDocument,
 };
 pub use registry::{MAX_READINESS_AGE, StatusRegistry};
 pub use server::{BindError, HealthServer};

@@ -29,7 +29,8 @@ pub fn limit_responses(client: kube::Client) -> kube::Client {
         async move {
             let is_streamed = request.extensions().get::<Streamed>().is_some();
             let response = client.send(request).await?;
-            let limit = if is_streamed && response.status().is_success() { usize::MAX } else { MAX_RESPONSE_BYTES };
+            let limit =
+                if is_streamed && response.status().is_success() { usize::MAX } else { MAX_RESPONSE_BYTES };
             Ok::<_, kube::Error>(response.map(|body| Limited::new(body, limit)))
         }
     };
@@ -45,7 +46,8 @@ pub fn kubernetes_client(
     server_name: Option<&str>,
     files: &TlsFiles,
 ) -> Result<kube::Client, TlsError> {
-    client(server, server_name, &files.authority, identity(files), Some(Duration::from_secs(5))).map(limit_responses)
+    client(server, server_name, &files.authority, identity(files), Some(Duration::from_secs(5)))
+        .map(limit_responses)
 }
 
 /// Like [`kubernetes_client`], but without a read timeout, so that a watch can be idle. Callers must

@@ -21,7 +21,9 @@ pub use etcd::{etcd_client, etcd_client_for_address, etcd_client_without_timeout
 pub use etcd_pages::EtcdPages;
 pub use files::{TlsError, TlsFiles, TlsMaterial};
 #[cfg(feature = "kubernetes")]
-pub use kubernetes::{Streamed, bearer_client, limit_responses, kube_cause, kubernetes_client, watching_client};
+pub use kubernetes::{
+    Streamed, bearer_client, kube_cause, kubernetes_client, limit_responses, watching_client,
+};
 pub use rustls_configuration::{
     client_configuration, http_client, http_client_for_address, install_provider, server_configuration,
     unverified_probe_client, verify_server,

@@ -58,7 +58,8 @@ impl Cluster {
             .allow_any_thread()
             .start()?;
         let read = kube::config::Kubeconfig::read_from(kubeconfig)?;
-        let configuration = kube::Config::from_custom_kubeconfig(read, &kube::config::KubeConfigOptions::default()).await?;
+        let configuration =
+            kube::Config::from_custom_kubeconfig(read, &kube::config::KubeConfigOptions::default()).await?;
         Ok(Self { client: configuration.try_into()?, _kwok: kwok, directory })
     }
 

@@ -3,9 +3,7 @@
 use anyhow::{Context as _, Error, Result, ensure};
 use base_names::Component;
 use hosted_tests::fault_plan::{Fault, SoakFault};
-use hosted_tests::{
-    HostedControlPlane, Load, WORKER_TIMEOUT, Workers, inject, kill_whole_container, node_of,
-};
+use hosted_tests::{Load, WORKER_TIMEOUT, Workers, inject, kill_whole_container, node_of};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use kube::api::{Api, Patch, PatchParams};
@@ -16,27 +14,24 @@ use tokio::time::{Duration, sleep};
 
 /// How long the large requests exist after the last one was created.
 const CSR_LIFETIME: Duration = Duration::from_secs(30);
-
-/// Chooses the node that dies, sparing single replicas if it can. The load runs on node 1.
-pub(super) async fn victim_node(plane: &HostedControlPlane<'_>) -> u8 {
-    let single =
-        [plane.pods_of(Component::ClusterBootstrap).await, plane.pods_of(Component::EtcdBackup).await];
-    if single.iter().flatten().any(|pod| node_of(pod) == 3) { 2 } else { 3 }
-}
+/// The node that dies. The load and the single replicas run on node 1.
+const VICTIM_NODE: u8 = 3;
 
 /// Returns when the fault is over.
-pub(super) async fn apply(workers: &Workers<'_>, load: &Load, node: u8, fault: SoakFault) -> Result<()> {
+pub(super) async fn apply(workers: &Workers<'_>, load: &Load, fault: SoakFault) -> Result<()> {
     let (plane, tenant) = (&workers.plane, workers.tenant);
     match fault {
         SoakFault::Survivable(fault) => inject(plane, tenant, load, fault).await,
-        SoakFault::NodeDead(duration) => inject(plane, tenant, load, Fault::NodeDead(node, duration)).await,
+        SoakFault::NodeDead(duration) => {
+            inject(plane, tenant, load, Fault::NodeDead(VICTIM_NODE, duration)).await;
+        }
         SoakFault::ContainerKilled(component) => {
             // Always the same replica, so that a leak has time to show in another one.
             let pod = plane
                 .pods_of(component)
                 .await
                 .into_iter()
-                .max_by_key(|pod| (node_of(pod) == node, pod.restarts));
+                .max_by_key(|pod| (node_of(pod) == VICTIM_NODE, pod.restarts));
             kill_whole_container(plane, &pod.context("the component has no Pod")?);
         }
         SoakFault::WorkersCutOff(duration) => {

@@ -65,6 +65,11 @@ fn values(backup: &Move) -> Vec<String> {
     values.push(
         "etcd.storage.size=1Gi,etcd.quota=512Mi,backup.baseInterval=10m,backup.verifyInterval=5m".to_owned(),
     );
+    // A leak shows only in a process that lives long, and node 1 never dies.
+    values.extend(
+        ["backup", "clusterBootstrap"]
+            .map(|it| format!(r"{it}.pod.nodeSelector.kubernetes\.io/hostname=node-1")),
+    );
     // The shortest lifetime that all profiles allow. The load keeps its admin certificate.
     let profiles = Profile::ALL.into_iter().filter(|profile| *profile != Profile::Administrator);
     values.extend(profiles.map(|profile| format!("certificateAuthority.lifetimes.{profile}=12m")));
@@ -84,11 +89,11 @@ async fn soak(arguments: &Arguments, results: &mut Results, csv: File) -> Result
     Box::pin(with_workers_of(&nodes.cluster, &tenant, &release, async |workers| {
         workers.join_all().await;
         create_secrets(workers.plane.hosted).await;
-        let (node, began) = (faults::victim_node(&workers.plane).await, Instant::now());
+        let began = Instant::now();
         let trials = async {
             for fault in soak_faults(arguments.seed).take_while(|_| began.elapsed() < arguments.duration) {
                 println!("{:.0?}: {fault:?}", began.elapsed());
-                let (report, checked) = Box::pin(trial(workers, node, fault)).await;
+                let (report, checked) = Box::pin(trial(workers, fault)).await;
                 println!(
                     "  {} requests failed, violations: {:?}, check: {checked:?}",
                     report.failed(),
@@ -111,9 +116,9 @@ async fn soak(arguments: &Arguments, results: &mut Results, csv: File) -> Result
 }
 
 /// Injects one fault under load, and waits until both clusters are healthy again.
-async fn trial(workers: &Workers<'_>, node: u8, fault: SoakFault) -> (Report, Result<()>) {
+async fn trial(workers: &Workers<'_>, fault: SoakFault) -> (Report, Result<()>) {
     let load = Load::start(workers.plane.cluster, 1, workers.plane.hosted).await;
-    let checked = Box::pin(faults::apply(workers, &load, node, fault)).await;
+    let checked = Box::pin(faults::apply(workers, &load, fault)).await;
     sleep(CALM).await;
     workers.plane.until_healthy(RECOVERY_TIMEOUT).await;
     workers.until_add_ons_ready().await;

@@ -114,6 +114,7 @@ fn changing_a_whole_section_rolls_only_its_component() -> Result<()> {
         "apiServer.service", "apiServer.externalAddresses", "apiServer.endpointAddresses", "apiServer.ingress",
         "apiServer.certSANs", "apiServer.serviceAccountIssuers", "apiServer.anonymousIssuerDiscovery",
         "apiServer.encryption.resources", "konnectivity.externalAddress", "backup.recipients",
+        "cloudControllerManager.serviceAccounts",
     ];
     for key in shared {
         changes.remove(key).context(key)?;

@@ -18,7 +18,10 @@ fn write_bundle(directory: &Path) {
     let root = directory.join("root");
     fs::create_dir_all(root.join("tmp")).unwrap();
     for name in ["server", "peer"] {
-        TestCa::new(name).issue(name, &["127.0.0.1"]).mount(&root.join(name));
+        fs::create_dir(root.join(name)).unwrap();
+        for (file, content) in TestCa::new(name).issue(name, &["127.0.0.1"]).0 {
+            base_fs::write_private(&root.join(name).join(file), content.as_bytes()).unwrap();
+        }
     }
     let replicas = json!([
         {"name": "db-0", "url": "https://127.0.0.1:2379", "peerURL": "https://127.0.0.1:2380", "health": "127.0.0.1:8686"},

@@ -49,7 +49,8 @@ async fn a_kubeconfig_has_only_its_roles_and_is_renewed_and_revoked() {
         until_access(cluster, &leaked, VIEW, false).await;
         println!("removed and rolled back");
 
-        cluster.release().change(&["--set=certificateAuthority.lifetimes.administrator=2m"]).await;
+        // Helm has erased the entry from the values of the revision that the rollback restored.
+        cluster.release().change(&[GRANTS, "--set=certificateAuthority.lifetimes.administrator=2m"]).await;
         cluster.release().until_ready(7, WORKER_TIMEOUT).await;
         cluster
             .tenant

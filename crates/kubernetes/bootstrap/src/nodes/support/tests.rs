@@ -43,7 +43,7 @@ async fn round_without(rejected: &'static str) -> (String, bool) {
             join: Advertised::new(Some(address.clone())),
             tunnel: Advertised::default(),
             release: None,
-        reserved_names: Vec::new(),
+            reserved_names: Vec::new(),
         };
         let mut known = Known { verified: Some(address), ..Known::default() };
         warning = support.round(&Reconciler::new(server, identity), &shared, &mut known).await.unwrap_err();
