@@ -128,7 +128,7 @@ pub(super) static SUITES: [Suite; 15] = [
     },
     Suite {
         name: "cgroup-v2",
-        help: "A node and an out-of-memory kill in an emulated machine. 30 min, needs root, Go and Debian",
+        help: "A node and an out-of-memory kill in an emulated machine. Slow, needs root, Go and Debian",
         needs: &[Root, Protoc, Images, Nodes, Need::Emulator],
         needs_go: true,
         run: cgroup_v2,

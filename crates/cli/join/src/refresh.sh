@@ -16,6 +16,9 @@ for file in $files; do
   if [ -e "$file" ]; then cp -Pp "$file" "$backup"; fi
 done
 restore() {
+  # Neither a failed step nor a second signal may leave the node without its credentials.
+  set +e
+  trap '' HUP INT TERM
   systemctl stop kubelet
   rm -f $files $bootstrap
   for file in $files; do

@@ -121,7 +121,7 @@ impl<'a> ClientBindings<'a> {
             // A webhook or a finalizer can undo a write that succeeds.
             (plan, versions) = self.plan(&client, &secrets).await.map_err(unlisted)?;
         }
-        self.is_pending.set(*self.secrets.borrow() != secrets);
+        self.is_pending.set(plan.revokes() || *self.secrets.borrow() != secrets);
         let Some(path) = plan.first() else { return Ok((client, versions)) };
         written?;
         Err(one_line(&format!(

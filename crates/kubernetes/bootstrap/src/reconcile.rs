@@ -28,6 +28,8 @@ use crate::events::Warning;
 const MAX_OBJECT_BYTES: usize = 2 * 1024 * 1024;
 /// The server-side apply field manager.
 pub(crate) const FIELD_MANAGER: &str = "pilothouse-cluster-bootstrap";
+/// The field manager of the operator's manifests.
+pub(crate) const MANIFESTS_MANAGER: &str = "pilothouse-manifests";
 /// A round that takes longer has failed.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -153,7 +155,7 @@ impl Reconciler {
         let live = bounded::get(client, &path, &fields(desired)).await?;
         if !desired.exists {
             self.reconciled.borrow_mut().remove(&path);
-            return match live.filter(|it| managers(it).any(|name| name == FIELD_MANAGER)) {
+            return match live.filter(may_delete) {
                 Some(live) => delete(client, &path, &live).await.map(|()| Outcome::Repaired),
                 None => Ok(Outcome::Unchanged),
             };
@@ -245,10 +247,17 @@ fn managers(live: &Projected) -> impl Iterator<Item = &Value> {
     entries.filter(|it| it["subresource"] != "status").map(|it| &it["manager"])
 }
 
+/// A manifest that replaces an add-on is applied only once, so a deleted object would not return.
+fn may_delete(live: &Projected) -> bool {
+    managers(live).any(|name| name == FIELD_MANAGER) && managers(live).all(|name| name != MANIFESTS_MANAGER)
+}
+
 /// Changes with the object, but not with the status of a workload.
 fn fingerprint(live: &Projected) -> String {
     let metadata = &live.value["metadata"];
-    let version = metadata.get("generation").unwrap_or(&metadata["resourceVersion"]);
+    // Other kinds can have a generation that never changes.
+    let is_workload = matches!(live.text("/kind"), "Deployment" | "DaemonSet");
+    let version = &metadata[if is_workload { "generation" } else { "resourceVersion" }];
     short_hash(&json!([metadata["uid"], version, metadata["labels"], metadata["annotations"]]).to_string())
 }
 
@@ -310,6 +319,26 @@ mod tests {
         }))
         .await;
         failure.into_inner().unwrap()
+    }
+
+    #[test]
+    fn an_object_that_a_manifest_has_replaced_is_not_deleted() {
+        let shared_with = |other: &str| {
+            let entries = json!([{"manager": FIELD_MANAGER}, {"manager": other}]);
+            Projected { value: json!({"metadata": {"managedFields": entries}}), is_complete: true }
+        };
+        assert!(may_delete(&shared_with("kubectl")));
+        assert!(!may_delete(&shared_with(MANIFESTS_MANAGER)));
+    }
+
+    #[test]
+    fn only_a_workload_is_compared_by_its_generation() {
+        let of = |kind: &str, version: &str| {
+            let value = json!({"kind": kind, "metadata": {"generation": 1, "resourceVersion": version}});
+            fingerprint(&Projected { value, is_complete: true })
+        };
+        assert_eq!(of("Deployment", "1"), of("Deployment", "2"));
+        assert_ne!(of("ConfigMap", "1"), of("ConfigMap", "2"));
     }
 
     #[tokio::test]

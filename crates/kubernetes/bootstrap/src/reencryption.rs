@@ -200,7 +200,12 @@ impl Reencryptor {
                     it.text("/metadata/name").to_owned(),
                 ));
             };
-            match query.page(client, &mut add).await {
+            let result = query.page(client, &mut add).await;
+            // An aggregated API server can send empty pages or errors forever.
+            if page.is_empty() && pass.continue_token.is_some() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            match result {
                 Ok(_) => pass.continue_token = query.parameters.continue_token,
                 // A token expires after five to ten minutes. The error has one for the rest of the list.
                 Err(kube::Error::Api(status)) if status.code == 410 && pass.continue_token.is_some() => {
@@ -209,7 +214,7 @@ impl Reencryptor {
                 }
                 // The tenant has deleted the CustomResourceDefinition. The scan of etcd finds what remains.
                 Err(kube::Error::Api(status)) if status.code == 404 && pass.listed > 0 => {
-                    pass.continue_token = None
+                    pass.continue_token = None;
                 }
                 Err(error) => return Err(self.failed(format!("the list of {}", resource.plural), error)),
             }

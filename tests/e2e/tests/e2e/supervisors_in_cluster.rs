@@ -358,9 +358,9 @@ fn etcd_rules() -> Vec<(&'static str, &'static str, &'static str, &'static [&'st
         ("", "configmaps", "demo-etcd-record", &["get", "create", "patch", "update"]),
         ("coordination.k8s.io", "leases", "demo-restart-etcd", &["get", "create", "patch", "update"]),
     ];
-    // Supervisors check whether the Pod of a surplus member is terminating.
+    // Supervisors check whether the Pod of a surplus member is terminating, and watch an absent one.
     let members = ["demo-etcd-0", "demo-etcd-1", "demo-etcd-2", "demo-etcd-3", "demo-etcd-4"];
-    rules.extend(members.map(|member| ("", "pods", member, ["get"].as_slice())));
+    rules.extend(members.map(|member| ("", "pods", member, ["get", "watch"].as_slice())));
     rules
 }
 

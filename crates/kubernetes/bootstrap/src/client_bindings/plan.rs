@@ -26,6 +26,8 @@ pub(super) struct Plan {
     pub(super) apply: BTreeMap<String, Value>,
     /// Bindings whose Secret has not been read. They stay, so that an outage revokes nothing.
     unknown: Vec<String>,
+    /// Whether a binding in `apply` exists with another subject.
+    has_old_subject: bool,
 }
 
 impl Plan {
@@ -60,11 +62,17 @@ impl Plan {
         // The role of a binding is immutable.
         match self.apply.get(&path).filter(|desired| desired["roleRef"] == live["roleRef"]) {
             Some(desired) if desired["subjects"] == live["subjects"] => drop(self.apply.remove(&path)),
+            Some(_) => self.has_old_subject = true,
             None if !self.unknown.contains(&path) && self.delete.len() < MAX_DELETIONS => {
-                self.delete.push(path)
+                self.delete.push(path);
             }
-            _ => {}
+            None => {}
         }
+    }
+
+    /// Returns whether a revoked kubeconfig still has a role.
+    pub(super) fn revokes(&self) -> bool {
+        self.has_old_subject || !self.delete.is_empty()
     }
 
     /// Returns the path of the first binding that must change.

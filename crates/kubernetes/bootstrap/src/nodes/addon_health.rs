@@ -26,7 +26,12 @@ pub(super) async fn check(client: &Client, list: &[Desired]) -> Result<String, S
         };
         let [ready, wanted] = counts.map(|it| live.value.pointer(it).and_then(Value::as_u64).unwrap_or(0));
         // A DaemonSet that selects no node is how network plugins turn kube-proxy off.
-        if ready < wanted || (wanted == 0 && desired.resource == Resource::Deployment) {
+        if wanted == 0 && desired.resource == Resource::DaemonSet && desired.name != "kube-proxy" {
+            problems.push(format!(
+                "{} runs on no node (check its node selector, affinity and tolerations)",
+                desired.name
+            ));
+        } else if ready < wanted || (wanted == 0 && desired.resource == Resource::Deployment) {
             let cause = match condition(&live, "ReplicaFailure", "True") {
                 Some(message) => Some(message),
                 None => first_cause(client, desired).await.map_err(failed)?,
@@ -41,7 +46,12 @@ pub(super) async fn check(client: &Client, list: &[Desired]) -> Result<String, S
 /// Reads one page of Pods, which is enough if most of them fail.
 async fn first_cause(client: &Client, workload: &Desired) -> kube::Result<Option<String>> {
     let app = workload.body["spec"]["selector"]["matchLabels"]["k8s-app"].as_str().unwrap_or_default();
-    let paths = ["metadata.name", "status.conditions", "status.containerStatuses.state.waiting"];
+    let paths = [
+        "metadata.name",
+        "status.conditions",
+        "status.initContainerStatuses.state.waiting",
+        "status.containerStatuses.state.waiting",
+    ];
     let (selection, mut cause) = (ListParams::default().labels(&format!("k8s-app={app}")), None);
     let mut query = Query::new(
         "/api/v1/namespaces/kube-system/pods",
@@ -53,7 +63,8 @@ async fn first_cause(client: &Client, workload: &Desired) -> kube::Result<Option
 }
 
 fn why_unready(pod: &Projected) -> Option<String> {
-    let waiting = pod.items("/status/containerStatuses").iter().find_map(|container| {
+    let init = pod.items("/status/initContainerStatuses");
+    let waiting = init.iter().chain(pod.items("/status/containerStatuses")).find_map(|container| {
         let waiting = &container["state"]["waiting"];
         Some(format!("{} {}", waiting["reason"].as_str()?, waiting["message"].as_str().unwrap_or_default()))
     });
@@ -67,4 +78,37 @@ fn condition(object: &Projected, kind: &str, status: &str) -> Option<String> {
     let found =
         object.items("/status/conditions").iter().find(|it| it["type"] == kind && it["status"] == status)?;
     Some(one_line(found["message"].as_str().unwrap_or_default()))
+}
+
+#[cfg(test)]
+mod tests {
+    use net_http::Request;
+    use serde_json::json;
+
+    use super::*;
+    use crate::fake_api_server::against;
+    use crate::reconcile::desired::{KUBE_SYSTEM, object};
+
+    #[tokio::test]
+    async fn only_kube_proxy_may_run_on_no_node() {
+        let answer = |_: &Request| (200, json!({"status": {"numberReady": 0, "desiredNumberScheduled": 0}}));
+        Box::pin(against(answer, async |_, client| {
+            let list = ["kube-proxy", "konnectivity-agent"]
+                .map(|name| object(Resource::DaemonSet, KUBE_SYSTEM, name, json!({})));
+            let message = check(&client, &list).await.unwrap();
+            assert!(message.starts_with("konnectivity-agent runs on no node"), "{message}");
+        }))
+        .await;
+    }
+
+    #[test]
+    fn a_failing_init_container_is_the_cause() {
+        let waiting = |reason: &str| json!([{"state": {"waiting": {"reason": reason}}}]);
+        let status = json!({
+            "initContainerStatuses": waiting("ImagePullBackOff"),
+            "containerStatuses": waiting("PodInitializing"),
+        });
+        let value = json!({"metadata": {"name": "a"}, "status": status});
+        assert_eq!(why_unready(&Projected { value, is_complete: true }).unwrap(), "Pod a: ImagePullBackOff");
+    }
 }

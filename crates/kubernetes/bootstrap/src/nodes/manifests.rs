@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::document::Header;
 use super::support::{MANIFESTS_WARNING, NodeSupport, Shared, first_of};
 use crate::bounded::{self, APPLY, Projection, failed, object_path, request};
+use crate::reconcile::MANIFESTS_MANAGER;
 use crate::reconcile::desired::short_hash;
 
 /// Where the chart mounts the ConfigMaps and Secrets.
@@ -31,7 +32,7 @@ const MOUNTS: &str = "/manifests";
 const RECORD: &str = "pilothouse-manifests";
 /// Enough for 5,000 objects.
 const MAX_RECORD_BYTES: usize = 256 * 1024;
-const APPLY_OPTIONS: &str = "?fieldManager=pilothouse-manifests&force=true&fieldValidation=Strict";
+const APPLY_OPTIONS: &str = "force=true&fieldValidation=Strict";
 /// The most that a ConfigMap or Secret can hold.
 const MAX_FILE_BYTES: usize = 1024 * 1024;
 /// How many problems the status shows.
@@ -179,8 +180,8 @@ async fn apply(client: &Client, file: &File, header: &Header, text: String) -> R
 }
 
 async fn send(client: &Client, path: &str, body: String) -> kube::Result<()> {
-    within(bounded::write(client, request(Method::PATCH, &format!("{path}{APPLY_OPTIONS}"), APPLY, body)?))
-        .await
+    let url = format!("{path}?fieldManager={MANIFESTS_MANAGER}&{APPLY_OPTIONS}");
+    within(bounded::write(client, request(Method::PATCH, &url, APPLY, body)?)).await
 }
 
 async fn within<T>(request: impl Future<Output = kube::Result<T>>) -> kube::Result<T> {

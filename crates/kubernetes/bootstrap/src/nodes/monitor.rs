@@ -64,8 +64,8 @@ impl<'a> NodeMonitor<'a> {
             };
             if let Err(message) = &passed {
                 self.support.warn(REQUESTS_WARNING, message);
-                // An outdated report could let a CA rotation continue.
-                self.support.registry.signal(|it| it.nodes_on_old_authority = None);
+                // An outdated report could let a CA rotation continue, or show dead nodes as ready.
+                self.support.registry.signal(|it| (it.nodes_on_old_authority, it.nodes) = (None, None));
                 // Nothing is watched now, so a joining node waits for the next pass.
                 pause = pause.min(MIN_PAUSE * 4);
             }

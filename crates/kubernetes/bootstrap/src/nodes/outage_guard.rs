@@ -80,7 +80,9 @@ impl Guard<'_> {
         let leases = list_leases(client).await?;
         let interval = if leases.len() < 2 { IDLE_INTERVAL } else { POLL_INTERVAL };
         self.planner.observe(leases, std::mem::replace(&mut self.observed, Instant::now()).elapsed());
-        let listed = self.refresh_nodes(client).await;
+        // A list of Nodes that outlasts the poll must not stop the renewals of a running guard.
+        let renews_first = self.is_guarding;
+        let mut listed = if renews_first { Ok(()) } else { self.refresh_nodes(client).await };
         let (outage, renewals) = self.planner.plan(&self.ready, self.support.settings.nodes.outage_guard.0);
         let nodes = outage.map_or(0, |it| it.guarded);
         match (std::mem::replace(&mut self.is_guarding, nodes > 0), nodes) {
@@ -96,6 +98,9 @@ impl Guard<'_> {
             writes.buffer_unordered(CONCURRENT_WRITES).fold(Ok(()), async |all, one| all.and(one)).await;
         if written.is_err() {
             self.planner.retry();
+        }
+        if renews_first {
+            listed = self.refresh_nodes(client).await;
         }
         written.and(listed).map(|()| interval)
     }

@@ -66,6 +66,11 @@ impl Planner {
             self.recovery_left.saturating_sub(elapsed)
         };
         let mut before = std::mem::take(&mut self.nodes);
+        // A restart while the kubelets reconnect must not abandon the late ones.
+        if before.is_empty() {
+            let guarded_for = leases.values().map(|it| it.guarded_for).max();
+            self.recovery_left = RECOVERY.min(guarded_for.unwrap_or_default());
+        }
         for (name, mut lease) in leases {
             let recorded = lease.guarded_for;
             let (unresponsive_for, since_renewal) = match before.remove(&name) {
@@ -192,6 +197,12 @@ mod tests {
         let kubelet =
             kubelet.prop_map(|(phase, clock_error, back)| Kubelet { phase, clock_error, cut: 100..back });
         prop::collection::vec(kubelet, 2..9)
+    }
+
+    #[test]
+    fn a_restart_during_the_recovery_still_covers_a_late_kubelet() {
+        let all = [300, 300, 380].map(|back| Kubelet { phase: 0, clock_error: 0, cut: 100..back });
+        assert_eq!(simulate(&all, 305), (vec![None; 3], None));
     }
 
     proptest! {
