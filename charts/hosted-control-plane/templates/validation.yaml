@@ -31,6 +31,13 @@
 {{- range $key, $fields := dict "nodes.kubeletConfiguration" .Values.nodes.kubeletConfiguration "addons.kubeProxy.configuration" .Values.addons.kubeProxy.configuration }}
 {{- $errors = concat $errors (include "pilothouse.fieldTypeErrors" (list $fields (get $types $key) $key $.Values.allowUntestedKubernetes) | fromYamlArray) }}
 {{- end }}
+{{- range $key, $reserved := pick (.Values.nodes.kubeletConfiguration | default dict) "kubeReserved" "systemReserved" }}
+{{- range $resource, $amount := kindIs "map" $reserved | ternary $reserved dict }}
+{{- if and (kindIs "string" $amount) (not (regexMatch `^[0-9]*\.?[0-9]+([numkMGTPE]|[KMGTPE]i|[eE][-+]?[0-9]+)?$` $amount)) }}
+{{- $errors = append $errors (printf "nodes.kubeletConfiguration.%s.%s is not a quantity. Use a value such as 500m or 1Gi." $key $resource) }}
+{{- end }}
+{{- end }}
+{{- end }}
 
 {{- /* Extra arguments and environment variables. */}}
 {{- $errors = concat $errors (include "pilothouse.extraSettingErrors" . | fromYamlArray) }}

@@ -184,3 +184,8 @@ tests:
       nodes.servingCertificates.allowedCIDRs: [10.0.0.1/24, "2001:db8::/64"]
       restore: {url: "az://backups/demo", identitySecret: age, credentialsSecret: azure, time: "2026-12-24T18:30:00.5+01:00"}
     asserts: [{notFailedTemplate: {}}]
+  - it: rejects a reserved amount that is not a quantity
+    set:
+      nodes.kubeletConfiguration.kubeReserved.memory: 1GB
+    asserts:
+      - failedTemplate: {errorPattern: kubeReserved.memory is not a quantity}
