@@ -161,11 +161,11 @@ addons:
     replicas: 3
     corefile: ". { whoami }"
     pod: &scheduling
-      nodeSelector: {node-role.kubernetes.io/system: ""}
+      nodeSelector: {system: ""}
       tolerations: [{operator: Exists}]
       affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: zone}]}}
   kubeProxy: {enabled: false, image: *image, resources: *resources, configuration: {mode: nftables}, pod: *scheduling}
-  apiServerProxy: {nodeAddress: 240.0.0.2, image: *image, resources: *resources}
+  apiServerProxy: {externalAddress: pods.example.com, nodeAddress: 240.0.0.2, image: *image, resources: *resources}
   konnectivityAgent: {enabled: false, pod: *scheduling, image: *image, resources: *resources}
 backup:
   url: gs://backups/harbor

@@ -106,6 +106,8 @@ fn every_mutable_value_reaches_a_process_or_applies_only_to_pods() -> Result<()>
     leaves("", &json!(scenario), &mut lost);
     lost.retain(|(key, value)| !settings.iter().any(|it| it.get(key) == Some(value)));
     lost.retain(|(key, _)| !TRANSLATED.iter().any(|it| key.contains(it)));
+    // A section is empty if all its keys apply only to Pods.
+    lost.retain(|(_, value)| *value != json!({}));
     assert_eq!(lost, []);
     Ok(())
 }
