@@ -165,7 +165,11 @@ addons:
       tolerations: [{operator: Exists}]
       affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: zone}]}}
   kubeProxy: {enabled: false, image: *image, resources: *resources, configuration: {mode: nftables}, pod: *scheduling}
-  apiServerProxy: {externalAddress: pods.example.com, nodeAddress: 240.0.0.2, image: *image, resources: *resources}
+  apiServerProxy:
+    externalAddress: pods.example.com
+    nodeAddress: 240.0.0.2
+    image: *image
+    resources: {requests: {cpu: 30m, memory: 40Mi}, limits: {memory: 700Mi}}
   konnectivityAgent: {enabled: false, pod: *scheduling, image: *image, resources: *resources}
 backup:
   url: gs://backups/harbor
