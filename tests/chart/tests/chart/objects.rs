@@ -176,7 +176,16 @@ fn immutable(rendered: &Rendered) -> Vec<(String, Value)> {
 #[test]
 fn upgrade_changes_no_immutable_field() -> Result<()> {
     // The optional objects exist before the upgrade too, so that every object is compared.
-    let before = Rendered::of(CHART, &[], &[CLOUD, BACKUP, r#"hibernation.after="1h""#])?;
+    let optional = [
+        CLOUD,
+        BACKUP,
+        r#"hibernation.after="1h""#,
+        "apiServer.ingress.enabled=true",
+        r#"apiServer.externalAddresses=["api.example.com"]"#,
+        r#"konnectivity.externalAddress="tunnel.example.com""#,
+        r#"addons.apiServerProxy.externalAddress="pods.example.com""#,
+    ];
+    let before = Rendered::of(CHART, &[], &optional)?;
     let after = ChartCopies::new()?.render_with_version(
         CHART,
         "9.9.9",
