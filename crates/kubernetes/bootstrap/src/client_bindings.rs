@@ -6,7 +6,6 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use base_names::ReleaseObjects;
-use base_telemetry::error_chain;
 use base_wait::Backoff;
 use futures_util::future::join_all;
 use http::Method;
@@ -14,7 +13,6 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
 use kube::api::{ListParams, WatchParams};
 use net_management_api::{Followed, ManagementApi, follow};
-use net_tls::watching_client;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -111,8 +109,7 @@ impl<'a> ClientBindings<'a> {
 
     /// Returns the resource versions at which both lists were correct.
     async fn round(&self) -> Result<(Client, [String; 2]), String> {
-        let client =
-            watching_client(&self.support.server, &self.support.identity).map_err(|it| error_chain(&it))?;
+        let client = self.support.watching_client()?;
         let secrets = self.secrets.borrow().clone();
         let unlisted = |error| failed("list the bindings of the kubeconfigs", error);
         let (mut plan, mut versions) = self.plan(&client, &secrets).await.map_err(unlisted)?;

@@ -282,7 +282,7 @@ impl NodeSupport {
     }
 
     /// Returns a client without a read timeout.
-    pub(super) fn watching_client(&self) -> Result<kube::Client, String> {
+    pub(crate) fn watching_client(&self) -> Result<kube::Client, String> {
         net_tls::watching_client(&self.server, &self.identity).map_err(|error| error_chain(&error))
     }
 
