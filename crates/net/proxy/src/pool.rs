@@ -14,10 +14,10 @@ const NEXT_LEADER_TIMEOUT: Duration = Duration::from_millis(3500);
 /// exists. All backends are probed at the same time.
 const LEADER_PROBE_WAIT: Duration = Duration::from_millis(150);
 
-/// How long a leader needs to transfer leadership and exit after its clients' proxies have closed
-/// their connections, which they do at about the same time. etcd's log shows 0.1s. The rest is
-/// margin for busy CPUs.
-const LEADER_TRANSFER_TIME: Duration = Duration::from_millis(600);
+/// How long to wait for a terminating leader to transfer leadership, from the start of the probe that
+/// failed. The transfer follows 0.1 s after the last watch has closed, and drops forwarded writes.
+/// The slowest of our clients is the backup, which closes its watch within 2 s.
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of probing a backend.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,12 +94,17 @@ pub(crate) struct Pool {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Leaderless {
     since: Duration,
+    /// The earliest end if the old leader turns out to be alive.
+    transfer_deadline: Duration,
     until: Duration,
 }
 
 impl Leaderless {
-    fn at(now: Duration) -> Self {
-        Self { since: now, until: now + NEXT_LEADER_TIMEOUT }
+    /// A probe that timed out has already used up part of the wait for a transfer. An unreachable
+    /// leader therefore delays no client beyond the moment when its connections are closed.
+    fn new(probed_at: Duration, now: Duration) -> Self {
+        let transfer_deadline = probed_at + LEADER_TRANSFER_TIMEOUT;
+        Self { since: now, transfer_deadline, until: now + NEXT_LEADER_TIMEOUT }
     }
 }
 
@@ -129,7 +134,7 @@ impl Pool {
         self.known =
             addresses.into_iter().map(|address| (address, before.remove(&address).flatten())).collect();
         if led && self.leader().is_none() {
-            self.leaderless = Some(Leaderless::at(now));
+            self.leaderless = Some(Leaderless::new(now, now));
         }
         self.track_outage(now);
     }
@@ -168,16 +173,12 @@ impl Pool {
         if self.leader().is_some() {
             self.leaderless = None;
         } else if led {
-            self.leaderless = Some(Leaderless::at(now));
+            self.leaderless = Some(Leaderless::new(probed_at, now));
         } else if let Some(wait) = &mut self.leaderless
             && serves
             && probed_at >= wait.since
         {
-            let transfer_time = self
-                .disconnect_after
-                .terminating
-                .map_or(Duration::ZERO, |quiet| quiet + LEADER_TRANSFER_TIME);
-            wait.until = wait.until.min(now + LEADER_PROBE_WAIT + transfer_time);
+            wait.until = wait.until.min(wait.transfer_deadline.max(now + LEADER_PROBE_WAIT));
         }
         self.track_outage(now);
         !same_kind

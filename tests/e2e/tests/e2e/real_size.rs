@@ -6,7 +6,6 @@ use std::time::Duration;
 use etcd_client::{Client, CompactionOptions, DeleteOptions};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{Api, PostParams};
-use net_tls::TlsFiles;
 use serde_json::json;
 use test_harness::{
     ControlPlane, Instance, SMALLEST, client, create_namespace, eventually, fill_etcd, memory_mib,
@@ -29,17 +28,6 @@ const ARGUMENTS: [&str; 5] = [
     // has values of 256 KiB, so 20 of them are as large as a default batch of objects.
     "--set=etcd.extraArgs={--snapshot-count=100,--snapshot-catchup-entries=50,--compaction-batch-limit=20}",
 ];
-
-async fn etcd_client(plane: &ControlPlane) -> Client {
-    let runtime = plane.state_directory().join("instances/etcd-0/runtime");
-    let files = TlsFiles {
-        authority: runtime.join("trust/etcd.crt"),
-        certificate: runtime.join("certificates/etcd-member-client/tls.crt"),
-        key: runtime.join("certificates/etcd-member-client/tls.key"),
-    };
-    let url = plane.instance("etcd-0").await.child_flag("advertise-client-urls").unwrap();
-    net_tls::etcd_client_without_timeout(&[url], &files).await.unwrap()
-}
 
 /// A ConfigMap as kube-apiserver stores it. Writing these to etcd is far faster than the API.
 fn stored_object(number: usize) -> (String, Vec<u8>) {
@@ -70,7 +58,7 @@ async fn a_large_database_is_defragmented_without_disruption() {
     let plane = ControlPlane::ready(&ARGUMENTS).await;
     let admin = client(&plane.kubeconfig()).await;
     create_namespace(&admin, NAMESPACE).await;
-    let mut etcd = etcd_client(&plane).await;
+    let mut etcd = crate::etcd_leader::connect(&plane, &plane.instance("etcd-0").await).await;
     print_memory(&plane, &mut etcd, "empty").await;
     let mut stored = 0;
     for objects in [10_000, 50_000] {

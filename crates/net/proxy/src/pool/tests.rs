@@ -118,7 +118,7 @@ fn the_wait_for_the_next_leader_ends_if_the_old_one_is_alive() {
     pool.found([address(1), address(2)], seconds(0));
     pool.record_probe(address(1), BackendState::Serving, seconds(0), seconds(0));
     pool.record_probe(address(2), BackendState::Leader, seconds(0), seconds(0));
-    pool.record_probe(address(2), not_serving(), seconds(2), seconds(3));
+    pool.record_probe(address(2), not_serving(), seconds(0), seconds(3));
     pool.record_probe(address(1), BackendState::Serving, seconds(2), seconds(3));
     assert_eq!(
         pool.routing(seconds(3)).preference,
@@ -136,17 +136,13 @@ fn the_wait_for_the_next_leader_ends_if_the_old_one_is_alive() {
 
 #[test]
 fn a_terminating_leader_gets_time_to_transfer_leadership() {
-    let quiet = Duration::from_millis(250);
-    let mut pool = Pool::new(DisconnectAfter { terminating: Some(quiet), ..DISCONNECT });
+    let mut pool = Pool::new(DISCONNECT);
     pool.found([address(1), address(2)], seconds(0));
     pool.record_probe(address(2), BackendState::Leader, seconds(0), seconds(0));
     pool.record_probe(address(2), unresponsive(), seconds(1), seconds(1));
     pool.record_probe(address(1), BackendState::Serving, seconds(1), seconds(1));
-    assert_eq!(pool.routing(seconds(1) + LEADER_PROBE_WAIT + quiet).preference, Preference::NextLeader);
-    assert_eq!(
-        pool.routing(seconds(1) + LEADER_PROBE_WAIT + quiet + LEADER_TRANSFER_TIME).preference,
-        Preference::Any
-    );
+    assert_eq!(pool.routing(Duration::from_millis(3900)).preference, Preference::NextLeader);
+    assert_eq!(pool.routing(seconds(4)).preference, Preference::Any);
     pool.record_probe(address(1), BackendState::Leader, seconds(2), seconds(2));
     assert_eq!(pool.routing(seconds(2)).preference, Preference::Leader(address(1)));
 }
