@@ -37,8 +37,6 @@ pub struct EtcdFlags {
     /// Database size in bytes at which the member rejects writes. `None` is etcd's default of 2
     /// GiB.
     pub quota_backend_bytes: Option<u64>,
-    /// Whether idle watches get fewer progress notifications.
-    pub low_power: bool,
 }
 
 /// Whether a member without data bootstraps a cluster or joins one.
@@ -164,9 +162,9 @@ pub fn etcd(flags: &EtcdFlags, user: &[String]) -> Result<Vec<String>, ArgumentE
         .file("peer-key-file", &flags.peer_tls.key)
         .set("peer-skip-client-san-verification", true)
         .set("tls-min-version", "TLS1.2")
-        // These notifications keep the API server's watch cache current. kubeadm uses 5 s. The
-        // interval must be well below that of compactions, which is 5 minutes.
-        .set("watch-progress-notify-interval", if flags.low_power { "60s" } else { "5s" })
+        // These notifications keep the API server's watch cache current. The interval must be well
+        // below the 5 minutes between compactions. kubeadm's 5 s cost a tenth of the idle CPU (ADR 67).
+        .set("watch-progress-notify-interval", "60s")
         // The leader compares the members' compaction hashes once a minute (ADR 5).
         .set("feature-gates", "CompactHashCheck=true")
         .set("logger", "zap")

@@ -108,7 +108,6 @@ fn etcd_bootstrapping_and_joining() {
         client_tls: server("etcd-server", "etcd"),
         peer_tls: server("etcd-peer", "etcd-peer"),
         quota_backend_bytes: None,
-        low_power: false,
     };
     insta::assert_snapshot!("etcd-new", supervisor_flags::etcd(&flags, &[]).unwrap().join("\n"));
     flags.initial_cluster_state = InitialClusterState::Existing;

@@ -145,7 +145,6 @@ async fn etcd_accepts_the_generated_arguments() {
         client_tls: server(),
         peer_tls: server(),
         quota_backend_bytes: Some(8 << 30),
-        low_power: false,
     };
     let argv = supervisor_flags::etcd(&flags, &[]).unwrap();
     let answer = binary("etcd").run_version(&argv, &Silent).await.unwrap();

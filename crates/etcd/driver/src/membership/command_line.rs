@@ -95,7 +95,6 @@ impl Start {
             client_tls: tls(Profile::EtcdServer, Authority::Etcd),
             peer_tls: tls(Profile::EtcdPeer, Authority::EtcdPeer),
             quota_backend_bytes: Some(member.config.etcd.quota.0),
-            low_power: member.config.low_power,
         }
     }
 
