@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use net_health::{HealthClient, StatusRegistry};
 use supervisor_lifecycle::Health;
-use supervisor_probes::health::{API_SERVER_READYZ, HealthProbe, HealthResponse};
+use supervisor_probes::health::{HealthProbe, HealthResponse};
 use supervisor_runtime::{Context, Replicas};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -60,7 +60,7 @@ impl Probes {
     ) -> Self {
         Self {
             livez: probe(format!("{base}/livez?exclude=etcd")),
-            readyz: probe(format!("{base}{API_SERVER_READYZ}")),
+            readyz: probe(format!("{base}/readyz")),
             livez_passed: Cell::new(None),
             readiness: RefCell::default(),
             began: Instant::now(),

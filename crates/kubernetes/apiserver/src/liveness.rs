@@ -1,7 +1,7 @@
 //! Derives liveness from kube-apiserver's /livez. Checks that depend on etcd are ignored: a restart
 //! would not repair etcd, and all API servers would restart together. No I/O.
 
-use supervisor_probes::health::{HealthResponse, is_etcd_check};
+use supervisor_probes::health::HealthResponse;
 
 /// Returns whether the API server itself is alive. Post-start hooks are ignored, because a hook
 /// that etcd blocks terminates the process after 30 s anyway.
@@ -21,6 +21,11 @@ pub(crate) fn alive(response: &HealthResponse) -> Result<(), String> {
 
 fn waits_for_etcd(check: &str) -> bool {
     is_etcd_check(check) || check.starts_with("poststarthook/")
+}
+
+/// Returns whether a check tests only etcd.
+pub(crate) fn is_etcd_check(check: &str) -> bool {
+    check == "etcd" || check.starts_with("etcd-")
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use supervisor_probes::health::HealthResponse;
 
+use crate::liveness::is_etcd_check;
+
 /// Time a ready API server stays ready without etcd. An election takes one to two seconds, or 4.5 s
 /// if the leader froze with its connections open. If only this API server has lost etcd, its
 /// clients fail for this long.
@@ -81,7 +83,7 @@ impl Readiness {
                 *self = Self { failure: None, ..Self::default() };
                 return Verdict::Ready;
             }
-            Some(response) if self.failure.is_none() && response.only_etcd_fails() => {
+            Some(response) if self.failure.is_none() && only_etcd_fails(&response) => {
                 self.etcd_failure = Some(response.to_string());
             }
             Some(response) => self.failure = Some(response.to_string()),
@@ -106,6 +108,10 @@ impl Readiness {
             }
         }
     }
+}
+
+fn only_etcd_fails(response: &HealthResponse) -> bool {
+    matches!(response, HealthResponse::Failing(checks) if checks.iter().all(|check| is_etcd_check(check)))
 }
 
 #[cfg(test)]

@@ -97,11 +97,8 @@ fn backend_state(
         (HealthResponse::TimedOut | HealthResponse::Unreachable(_) | HealthResponse::Other(401), _) => {
             BackendState::Unresponsive(why)
         }
-        // The same holds for a server whose etcd check times out. kube-apiserver limits the rate of that
-        // check, so most callers get its last result at once.
-        (HealthResponse::Failing(_), _) if is_late || response.only_etcd_fails() => {
-            BackendState::Unresponsive(why)
-        }
+        // The same holds for a server whose etcd checks time out.
+        (HealthResponse::Failing(_), _) if is_late => BackendState::Unresponsive(why),
         (HealthResponse::Failing(_) | HealthResponse::Other(_), _) => BackendState::NotServing(why),
     }
 }
@@ -118,7 +115,6 @@ mod tests {
         let of = |status, body, is_late| backend_state(&HealthResponse::parse(status, body), is_late, None);
         assert_eq!(of(401, "", false), BackendState::Unresponsive("HTTP 401".to_owned()));
         assert!(matches!(of(500, "[-]etcd failed: reason withheld", true), BackendState::Unresponsive(_)));
-        assert!(matches!(of(500, "[-]etcd-readiness failed", false), BackendState::Unresponsive(_)));
         assert!(matches!(of(429, "", false), BackendState::NotServing(_)));
         assert!(matches!(of(500, "[-]shutdown failed: reason withheld", false), BackendState::NotServing(_)));
         assert_eq!(of(200, "ok", true), BackendState::Serving);

@@ -10,16 +10,12 @@ use net_tls::{CachedClient, TlsFiles, http_client, unverified_probe_client};
 use reqwest::RequestBuilder;
 use tokio_util::task::AbortOnDropHandle;
 
-pub use response::{HealthResponse, is_etcd_check};
+pub use response::HealthResponse;
 
 use crate::api_servers::ApiServer;
 
 /// The default liveness timeout. Any earlier response shows that the child is slow and not hung.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The path that is polled for an API server's readiness. The checks `etcd` and `etcd-readiness` make
-/// the same read, each up to once per second, so one of them is enough.
-pub const API_SERVER_READYZ: &str = "/readyz?exclude=etcd";
 
 /// One HTTPS health endpoint. At most one request is in flight.
 #[derive(Debug)]
@@ -75,7 +71,7 @@ impl HealthProbe {
     /// Returns a probe of `server`'s /readyz with a client certificate and a request `timeout`.
     #[must_use]
     pub fn as_client(server: ApiServer, files: TlsFiles, timeout: Duration) -> Self {
-        Self::of(format!("{}{API_SERVER_READYZ}", server.url()), Caller::Client { files, server, timeout })
+        Self::of(format!("{}/readyz", server.url()), Caller::Client { files, server, timeout })
     }
 
     fn of(url: String, caller: Caller) -> Self {

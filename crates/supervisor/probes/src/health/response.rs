@@ -20,12 +20,6 @@ pub enum HealthResponse {
 /// Number of failed checks that a status message names.
 const MAX_LISTED_CHECKS: usize = 6;
 
-/// Returns whether an API server's check tests only etcd.
-#[must_use]
-pub fn is_etcd_check(check: &str) -> bool {
-    check == "etcd" || check.starts_with("etcd-")
-}
-
 impl HealthResponse {
     /// Parses a response. Failed checks are lines of the form `[-]name failed: ...`, with or
     /// without `?verbose`.
@@ -40,12 +34,6 @@ impl HealthResponse {
             .map(|line| line.split_once(" failed").map_or(line, |(name, _)| name).to_owned())
             .collect();
         if failed.is_empty() { Self::Other(status) } else { Self::Failing(failed) }
-    }
-
-    /// Returns whether an API server would be healthy if it could reach etcd.
-    #[must_use]
-    pub fn only_etcd_fails(&self) -> bool {
-        matches!(self, Self::Failing(checks) if checks.iter().all(|check| is_etcd_check(check)))
     }
 
     /// Returns whether RBAC or flow control rejected the request before any check ran. The hosted
