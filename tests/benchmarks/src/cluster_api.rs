@@ -26,7 +26,7 @@ const METHOD: &str = "## Method
   and runs the bootstrap data with the real kubeadm. It configures the Pod network without a plugin's Pods.
 - In a cloud, add the time to create a load balancer, boot a machine and pull images.
 - The last step is polled once a second.
-- There is no baseline and no target.
+- There is no baseline.
 ";
 
 /// Runs the benchmark and returns its page.

@@ -23,7 +23,6 @@ const METHOD: &str = "## Method
   take turns, and lead to the same API server.
 - The direct path is a node port. The second path is the API's host name on Traefik, as kubelets use
   it. The third path is the `kubernetes` Service with `addons.apiServerProxy`.
-- The target for the third path is 1.5 times the direct p50.
 - All machines share one host, so the network adds almost no delay. In a real network, a new
   connection through the proxy takes one more round trip for the outer TLS handshake.
 ";

@@ -186,7 +186,7 @@ fn render(results: &Results, rounds: u32) -> Page {
 Machine: {machine}.
 
 {table}
-A move interrupts writes for **{ratio} times** the time of a plain install. The target is at most 2.
+A move interrupts writes for **{ratio} times** the time of a plain install.
 All {writes} writes that were acknowledged while `pilothouse fence` ran exist after the move.
 
 ## Method

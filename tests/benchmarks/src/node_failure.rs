@@ -27,7 +27,7 @@ const METHOD: &str = "## Method
   Gateway is Traefik with TLS passthrough.
 - Without eviction (`certificateAuthority.evictUnreachablePods=false`), the Pod stays in the Service
   until Kubernetes notices the dead node, with its default grace period of 50 s.
-- Each row is one run. The target for new connections is 0.15 times the failures without eviction.
+- Each row is one run.
 
 [ADR 56](../decisions/0056-recover-from-a-dead-management-node.md) explains the results.
 ";

@@ -47,6 +47,12 @@ impl Sample {
         sorted.get(rank.max(1) - 1).copied().unwrap_or(f64::NAN)
     }
 
+    /// Formats the median, and the range if the measurements differ.
+    pub(crate) fn summary(&self, decimals: usize) -> String {
+        let [median, min, max] = [self.median(), self.min(), self.max()].map(|it| format!("{it:.decimals$}"));
+        if min == max { median } else { format!("{median} ({min} to {max})") }
+    }
+
     pub(crate) fn min(&self) -> f64 {
         self.0.iter().copied().fold(f64::INFINITY, f64::min)
     }

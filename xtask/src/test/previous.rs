@@ -11,9 +11,9 @@ use crate::products::TEST_PROFILE;
 use crate::{checkout, program};
 
 /// Set this to the commit of each new release.
-const COMMIT: &str = "a4e3b3812972588db211b96c42df2f5ee20651bb";
-/// Replaces that commit's version as the image tag, because this tree may have the same version.
-const TAG: &str = "0.0.0-previous";
+const COMMIT: &str = "05e95b9e529a605f1b5855dd18fac7ec9310e4cf";
+/// Replaces that commit's version, because this tree may have the same one.
+const VERSION: &str = "0.0.0-previous";
 
 /// Returns a cached directory with `bin`, `images` and `chart`.
 pub(super) fn ensure() -> Result<PathBuf> {
@@ -53,11 +53,12 @@ fn build(work: &Path, time: &str) -> Result<PathBuf> {
     fs::create_dir_all(result.join("bin"))?;
     program::run(program::program("git").args(["archive", "--output"]).arg(&archive).arg(COMMIT))?;
     program::run(program::program("tar").current_dir(&source).arg("-xf").arg(&archive))?;
+    set_version(&source)?;
 
     let mut images = program::cargo();
     // In a shared target directory, cargo would take this tree's newer artifacts for up to date.
     images.current_dir(&source).env("CARGO_TARGET_DIR", &target).env("SOURCE_DATE_EPOCH", time);
-    images.args(["--locked", "xtask", "images", "--profile", TEST_PROFILE, "--tag", TAG, "--output"]);
+    images.args(["--locked", "xtask", "images", "--profile", TEST_PROFILE, "--output"]);
     program::run(images.arg(result.join("images")))?;
     fs::remove_dir_all(result.join("images/context"))?;
     for entry in fs::read_dir(target.join(Architecture::host()?.target()).join(TEST_PROFILE))? {
@@ -69,9 +70,18 @@ fn build(work: &Path, time: &str) -> Result<PathBuf> {
     }
 
     fs::rename(source.join("charts/hosted-control-plane"), result.join("chart"))?;
-    let retag = format!("s/^appVersion:.*/appVersion: {TAG}/");
-    program::run(program::program("sed").args(["-i", &retag]).arg(result.join("chart/Chart.yaml")))?;
     Ok(result)
+}
+
+fn set_version(source: &Path) -> Result<()> {
+    for (file, script) in [
+        ("Cargo.toml", format!("s/^version = .*/version = \"{VERSION}\"/")),
+        ("charts/hosted-control-plane/Chart.yaml", format!("s/^appVersion:.*/appVersion: {VERSION}/")),
+    ] {
+        program::run(program::program("sed").current_dir(source).args(["-i", &script, file]))?;
+    }
+    // This leaves the versions of all dependencies as they are.
+    program::run(program::cargo().current_dir(source).args(["update", "--quiet", "--workspace"]))
 }
 
 #[cfg(test)]

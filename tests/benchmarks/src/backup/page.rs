@@ -25,14 +25,14 @@ Machine: {machine}.
 Results are the median (minimum to maximum) of {rounds} interleaved rounds. The store is MinIO on
 loopback. It shares the CPUs and the disk with the control plane, and it adds no network latency.
 
-| Measurement | Result | Target |
-|---|---|---|
-| RPO at the median | {rpo_median} | |
-| RPO at p99 | {rpo_p99} | at most 5 s |
-| p99 write latency without a backup | {without} | |
-| p99 write latency with a backup | {with} | |
-| Change of the p99 write latency | {added:+.1} % | at most 5 % |
-| Uploads of an idle control plane, over {idle_time} s | {idle:.1} per minute | at most 2 |
+| Measurement | Result |
+|---|---|
+| RPO at the median | {rpo_median} |
+| RPO at p99 | {rpo_p99} |
+| p99 write latency without a backup | {without} |
+| p99 write latency with a backup | {with} |
+| Change of the p99 write latency | {added:+.1} % |
+| Uploads of an idle control plane, over {idle_time} s | {idle:.1} per minute |
 
 ## Method
 

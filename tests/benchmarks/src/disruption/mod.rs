@@ -3,6 +3,7 @@
 mod actions;
 mod change;
 mod elections;
+mod headline;
 mod installation;
 mod measurement;
 mod page;

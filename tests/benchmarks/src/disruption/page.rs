@@ -108,7 +108,8 @@ pub(crate) fn render(results: &Results, options: &LoadOptions) -> Page {
             write!(text, "Pilothouse was installed with `--set {}`.\n\n", options.set.join(","));
     }
     text.push_str(METHOD);
-    Page { name: "disruption.md", markdown: text, plots: vec![("disruption.svg", plot(results))] }
+    let plots = vec![("disruption.svg", plot(results)), ("headline.svg", super::headline::plot(results))];
+    Page { name: "disruption.md", markdown: text, plots }
 }
 
 /// Lists the dates, machines, repetitions and notes, each with the changes that it applies to.
@@ -155,7 +156,7 @@ impl Table {
             for &(_, decimals, value) in self.columns {
                 let [plain, supervised] =
                     [Kind::Baseline, Kind::Pilothouse].map(|kind| match run.measured.get(&kind) {
-                        Some(rounds) => summary(&Sample(rounds.iter().map(value).collect()), decimals),
+                        Some(rounds) => Sample(rounds.iter().map(value).collect()).summary(decimals),
                         None => "n/a".to_owned(),
                     });
                 let _infallible = write!(text, " {plain} / {supervised} |");
@@ -164,13 +165,6 @@ impl Table {
         }
         text.push_str(if omitted { "\nThese values are 0 for all other changes.\n\n" } else { "\n" });
     }
-}
-
-/// Formats the median, and the range if the rounds differ.
-fn summary(sample: &Sample, decimals: usize) -> String {
-    let text = |value: f64| format!("{value:.decimals$}");
-    let (median, min, max) = (text(sample.median()), text(sample.min()), text(sample.max()));
-    if min == max { median } else { format!("{median} ({min} to {max})") }
 }
 
 /// Lists the failed requests by error, summed over all rounds and operations.

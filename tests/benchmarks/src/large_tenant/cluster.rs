@@ -111,6 +111,13 @@ impl Cluster {
         .await
     }
 
+    /// Counts the Pods that KWOK has started.
+    pub(super) async fn running_pods(&self) -> Result<usize> {
+        let pods = Api::<Pod>::namespaced(self.client.clone(), "default");
+        let running = pods.list_metadata(&ListParams::default().fields("status.phase=Running")).await;
+        Ok(running.context("cannot list the running Pods")?.items.len())
+    }
+
     /// Waits until the Deployments report `count` ready Pods.
     pub(super) async fn until_pods_are_ready(&self, count: usize) -> Result<()> {
         self.until_ready(&self.deployments(), count).await

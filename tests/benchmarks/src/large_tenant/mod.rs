@@ -52,6 +52,8 @@ pub(crate) struct Arguments {
 struct Measurement {
     /// From the first Deployment until every Pod has a node.
     scheduling: Usage,
+    /// The number of Pods that were already running at that time.
+    running: usize,
     /// From then until every Pod is ready.
     starting: Usage,
     /// Seconds from the first Deployment until every Pod is ready.
@@ -128,13 +130,15 @@ async fn measure(
     let began = tokio::time::Instant::now();
     let (scheduled, scheduling) = usage::during(processes, cluster.schedule(arguments.pods)).await;
     scheduled.with_context(|| format!("exited processes: {:?}", scheduling.exited()))?;
-    let (ready, starting) = usage::during(processes, cluster.until_pods_are_ready(arguments.pods)).await;
-    ready?;
+    let start =
+        async { tokio::try_join!(cluster.running_pods(), cluster.until_pods_are_ready(arguments.pods)) };
+    let (ready, starting) = usage::during(processes, start).await;
+    let (running, ()) = ready?;
     let ready_seconds = began.elapsed().as_secs_f64();
     println!(
-        "{side}: Pods are scheduled after {:.1} s and ready after {ready_seconds:.1} s",
+        "{side}: Pods are scheduled after {:.1} s, with {running} running, and ready after {ready_seconds:.1} s",
         scheduling.seconds
     );
     let ((), steady) = usage::during(processes, tokio::time::sleep(arguments.steady_time)).await;
-    Ok(Measurement { scheduling, starting, ready_seconds, steady })
+    Ok(Measurement { scheduling, running, starting, ready_seconds, steady })
 }

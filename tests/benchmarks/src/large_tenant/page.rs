@@ -73,6 +73,7 @@ fn comparison(results: &Results, pods: usize) -> String {
     let pods = pods as f64;
     let rows = [
         row("Scheduling throughput", 1, "Pods/s", &|it| pods / it.scheduling.seconds),
+        row("Already running when the last Pod is scheduled", 0, "Pods", &|it| it.running as f64),
         row("Time until all Pods are ready", 1, "s", &|it| it.ready_seconds),
         row("CPU time per scheduled Pod", 1, "ms", &|it| it.scheduling.cpu_seconds() * 1e3 / pods),
         row("CPU in the steady state", 0, "millicores", &|it| it.steady.total(|it| it.millicores)),

@@ -50,7 +50,7 @@ the costs, and how they depend on the Cargo profile.
 
 The base takes {stored:.0} MiB in the store. Each revision of the log has {LOG_VALUE_SIZE} bytes, and the log writes each
 of its keys {WRITES_PER_KEY} times. Values are random hexadecimal digits. {writer} wrote the backup.
-Meanwhile, etcd-backup's own memory peaked at {memory:.0} MiB, sampled every 50 ms. The target is at most 64 MiB.
+Meanwhile, etcd-backup's own memory peaked at {memory:.0} MiB, sampled every 50 ms.
 
 A restore is timed from the start of `pilothouse up` until its one etcd member is ready. The baseline
 starts from a compacted and defragmented snapshot of the final state, and ends with the first

@@ -64,6 +64,6 @@ fn the_two_builds_differ() {
     for name in base_names::Component::ALL.map(base_names::Component::supervisor) {
         let [old, new] = [Build::Previous, Build::Current].map(|it| std::fs::read(it.binary(name)).unwrap());
         let differs = old != new;
-        assert!(differs, "both builds have the same {name}; raise the version after a release");
+        assert!(differs, "both builds have the same {name}");
     }
 }
