@@ -25,7 +25,8 @@ impl RestoreDetector {
         match self {
             Self::Unseen => Self::First(version),
             Self::First(last) if last == version => self,
-            Self::Renewed(last) if version < last || version - last >= JUMP => Self::Restored,
+            Self::First(last) | Self::Renewed(last) if version < last => Self::Restored,
+            Self::Renewed(last) if version - last >= JUMP => Self::Restored,
             Self::First(_) | Self::Renewed(_) => Self::Renewed(version),
             Self::Restored => self,
         }
@@ -46,6 +47,7 @@ mod tests {
         assert!(!is_restored(&[5, 5, 6, 6, 9_000_000]));
         assert!(!is_restored(&[5, 5, 5 + JUMP, 6 + JUMP]), "the child started after the restore");
         assert!(is_restored(&[5, 6, 3, 4]), "the Lease is back at the time of the snapshot");
+        assert!(is_restored(&[5, 3, 3 + JUMP]), "the restore came before the second read");
         assert!(is_restored(&[5, 6, 6 + JUMP, 7 + JUMP]));
     }
 }

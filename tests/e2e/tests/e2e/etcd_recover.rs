@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base_process::{ChildExit, Spawn, capture};
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, PostParams};
 use nix::sys::signal::{Signal, kill};
@@ -119,6 +120,16 @@ async fn until_back(plane: &ControlPlane, before: &[Instance]) {
         until_replaced(plane, before, component).await;
     }
     plane.until_ready(RECOVERY_TIMEOUT).await;
+    // A supervisor can miss the next restore until it has seen a renewal. It reads every second one.
+    let leases = Api::<Lease>::namespaced(client(&plane.kubeconfig()).await, "kube-system");
+    for name in ["kube-controller-manager", "kube-scheduler"] {
+        let mut versions = BTreeSet::new();
+        eventually(&format!("{name} renews its Lease"), RECOVERY_TIMEOUT, async || {
+            versions.extend(leases.get(name).await.ok().and_then(|lease| lease.metadata.resource_version));
+            if versions.len() > 5 { Ok(()) } else { Err(versions.len()) }
+        })
+        .await;
+    }
 }
 
 /// Parameters for a list that is served from the API server's watch cache.

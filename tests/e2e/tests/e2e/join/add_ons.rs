@@ -50,7 +50,10 @@ async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
     until_field(admin, PROXY, "/spec/template/spec/nodeSelector/non-calico", "true").await;
     only_two_reverts().await.unwrap();
 
-    create(admin, "/api/v1/nodes", json!({"metadata": {"name": "tainted"}})).await;
+    // Kubernetes' own taints come and go while a Node has no status.
+    let metadata = json!({"name": "tainted", "labels": {"kubernetes.io/os": "linux"}});
+    let spec = json!({"taints": [{"key": "reserved", "effect": "NoSchedule"}]});
+    create(admin, "/api/v1/nodes", json!({"metadata": metadata, "spec": spec})).await;
     restart_with(&mut plane, "addons.coreDNS.replicas=3,addons.kubeProxy.pod.nodeSelector.pool=a").await;
     until_field(admin, PROXY, "/spec/template/spec/nodeSelector", json!({"pool": "a"})).await;
     for part in ["Node tainted is not ready", "coredns has 0 of 3 Pods ready", "untolerated taint"] {
