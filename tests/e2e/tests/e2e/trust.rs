@@ -6,18 +6,24 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_harness::{ControlPlane, Instance};
+use test_harness::{ControlPlane, Instance, binary};
 use test_load::{Disruption, Settings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_bundle_restarts_one_replica_at_a_time() {
-    let plane = ControlPlane::ready(&[]).await;
+    let binaries = tempfile::tempdir().unwrap();
+    for name in base_names::Component::ALL.map(base_names::Component::supervisor) {
+        std::os::unix::fs::symlink(binary(name), binaries.path().join(name)).unwrap();
+    }
+    let plane = ControlPlane::ready(&[&format!("--supervisors={}", binaries.path().display())]).await;
     let before = plane.status().await.unwrap();
     let run = Disruption::start(Settings::light(plane.kubeconfig())).await.expect("the load starts");
 
-    // Otherwise the certificate-authority would immediately restore its own bundle.
+    // Otherwise the certificate-authority would immediately restore its own bundle. Without its
+    // binary, `pilothouse up` cannot restart it.
+    std::fs::remove_file(binaries.path().join("certificate-authority")).unwrap();
     let authority = before.iter().find(|it| it.component == "certificate-authority").unwrap();
-    kill(Pid::from_raw(authority.supervisor_pid.unwrap().cast_signed()), Signal::SIGSTOP).unwrap();
+    kill(Pid::from_raw(authority.supervisor_pid.unwrap().cast_signed()), Signal::SIGKILL).unwrap();
     let mut parameters = rcgen::CertificateParams::default();
     parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let another = parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
@@ -41,7 +47,7 @@ async fn a_new_bundle_restarts_one_replica_at_a_time() {
         })
         .await;
 
-    // The certificate-authority is still frozen.
+    // The certificate-authority is still down.
     let ignores_the_bundle = |it: &Instance| it.pid.is_some() && !readers.contains(&&*it.component);
     let others: Vec<Instance> = before.into_iter().filter(ignores_the_bundle).collect();
     plane.until_ready_without_restarts(&others, Duration::from_secs(30)).await;
