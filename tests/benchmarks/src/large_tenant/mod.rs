@@ -26,7 +26,7 @@ const UNTHROTTLED: [&str; 2] = [
     "--set=scheduler.extraArgs={--kube-api-qps=1000,--kube-api-burst=1000}",
 ];
 /// The duration of one round with the default options on two cores.
-const TYPICAL_ROUND: Duration = Duration::from_secs(200);
+const TYPICAL_ROUND: Duration = Duration::from_secs(400);
 
 /// Options of the large tenant benchmark.
 #[derive(Debug, clap::Args)]
