@@ -168,6 +168,22 @@ impl Workers<'_> {
         self.plane.cluster.outside_exec(binary("pilothouse"), line.iter().chain(flags)).await.unwrap().output
     }
 
+    /// Starts the sample workloads, and returns their [containers](Self::sample_containers).
+    pub async fn start_samples(&self) -> String {
+        self.apply(&samples::Samples::generate().workloads).await;
+        self.until(&["--namespace", samples::NAMESPACE, "rollout", "status", "deployments", "--timeout=30s"])
+            .await;
+        let containers = self.sample_containers().await;
+        assert!(containers.matches("containerd://").count() >= 2, "{containers}");
+        containers
+    }
+
+    /// Returns the ID and the restart count of each container of the samples.
+    pub async fn sample_containers(&self) -> String {
+        let output = "--output=jsonpath={..containerStatuses[*]['containerID', 'restartCount']}";
+        self.until(&["--namespace", samples::NAMESPACE, "get", "pods", output]).await
+    }
+
     /// Joins all workers at once, and waits for the add-ons.
     pub async fn join_all(&self) {
         let line = self.join_command().await;

@@ -3,14 +3,11 @@
 use anyhow::{Context as _, Result};
 
 use super::change::Change::{self, ApiServerKilled, ControllerKilled, EtcdRolled, MinorUpgrade};
-use super::measurement::Measurement;
+use super::measurement::Measure;
 use super::results::Results;
 use super::side::Kind;
 use crate::plot::{self, Comparison, Row};
 use crate::sample::Sample;
-
-/// A name, the number of decimals and the value.
-type Measure = (&'static str, usize, fn(&Measurement) -> f64);
 
 const FAILURES: Measure = ("Failed requests", 0, |it| it.failed_reads + it.failed_writes);
 const WRITE_GAP: Measure = ("Seconds without a write", 1, |it| it.write_gap);

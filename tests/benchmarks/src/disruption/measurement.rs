@@ -6,6 +6,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use test_load::Report;
 
+/// A name, the number of decimals and the value.
+pub(super) type Measure = (&'static str, usize, fn(&Measurement) -> f64);
+
 /// The effect of one change on clients and controllers.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use super::LoadOptions;
 use super::change::Change;
-use super::measurement::Measurement;
+use super::measurement::{Measure, Measurement};
 use super::results::Results;
 use super::side::Kind;
 use crate::page::Page;
@@ -15,14 +15,11 @@ use crate::sample::Sample;
 /// The maximum number of problems that the page lists per change and side.
 const MAX_PROBLEMS: usize = 10;
 
-/// A heading, the number of decimals and the value.
-type Column = (&'static str, usize, fn(&Measurement) -> f64);
-
 /// A table with one row per change. Each cell shows both sides.
 struct Table {
     title: &'static str,
     legend: &'static str,
-    columns: &'static [Column],
+    columns: &'static [Measure],
 }
 
 const TABLES: [Table; 6] = [

@@ -120,7 +120,7 @@ async fn until_back(plane: &ControlPlane, before: &[Instance]) {
         until_replaced(plane, before, component).await;
     }
     plane.until_ready(RECOVERY_TIMEOUT).await;
-    // A supervisor can miss the next restore until it has seen a renewal. It reads every second one.
+    // A supervisor can miss the next restore until it has seen a renewal. It polls every 2 s.
     let leases = Api::<Lease>::namespaced(client(&plane.kubeconfig()).await, "kube-system");
     for name in ["kube-controller-manager", "kube-scheduler"] {
         let mut versions = BTreeSet::new();

@@ -5,7 +5,7 @@ mod moving;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hosted_tests::samples::{NAMESPACE, Samples};
+use hosted_tests::samples::NAMESPACE;
 use hosted_tests::{
     Helm, HostedApi, Load, NetworkNamespace, Release, Status, Tenant, TestNodes, WORKER_TIMEOUT, Workers,
     chart, helm_binary, with_workers_of,
@@ -35,8 +35,6 @@ const SMALL: [&str; 7] = [
 ];
 /// One of each component with [`SMALL`], except etcd and etcd-backup.
 const OTHER_PODS: usize = 6;
-/// Identifies each container of the samples and counts its restarts.
-const CONTAINERS: &str = "--output=jsonpath={..containerStatuses[*]['containerID', 'restartCount']}";
 
 fn set(values: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {
     values.into_iter().map(|value| format!("--set={}", value.as_ref())).collect()
@@ -115,10 +113,7 @@ async fn a_lost_management_cluster_costs_at_most_five_seconds() {
     let release = Release::new(&tenant, &helm, "demo", &borrowed(&values));
     let test = async |workers: &Workers<'_>| {
         workers.join_all().await;
-        workers.apply(&Samples::generate().workloads).await;
-        workers.until(&["--namespace", NAMESPACE, "rollout", "status", "deployments", "--timeout=30s"]).await;
-        let containers = workers.until(&["--namespace", NAMESPACE, "get", "pods", CONTAINERS]).await;
-        assert!(containers.matches("containerd://").count() >= 2, "{containers}");
+        let containers = workers.start_samples().await;
         let (written, destroyed) = destroy_under_load(&old.cluster, workers).await;
         minio.stop().await;
 
@@ -158,11 +153,11 @@ async fn a_lost_management_cluster_costs_at_most_five_seconds() {
 
         // A new Pod shows that the kubelets, the scheduler and the controllers are connected.
         workers.until_add_ons_ready().await;
-        assert_eq!(workers.until(&["--namespace", NAMESPACE, "get", "pods", CONTAINERS]).await, containers);
+        assert_eq!(workers.sample_containers().await, containers);
         workers.until(&["--namespace", NAMESPACE, "exec", "deployment/web", "--", "hostname"]).await;
         workers.until(&["--namespace=kube-system", "rollout", "restart", "deployment/coredns"]).await;
         workers.until_add_ons_ready().await;
-        assert_eq!(workers.until(&["--namespace", NAMESPACE, "get", "pods", CONTAINERS]).await, containers);
+        assert_eq!(workers.sample_containers().await, containers);
         Box::pin(go_back_in_time(&new.cluster, &release, &tenant, workers, minio.url("restored"))).await;
     };
     Box::pin(with_workers_of(&old.cluster, &tenant, &release, test)).await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base_names::Component;
-use hosted_tests::samples::{NAMESPACE, Samples};
+use hosted_tests::samples::NAMESPACE;
 use hosted_tests::{
     Helm, Load, Move, Release, Tenant, TestNodes, Workers, assert_no_failures, chart, create_secrets,
     helm_binary, node_of, read_secrets, rotation_value, until_rotated, with_workers_of,
@@ -17,8 +17,6 @@ use crate::previous;
 
 /// The time to replace every Pod, on two busy cores.
 const TIMEOUT: Duration = Duration::from_secs(600);
-/// Identifies each container of the samples and counts its restarts.
-const CONTAINERS: &str = "--output=jsonpath={..containerStatuses[*]['containerID', 'restartCount']}";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_release_is_upgraded_rolled_back_and_restored() {
@@ -37,11 +35,7 @@ async fn a_release_is_upgraded_rolled_back_and_restored() {
     let test = async |workers: &Workers<'_>| {
         let plane = &workers.plane;
         workers.join_all().await;
-        workers.apply(&Samples::generate().workloads).await;
-        workers.until(&["--namespace", NAMESPACE, "rollout", "status", "deployments", "--timeout=30s"]).await;
-        let containers = async || workers.until(&["--namespace", NAMESPACE, "get", "pods", CONTAINERS]).await;
-        let before = containers().await;
-        assert!(before.matches("containerd://").count() >= 2, "{before}");
+        let before = workers.start_samples().await;
         create_secrets(plane.hosted).await;
         until_running(workers, Previous).await;
 
@@ -71,7 +65,7 @@ async fn a_release_is_upgraded_rolled_back_and_restored() {
         release.upgrade(&chart(), &[&["--install"], &borrowed(&restore)[..]].concat()).await;
         until_running(workers, Current).await;
         workers.until(&["get", "secrets", "secret-0", "last"]).await;
-        assert_eq!(containers().await, before);
+        assert_eq!(workers.sample_containers().await, before);
         [upgrade, rollback]
     };
     for report in Box::pin(with_workers_of(cluster, &tenant, &release, test)).await {

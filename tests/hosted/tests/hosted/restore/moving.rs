@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use base_names::Component;
-use hosted_tests::samples::{NAMESPACE, Samples};
+use hosted_tests::samples::NAMESPACE;
 use hosted_tests::{
     Helm, Move, Release, Tenant, TestNodes, WORKER_TIMEOUT, Workers, chart, helm_binary, with_workers_of,
 };
 use management_cluster::{HUB_ADDRESS, values_for_workers};
 use test_harness::{Minio, Writer, client, create_namespace, eventually};
 
-use super::{CONTAINERS, OTHER_PODS, SMALL, borrowed, set};
+use super::{OTHER_PODS, SMALL, borrowed, set};
 
 const PODS: usize = OTHER_PODS + 2;
 
@@ -37,11 +37,7 @@ async fn a_move_loses_no_write_and_restarts_no_workload() {
         workers.until(&["get", "namespaces"]).await;
 
         workers.join_all().await;
-        workers.apply(&Samples::generate().workloads).await;
-        workers.until(&["--namespace", NAMESPACE, "rollout", "status", "deployments", "--timeout=30s"]).await;
-        let containers = async || workers.until(&["--namespace", NAMESPACE, "get", "pods", CONTAINERS]).await;
-        let before = containers().await;
-        assert!(before.matches("containerd://").count() >= 2, "{before}");
+        let before = workers.start_samples().await;
         let new = TestNodes::with_nodes("target", 1).await;
         let new_tenant = Tenant::new(&new.cluster.kubeconfig(), "tenant").await;
         steps.create_secrets(&new_tenant).await;
@@ -85,7 +81,7 @@ async fn a_move_loses_no_write_and_restarts_no_workload() {
         source.install().await;
         until_fenced(workers).await;
         workers.until(&["--namespace", NAMESPACE, "exec", "deployment/web", "--", "hostname"]).await;
-        assert_eq!(containers().await, before);
+        assert_eq!(workers.sample_containers().await, before);
     };
     Box::pin(with_workers_of(&old.cluster, &tenant, &source, test)).await;
 }
