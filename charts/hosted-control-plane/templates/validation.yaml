@@ -24,7 +24,7 @@
 {{- end }}
 {{- with .Values.emulatedVersion }}
 {{- if or (semverCompare "<1.35.0" .) (ne (sub (semver $.Values.kubernetesVersion).Minor (semver .).Minor) 1) }}
-{{- $errors = append $errors (printf "Kubernetes %s cannot emulate %s. Set emulatedVersion to the previous minor version, which must be 1.35 or newer, or remove it." $.Values.kubernetesVersion .) }}
+{{- $errors = append $errors (printf "Kubernetes %s cannot emulate %s, only the previous minor version from 1.35 on. To roll back or to finish an upgrade, remove emulatedVersion." $.Values.kubernetesVersion .) }}
 {{- end }}
 {{- end }}
 {{- if not (regexMatch "^3\\.(6|7)\\." .Values.etcd.version) }}

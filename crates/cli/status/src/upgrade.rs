@@ -15,7 +15,8 @@ pub(crate) fn summary(statuses: &[InstanceStatus]) -> String {
         let (binary, emulated) =
             (it.signals.binary_version.as_ref()?, it.signals.kubernetes_version.as_ref()?);
         Some(format!(
-            "Kubernetes {binary} emulates {emulated}. Remove emulatedVersion to finish the upgrade."
+            "Kubernetes {binary} emulates {emulated}. Remove emulatedVersion to finish the upgrade. \
+             After that, you cannot roll back."
         ))
     });
     let deprecated = servers().filter_map(|it| it.details.get(DEPRECATED_APIS_DETAIL));
@@ -39,7 +40,8 @@ mod tests {
         server.details.insert(DEPRECATED_APIS_DETAIL.to_owned(), "v1\x1bcomponentstatuses".to_owned());
         assert_eq!(
             summary(&[server.clone(), server]),
-            "\nKubernetes 1.37.2 emulates 1.36.3. Remove emulatedVersion to finish the upgrade.\n\
+            "\nKubernetes 1.37.2 emulates 1.36.3. Remove emulatedVersion to finish the upgrade. \
+             After that, you cannot roll back.\n\
              \nWarning: clients have requested deprecated APIs: v1 componentstatuses.\n"
         );
     }

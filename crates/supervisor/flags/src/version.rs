@@ -31,8 +31,8 @@ pub enum VersionError {
     Malformed,
     /// A binary that is not exactly one minor version newer than the emulated version.
     #[error(
-        "Kubernetes {binary} cannot emulate {emulated}; set emulatedVersion to the previous minor version, or \
-         remove it"
+        "Kubernetes {binary} cannot emulate {emulated}, only the previous minor version; to roll back or \
+         to finish an upgrade, set emulatedVersion to null"
     )]
     CannotEmulate {
         /// The binary's version.
