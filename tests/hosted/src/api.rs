@@ -196,3 +196,8 @@ fn write(path: &Path, bytes: &[u8]) {
         std::fs::OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(path).unwrap();
     file.write_all(bytes).unwrap();
 }
+
+/// Returns an API server's metrics. They exceed the 1 MiB of kubectl's output that a test keeps.
+pub async fn api_server_metrics(client: &kube::Client) -> String {
+    client.request_text(http::Request::get("/metrics").body(Vec::new()).unwrap()).await.unwrap()
+}

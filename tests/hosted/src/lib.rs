@@ -35,7 +35,7 @@ mod test_nodes;
 mod upgrade;
 mod workers;
 
-pub use api::{HostedApi, Location};
+pub use api::{HostedApi, Location, api_server_metrics};
 pub use control_plane::{COMPONENTS, HostedControlPlane, node_of};
 pub use helm::{Helm, HelmOutput, chart};
 pub use inject::{inject, kill_whole_container};

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base_names::Component;
-use hosted_tests::{HostedControlPlane, Release, Tenant, TestNodes, with_release_on};
+use hosted_tests::{HostedControlPlane, Release, Tenant, TestNodes, api_server_metrics, with_release_on};
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::flowcontrol::v1::FlowSchema;
 use kube::api::{Api, PostParams};
@@ -137,7 +137,7 @@ async fn create_flow_schemas(tenant: &Tenant) {
 }
 
 async fn metrics(cluster: &ManagementCluster) -> String {
-    cluster.kubectl(["get", "--raw=/metrics"]).await.unwrap().output
+    api_server_metrics(&test_harness::client(&cluster.kubeconfig()).await).await
 }
 
 /// The release's requests so far, including the requests that start a watch.

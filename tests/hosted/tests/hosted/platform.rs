@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use base_names::Component;
-use hosted_tests::{Release, TestNodes, with_release_on};
+use hosted_tests::{NetworkNamespace, Release, TestNodes, api_server_metrics, with_release_on};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, PostParams};
 use serde_json::{Value, json};
@@ -83,7 +83,10 @@ async fn runs_with_assigned_ids_and_a_kms_sidecar() {
             assert_eq!(ids, (Some(ID), None, Some(ID)), "{:?}", pod.metadata.name);
         }
         plane.hosted.kubectl(1, &["create", "configmap", "kept", "--from-literal=a=b"]).await.unwrap();
-        let metrics = plane.hosted.kubectl(1, &["get", "--raw=/metrics"]).await.unwrap();
+        let configuration = plane.hosted.configuration().await;
+        let metrics = NetworkNamespace::enter(plane.cluster, 1)
+            .run(async move { api_server_metrics(&configuration.try_into().unwrap()).await })
+            .await;
         let encrypted = ["\"to_storage\"", "resource=\"configmaps\"", "k8s:enc:kms:v2:kms:"];
         assert!(metrics.lines().any(|line| encrypted.iter().all(|part| line.contains(part))));
         let keys = plane.hosted.kubectl(1, &["get", "--raw=/openid/v1/jwks", "--as=system:anonymous"]).await;

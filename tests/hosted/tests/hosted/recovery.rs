@@ -46,7 +46,7 @@ async fn recover_from_survivor(plane: &HostedControlPlane<'_>, tenant: &Tenant) 
     assert!(rejected.contains("is serving with quorum, so there is nothing to recover"), "{rejected}");
 
     lose_volumes(plane, tenant, &LOST).await;
-    until_command_suggested(plane, tenant, BOTH_LOST).await;
+    until_suggested(plane, tenant, &LOST, BOTH_LOST).await;
     let rejected = exec(plane, "recover --lost demo-etcd-1 --yes").await.unwrap_err();
     assert!(rejected.contains("add --lost demo-etcd-2"), "{rejected}");
     let printed = exec(plane, BOTH_LOST).await.unwrap();
@@ -75,7 +75,7 @@ async fn recover_from_snapshot(plane: &HostedControlPlane<'_>, tenant: &Tenant) 
     hosted.kubectl(1, &["create", "configmap", "too-late"]).await.unwrap();
 
     lose_volumes(plane, tenant, &[&[SURVIVOR], &LOST[..]].concat()).await;
-    until_command_suggested(plane, tenant, "recover --snapshot").await;
+    until_suggested(plane, tenant, &[SURVIVOR], "recover --snapshot").await;
     let started = Instant::now();
     let cut = directory.path().join("cut.db");
     std::fs::copy(&file, &cut).unwrap();
@@ -105,7 +105,7 @@ async fn recover_from_backup(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
 
     let started = Instant::now();
     operator.run_block(page, "Restore", 0).await;
-    until_command_suggested(plane, tenant, "recover --snapshot").await;
+    until_suggested(plane, tenant, &[SURVIVOR], "recover --snapshot").await;
     println!("{}", operator.run_block(page, "Restore", 1).await);
     // The new Service has a different address.
     let hosted = &HostedApi::new(plane.cluster, tenant, plane.release, TIMEOUT).await;
@@ -119,10 +119,11 @@ async fn recover_from_backup(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
     assert!(gone.contains("NotFound"), "{gone}");
 }
 
-async fn until_command_suggested(plane: &HostedControlPlane<'_>, tenant: &Tenant, command: &str) {
+async fn until_suggested(plane: &HostedControlPlane<'_>, tenant: &Tenant, members: &[&str], command: &str) {
     eventually("a waiting member names the recovery command", TIMEOUT, async || {
         let rows = Status::of(plane.release, tenant.kubeconfig()).await.rows;
-        let mut seen = rows.iter().filter_map(|row| row.last_observation.as_deref());
+        let waiting = rows.iter().filter(|row| members.contains(&row.name.as_str()));
+        let mut seen = waiting.filter_map(|row| row.last_observation.as_deref());
         if seen.any(|seen| seen.contains(command)) { Ok(()) } else { Err(rows) }
     })
     .await;
