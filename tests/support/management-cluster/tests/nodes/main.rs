@@ -74,7 +74,8 @@ fn image_pod(node: &str) -> serde_json::Value {
         "spec": {
             "nodeName": node, "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
             "containers": [{
-                "name": "main", "image": concat!("pilothouse/etcd-supervisor:", env!("CARGO_PKG_VERSION")),
+                "name": "main",
+                "image": concat!("localhost/pilothouse/etcd-supervisor:", env!("CARGO_PKG_VERSION")),
                 "imagePullPolicy": "Never", "args": ["--version"],
             }],
         },
