@@ -54,7 +54,7 @@ pub(crate) async fn run(arguments: &Arguments, output: &Path) -> Result<Page> {
     if let Err(error) = with_timeout(typical, longest, soak).await {
         results.failures.push(format!("The run ended early: {error:#}"));
     }
-    let (page, problems) = (results.page(arguments.seed), results.problems());
+    let (page, problems) = (results.page(arguments.seed, arguments.duration), results.problems());
     page.write(output)?;
     ensure!(problems.is_empty(), "see {}: {problems:#?}", output.display());
     Ok(page)

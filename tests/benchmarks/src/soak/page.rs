@@ -81,7 +81,7 @@ impl Results {
         )
     }
 
-    pub(super) fn page(&self, seed: u64) -> Page {
+    pub(super) fn page(&self, seed: u64, requested: Duration) -> Page {
         let (minutes, problems) = (self.duration.as_secs() / 60, self.problems());
         let verdict = if problems.is_empty() {
             "found no lost write and no growing process.".to_owned()
@@ -89,6 +89,7 @@ impl Results {
             format!("**failed**:\n\n- {}", problems.join("\n- "))
         };
         let (processes, faults, machine) = (self.processes(), self.faults(), machine::describe());
+        let requested = humantime::format_duration(requested).to_string().replace(' ', "");
         let markdown = format!(
             "# Soak test
 
@@ -103,7 +104,7 @@ The three numbers are the levels in the second, third and last quarter of a proc
 ## Method
 
 ```sh
-PILOTHOUSE_DURATION={minutes}m PILOTHOUSE_SEED={seed} cargo xtask test --suite soak
+PILOTHOUSE_DURATION={requested} PILOTHOUSE_SEED={seed} cargo xtask test --suite soak
 ```
 
 - The default duration is two hours. The suite writes this page and all samples to `target/soak`.
