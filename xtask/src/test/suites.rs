@@ -73,7 +73,7 @@ pub(super) static SUITES: [Suite; 16] = [
     },
     Suite {
         name: "e2e",
-        help: "Failover, rotation and bad input on one machine. 25 min, needs root and Go",
+        help: "Failover, rotation and bad input on one machine. 50 min, needs root and Go",
         needs: &[Root, Protoc, Faults],
         needs_go: true,
         run: |context| {
@@ -128,14 +128,14 @@ pub(super) static SUITES: [Suite; 16] = [
     },
     Suite {
         name: "nightly",
-        help: "Long fault tests, older versions and all repetitions. 3 h, needs root and Go",
+        help: "Long fault tests, older versions and all repetitions. 4 h, needs root, Go and micromamba",
         needs: &[Root, Protoc, Images, Nodes, Workers, Faults, Policies],
         needs_go: true,
         run: nightly,
     },
     Suite {
         name: "cgroup-v2",
-        help: "A node and an out-of-memory kill in an emulated machine. Slow, needs root, Go and Debian",
+        help: "A node and an out-of-memory kill in an emulated machine. Under 2 h, needs root, Go and Debian",
         needs: &[Root, Protoc, Images, Nodes, Need::Emulator],
         needs_go: true,
         run: cgroup_v2,
