@@ -1,9 +1,8 @@
 # A control plane that tolerates the loss of any one node. The replica counts are the defaults.
 pods:
-  # Require a component's replicas to run on different nodes. Drained and failed nodes are not
-  # counted, and each revision is spread separately, so neither blocks scheduling. A node without
-  # free capacity can leave a Pod pending. With local storage, an etcd member stays on the node that
-  # has its volume.
+  # Require a component's replicas to run on different nodes. This needs at least three nodes.
+  # Without a spare node, the etcd member of a drained node is Pending until that node returns. With
+  # local storage, a member always stays on the node that has its volume.
   spreadOverNodes: DoNotSchedule
 etcd:
   replicas: 3

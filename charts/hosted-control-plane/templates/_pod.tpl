@@ -136,6 +136,11 @@ tolerations:
   maxSkew: 1
   whenUnsatisfiable: {{ $strictness }}
   nodeTaintsPolicy: Honor
+  {{- if and (eq $key "kubernetes.io/hostname") (eq $strictness "DoNotSchedule") }}
+  {{- /* The fewest nodes with which the component survives the loss of one. With fewer, a Pod waits
+         instead of sharing a node, which Kubernetes would never undo (ADR 69). */}}
+  minDomains: {{ if $component.stateful }}3{{ else }}2{{ end }}
+  {{- end }}
   labelSelector:
     matchLabels:
       {{- include "pilothouse.selector" (list $component.root $component.name) | nindent 6 }}

@@ -231,6 +231,8 @@ fn high_availability_keeps_replicas_on_different_nodes() -> Result<()> {
         let revision =
             if workload["kind"] == "StatefulSet" { json!(null) } else { json!(["pod-template-hash"]) };
         assert_eq!(over_nodes["matchLabelKeys"], revision, "{name}");
+        let nodes = if workload["kind"] == "StatefulSet" { 3 } else { 2 };
+        assert_eq!(over_nodes["minDomains"], nodes, "{name}");
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! A node of the management cluster dies, or only seems to (ADR 56).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base_names::Component::{self, CertificateAuthority, Etcd, Konnectivity, KubeApiserver};
@@ -7,7 +8,7 @@ use hosted_tests::node_failure::{OpenLoopClients, placement, until_monitored};
 use hosted_tests::{
     HostedControlPlane, PodView, Tenant, TestNodes, Workers, node_of, with_release_on, with_workers,
 };
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
@@ -29,7 +30,7 @@ async fn a_dead_node_leaves_the_services_and_its_etcd_member_returns() {
             let claim = format!("data-{}", pod_on(&workers.plane, Etcd, 2).await.name);
             let before = claims(workers.tenant).await;
             Box::pin(the_node_dies(workers)).await;
-            Box::pin(the_member_returns(&workers.plane)).await;
+            Box::pin(the_member_returns(&workers.plane, workers.tenant)).await;
             let after = claims(workers.tenant).await;
             let replaced: Vec<_> = before.iter().filter(|it| !after.contains(it)).map(|it| &it.0).collect();
             assert_eq!(replaced, [&claim]);
@@ -84,13 +85,16 @@ async fn transitions(workers: &Workers<'_>) -> [String; 2] {
     [workers.until(&["get", "nodes", ready]).await, workers.until(&leases).await]
 }
 
-async fn the_member_returns(plane: &HostedControlPlane<'_>) {
+async fn the_member_returns(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
     // As in most clusters, the scheduler's message alone then does not prove that the Node is gone.
     plane.cluster.kubectl(["taint", "node", "node-1", "reserved:NoSchedule"]).await.unwrap();
     plane.cluster.kubectl(["delete", "node", "node-2"]).await.unwrap();
+    until_waits_for_own_node(tenant, Etcd).await;
+    // The machine registers as a new Node.
+    plane.cluster.revive_node(2).await.unwrap();
     eventually("three members are Ready", TIMEOUT, async || {
         let members = plane.pods_of(Etcd).await;
-        let ready = members.iter().filter(|pod| pod.ready && node_of(pod) != 2).count();
+        let ready = members.iter().filter(|pod| pod.ready).count();
         if ready == 3 { Ok(()) } else { Err(members) }
     })
     .await;
@@ -161,7 +165,9 @@ async fn each_side_sees_the_other_dead(plane: &HostedControlPlane<'_>) {
 async fn a_drained_node_keeps_its_volume(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
     let (before, member) = (claims(tenant).await, pod_on(plane, Etcd, 2).await);
     plane.cluster.kubectl(["cordon", "node-2"]).await.unwrap();
-    tenant.kubectl(&["delete", "pod", &member.name]).await.unwrap();
+    let server = pod_on(plane, KubeApiserver, 2).await;
+    tenant.kubectl(&["delete", "pod", &member.name, &server.name]).await.unwrap();
+    until_waits_for_own_node(tenant, KubeApiserver).await;
     until_reports(plane, &plane.etcd_leader().await, "lostVolume", "if that node will not return").await;
     plane.uncordon(2).await;
     plane.until_healthy(TIMEOUT).await;
@@ -193,7 +199,24 @@ async fn heal(plane: &HostedControlPlane<'_>) {
 }
 
 async fn pod_on(plane: &HostedControlPlane<'_>, component: Component, node: u8) -> PodView {
-    plane.pods_of(component).await.into_iter().find(|pod| node_of(pod) == node).unwrap()
+    let pods = plane.pods_of(component).await;
+    let found = pods.iter().find(|pod| node_of(pod) == node);
+    found.unwrap_or_else(|| panic!("no Pod is on node-{node}: {pods:?}")).clone()
+}
+
+/// Waits until the scheduler keeps a replica off the nodes of the others (ADR 69).
+async fn until_waits_for_own_node(tenant: &Tenant, component: Component) {
+    let labeled = ListParams::default().labels(&format!("app.kubernetes.io/component={component}"));
+    eventually(&format!("a Pod of {component} waits for its own node"), TIMEOUT, async || {
+        let pods = tenant.objects::<Pod>().list(&labeled).await.unwrap();
+        let nodes: Vec<_> = pods.iter().filter_map(|pod| pod.spec.as_ref()?.node_name.clone()).collect();
+        let is_shared = nodes.iter().collect::<BTreeSet<_>>().len() < nodes.len();
+        assert!(!is_shared, "replicas of {component} share a node: {nodes:?}");
+        let conditions = pods.into_iter().filter_map(|pod| pod.status?.conditions).flatten();
+        let messages: String = conditions.filter_map(|condition| condition.message).collect();
+        if messages.contains("topology spread constraints") { Ok(()) } else { Err(messages) }
+    })
+    .await;
 }
 
 /// Counts the `pods` that have not been evicted.
