@@ -1,6 +1,6 @@
 # A control plane that tolerates the loss of any one node. The replica counts are the defaults.
 pods:
-  # Require a component's replicas to run on different nodes. This needs at least three nodes.
+  # Require a component's replicas to be spread over nodes. Provide a node for each etcd member.
   # Without a spare node, the etcd member of a drained node is Pending until that node returns. With
   # local storage, a member always stays on the node that has its volume.
   spreadOverNodes: DoNotSchedule

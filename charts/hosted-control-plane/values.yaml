@@ -124,8 +124,8 @@ pods:
   # -- Priority class of the Pods. Use a higher priority than your ordinary workloads have.
   priorityClassName: ""
   # -- Policy for spreading a component's replicas across nodes: `ScheduleAnyway` (preferred),
-  # `DoNotSchedule` (required) or `None`. With several replicas, `DoNotSchedule` needs three nodes
-  # for etcd and two for other components.
+  # `DoNotSchedule` (required) or `None`. With `DoNotSchedule`, provide a node for each etcd member,
+  # and two nodes for any other component with several replicas.
   # @schema {enum: [ScheduleAnyway, DoNotSchedule, None]}
   spreadOverNodes: ScheduleAnyway
   # -- Policy for spreading a component's replicas across zones: `ScheduleAnyway` (preferred),

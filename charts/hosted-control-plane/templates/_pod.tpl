@@ -137,8 +137,8 @@ tolerations:
   whenUnsatisfiable: {{ $strictness }}
   nodeTaintsPolicy: Honor
   {{- if and (eq $key "kubernetes.io/hostname") (eq $strictness "DoNotSchedule") }}
-  {{- /* The fewest nodes with which the component survives the loss of one. With fewer, a Pod waits
-         instead of sharing a node, which Kubernetes would never undo (ADR 69). */}}
+  {{- /* The component needs this many nodes to survive a node failure. With fewer usable nodes, a Pod
+         waits. Kubernetes would never move it off a shared node later (ADR 69). */}}
   minDomains: {{ if $component.stateful }}3{{ else }}2{{ end }}
   {{- end }}
   labelSelector:
