@@ -5,6 +5,7 @@ mod fence;
 mod konnectivity;
 mod management;
 mod pod;
+mod restart_lease;
 
 use std::time::Duration;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base_names::labels::recommended;
 use base_names::{Component, ReleaseObjects};
+use base_wait::Backoff;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
@@ -22,8 +23,8 @@ use crate::trust_mirror::Owners;
 const LEASE_SECONDS: u16 = 300;
 /// Allows three renewal attempts before the Lease expires.
 const RENEW_INTERVAL: Duration = Duration::from_secs(LEASE_SECONDS as u64 / 4);
-/// A Lease that cannot be released in this time is left to expire.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+/// After this time, the Lease has expired for every replica that was waiting for it.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(LEASE_SECONDS as u64);
 
 /// The next step in acquiring the Lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -191,30 +192,40 @@ impl LeaseGuard {
         Self { api, name, identity, lost, renewing: AbortOnDropHandle::new(renewing) }
     }
 
-    /// Releases the Lease if the management API is available.
+    /// Releases the Lease, and retries for up to [`RELEASE_TIMEOUT`].
+    ///
+    /// The caller waits for the retries. In the background, a retry could release the Lease after
+    /// this replica has acquired it for its next restart.
     pub(crate) async fn release(self) {
-        drop(self.renewing);
+        self.renewing.abort();
         if self.lost.get() {
             return;
         }
-        let result = tokio::time::timeout(RELEASE_TIMEOUT, async {
-            loop {
-                let lease = find::<Lease>(&self.api, &self.name).await?;
-                let Some(lease) = lease.filter(|lease| holder(lease) == Some(self.identity.as_str())) else {
-                    return Ok(());
-                };
-                match replace(&self.api, &released(lease, &MicroTime(Timestamp::now()))).await {
-                    Err(error) if error.is_conflict() => {}
-                    other => return other.map(drop),
-                }
+        let retry = async {
+            let Err(error) = self.try_release().await else { return };
+            tracing::warn!(
+                lease = self.name,
+                error = error.summary(),
+                "cannot release the restart Lease; retrying"
+            );
+            let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
+            while self.try_release().await.is_err() {
+                tokio::time::sleep(backoff.next_delay()).await;
             }
-        });
-        let why = match result.await {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => error.summary(),
-            Err(_elapsed) => format!("no response within {RELEASE_TIMEOUT:?}"),
+            tracing::info!(lease = self.name, "this replica no longer holds the restart Lease");
         };
-        tracing::info!(lease = self.name, why, "cannot release the restart Lease; it will expire");
+        if tokio::time::timeout(RELEASE_TIMEOUT, retry).await.is_err() {
+            tracing::warn!(lease = self.name, "timed out releasing the restart Lease; it will expire");
+        }
+    }
+
+    /// Clears the holder, unless the Lease is gone or belongs to another replica.
+    async fn try_release(&self) -> Result<(), ManagementError> {
+        let lease = find::<Lease>(&self.api, &self.name).await?;
+        if let Some(lease) = lease.filter(|lease| holder(lease) == Some(self.identity.as_str())) {
+            replace(&self.api, &released(lease, &MicroTime(Timestamp::now()))).await?;
+        }
+        Ok(())
     }
 }
 

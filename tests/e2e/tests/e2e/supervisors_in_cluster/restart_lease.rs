@@ -1,0 +1,62 @@
+//! Tests the restart Lease during an outage of the management API.
+
+use base_process::Signal;
+use k8s_openapi::api::coordination::v1::Lease;
+use kube::Api;
+use test_harness::{eventually, reexec_in_namespaces};
+
+use super::management::Management;
+use super::pod::Pod;
+use super::{TEST_TIMEOUT, TIMEOUT, another_authority, etcd_pods, restarts, stateful_set};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restarts_resume_after_an_outage_before_the_lease_expires() {
+    if !reexec_in_namespaces(&["--net", "--mount"], TEST_TIMEOUT).await {
+        return;
+    }
+    let mut management = Management::new(&[]).await;
+    let mut pods = etcd_pods(&management).await;
+    management.publish_trust("").await;
+    stateful_set(&management, 3).await;
+    pods.iter_mut().for_each(Pod::start);
+    for pod in &pods {
+        pod.ready(TIMEOUT).await;
+    }
+    let expected: Vec<u64> = restarts(&pods).await.iter().map(|count| count + 1).collect();
+
+    management.publish_trust(&another_authority()).await;
+    let first = eventually("a member restarts", TIMEOUT, async || {
+        for pod in &pods {
+            if pod.status().await["state"] != "Running" {
+                return Ok(pod);
+            }
+        }
+        Err("all members are running")
+    })
+    .await;
+
+    // The supervisor is frozen so that it cannot finish its restart before the API is down.
+    first.signal(Signal::SIGSTOP);
+    assert_eq!(holder(&management).await.as_ref(), Some(&first.name));
+    management.plane.stop().await;
+    first.signal(Signal::SIGCONT);
+    eventually("the member fails to release the Lease", TIMEOUT, async || {
+        let log = first.tail();
+        if log.contains("cannot release the restart Lease") { Ok(()) } else { Err(log) }
+    })
+    .await;
+
+    management.plane.start();
+    management.plane.until_ready(TIMEOUT).await;
+    // The Lease would expire only after 300 s.
+    eventually("each member has restarted once, and the Lease is free", 2 * TIMEOUT, async || {
+        let (counts, holder) = (restarts(&pods).await, holder(&management).await);
+        if counts == expected && holder.is_none() { Ok(()) } else { Err((counts, holder)) }
+    })
+    .await;
+}
+
+async fn holder(management: &Management) -> Option<String> {
+    let leases: Api<Lease> = management.objects();
+    leases.get("demo-restart-etcd").await.unwrap().spec.unwrap().holder_identity
+}
