@@ -74,7 +74,12 @@ async fn api_servers_reach_only_the_workers_network_and_survive_a_rollout() {
     for server in &servers {
         server.signal(Signal::SIGTERM);
     }
-    servers[0].until_status_contains(&["no other konnectivity server is running"], TIMEOUT).await;
+    // The server that handles its signal first may hand over to the other, which then waits alone.
+    let waiting = ["no other konnectivity server is running"];
+    tokio::select! {
+        () = servers[0].until_status_contains(&waiting, TIMEOUT) => {}
+        () = servers[1].until_status_contains(&waiting, TIMEOUT) => {}
+    }
     let (successor, connections) = (cluster.server(2).await, on_worker.load(Ordering::Relaxed));
     for server in &mut servers {
         assert_eq!(server.exited(TIMEOUT).await, ChildExit::Exited(0), "{}", server.tail());
