@@ -114,6 +114,8 @@ PILOTHOUSE_DURATION={requested} PILOTHOUSE_SEED={seed} cargo xtask test --suite 
   At the end, the suite reads Secrets from before the first fault, and verifies the backup.
 - Memory is the anonymous resident memory of the Pilothouse process, without its child. It is sampled
   every 10 s while the Pod is ready.
+- Open files include sockets. The count peaks briefly when a child, such as the controller manager,
+  opens many connections through its supervisor's proxy at once.
 - A level is the lower quartile of the samples. A process grows if its level rises twice in a row by
   more than 0.25 MiB or one file. Slower leaks, and lives under 10 minutes, are not judged.
 - Machine: {machine}
