@@ -1,7 +1,7 @@
 //! The restart lock as a Lease in the management cluster. The holder renews it, and it expires if
 //! the holder stops. It cannot be acquired while the management API is unavailable.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -23,8 +23,9 @@ use crate::trust_mirror::Owners;
 const LEASE_SECONDS: u16 = 300;
 /// Allows three renewal attempts before the Lease expires.
 const RENEW_INTERVAL: Duration = Duration::from_secs(LEASE_SECONDS as u64 / 4);
-/// After this time, the Lease has expired for every replica that was waiting for it.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(LEASE_SECONDS as u64);
+
+/// The latest error of a release that is still being retried.
+type ReleaseFailure = Rc<RefCell<Option<String>>>;
 
 /// The next step in acquiring the Lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,6 +86,7 @@ pub(crate) struct LeaseLock {
     /// Field manager, unique to this process, so that concurrent creations conflict.
     creator: String,
     watched: Option<(Option<String>, Instant)>,
+    release_failure: ReleaseFailure,
 }
 
 /// A held Lease, renewed until it is released.
@@ -94,6 +96,7 @@ pub(crate) struct LeaseGuard {
     identity: String,
     lost: Rc<Cell<bool>>,
     renewing: AbortOnDropHandle<()>,
+    release_failure: ReleaseFailure,
 }
 
 impl LeaseLock {
@@ -115,6 +118,7 @@ impl LeaseLock {
             owners,
             creator,
             watched: None,
+            release_failure: Rc::default(),
         }
     }
 
@@ -177,46 +181,50 @@ impl RestartLock for LeaseLock {
     }
 
     async fn try_acquire(&mut self) -> Result<LeaseGuard, LockError> {
+        // A retry could otherwise release the Lease during the next restart.
+        if let Some(error) = self.release_failure.borrow().as_ref() {
+            return Err(LockError::Unavailable(error.clone()));
+        }
         match self.take().await.map_err(|error| LockError::Unavailable(error.summary()))? {
-            None => Ok(LeaseGuard::begin(self.api.clone(), self.name.clone(), self.identity.clone())),
+            None => Ok(LeaseGuard::begin(self)),
             Some(holder) => Err(LockError::Held(holder)),
         }
     }
 }
 
 impl LeaseGuard {
-    fn begin(api: ManagementApi, name: String, identity: String) -> Self {
+    fn begin(lock: &LeaseLock) -> Self {
+        let (api, name, identity) = (lock.api.clone(), lock.name.clone(), lock.identity.clone());
+        let release_failure = Rc::clone(&lock.release_failure);
         let lost = Rc::new(Cell::new(false));
         let renewing =
             tokio::task::spawn_local(renew(api.clone(), name.clone(), identity.clone(), Rc::clone(&lost)));
-        Self { api, name, identity, lost, renewing: AbortOnDropHandle::new(renewing) }
+        Self { api, name, identity, lost, renewing: AbortOnDropHandle::new(renewing), release_failure }
     }
 
-    /// Releases the Lease, and retries for up to [`RELEASE_TIMEOUT`].
-    ///
-    /// The caller waits for the retries. In the background, a retry could release the Lease after
-    /// this replica has acquired it for its next restart.
+    /// Releases the Lease. After a failure, it retries in the background, so that the caller can
+    /// report its next pending restart.
     pub(crate) async fn release(self) {
         self.renewing.abort();
         if self.lost.get() {
             return;
         }
-        let retry = async {
-            let Err(error) = self.try_release().await else { return };
-            tracing::warn!(
-                lease = self.name,
-                error = error.summary(),
-                "cannot release the restart Lease; retrying"
-            );
-            let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
-            while self.try_release().await.is_err() {
-                tokio::time::sleep(backoff.next_delay()).await;
-            }
-            tracing::info!(lease = self.name, "this replica no longer holds the restart Lease");
-        };
-        if tokio::time::timeout(RELEASE_TIMEOUT, retry).await.is_err() {
-            tracing::warn!(lease = self.name, "timed out releasing the restart Lease; it will expire");
+        let Err(error) = self.try_release().await else { return };
+        let error = error.summary();
+        tracing::warn!(lease = self.name, error, "cannot release the restart Lease; retrying");
+        self.release_failure.replace(Some(error));
+        tokio::task::spawn_local(self.retry_release());
+    }
+
+    /// Has no deadline, because the Lease does not expire for a replica that cannot read it.
+    async fn retry_release(self) {
+        let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
+        while let Err(error) = self.try_release().await {
+            self.release_failure.replace(Some(error.summary()));
+            tokio::time::sleep(backoff.next_delay()).await;
         }
+        self.release_failure.replace(None);
+        tracing::info!(lease = self.name, "this replica no longer holds the restart Lease");
     }
 
     /// Clears the holder, unless the Lease is gone or belongs to another replica.

@@ -116,8 +116,12 @@ impl Pod {
         .await
     }
 
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(&self.log).unwrap_or_default()
+    }
+
     pub(crate) fn tail(&self) -> String {
-        let log = std::fs::read_to_string(&self.log).unwrap_or_default();
+        let log = self.log();
         let lines: Vec<&str> = log.lines().filter(|line| !line.starts_with('{')).collect();
         format!("\n{}", lines[lines.len().saturating_sub(12)..].join("\n"))
     }

@@ -22,16 +22,11 @@ async fn restarts_resume_after_an_outage_before_the_lease_expires() {
     for pod in &pods {
         pod.ready(TIMEOUT).await;
     }
-    let expected: Vec<u64> = restarts(&pods).await.iter().map(|count| count + 1).collect();
+    let before = restarts(&pods).await;
 
     management.publish_trust(&another_authority()).await;
     let first = eventually("a member restarts", TIMEOUT, async || {
-        for pod in &pods {
-            if pod.status().await["state"] != "Running" {
-                return Ok(pod);
-            }
-        }
-        Err("all members are running")
+        restarting(&pods).await.pop().ok_or("all members are running")
     })
     .await;
 
@@ -41,19 +36,39 @@ async fn restarts_resume_after_an_outage_before_the_lease_expires() {
     management.plane.stop().await;
     first.signal(Signal::SIGCONT);
     eventually("the member fails to release the Lease", TIMEOUT, async || {
-        let log = first.tail();
-        if log.contains("cannot release the restart Lease") { Ok(()) } else { Err(log) }
+        if first.log().contains("cannot release the restart Lease") { Ok(()) } else { Err(first.tail()) }
     })
     .await;
 
     management.plane.start();
     management.plane.until_ready(TIMEOUT).await;
     // The Lease would expire only after 300 s.
+    let before = until_each_restarts_once(&management, &pods, &before).await;
+
+    // The member that had to retry can acquire the Lease again.
+    management.publish_trust(&another_authority()).await;
+    until_each_restarts_once(&management, &pods, &before).await;
+}
+
+/// Returns the new restart counts.
+async fn until_each_restarts_once(management: &Management, pods: &[Pod], before: &[u64]) -> Vec<u64> {
+    let expected: Vec<u64> = before.iter().map(|count| count + 1).collect();
     eventually("each member has restarted once, and the Lease is free", 2 * TIMEOUT, async || {
-        let (counts, holder) = (restarts(&pods).await, holder(&management).await);
-        if counts == expected && holder.is_none() { Ok(()) } else { Err((counts, holder)) }
+        assert!(restarting(pods).await.len() <= 1, "more than one member is down");
+        let (counts, holder) = (restarts(pods).await, holder(management).await);
+        if counts == expected && holder.is_none() { Ok(counts) } else { Err((counts, holder)) }
     })
-    .await;
+    .await
+}
+
+async fn restarting(pods: &[Pod]) -> Vec<&Pod> {
+    let mut found = Vec::new();
+    for pod in pods {
+        if pod.status().await["state"].as_str().is_some_and(|state| state != "Running") {
+            found.push(pod);
+        }
+    }
+    found
 }
 
 async fn holder(management: &Management) -> Option<String> {
