@@ -97,7 +97,8 @@ A run of **{minutes} minutes** with seed {seed} {verdict}
 
 ![Memory and open files over time, with one line per process](soak.svg)
 
-The three numbers are the levels in the second, third and last quarter of a process's life.
+The table covers Pilothouse's own processes, without etcd and Kubernetes. The three numbers are the
+25th percentiles in the second, third and last quarter of a process's life.
 
 {processes}
 {faults}
@@ -114,10 +115,10 @@ PILOTHOUSE_DURATION={requested} PILOTHOUSE_SEED={seed} cargo xtask test --suite 
   At the end, the suite reads Secrets from before the first fault, and verifies the backup.
 - Memory is the anonymous resident memory of the Pilothouse process, without its child. It is sampled
   every 10 s while the Pod is ready.
-- Open files include sockets. The count peaks briefly when a child, such as the controller manager,
-  opens many connections through its supervisor's proxy at once.
-- A level is the lower quartile of the samples. A process grows if its level rises twice in a row by
-  more than 0.25 MiB or one file. Slower leaks, and lives under 10 minutes, are not judged.
+- Open files include sockets. Short peaks occur when a component, such as the controller manager,
+  opens many connections through its supervisor at once.
+- A process counts as growing if its 25th percentile rises twice in a row by more than 0.25 MiB or one
+  file. The test misses slower leaks, and skips processes that ran for less than 10 minutes.
 - Machine: {machine}
 "
         );
