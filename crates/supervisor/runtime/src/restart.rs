@@ -80,7 +80,6 @@ impl<'a> PendingStatus<'a> {
     }
 
     fn set(&self, why: &str) {
-        self.registry.signal(|it| it.restart_pending = true);
         self.registry.detail(RESTART_DETAIL, &format!("to load {}, waiting: {why}", self.pending));
     }
 }
@@ -96,7 +95,6 @@ impl Progress for PendingStatus<'_> {
 
 impl Drop for PendingStatus<'_> {
     fn drop(&mut self) {
-        self.registry.signal(|it| it.restart_pending = false);
         self.registry.detail(RESTART_DETAIL, "");
     }
 }
@@ -156,6 +154,11 @@ impl<S: Supervised> Restarter<'_, S> {
         restarts: mpsc::Sender<RestartReason>,
     ) {
         loop {
+            // `pilothouse wait` returns when this signal clears, so it must stay set between
+            // attempts and between queued changes.
+            if changes.is_empty() {
+                self.registry.signal(|it| it.restart_pending = false);
+            }
             let pending = tokio::select! {
                 change = changes.recv() => match change {
                     Some(change) => PendingRestart::by(&change),
@@ -168,6 +171,7 @@ impl<S: Supervised> Restarter<'_, S> {
             // A child that has restarted in the meantime, for any reason, already has the new
             // files.
             while !self.is_loaded(&pending) {
+                self.registry.signal(|it| it.restart_pending = true);
                 let registry = self.registry.clone();
                 let status = PendingStatus::new(&registry, &pending);
                 self.until_allowed(&pending, &mut monitor, &status).await;
@@ -435,6 +439,44 @@ mod tests {
         tokio::select! {
             () = restarter.follow(changed, restarts) => panic!("the restarter returned"),
             () = test => {}
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_restart_is_pending_until_every_change_is_loaded() {
+        net_tls::install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let registry = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
+        let mut restarter = restarter(directory.path(), directory.path().join("lock"), &registry);
+        restarter.replicas = Replicas::Listed(Vec::new());
+        let (sender, changed) = mpsc::channel(2);
+        let (restarts, mut requests) = mpsc::channel(1);
+        // Returns the signal after the restarter has polled the new state. The clock is simulated.
+        let is_pending = async |state, pid| {
+            registry.enter(state, "test");
+            registry.child(Some(pid));
+            registry.readiness(Ok(()));
+            tokio::time::sleep(2 * POLL_INTERVAL).await;
+            registry.document().signals.restart_pending
+        };
+        let test = async {
+            assert!(!is_pending(State::Running, 1).await);
+            sender.send(BUNDLE).await.unwrap();
+            let before_lock = is_pending(State::Running, 1).await;
+            requests.recv().await.unwrap();
+            let delayed = is_pending(State::Restarting, 1).await;
+            let postponed = is_pending(State::Running, 1).await;
+            requests.recv().await.unwrap();
+            sender.send(BUNDLE).await.unwrap();
+            let queued = is_pending(State::Running, 2).await;
+            assert_eq!([before_lock, delayed, postponed, queued], [true; 4]);
+            requests.recv().await.unwrap();
+            sender.send(Change { reload: ReloadBehavior::Reloads, ..BUNDLE }).await.unwrap();
+            assert!(!is_pending(State::Running, 3).await);
+        };
+        tokio::select! {
+            () = restarter.follow(changed, restarts) => panic!("the restarter returned"),
+            done = tokio::time::timeout(RESTART_TIMEOUT, test) => done.unwrap(),
         }
     }
 
