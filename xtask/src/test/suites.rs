@@ -93,7 +93,7 @@ pub(super) static SUITES: [Suite; 16] = [
     },
     Suite {
         name: "hosted",
-        help: "Install, upgrade and join workers on real nodes. 35 min, needs root and Go",
+        help: "Install, upgrade and join workers on real nodes. 55 min, needs root and Go",
         needs: &[Root, Protoc, Images, Nodes, Prometheus, Workers],
         needs_go: true,
         run: hosted,

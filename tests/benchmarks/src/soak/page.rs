@@ -102,6 +102,14 @@ The table covers Pilothouse's own processes, without etcd and Kubernetes. The th
 
 {processes}
 {faults}
+- ChildFrozen: an etcd or Kubernetes process is paused with SIGSTOP, and later resumed.
+- ChildKilled: an etcd or Kubernetes process is killed with SIGKILL.
+- ContainerKilled: all processes of a container are killed with SIGKILL.
+- LargeCsrs: the tenant creates 100 certificate signing requests of 250 kB each.
+- LeaderPartitioned: etcd's leader cannot reach the other members.
+- NodeDead: a node of the management cluster crashes, and later starts again.
+- WorkersCutOff: the workers cannot reach the API server for 70 to 120 s.
+
 ## Method
 
 ```sh
