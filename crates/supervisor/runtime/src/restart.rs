@@ -183,7 +183,8 @@ impl<S: Supervised> Restarter<'_, S> {
                 while let Ok(further) = changes.try_recv() {
                     pending.add(&further);
                 }
-                if self.is_loaded(&pending) || self.allowed(&pending, &mut monitor).await.is_err() {
+                // `is_loaded` comes last, because the child can hibernate during the other check.
+                if self.allowed(&pending, &mut monitor).await.is_err() || self.is_loaded(&pending) {
                     // The replica that this one waits for may need the lock to become ready.
                     release(guard).await;
                     continue;
@@ -280,7 +281,9 @@ mod tests {
     use super::*;
 
     /// A component that can always restart.
-    struct Restartable;
+    struct Restartable {
+        check_duration: Duration,
+    }
 
     impl Supervised for Restartable {
         async fn prepare(&self, _: &dyn Progress) -> Result<ChildCommand, PrepareError> {
@@ -289,6 +292,11 @@ mod tests {
 
         async fn health(&self) -> Health {
             std::future::pending().await
+        }
+
+        async fn can_restart(&self) -> Result<(), String> {
+            tokio::time::sleep(self.check_duration).await;
+            Ok(())
         }
 
         fn leader_restart_delay(&self) -> Duration {
@@ -315,7 +323,7 @@ mod tests {
         registry: &StatusRegistry,
     ) -> Restarter<'static, Restartable> {
         Restarter {
-            component: &Restartable,
+            component: &Restartable { check_duration: Duration::ZERO },
             memory: Rc::default(),
             lock: AnyRestartLock::File(FileRestartLock::new(lock_file)),
             replicas: Replicas::Listed(vec!["http://127.0.0.1:1".to_owned()]),
@@ -478,6 +486,34 @@ mod tests {
             () = restarter.follow(changed, restarts) => panic!("the restarter returned"),
             done = tokio::time::timeout(RESTART_TIMEOUT, test) => done.unwrap(),
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_child_that_hibernates_during_the_last_check_needs_no_restart() {
+        net_tls::install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let lock_file = directory.path().join("lock");
+        let registry = StatusRegistry::new("scheduler-0", base_names::Component::KubeScheduler, "1");
+        registry.child(Some(1));
+        let mut restarter = restarter(directory.path(), lock_file.clone(), &registry);
+        let component = Restartable { check_duration: 4 * POLL_INTERVAL };
+        restarter.component = &component;
+        restarter.replicas = Replicas::Listed(Vec::new());
+        let (sender, changed) = mpsc::channel(1);
+        let (restarts, mut requests) = mpsc::channel(1);
+        sender.send(BUNDLE).await.unwrap();
+        // The restarter returns after this change.
+        drop(sender);
+        let hibernate = async {
+            while !lock_file.exists() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            registry.enter(State::Asleep, "test");
+            registry.child(None);
+        };
+        let both = async { tokio::join!(restarter.follow(changed, restarts), hibernate) };
+        tokio::time::timeout(RESTART_TIMEOUT, both).await.expect("the lock is released before the timeout");
+        assert!(requests.try_recv().is_err() && !registry.document().signals.restart_pending);
     }
 
     #[tokio::test]
