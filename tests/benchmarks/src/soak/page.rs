@@ -102,13 +102,15 @@ The table covers Pilothouse's own processes, without etcd and Kubernetes. The th
 
 {processes}
 {faults}
-- ChildFrozen: an etcd or Kubernetes process is paused with SIGSTOP, and later resumed.
+- ChildFrozen: an etcd or Kubernetes process is paused with SIGSTOP for 2 to 15 s.
 - ChildKilled: an etcd or Kubernetes process is killed with SIGKILL.
 - ContainerKilled: all processes of a container are killed with SIGKILL.
 - LargeCsrs: the tenant creates 100 certificate signing requests of 250 kB each.
-- LeaderPartitioned: etcd's leader cannot reach the other members.
-- NodeDead: a node of the management cluster crashes, and later starts again.
-- WorkersCutOff: the workers cannot reach the API server for 70 to 120 s.
+- LeaderPartitioned: etcd's leader cannot reach the other members for 2 to 15 s.
+- NodeDead: the third management node is down for 10 to 60 s. The clients run on the first.
+- WorkersCutOff: the workers cannot reach the API server for 70 to 120 s. The clients still can.
+
+Faults run one at a time. Some replicas are never killed, so that leaks have time to show.
 
 ## Method
 
