@@ -225,8 +225,8 @@ pub struct Signals {
     pub binary_version: Option<String>,
     /// Whether the child has crashed, and no later child has been ready.
     pub crashed: bool,
-    /// Whether the child must restart to load new certificates, keys or a memory limit. Stays true
-    /// during the restart.
+    /// Whether the supervisor will restart the child to load new certificates, keys or a memory
+    /// limit. Stays true during the restart.
     pub restart_pending: bool,
     /// Whether the other replicas must postpone planned restarts. Used only without
     /// `state.restartLock`.

@@ -110,7 +110,7 @@ The table covers Pilothouse's own processes, without etcd and Kubernetes. The th
 - NodeDead: the third management node is down for 10 to 60 s. The clients run on the first.
 - WorkersCutOff: the workers cannot reach the API server for 70 to 120 s. The clients still can.
 
-Faults run one at a time. Some replicas are never killed, so that leaks have time to show.
+Faults run one at a time. Some supervisors are never killed, so that leaks have time to show.
 
 ## Method
 
