@@ -3,7 +3,6 @@
 pub(crate) mod objects;
 
 use std::cell::RefCell;
-use std::path::Path;
 use std::time::Duration;
 
 use base_names::files;
@@ -11,7 +10,7 @@ use base_telemetry::error_chain;
 use base_wait::Backoff;
 use net_health::{State, StatusRegistry};
 use pki_certificates::PublishedGenerations;
-use supervisor_config::Config;
+use supervisor_runtime::Context;
 use tokio::time::{Instant, sleep};
 
 use self::objects::HostedObjects;
@@ -42,20 +41,16 @@ const READINESS_INTERVAL: Duration = Duration::from_secs(1);
 const NOT_BOUND: &str = "cannot confirm the update of ClusterRoleBinding pilothouse:cluster-admins; check \
                          for a mutating admission webhook or policy that changes it";
 
-/// Reconciles all objects forever, with endpoint addresses from `source`. `published` is the
-/// directory of the trust bundles. The future can be dropped at any time.
-pub(crate) async fn reconcile_forever(
-    reconciler: &Reconciler,
-    source: &EndpointSource,
-    config: &Config,
-    published: &Path,
-    registry: &StatusRegistry,
-) {
+/// Reconciles all objects forever, with endpoint addresses from `source`. The future can be dropped
+/// at any time.
+pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &EndpointSource, context: &Context) {
+    let Context { config, published, registry, authority, .. } = context;
+    let generations_file = published.join(files::GENERATIONS);
     let last = RefCell::new(Last { good: None, error: "the first round has not finished".to_owned() });
     let cloud = &config.cloud_controller_manager;
     let inputs = async || {
         let addresses = source.addresses().await;
-        let generations = std::fs::read(published.join(files::GENERATIONS)).unwrap_or_default();
+        let generations = std::fs::read(&generations_file).unwrap_or_default();
         let admin_kubeconfig = PublishedGenerations::parse(&generations).admin_kubeconfig;
         let objects = HostedObjects {
             // Without an address the endpoints stay as they are.
@@ -90,6 +85,15 @@ pub(crate) async fn reconcile_forever(
             }
             let (failure, responded) = match (outcomes, addresses) {
                 (Ok(_), _) if bound < admin_kubeconfig => (NOT_BOUND.to_owned(), true),
+                // The authority can issue certificates before it publishes the number. Until the
+                // binding exists, every request of an administrator gets 403.
+                (Ok(_), _) if bound.is_none() && authority.is_some() => {
+                    let failure = format!(
+                        "{} has no admin kubeconfig number yet; check the certificate authority's log",
+                        generations_file.display()
+                    );
+                    (failure, true)
+                }
                 (Ok(outcomes), Ok(_)) => {
                     succeeded(&last, registry, &outcomes);
                     pauses = RetryDelays::new();

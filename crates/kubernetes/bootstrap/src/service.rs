@@ -85,7 +85,7 @@ impl Service for ClusterBootstrap {
         let bindings = ClientBindings::new(&nodes);
         let work = async || {
             tokio::join!(
-                reconcile_forever(&reconciler, &source, config, &context.published, &context.registry),
+                reconcile_forever(&reconciler, &source, &context),
                 reencryptor.run(),
                 Box::pin(bindings.run()),
                 check_routes(config, &nodes.identity.authority, &context.registry),

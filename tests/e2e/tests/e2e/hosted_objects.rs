@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base_names::files;
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
 use kube::api::{Api, DeleteParams, PostParams};
 use test_harness::{ControlPlane, SMALLEST, client, eventually};
@@ -15,6 +16,7 @@ const DELETED: &str = "pilothouse:cluster-admins";
 const EDITED: &str = "pilothouse:cloud-controller-manager";
 /// cluster-bootstrap repairs an object within 5 s.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(15);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn edited_replaced_and_deleted_rbac_objects_are_restored() {
@@ -48,6 +50,27 @@ async fn edited_replaced_and_deleted_rbac_objects_are_restored() {
     println!("roles and bindings were back after {:?}", done.elapsed());
     let now = bindings.get(REPLACED).await.unwrap();
     assert_ne!(now.metadata.uid, replaced.metadata.uid, "the binding was recreated: {now:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_bootstrap_is_not_ready_before_it_can_authorize_administrators() {
+    let mut plane = ControlPlane::ready(&SMALLEST).await;
+    plane.stop().await;
+    // The certificate authority cannot publish the file while a directory has its name.
+    let generations = plane.state_directory().join(files::TRUST).join(files::GENERATIONS);
+    std::fs::remove_file(&generations).unwrap();
+    std::fs::create_dir(&generations).unwrap();
+    plane.start();
+    eventually("cluster-bootstrap waits for the number", START_TIMEOUT, async || {
+        let status = plane.status().await?;
+        let bootstrap = status.iter().find(|it| it.name == "cluster-bootstrap-0");
+        let seen = format!("{bootstrap:?}");
+        assert!(!bootstrap.is_some_and(|it| it.ready), "{seen}");
+        if seen.contains("no admin kubeconfig number") { Ok(()) } else { Err(seen) }
+    })
+    .await;
+    std::fs::remove_dir(&generations).unwrap();
+    plane.until_ready(START_TIMEOUT).await;
 }
 
 /// The contents of the three objects.

@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base_names::Component;
+use base_names::{Component, files};
 use k8s_openapi::api::authentication::v1::TokenRequest;
 use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
@@ -18,6 +18,7 @@ use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::core::NamespaceResourceScope;
 use net_management_api::{ManagementAccess, ManagementApi};
 use pki_authn::Caller;
+use pki_certificates::PublishedGenerations;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -122,6 +123,8 @@ impl Management {
     pub(crate) async fn publish_trust(&self, more: &str) {
         let trust = self.plane.state_directory().join("trust");
         let mut data = serde_json::Map::new();
+        let generations = PublishedGenerations { admin_kubeconfig: Some(1), ..Default::default() };
+        data.insert(files::GENERATIONS.to_owned(), generations.to_json().into());
         for bundle in ["cluster.crt", "etcd.crt", "etcd-peer.crt", "front-proxy.crt", "internal.crt"] {
             let mut text = std::fs::read_to_string(trust.join(bundle)).unwrap();
             if bundle == "etcd.crt" {
