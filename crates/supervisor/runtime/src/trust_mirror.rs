@@ -196,7 +196,7 @@ fn write_bundles(map: &ConfigMap, directory: &Path) -> Result<String, String> {
 }
 
 /// Returns whether the file is current. A failure is not fatal: without this file, the supervisor
-/// only learns of new shared keys later.
+/// learns of new shared keys later, and cluster-bootstrap becomes ready later.
 fn write_generations(map: &ConfigMap, directory: &Path) -> bool {
     let Some(generations) = map.data.as_ref().and_then(|data| data.get(files::GENERATIONS)) else {
         return true;
