@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pki_certificates::RotationTarget;
-use test_harness::{ControlPlane, Rotation, eventually};
+use test_harness::{ControlPlane, Rotation, START_TIMEOUT, eventually};
 use test_load::{Disruption, Report, Settings};
 use tokio::time::{Instant, sleep};
 
@@ -16,8 +16,6 @@ use crate::operations::Operations;
 use crate::plan::{INSTANCES, Plan};
 use crate::replicas;
 
-/// How long a start may take on two busy cores.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// From the last fault until everything is ready. A member may have to rejoin while API servers
 /// start.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base_names::files;
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
 use kube::api::{Api, DeleteParams, PostParams};
-use test_harness::{ControlPlane, SMALLEST, client, eventually};
+use test_harness::{ControlPlane, SMALLEST, START_TIMEOUT, client, eventually};
 use tokio::time::Instant;
 
 /// The test replaces this binding with one for another role. `roleRef` is immutable, so
@@ -16,7 +16,6 @@ const DELETED: &str = "pilothouse:cluster-admins";
 const EDITED: &str = "pilothouse:cloud-controller-manager";
 /// cluster-bootstrap repairs an object within 5 s.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(15);
-const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn edited_replaced_and_deleted_rbac_objects_are_restored() {

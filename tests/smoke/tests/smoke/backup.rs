@@ -1,8 +1,6 @@
 //! Backs up to a directory, loses the control plane, and restores it with only the age identity.
 
-use test_harness::{Backups, OldCredentials, SMALLEST, client, create_secret, has_secret};
-
-use crate::START_TIMEOUT;
+use test_harness::{Backups, OldCredentials, SMALLEST, START_TIMEOUT, client, create_secret, has_secret};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_control_plane_comes_back_from_a_directory() {

@@ -13,12 +13,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
 use test_harness::{
-    ChildPort, ControlPlane, Instance, Writer, assert_no_processes_left, client, create_namespace,
-    eventually, lease_holder,
+    ChildPort, ControlPlane, Instance, START_TIMEOUT, Writer, assert_no_processes_left, client,
+    create_namespace, eventually, lease_holder,
 };
 use tokio::time::Instant;
-
-use crate::START_TIMEOUT;
 
 /// Long enough for a leader lease to expire (15 s), which is how a failover works on a machine that
 /// allows no user namespaces.

@@ -14,8 +14,3 @@ mod backup;
 mod lifecycle;
 mod quick_start;
 mod start;
-
-use std::time::Duration;
-
-/// Timeout for a start on two busy cores.
-const START_TIMEOUT: Duration = Duration::from_secs(120);

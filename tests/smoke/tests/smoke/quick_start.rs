@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use base_process::{ChildExit, Output, Spawn};
 use test_harness::{
-    ControlPlane, SMALLEST, assert_no_processes_left, components, readme_block, repository_root,
+    ControlPlane, SMALLEST, START_TIMEOUT, assert_no_processes_left, components, readme_block,
+    repository_root,
 };
 
 /// `cargo xtask up` may have to compile. With everything built, the quick start takes seconds.
@@ -46,10 +47,10 @@ async fn the_commands_that_up_prints_work_without_anything_on_the_path() {
         );
     }
     // `pilothouse status` fails if a busy machine takes readiness away for a moment.
-    plane.until_ready(crate::START_TIMEOUT).await;
+    plane.until_ready(START_TIMEOUT).await;
     let empty = tempfile::tempdir().unwrap();
     let script = bash(&commands.join("\n")).working_directory(empty.path()).environment("PATH", empty.path());
-    let output = run(script, crate::START_TIMEOUT).await.unwrap_or_else(|error| panic!("{error}"));
+    let output = run(script, START_TIMEOUT).await.unwrap_or_else(|error| panic!("{error}"));
     assert!(output.contains("kube-system") && output.contains("kube-apiserver-0"), "{output}");
 }
 

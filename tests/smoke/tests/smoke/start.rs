@@ -9,7 +9,9 @@ use base_names::files;
 use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::api::Api;
-use test_harness::{ControlPlane, Instance, binary, client, component, eventually, lease_holder};
+use test_harness::{
+    ControlPlane, Instance, START_TIMEOUT, binary, client, component, eventually, lease_holder,
+};
 
 /// Starts a control plane of the default size and checks its initial state.
 pub(crate) async fn start() -> ControlPlane {
@@ -17,7 +19,7 @@ pub(crate) async fn start() -> ControlPlane {
     // Supervisors must not override variables that the user has set for a component.
     plane.set_environment(&[(GOMEMLIMIT, "1900MiB"), (HTTP2_PING_TIMEOUT_SECONDS, "4")]);
     plane.start();
-    plane.until_ready(crate::START_TIMEOUT).await;
+    plane.until_ready(START_TIMEOUT).await;
 
     let instances = plane.status().await.unwrap();
     for (component, count) in [

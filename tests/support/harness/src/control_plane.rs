@@ -15,7 +15,7 @@ use crate::ports::free_port;
 use crate::wait::eventually;
 
 /// Timeout for a start on two busy cores. It also applies to commands, since `up --detach` is one.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+pub const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// How soon `pilothouse up` must exit after it starts with a permanent error.
 const FAILED_START_TIMEOUT: Duration = Duration::from_secs(30);
 

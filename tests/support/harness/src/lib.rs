@@ -45,7 +45,7 @@ mod writer;
 pub use archive::unpack;
 pub use backups::Backups;
 pub use child::{ChildPort, open_process};
-pub use control_plane::{ControlPlane, Instance, Rotation, SMALLEST, pilothouse};
+pub use control_plane::{ControlPlane, Instance, Rotation, SMALLEST, START_TIMEOUT, pilothouse};
 pub use disk::{Disk, FullDisk, SlowDisk};
 pub use environment::{
     binary, binary_for, component, components, fake_clock, node_tool, older_components, supervisor_of,
