@@ -16,6 +16,8 @@ const DELETED: &str = "pilothouse:cluster-admins";
 const EDITED: &str = "pilothouse:cloud-controller-manager";
 /// cluster-bootstrap repairs an object within 5 s.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(15);
+/// cluster-bootstrap stays ready for 30 s after its last successful round.
+const UNREADY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn edited_replaced_and_deleted_rbac_objects_are_restored() {
@@ -70,6 +72,31 @@ async fn cluster_bootstrap_is_not_ready_before_it_can_authorize_administrators()
     .await;
     std::fs::remove_dir(&generations).unwrap();
     plane.until_ready(START_TIMEOUT).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_bootstrap_is_not_ready_while_it_cannot_repair_the_admin_binding() {
+    let plane = ControlPlane::ready(&SMALLEST).await;
+    let bindings = Api::<ClusterRoleBinding>::all(client(&plane.kubeconfig()).await);
+    let generations = plane.state_directory().join(files::TRUST).join(files::GENERATIONS);
+    // The certificate authority may publish the file again between the two calls.
+    eventually("a directory replaces the file", REPAIR_TIMEOUT, async || {
+        std::fs::remove_file(&generations).and_then(|()| std::fs::create_dir(&generations))
+    })
+    .await;
+    eventually("cluster-bootstrap is not ready", UNREADY_TIMEOUT, async || {
+        let status = plane.status().await?;
+        let bootstrap = status.iter().find(|it| it.name == "cluster-bootstrap-0");
+        let seen = format!("{bootstrap:?}");
+        let is_unready = bootstrap.is_some_and(|it| !it.ready);
+        if is_unready && seen.contains("no admin kubeconfig number") { Ok(()) } else { Err(seen) }
+    })
+    .await;
+
+    bindings.delete(DELETED, &DeleteParams::default()).await.unwrap();
+    std::fs::remove_dir(&generations).unwrap();
+    plane.until_ready(START_TIMEOUT).await;
+    bindings.get(DELETED).await.expect("a ready control plane authorizes administrators");
 }
 
 /// The contents of the three objects.
