@@ -85,8 +85,8 @@ pub(crate) async fn reconcile_forever(reconciler: &Reconciler, source: &Endpoint
             }
             let (failure, responded) = match (outcomes, addresses) {
                 (Ok(_), _) if bound < admin_kubeconfig => (NOT_BOUND.to_owned(), true),
-                // The authority can issue certificates before it publishes the number. Without it, the
-                // binding is neither created nor repaired, so administrators may get 403.
+                // The authority can issue certificates before it publishes the number. Without the
+                // number, the binding is neither created nor repaired, so administrators may get 403.
                 (Ok(_), _) if admin_kubeconfig.is_none() && authority.is_some() => {
                     let failure = format!(
                         "found no admin kubeconfig number in {}; check the logs of cluster-bootstrap and the \

@@ -62,14 +62,14 @@ async fn cluster_bootstrap_is_not_ready_before_it_can_authorize_administrators()
     std::fs::remove_file(&generations).unwrap();
     std::fs::create_dir(&generations).unwrap();
     plane.start();
-    eventually("cluster-bootstrap waits for the number", START_TIMEOUT, async || {
-        let status = plane.status().await?;
-        let bootstrap = status.iter().find(|it| it.name == "cluster-bootstrap-0");
-        let seen = format!("{bootstrap:?}");
-        assert!(!bootstrap.is_some_and(|it| it.ready), "{seen}");
-        if seen.contains("no admin kubeconfig number") { Ok(()) } else { Err(seen) }
-    })
-    .await;
+    plane
+        .until("cluster-bootstrap waits for the number", START_TIMEOUT, |status| {
+            let bootstrap = status.iter().find(|it| it.name == "cluster-bootstrap-0");
+            let seen = format!("{bootstrap:?}");
+            assert!(!bootstrap.is_some_and(|it| it.ready), "{seen}");
+            seen.contains("no admin kubeconfig number")
+        })
+        .await;
     std::fs::remove_dir(&generations).unwrap();
     plane.until_ready(START_TIMEOUT).await;
 }
@@ -84,14 +84,12 @@ async fn cluster_bootstrap_is_not_ready_while_it_cannot_repair_the_admin_binding
         std::fs::remove_file(&generations).and_then(|()| std::fs::create_dir(&generations))
     })
     .await;
-    eventually("cluster-bootstrap is not ready", UNREADY_TIMEOUT, async || {
-        let status = plane.status().await?;
-        let bootstrap = status.iter().find(|it| it.name == "cluster-bootstrap-0");
-        let seen = format!("{bootstrap:?}");
-        let is_unready = bootstrap.is_some_and(|it| !it.ready);
-        if is_unready && seen.contains("no admin kubeconfig number") { Ok(()) } else { Err(seen) }
-    })
-    .await;
+    plane
+        .until("cluster-bootstrap is not ready", UNREADY_TIMEOUT, |status| {
+            let bootstrap = status.iter().find(|it| it.name == "cluster-bootstrap-0");
+            bootstrap.is_some_and(|it| !it.ready && format!("{it:?}").contains("no admin kubeconfig number"))
+        })
+        .await;
 
     bindings.delete(DELETED, &DeleteParams::default()).await.unwrap();
     std::fs::remove_dir(&generations).unwrap();
