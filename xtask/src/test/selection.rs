@@ -13,7 +13,9 @@ const WITH_VALUE: [&str; 5] = ["--skip", "--test-threads", "--format", "--color"
 pub(super) fn list(test: &Command) -> Result<Vec<String>> {
     let mut command = program::program(test.get_program());
     command.envs(test.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    let listed = program::output(command.args(test.get_args()).arg("--list"))?;
+    // The user may have passed `--list` already, and libtest rejects a repeated option.
+    let arguments = test.get_args().filter(|argument| *argument != "--list");
+    let listed = program::output(command.args(arguments).arg("--list"))?;
     Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
 }
 
@@ -34,6 +36,13 @@ pub(super) fn check(names: &[String], arguments: &[impl AsRef<str>]) -> Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_command_that_already_lists_tests_is_accepted() {
+        let mut test = Command::new(std::env::current_exe().unwrap());
+        test.args(["--list", "every_filter_must_match"]);
+        assert_eq!(list(&test).unwrap(), ["test::selection::tests::every_filter_must_match"]);
+    }
 
     #[test]
     fn every_filter_must_match() {
