@@ -10,6 +10,8 @@ use base_names::Component;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
+use crate::problem::Problem;
+
 /// The lifecycle state of an instance. Services without a child process use only `Bootstrapping`,
 /// `Waiting`, `Running`, `Asleep`, `Draining` and `Stopped`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -330,6 +332,9 @@ pub struct StatusDocument {
     /// The state of the backup. Only etcd-backup reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
+    /// What needs attention. Omitted if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Problem>,
     /// The facts on which other instances and `pilothouse` base their decisions.
     #[serde(default, deserialize_with = "Signals::read")]
     pub signals: Signals,

@@ -6,6 +6,7 @@
 mod client;
 mod document;
 mod metrics;
+mod problem;
 #[cfg(test)]
 mod reference_docs;
 mod registry;
@@ -18,5 +19,6 @@ pub use document::{
     HIBERNATION_DETAIL, LAST_CRASH_DETAIL, NodeCount, NodeOutage, NodesOnOldAuthority, RESTART_DETAIL,
     ReloadBehavior, RotationStatus, Signals, State, StatusDocument,
 };
+pub use problem::{Effect, OnWait, Problem, Reason};
 pub use registry::{MAX_READINESS_AGE, SLOW_INTERVAL, StatusRegistry};
 pub use server::{BindError, HealthServer};

@@ -1,5 +1,6 @@
 //! The status registry, in which the tasks of a process record its status.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use tokio::time::Instant;
 use crate::document::{
     AuthorityInUse, BackupStatus, CertificateStatus, RotationStatus, Signals, State, StatusDocument,
 };
+use crate::problem::Problem;
 
 /// A readiness result that is older than this counts as not ready. Low power adds [`SLOW_INTERVAL`].
 pub const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
@@ -35,6 +37,8 @@ pub struct StatusRegistry {
 #[derive(Debug)]
 struct Inner {
     document: StatusDocument,
+    /// The current problems, by the check that found them.
+    problems: BTreeMap<String, Problem>,
     /// When the last readiness result was recorded, and how long it is valid.
     readiness: (Instant, Duration),
     healthy_since: Option<Instant>,
@@ -75,18 +79,20 @@ impl StatusRegistry {
             supervisor_pid: std::process::id(),
             restarts: 0,
             wake_timeouts: 0,
-            rejected_files: std::collections::BTreeMap::new(),
+            rejected_files: BTreeMap::new(),
             signals: Signals { version: Signals::VERSION, ..Signals::default() },
             certificates: Vec::new(),
-            key_generations: std::collections::BTreeMap::new(),
-            authorities: std::collections::BTreeMap::new(),
+            key_generations: BTreeMap::new(),
+            authorities: BTreeMap::new(),
             rotations: Vec::new(),
-            details: std::collections::BTreeMap::new(),
+            details: BTreeMap::new(),
             backup: None,
+            problems: Vec::new(),
             peer: None,
         };
         let inner = Inner {
             document,
+            problems: BTreeMap::new(),
             readiness: (Instant::now(), MAX_READINESS_AGE),
             healthy_since: None,
             low_power: false,
@@ -210,6 +216,16 @@ impl StatusRegistry {
         }
     }
 
+    /// Sets or clears the problem that one check has found, and logs a new one. `check` is any name
+    /// that is unique in this process. The state and readiness do not change.
+    pub fn problem(&self, check: &str, problem: Option<Problem>) {
+        let Some(problem) = problem else { return drop(self.lock().problems.remove(check)) };
+        let previous = self.lock().problems.insert(check.to_owned(), problem.clone());
+        if previous.as_ref() != Some(&problem) {
+            tracing::warn!(reason = %problem.reason, remedy = %problem.remedy, "{}", problem.message);
+        }
+    }
+
     /// Changes the facts on which other processes act. `change` must not use the registry.
     pub fn signal(&self, change: impl FnOnce(&mut Signals)) {
         change(&mut self.lock().document.signals);
@@ -266,6 +282,7 @@ impl StatusRegistry {
     pub fn document(&self) -> StatusDocument {
         let inner = self.lock();
         let mut document = inner.document.clone();
+        document.problems = inner.problems.values().cloned().collect();
         let (probed_at, max_age) = inner.readiness;
         if document.ready && probed_at.elapsed() > max_age {
             document.ready = false;

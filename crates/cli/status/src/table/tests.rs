@@ -21,6 +21,7 @@ fn leading_etcd() -> StatusDocument {
         pid: Some(4711),
         supervisor_pid: 4710,
         backup: None,
+        problems: Vec::new(),
         peer: None,
         restarts: 0,
         wake_timeouts: 0,

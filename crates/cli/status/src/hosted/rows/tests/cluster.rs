@@ -169,6 +169,7 @@ pub(super) fn document(name: &str, component: Component) -> StatusDocument {
         pid: Some(12),
         supervisor_pid: 1,
         backup: None,
+        problems: Vec::new(),
         peer: None,
         restarts: 0,
         wake_timeouts: 0,
