@@ -1,7 +1,6 @@
-# One replica of each component, for development. Deleting the etcd Pod destroys the cluster.
+# One replica of each component, for development. etcd needs a storage class.
 #
-# To keep data across Pod deletions, set `etcd.storage.emptyDir: false`. This needs a storage class.
-# To also keep data after an uninstall, set `keepStateOnUninstall: true`.
+# To keep the data after an uninstall, set `keepStateOnUninstall: true`.
 keepStateOnUninstall: false
 # No other replica can take the traffic of an unready Pod, so frequent probes would only cost CPU.
 lowPower: true
@@ -10,7 +9,6 @@ etcd:
   replicas: 1
   quota: 256Mi
   storage:
-    emptyDir: true
     size: 2Gi
   # etcd requests the most CPU, because all other components stall when etcd is starved.
   resources:

@@ -221,8 +221,8 @@ etcd:
     # changed after installation.
     className: ""
     # -- Store data in an emptyDir instead of a persistent volume. For development only: deleting a
-    # Pod deletes its data. Requires `keepStateOnUninstall: false`. Cannot be changed after
-    # installation.
+    # Pod deletes its data. A single member therefore blocks node drains and its own updates.
+    # Requires `keepStateOnUninstall: false`.
     emptyDir: false
   # -- Database size at which etcd rejects writes. At most 80% of `etcd.storage.size`, and at least
   # 400Mi less than that size. Stay below 40% of the volume to leave space for defragmenting a full
@@ -782,8 +782,8 @@ nodes:
   # -- Make a CA rotation wait until every node has the new CA. If false, the rotation does not
   # wait, and nodes that still use the old CA lose access.
   delayCARotation: true
-  # -- Longest time to keep Nodes ready after most of them have lost the API, so that their Pods
-  # keep serving. `0s` turns the guard off.
+  # -- Longest time to keep Nodes ready while all of them have lost the API, or its address fails, so
+  # that their Pods keep serving. `0s` turns the guard off.
   # @schema {pattern: '^([0-9]{1,6}[smhd]){1,4}$'}
   outageGuard: 30m
 
@@ -1010,7 +1010,7 @@ import:
   acceptedChanges: []
 
 # -- Create PodDisruptionBudgets that let a node drain evict one Pod per component at a time. A
-# single-member etcd gets no budget.
+# single etcd member with a volume gets no budget. With `etcd.storage.emptyDir`, etcd always gets one.
 podDisruptionBudgets: true
 
 networkPolicies:

@@ -111,16 +111,19 @@ tolerations:
 {{- end }}
 
 {{/* Evicts Pods from a failed node sooner than the Kubernetes default of 300 s. etcd keeps the
-     default, because a StatefulSet does not replace a Pod until its node is known to be gone. */}}
+     default, because a StatefulSet does not replace a Pod until its node is known to be gone.
+     With an emptyDir, etcd is never evicted, so that its data returns with the node. */}}
 {{- define "pilothouse.nodeFailureTolerations" -}}
-{{- if .stateful -}}
+{{- if and .stateful (not .root.Values.etcd.storage.emptyDir) -}}
 []
 {{- else -}}
 {{- range list "not-ready" "unreachable" }}
 - key: node.kubernetes.io/{{ . }}
   operator: Exists
   effect: NoExecute
+  {{- if not $.stateful }}
   tolerationSeconds: {{ include "pilothouse.seconds" $.root.Values.nodeFailureToleration }}
+  {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

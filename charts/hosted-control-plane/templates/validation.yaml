@@ -183,6 +183,7 @@
 {{- if lt $quota 104857600 }}
 {{- $errors = append $errors (printf "etcd.quota %s is too small for a working cluster. Set it to at least 100Mi." .Values.etcd.quota) }}
 {{- end }}
+{{- $errors = concat $errors (include "pilothouse.etcdStorageErrors" . | fromYamlArray) }}
 {{- if and .Values.etcd.storage.emptyDir .Values.etcd.storage.className }}
 {{- $errors = append $errors "An emptyDir has no storage class. Remove etcd.storage.className, or set etcd.storage.emptyDir to false." }}
 {{- end }}

@@ -1,5 +1,5 @@
 suite: etcd
-templates: [etcd/statefulset.yaml, etcd/services.yaml, etcd/policies.yaml]
+templates: [etcd/statefulset.yaml, etcd/services.yaml, etcd/policies.yaml, etcd/rbac.yaml]
 release: {name: demo}
 tests:
   - it: starts members in parallel and retains their volumes
@@ -42,7 +42,27 @@ tests:
     set: {etcd.storage.emptyDir: true, keepStateOnUninstall: false}
     asserts:
       - notExists: {path: spec.volumeClaimTemplates}
-      - contains: {path: spec.template.spec.volumes, content: {name: data, emptyDir: {sizeLimit: 10Gi}}}
+      - contains: {path: spec.template.spec.volumes, content: {name: data, emptyDir: {}}}
+      - contains:
+          path: spec.template.spec.tolerations
+          content: {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute}
+  - it: has a claim with the small preset
+    template: etcd/statefulset.yaml
+    values: [../values-small.yaml]
+    asserts:
+      - exists: {path: spec.volumeClaimTemplates}
+  - it: may not evict the only copy of the data
+    template: etcd/rbac.yaml
+    documentIndex: 1
+    set: {etcd.storage.emptyDir: true, etcd.replicas: 1}
+    asserts:
+      - notContains: {path: rules, any: true, content: {resources: [pods/eviction]}}
+  - it: always has a disruption budget with an emptyDir
+    template: etcd/policies.yaml
+    documentIndex: 0
+    set: {etcd.storage.emptyDir: true, podDisruptionBudgets: false}
+    asserts:
+      - equal: {path: spec.maxUnavailable, value: 1}
   - it: passes the quota and shutdown timing
     template: etcd/statefulset.yaml
     asserts:

@@ -22,6 +22,7 @@ tests:
       - notMatchRegexRaw: {pattern: "WARNING"}
   - it: warns about an emptyDir
     values: [../values-small.yaml]
+    set: {etcd.storage.emptyDir: true}
     asserts:
       - matchRegexRaw: {pattern: "deletes all data, CAs and keys"}
       - notMatchRegexRaw: {pattern: "delete persistentvolumeclaims"}

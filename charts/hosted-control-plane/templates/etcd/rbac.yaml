@@ -16,5 +16,6 @@
 {{- $pods = list $pods (toYaml (list $rule)) | join "\n" }}
 {{- end }}
 {{- $evictions := include "pilothouse.rule" (list $ "" "pods/eviction" $names (list "create")) }}
+{{- if include "pilothouse.podHasOnlyCopy" . }}{{ $evictions = "" }}{{ end }}
 {{- include "pilothouse.identity" (list $ "etcd" (list (include "pilothouse.supervisorRules" (list $ "etcd")) $record $set $pods $evictions | join "\n") .Values.restore.serviceAccountAnnotations) }}
 {{- end }}

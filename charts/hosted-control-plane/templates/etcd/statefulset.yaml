@@ -65,8 +65,10 @@ spec:
         {{- include "pilothouse.restoreVolumes" . | nindent 8 }}
         {{- end }}
         {{- if $etcd.storage.emptyDir }}
+        {{- /* No sizeLimit: the kubelet enforces it by deleting the Pod, and a defragmentation can
+               exceed it. etcd.quota limits the data. */}}
         - name: data
-          emptyDir: {sizeLimit: {{ $etcd.storage.size }}}
+          emptyDir: {}
         {{- end }}
   {{- if not $etcd.storage.emptyDir }}
   volumeClaimTemplates:

@@ -11,6 +11,7 @@ use etcd_planner::{
     EvictionReason, EvictionTarget, ListedMember, PeerIntent, PodState, RolloutMember, RolloutPlanner,
     RolloutView,
 };
+use net_health::{Problem, Reason};
 use net_management_api::{Evicted, evict, follow};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -30,6 +31,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const PEER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const REVISION_LABEL: &str = "controller-revision-hash";
+const ONLY_COPY_CHECK: &str = "onlyCopy";
 
 /// Runs until it is dropped. Returns at once if the member list is fixed.
 pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
@@ -78,6 +80,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         }
         rollout.reset();
         child.maintenance.borrow_mut().pod_change = None;
+        member.status.problem(ONLY_COPY_CHECK, None);
     }
 }
 
@@ -203,6 +206,7 @@ impl Rollout<'_> {
             pod: pods.get(&known.name).map_or(PodState::Missing, pod_state),
             votes: listed.iter().any(|listed| known.is(listed) && listed.started && !listed.learner),
             serves: serving.contains(&known.name),
+            ephemeral: pods.get(&known.name).is_some_and(|pod| pod.spec.is_ephemeral(&member.volume.data())),
         };
         let view = RolloutView {
             me: member.name.clone(),
@@ -212,6 +216,8 @@ impl Rollout<'_> {
             membership_change,
         };
         let plan = self.planner.plan(&view, self.started.elapsed());
+        // A blocked update has no status, so it neither polls nor delays a defragmentation.
+        member.status.problem(ONLY_COPY_CHECK, plan.blocked.as_deref().map(update_blocked));
         let status = plan.status?;
         let Some(target) = plan.evict else { return Some(status) };
         match self.evict(etcd, &target).await {
@@ -257,6 +263,16 @@ impl Rollout<'_> {
     }
 }
 
+fn update_blocked(pod: &str) -> Problem {
+    Problem::new(
+        Reason::UpdateBlocked,
+        format!(
+            "Pod {pod} is not updated, because it has the only copy of the data and no persistent volume"
+        ),
+        "undo the change, or set etcd.replicas=3 until the update is complete; do not delete the Pod",
+    )
+}
+
 /// With any other strategy, Kubernetes updates the Pods itself.
 fn uses_on_delete(set: &StatefulSet) -> bool {
     set.spec.update_strategy.kind == "OnDelete"
@@ -277,7 +293,7 @@ fn all_updated(set: &StatefulSet, desired: usize) -> bool {
 }
 
 fn pod_state(pod: &Pod) -> PodState {
-    let Pod { metadata, status } = pod;
+    let Pod { metadata, status, .. } = pod;
     if metadata.deletion_timestamp.is_some() {
         return PodState::Terminating;
     }
@@ -331,6 +347,27 @@ mod tests {
         };
         assert!(uses_on_delete(&set("OnDelete")));
         assert!(!uses_on_delete(&set("RollingUpdate")) && !uses_on_delete(&StatefulSet::default()));
+    }
+
+    #[test]
+    fn the_innermost_mount_decides_whether_data_is_ephemeral() {
+        let pod: Pod = serde_json::from_value(json!({"spec": {
+            "containers": [{"volumeMounts": [
+                {"name": "scratch", "mountPath": "/data/scratch"},
+                {"name": "claim", "mountPath": "/data"},
+                {"name": "generic", "mountPath": "/generic"},
+            ]}],
+            "volumes": [
+                {"name": "scratch", "emptyDir": {}},
+                {"name": "claim", "persistentVolumeClaim": {"claimName": "data"}},
+                {"name": "generic", "ephemeral": {"volumeClaimTemplate": {}}},
+            ],
+        }}))
+        .unwrap();
+        assert!(!pod.spec.is_ephemeral("/data/etcd".as_ref()));
+        for directory in ["/data/scratch/etcd", "/generic", "/database"] {
+            assert!(pod.spec.is_ephemeral(directory.as_ref()), "{directory}");
+        }
     }
 
     #[test]

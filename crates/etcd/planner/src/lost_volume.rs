@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::quorum::has_quorum;
+use crate::quorum::may_delete_copy;
 
 /// The scheduler's reason for a node that cannot reach a bound volume, in Kubernetes 1.35 to 1.37.
 const VOLUME_CONFLICT: &str = "node(s) didn't match PersistentVolume's node affinity";
@@ -65,12 +65,11 @@ impl VolumeEvidence {
         self.has_conflict
     }
 
-    /// `serving` counts the other voters that answer a linearizable read. A quorum of them has every
-    /// acknowledged write.
+    /// `serving` counts the other voters that answer a linearizable read.
     #[must_use]
     pub fn verdict(&self, serving: usize, voters: usize, timeout: Duration, now: Duration) -> VolumeVerdict {
         match self.lost_since {
-            Some(since) if now.saturating_sub(since) >= timeout && has_quorum(serving, voters) => {
+            Some(since) if now.saturating_sub(since) >= timeout && may_delete_copy(serving, voters) => {
                 VolumeVerdict::Replace
             }
             Some(_) => VolumeVerdict::Wait,

@@ -24,6 +24,14 @@ pub const fn removal_is_safe(serving: usize, voters: usize) -> bool {
     voters > 1 && has_quorum(serving, voters - 1)
 }
 
+/// Whether one member's copy of the data may be deleted (ADR 72). `others_serving` counts the other
+/// voters that answer a linearizable read. A quorum of them has every acknowledged write, and can
+/// give the member a new copy.
+#[must_use]
+pub const fn may_delete_copy(others_serving: usize, voters: usize) -> bool {
+    has_quorum(others_serving, voters)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

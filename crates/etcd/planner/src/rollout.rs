@@ -1,11 +1,12 @@
 //! Decides which Pod to evict next during a rollout of the etcd StatefulSet. No I/O.
 //!
 //! Pods are evicted one at a time: unhealthy members first, the leader last. An eviction must leave
-//! a quorum, and the same Pod must remain the right choice for the settle time.
+//! a quorum, and the same Pod must remain the right choice for the settle time. A Pod that holds
+//! the only copy of the data is never evicted.
 
 use std::time::Duration;
 
-use crate::quorum::{has_quorum, quorum};
+use crate::quorum::{has_quorum, may_delete_copy, quorum};
 
 /// The rollout state that the leader's supervisor observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +34,8 @@ pub struct RolloutMember {
     pub votes: bool,
     /// Whether the member answers a linearizable read.
     pub serves: bool,
+    /// Whether the member's data is deleted with its Pod, as in an emptyDir.
+    pub ephemeral: bool,
 }
 
 /// The state of a member's Pod.
@@ -54,13 +57,15 @@ pub enum PodState {
 }
 
 /// The result of [`RolloutPlanner::plan`].
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RolloutPlan {
     /// A status line with the progress and the next Pod. It only changes when the state does.
     /// `None` if no rollout is in progress.
     pub status: Option<String>,
     /// The Pod to evict now.
     pub evict: Option<EvictionTarget>,
+    /// An outdated Pod that stays, because it holds the only copy of the data.
+    pub blocked: Option<String>,
 }
 
 /// A Pod to evict.
@@ -101,6 +106,8 @@ enum Choice<'a> {
     Nothing,
     /// `next` must wait.
     Wait { next: &'a RolloutMember, waiting_for: String },
+    /// Evicting this member would delete the only copy of the data.
+    Blocked(&'a RolloutMember),
     /// This Pod can be evicted.
     Evict(EvictionTarget),
 }
@@ -117,19 +124,23 @@ impl RolloutPlanner {
         let Some(revision) = &view.revision else {
             self.chosen = None;
             let status = "waiting for the StatefulSet controller to observe the latest spec".to_owned();
-            return RolloutPlan { status: Some(status), evict: None };
+            return RolloutPlan { status: Some(status), ..RolloutPlan::default() };
         };
         let updated = view.members.iter().filter(|member| member.is_updated(revision)).count();
         let progress = format!("{updated} of {} members at revision {revision}", view.members.len());
         match choose(view, revision) {
             Choice::Nothing => {
                 self.chosen = None;
-                RolloutPlan { status: None, evict: None }
+                RolloutPlan::default()
+            }
+            Choice::Blocked(member) => {
+                self.chosen = None;
+                RolloutPlan { blocked: Some(member.name.clone()), ..RolloutPlan::default() }
             }
             Choice::Wait { next, waiting_for } => {
                 self.chosen = None;
                 let status = format!("{progress}; next: {}, waiting for {waiting_for}", next.name);
-                RolloutPlan { status: Some(status), evict: None }
+                RolloutPlan { status: Some(status), ..RolloutPlan::default() }
             }
             Choice::Evict(target) => {
                 let same = self.chosen.as_ref().filter(|(its, known, _)| its == revision && *known == target);
@@ -138,7 +149,7 @@ impl RolloutPlanner {
                 let settled =
                     target.reason == EvictionReason::OnlyMember || now.saturating_sub(since) >= self.settle;
                 let status = format!("{progress}; next: {}", target.describe(self.settle));
-                RolloutPlan { status: Some(status), evict: settled.then_some(target) }
+                RolloutPlan { status: Some(status), evict: settled.then_some(target), blocked: None }
             }
         }
     }
@@ -151,8 +162,15 @@ fn choose<'a>(view: &'a RolloutView, revision: &str) -> Choice<'a> {
     let Some(next) = next else { return Choice::Nothing };
     match blocker(view, next, unhealthy.is_some()) {
         Some(waiting_for) => Choice::Wait { next, waiting_for },
+        None if next.ephemeral && !may_delete_copy(others_serving(view, next), view.voters) => {
+            Choice::Blocked(next)
+        }
         None => evict(view, next, unhealthy.is_some()),
     }
+}
+
+fn others_serving(view: &RolloutView, next: &RolloutMember) -> usize {
+    view.members.iter().filter(|member| member.name != next.name && member.is_healthy()).count()
 }
 
 fn evict<'a>(view: &RolloutView, next: &RolloutMember, unhealthy: bool) -> Choice<'a> {
@@ -191,7 +209,7 @@ fn blocker(view: &RolloutView, next: &RolloutMember, unhealthy: bool) -> Option<
             });
         }
     }
-    let serving = others().filter(|member| member.is_healthy()).count();
+    let serving = others_serving(view, next);
     let alone = view.members.len() == 1 && view.voters <= 1;
     (!alone && !has_quorum(serving, view.voters)).then(|| {
         let (needed, voters) = (quorum(view.voters), view.voters);

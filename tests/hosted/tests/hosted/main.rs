@@ -28,6 +28,7 @@ mod monitoring;
 mod network_policies;
 mod node_failure;
 mod older_nodes;
+mod only_copy;
 mod platform;
 mod readme;
 mod recovery;

@@ -71,7 +71,7 @@ async fn runs_with_assigned_ids_and_a_kms_sidecar() {
     let values = [
         &Release::values_file("values-small.yaml"),
         &Release::values_file("values-hardened.yaml"),
-        "--set=platformAssignedIDs=true,etcd.storage.emptyDir=false,konnectivity.enabled=false",
+        "--set=platformAssignedIDs=true,konnectivity.enabled=false",
         "--set=apiServer.encryption.kms.mode=Encrypt,apiServer.encryption.resources={configmaps}",
         "--set=apiServer.anonymousIssuerDiscovery=true,certificateAuthority.serviceAccountAlgorithm=RS256",
         &format!("--set-json=apiServer.pod.initContainers={sidecar}"),

@@ -34,8 +34,7 @@ async fn control_planes_of_several_tenants_coexist() {
     let short_lived = ca_outage::values();
     let short_lived: Vec<&str> = [&small].into_iter().chain(&short_lived).map(String::as_str).collect();
     let demo = Release::new(&first, &first_helm, "demo", &short_lived);
-    let volume = "--set=etcd.storage.emptyDir=false";
-    let kept = Release::new(&second, &second_helm, "demo", &[&small, volume]);
+    let kept = Release::new(&second, &second_helm, "demo", &[&small]);
     let neighbor = Release::new(&first, &first_helm, "demo-etcd", &[&small]);
     demo.install().await;
     kept.install().await;

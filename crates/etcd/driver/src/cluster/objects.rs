@@ -2,6 +2,7 @@
 //! field of a Pod template to the binary.
 
 use std::borrow::Cow;
+use std::path::Path;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::NamespaceResourceScope;
@@ -51,7 +52,15 @@ pub(crate) struct SetStatus {
 #[serde(default)]
 pub(crate) struct Pod {
     pub(crate) metadata: ObjectMeta,
+    pub(crate) spec: PodSpec,
     pub(crate) status: PodStatus,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct PodSpec {
+    containers: Vec<Container>,
+    volumes: Vec<Volume>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -68,6 +77,39 @@ pub(crate) struct Condition {
     pub(crate) status: String,
     pub(crate) reason: String,
     pub(crate) message: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Container {
+    volume_mounts: Vec<VolumeMount>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct VolumeMount {
+    name: String,
+    mount_path: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Volume {
+    name: String,
+    empty_dir: Option<serde_json::Value>,
+    ephemeral: Option<serde_json::Value>,
+}
+
+impl PodSpec {
+    /// Whether the files in `directory` are deleted with the Pod.
+    pub(crate) fn is_ephemeral(&self, directory: &Path) -> bool {
+        let mounts = self.containers.iter().flat_map(|container| &container.volume_mounts);
+        mounts
+            .filter(|mount| directory.starts_with(&mount.mount_path))
+            .max_by_key(|mount| mount.mount_path.len())
+            .and_then(|mount| self.volumes.iter().find(|volume| volume.name == mount.name))
+            .is_none_or(|volume| volume.empty_dir.is_some() || volume.ephemeral.is_some())
+    }
 }
 
 macro_rules! resource {

@@ -13,7 +13,7 @@ const MAX_EVICTION_DELAY: Duration = Duration::from_secs(7);
 
 fn healthy(name: &str, revision: &str) -> RolloutMember {
     let pod = PodState::Present { uid: format!("{name}-{revision}"), revision: revision.into(), ready: true };
-    RolloutMember { name: name.into(), pod, votes: true, serves: true }
+    RolloutMember { name: name.into(), pod, votes: true, serves: true, ephemeral: false }
 }
 
 fn view(me: &str, members: &[RolloutMember]) -> RolloutView {
@@ -56,6 +56,35 @@ fn single_member_is_evicted_immediately() {
     let mut planner = RolloutPlanner::new(SETTLE);
     let update = planner.plan(&view("e-0", &[healthy("e-0", "old")]), Duration::ZERO);
     assert_eq!(update.evict.map(|target| target.reason), Some(EvictionReason::OnlyMember));
+}
+
+#[test]
+fn the_only_copy_blocks_the_update_until_other_members_have_the_data() {
+    let only = |revision| RolloutMember { ephemeral: true, ..healthy("e-0", revision) };
+    let plan = |member| RolloutPlanner::new(SETTLE).plan(&view("e-0", &[member]), SETTLE);
+    assert_eq!(plan(only("old")), RolloutPlan { blocked: Some("e-0".into()), ..RolloutPlan::default() });
+    assert_eq!(plan(only("new")), RolloutPlan::default());
+    let scaled = [only("old"), healthy("e-1", "new"), healthy("e-2", "new")];
+    assert_eq!(after_settling(&view("e-0", &scaled)).1, Some(("e-0".into(), EvictionReason::Leader)));
+}
+
+proptest! {
+    #![proptest_config(config(256))]
+
+    #[test]
+    fn ephemeral_data_is_deleted_only_if_a_majority_has_it(
+        states in prop::collection::vec(any::<[bool; 3]>(), 1..6), surplus in 0..2_usize,
+    ) {
+        let member = |(number, [updated, votes, serves]): (usize, [bool; 3])| RolloutMember {
+            votes, serves, ephemeral: true, ..healthy(&format!("e-{number}"), if updated { "new" } else { "old" })
+        };
+        let members: Vec<_> = states.into_iter().enumerate().map(member).collect();
+        let voters = members.iter().filter(|member| member.votes).count() + surplus;
+        if let (_, Some((evicted, _))) = after_settling(&RolloutView { voters, ..view("e-0", &members) }) {
+            let copies = members.iter().filter(|member| member.name != evicted && member.votes && member.serves);
+            prop_assert!(2 * copies.count() > voters);
+        }
+    }
 }
 
 #[test]
@@ -199,6 +228,7 @@ impl World {
 
     fn view(&self, me: usize) -> RolloutView {
         let member = |(number, real): (usize, &Real)| RolloutMember {
+            ephemeral: false,
             name: format!("e-{number}"),
             pod: match &real.pod {
                 None => PodState::Missing,

@@ -20,7 +20,6 @@ pub(crate) async fn are_reported(tenant: &Tenant, helm: &Helm) {
         "poor",
         &[
             &small,
-            "--set=etcd.storage.emptyDir=false",
             "--set=etcd.storage.className=missing",
             "--set=scheduler.image.repository=127.0.0.1:1/kube-scheduler",
             "--set=controllerManager.supervisorImage.repository=127.0.0.1:1/supervisor",
