@@ -160,6 +160,8 @@ fn options(directory: &Path, name: &str) -> Options {
         name: name.to_owned(),
         images: archives(),
         print_progress: true,
+        // The density benchmark installs up to 32 control planes on three nodes.
+        volumes_per_node: 16,
         ..Options::new(directory.to_owned(), variable("PILOTHOUSE_IMAGE_CACHE"), binaries())
     }
 }

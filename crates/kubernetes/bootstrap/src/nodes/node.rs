@@ -10,6 +10,8 @@ use supervisor_flags::Release;
 use crate::bounded::{Projected, Projection, Query, failed, one_line};
 
 pub(crate) const NODES: &str = "/api/v1/nodes";
+/// The key of the taint on a Node that the outage guard has kept ready.
+pub(crate) const GUARD_TAINT: &str = "pilothouse.io/unresponsive";
 /// Twice as many as Kubernetes supports.
 pub(crate) const MAX_NODES: usize = 10_000;
 /// Memory for the selected fields of one Node. It holds 1,000 addresses.
@@ -22,6 +24,7 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) uid: String,
     pub(crate) ready: bool,
+    pub(crate) has_guard_taint: bool,
     /// The message of its `Ready` condition.
     pub(crate) message: String,
     /// The host names and IP addresses in its status.
@@ -38,6 +41,7 @@ pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> R
     let paths = [
         "metadata.name", "metadata.uid", "status.conditions.type", "status.conditions.status",
         "status.conditions.message", "status.addresses.address", "status.nodeInfo.kubeletVersion",
+        "spec.taints.key",
     ];
     let annotation = json!({ "metadata": { "annotations": { NODE_AUTHORITY: "" } } });
     let query = Query::new(
@@ -68,6 +72,7 @@ impl From<&Projected> for Node {
             name: object.text("/metadata/name").to_owned(),
             uid: object.text("/metadata/uid").to_owned(),
             ready: ready.is_some_and(|it| it["status"] == "True"),
+            has_guard_taint: object.items("/spec/taints").iter().any(|taint| taint["key"] == GUARD_TAINT),
             message: one_line(
                 ready.and_then(|it| it["message"].as_str()).unwrap_or("no kubelet has reported"),
             ),

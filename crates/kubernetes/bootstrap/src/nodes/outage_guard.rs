@@ -1,9 +1,11 @@
-//! Keeps Nodes ready while most of them cannot reach the API (ADR 61).
+//! Keeps Nodes ready while they cannot reach the API (ADR 61).
 //!
 //! The node controller only checks that a Lease's `renewTime` grows. The guard adds one microsecond,
 //! so the Lease still shows the last real heartbeat.
 
+mod address;
 mod planner;
+mod taint;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +16,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use kube::api::ListParams;
 use serde_json::json;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::planner::{Lease, Planner};
 use super::node::{self, MAX_NODES, Node};
@@ -25,6 +27,10 @@ const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/le
 /// `RENEW_TIME/SECONDS`: how long the Lease has been guarded. It is void once a kubelet has changed
 /// `renewTime`. It keeps a restart of this process from extending the guard.
 const GUARDED_FOR: &str = "pilothouse.io/guarded-for";
+/// Tells the next process that a probe of the API's address has succeeded. It is void with [`GUARDED_FOR`].
+const ADDRESS_WORKED: &str = "pilothouse.io/address-worked";
+/// Timeout of a probe, and of the changes to taints in one poll. Neither may delay the renewals much.
+const SIDE_TASK_TIMEOUT: Duration = Duration::from_secs(4);
 /// The guard starts at most 30 s into an outage, and the node controller at least 40 s.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval while the cluster has too few nodes for an outage.
@@ -40,20 +46,34 @@ struct Guard<'a> {
     shared: &'a Shared,
     planner: Planner,
     observed: Instant,
+    probed: Option<Instant>,
     ready: BTreeSet<String>,
+    tainted: BTreeSet<String>,
     /// When `ready` was read, and which nodes were unresponsive then.
-    listed: (Instant, Vec<String>),
+    listed: Option<(Instant, Vec<String>)>,
     is_guarding: bool,
 }
 
 /// Runs forever, unless the guard is off. The future can be dropped at any time.
 pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
+    let observed = Instant::now();
+    let mut guard = Guard {
+        support,
+        shared,
+        planner: Planner::default(),
+        observed,
+        probed: None,
+        ready: BTreeSet::new(),
+        tainted: BTreeSet::new(),
+        listed: None,
+        is_guarding: false,
+    };
     if support.settings.nodes.outage_guard.0.is_zero() {
+        while !matches!(timeout(POLL_TIMEOUT, guard.remove_taints()).await, Ok(Ok(true))) {
+            sleep(IDLE_INTERVAL).await;
+        }
         return;
     }
-    let (planner, observed, ready) = (Planner::default(), Instant::now(), BTreeSet::new());
-    let listed = (observed, Vec::new());
-    let mut guard = Guard { support, shared, planner, observed, ready, listed, is_guarding: false };
     loop {
         let started = Instant::now();
         let timed_out =
@@ -102,23 +122,73 @@ impl Guard<'_> {
         if renews_first {
             listed = self.refresh_nodes(client).await;
         }
+        // The next poll continues after a timeout.
+        let _ = timeout(SIDE_TASK_TIMEOUT, self.update_taints(client)).await;
+        self.probe_address().await;
         written.and(listed).map(|()| interval)
     }
 
-    /// Nodes are much larger than Leases, so they are read only while heartbeats are missing.
+    async fn probe_address(&mut self) {
+        if !self.planner.needs_probe(self.probed.map_or(Duration::MAX, |at| at.elapsed())) {
+            return;
+        }
+        // A load balancer that has lost its address counts as a failure.
+        let mut succeeded = false;
+        if let Ok(Some(address)) = self.support.join.address() {
+            let probe = address::is_reachable(&address, &self.support.identity);
+            succeeded = timeout(SIDE_TASK_TIMEOUT, probe).await.unwrap_or(false);
+            self.probed = Some(Instant::now());
+            tracing::debug!(%address, succeeded, "probed the API's address for nodes");
+        }
+        self.planner.observe_probe(succeeded);
+    }
+
+    /// The taint is only a preference, so a failure is no failure of the guard.
+    async fn update_taints(&mut self, client: &Client) {
+        let write = |(name, is_tainted): (String, bool)| async move {
+            (taint::set(client, &name, is_tainted).await, name, is_tainted)
+        };
+        let changes = self.planner.taint_changes(&self.tainted);
+        let mut writes = stream::iter(changes).map(write).buffer_unordered(CONCURRENT_WRITES);
+        while let Some((result, name, is_tainted)) = writes.next().await {
+            match result {
+                Ok(true) if is_tainted => _ = self.tainted.insert(name),
+                Ok(true) => _ = self.tainted.remove(&name),
+                Ok(false) => {}
+                Err(error) => tracing::debug!("{error}"),
+            }
+        }
+    }
+
+    /// Removes the taints from before the guard was turned off. Returns whether none is left.
+    async fn remove_taints(&mut self) -> Result<bool, String> {
+        let client = &self.support.client(None)?;
+        self.refresh_nodes(client).await?;
+        self.update_taints(client).await;
+        Ok(self.tainted.is_empty())
+    }
+
+    /// Nodes are much larger than Leases, so they are read only at the start and while heartbeats are missing.
     async fn refresh_nodes(&mut self, client: &Client) -> Result<(), String> {
         let unresponsive: Vec<String> = self.planner.unresponsive().cloned().collect();
-        let is_due = self.listed.0.elapsed() >= NODES_INTERVAL
-            && unresponsive.iter().any(|it| self.ready.contains(it));
-        if unresponsive == self.listed.1 && !is_due {
+        let is_current = self.listed.as_ref().is_some_and(|(at, before)| {
+            let is_due =
+                at.elapsed() >= NODES_INTERVAL && unresponsive.iter().any(|name| self.ready.contains(name));
+            unresponsive == *before && !is_due
+        });
+        if is_current {
             return Ok(());
         }
-        let mut ready = BTreeSet::new();
-        node::list(client, &mut |node: Node| ready.extend(node.ready.then_some(node.name))).await?;
+        let (mut ready, mut tainted) = (BTreeSet::new(), BTreeSet::new());
+        let mut add = |node: Node| {
+            tainted.extend(node.has_guard_taint.then(|| node.name.clone()));
+            ready.extend(node.ready.then_some(node.name));
+        };
+        node::list(client, &mut add).await?;
         if ready != self.ready || unresponsive.is_empty() {
             self.shared.changed.notify_one();
         }
-        (self.ready, self.listed) = (ready, (Instant::now(), unresponsive));
+        (self.ready, self.tainted, self.listed) = (ready, tainted, Some((Instant::now(), unresponsive)));
         Ok(())
     }
 }
@@ -126,7 +196,7 @@ impl Guard<'_> {
 async fn list_leases(client: &Client) -> Result<BTreeMap<String, Lease>, String> {
     let paths = ["metadata.name", "metadata.resourceVersion", "spec.renewTime", "spec.leaseDurationSeconds"];
     let fields = Projection::new(&paths, 8192)
-        .with_fields_of(&json!({"metadata": {"annotations": {GUARDED_FOR: ""}}}));
+        .with_fields_of(&json!({"metadata": {"annotations": {GUARDED_FOR: "", ADDRESS_WORKED: ""}}}));
     let mut leases = BTreeMap::new();
     let mut add = |object: Projected| {
         let lease = parse(&object, Timestamp::now()).filter(|_| leases.len() <= MAX_NODES);
@@ -150,6 +220,8 @@ fn parse(object: &Projected, now: Timestamp) -> Option<Lease> {
         age: now.duration_since(renewed).try_into().unwrap_or_default(),
         duration: Duration::from_secs(object.value["spec"]["leaseDurationSeconds"].as_u64()?),
         guarded_for: Duration::from_secs(guarded_for.unwrap_or_default().into()),
+        address_worked: guarded_for.is_some()
+            && object.value["metadata"]["annotations"][ADDRESS_WORKED] == "true",
     })
 }
 
@@ -160,7 +232,10 @@ async fn renew(client: &Client, name: &str, lease: &Lease) -> Result<(), String>
         "metadata": {
             // Never overwrite a heartbeat.
             "resourceVersion": lease.resource_version.to_string(),
-            "annotations": { GUARDED_FOR: format!("{renewed}/{}", lease.guarded_for.as_secs()) },
+            "annotations": {
+                GUARDED_FOR: format!("{renewed}/{}", lease.guarded_for.as_secs()),
+                ADDRESS_WORKED: lease.address_worked.then_some("true"),
+            },
         },
         "spec": { "renewTime": MicroTime(renewed) },
     });
