@@ -13,6 +13,10 @@ use tokio::time::Instant;
 /// An older [`Diagnosis`] is ignored.
 const DIAGNOSIS_MAX_AGE: Duration = Duration::from_secs(4);
 
+/// While no member serves, liveness fails once `/livez` has failed for this long. The check is local
+/// and needs no quorum. This is a little longer than kubeadm's probe waits (8 failures, 10 s apart).
+const HUNG_WITHOUT_QUORUM_AFTER: Duration = Duration::from_secs(100);
+
 /// A member that has served this long without a failure is read from less often.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// How long a read from a stable member stands for later probes. Each read makes all members
@@ -117,6 +121,8 @@ pub(crate) struct HealthState {
     good_reads: Option<(Instant, Instant)>,
     diagnosis: Option<(Instant, Diagnosis)>,
     defragmenting_since: Option<Instant>,
+    /// Since when `/livez` has failed without an explanation.
+    hung_since: Option<Instant>,
     /// Whether the data directory was deleted while this process runs.
     pub(crate) data_deleted: bool,
     /// Instructions for the operator if the StatefulSet has too few replicas for a quorum.
@@ -144,6 +150,13 @@ impl HealthState {
             self.defragmenting_since = None;
             self.too_few_replicas = None;
         }
+    }
+
+    /// An etcd that has never served does not answer `/livez` until it has a quorum.
+    pub(crate) fn record_livez(&mut self, passed: bool) {
+        let is_explained =
+            self.last_served.is_none() || self.is_defragmenting() || self.is_loading_database();
+        self.hung_since = (!passed && !is_explained).then(|| self.hung_since.unwrap_or_else(Instant::now));
     }
 
     pub(crate) fn record_diagnosis(&mut self, diagnosis: Diagnosis) {
@@ -175,7 +188,17 @@ impl HealthState {
     /// serve may depend on its vote. A member that is defragmenting, or receiving or loading a copy
     /// of the data, is expected to be unresponsive. Members whose data directories were deleted are
     /// replaced one at a time, because together they may hold the last copy.
+    ///
+    /// The exception is a long hang while no peer serves. Otherwise a single member, or a hung
+    /// majority, would never be restarted.
     pub(crate) fn liveness(&self, livez: Result<(), String>) -> Result<(), String> {
+        let is_hung = self.hung_since.is_some_and(|since| since.elapsed() >= HUNG_WITHOUT_QUORUM_AFTER);
+        if is_hung
+            && !self.data_deleted
+            && self.recent_diagnosis().is_some_and(|found| found.peers_serving == 0)
+        {
+            return livez.map_err(|reason| format!("{reason}, and no other member serves"));
+        }
         let diagnosis = self.recent_diagnosis().filter(|found| has_quorum(found.peers_serving, found.voters));
         let Some(diagnosis) = diagnosis else { return Ok(()) };
         if self.data_deleted && !diagnosis.peer_is_replaced_first {
@@ -248,6 +271,25 @@ mod tests {
         assert!(is_alive_without_livez(&health));
         health.record_diagnosis(peers(2, 5));
         assert!(is_alive_without_livez(&health), "there are more voters than desired members");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_hang_is_ended_if_that_can_cost_nothing() {
+        let survives = async |mut health: HealthState, diagnosis| {
+            for pause in [Duration::ZERO, HUNG_WITHOUT_QUORUM_AFTER] {
+                assert!(is_alive_without_livez(&health));
+                tokio::time::advance(pause).await;
+                health.record_diagnosis(diagnosis);
+                health.record_livez(false);
+            }
+            is_alive_without_livez(&health)
+        };
+        let served = || HealthState { last_served: Some(Instant::now()), ..HealthState::default() };
+        assert!(!survives(served(), peers(0, 0)).await);
+        assert!(survives(served(), peers(1, 3)).await, "a peer depends on its vote");
+        assert!(survives(served(), Diagnosis { defragmenting: true, ..peers(0, 0) }).await);
+        assert!(survives(HealthState::default(), peers(0, 0)).await, "it waits for its first quorum");
+        assert!(survives(HealthState { data_deleted: true, ..served() }, peers(0, 0)).await, "the last copy");
     }
 
     #[tokio::test(start_paused = true)]

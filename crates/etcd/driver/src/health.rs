@@ -40,6 +40,7 @@ pub(crate) async fn probe(member: &Member, child: &Child) -> Health {
     let mut health = child.health.borrow_mut();
     health.record_read(ready.is_ok());
     let livez = if ready.is_ok() { Ok(()) } else { livez };
+    health.record_livez(livez.is_ok());
     let explain = |error: EtcdError| {
         if health.is_defragmenting() {
             "it is being defragmented and will serve again afterwards".to_owned()

@@ -128,12 +128,22 @@ async fn no_child_is_started_without_a_quorum(plane: &ControlPlane) {
     assert_eq!(now.restarts, server.restarts + 1, "{now:?}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hung_single_member_is_restarted() {
+    let plane = ControlPlane::ready(&SMALLEST).await;
+    let etcd = plane.instance("etcd-0").await;
+    let _frozen = Frozen::of(&etcd);
+    let is_back = |now: &Instance| now.name == etcd.name && now.ready && now.pid != etcd.pid;
+    let restarted = plane.until("a new etcd serves", Duration::from_secs(180), |all| all.iter().any(is_back));
+    test_harness::with_slow_polling(restarted).await;
+}
+
 /// kube-apiserver's graceful shutdown waits for etcd, so it hangs when etcd is gone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_api_server_that_cannot_shut_down_without_etcd_is_killed() {
     let plane = ControlPlane::ready(&SMALLEST).await;
     let (etcd, server) = (plane.instance("etcd-0").await, plane.instance("kube-apiserver-0").await);
-    // Otherwise the supervisor would restart the frozen etcd after 10 s.
+    // Otherwise the supervisor would restart the frozen etcd.
     let frozen_supervisor = Frozen::supervisor_of(&etcd);
     let frozen = Frozen::of(&etcd);
     let asked = Instant::now();
