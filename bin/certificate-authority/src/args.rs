@@ -116,22 +116,19 @@ fn release(config: &Config, name: &str) -> Result<ReleaseSettings, ConfigError> 
         external_addresses: external.collect::<Result<_, _>>()?,
         service_port: config.api_server.service.port,
         konnectivity_service: config.advertise.konnectivity.service.clone(),
+        settings_record: config.state.settings_record.as_ref().and_then(Location::object),
     })
 }
 
 /// A backup has the imported keys, so a restore takes precedence over an import.
-fn key_source(Config { restore, import, network, .. }: &Config) -> Result<Option<KeySource>, ConfigError> {
+fn key_source(Config { restore, import, .. }: &Config) -> Result<Option<KeySource>, ConfigError> {
     if let Some(request) = restore.request() {
         let identity_secret = required(
             restore.identity_secret.clone(),
             "restore.identitySecret",
             "the Secret with the age identity",
         )?;
-        return Ok(Some(KeySource::Backup {
-            request,
-            identity_secret,
-            service_subnets: network.service_subnets.clone(),
-        }));
+        return Ok(Some(KeySource::Backup { request, identity_secret }));
     }
     ensure(
         restore.identity_secret.is_none(),

@@ -15,7 +15,9 @@ use kubernetes_eviction::Monitor;
 use net_health::{HealthServer, State, StatusRegistry};
 use pki_authority::{ServerSettings, inspect, serve};
 use supervisor_config::{Config, ValueArguments};
-use supervisor_runtime::{ExtraCommand, FatalError, load_config, management_access, process_main};
+use supervisor_runtime::{
+    ExtraCommand, FatalError, SettingsOwner, load_config, management_access, process_main,
+};
 use tokio_util::sync::CancellationToken;
 
 /// The exit code of `inspect` if a certificate cannot be read.
@@ -46,13 +48,33 @@ async fn run((settings, config): (ServerSettings, Arc<Config>), signals: Signals
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        served = serve(settings, registry.clone(), stop.clone()) => served?,
+        served = Box::pin(check_and_serve(settings, &config, &registry, &stop)) => served?,
         () = async { health.await; std::future::pending().await } => {}
         never = evict_unreachable_pods(&config, registry.clone()) => match never? {},
         () = stopping => {}
     }
     registry.enter(State::Stopped, "all requests have completed");
     Ok(0)
+}
+
+/// A new subnet or a missing name in the API servers' certificates would disconnect their clients (ADR 70).
+async fn check_and_serve(
+    mut settings: ServerSettings,
+    config: &Config,
+    registry: &StatusRegistry,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    let Some(record) = SettingsOwner::new(config)? else {
+        return Ok(serve(settings, registry.clone(), stop.clone()).await?);
+    };
+    let Some(hosts) = stop.run_until_cancelled(record.until_accepted(config, registry)).await else {
+        return Ok(());
+    };
+    settings.naming.extra_names.extend(hosts);
+    tokio::select! {
+        served = serve(settings, registry.clone(), stop.clone()) => Ok(served?),
+        never = record.maintain() => match never {},
+    }
 }
 
 /// This process holds the permission to evict, because no tenant can connect to it (ADR 56).

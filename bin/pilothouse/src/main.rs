@@ -42,7 +42,7 @@ fn main() -> ExitCode {
     ExitCode::from(outcome.unwrap_or_else(|error| {
         print_error(format_args!("{error:#}"));
         match (error.downcast_ref(), error.downcast_ref()) {
-            (Some(PrepareError::Settings(_)), _) => USAGE,
+            (Some(PrepareError::Settings(_) | PrepareError::Change(_)), _) => USAGE,
             (_, Some(DownloadError::Unreachable { .. })) => UNREACHABLE,
             _ if matches!(error.downcast_ref(), Some(CommandError::Incomplete { .. })) => NOT_READY,
             _ => FAILURE,
@@ -53,7 +53,7 @@ fn main() -> ExitCode {
 async fn run(action: Action, signals: &Signals) -> Result<u8> {
     match action {
         Action::Up(arguments) if arguments.dry_run => {
-            print_line(cli_local::dry_run(&arguments.request()?)?.trim_end())
+            print_line(cli_local::dry_run(&arguments.request()?).await?.trim_end())
         }
         Action::Up(arguments) if arguments.detach && arguments.background.is_none() => {
             up_detached(*arguments, signals).await

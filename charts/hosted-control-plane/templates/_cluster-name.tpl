@@ -12,32 +12,25 @@
 {{ .Values.clusterName | default (include "pilothouse.defaultClusterName" $release) }}
 {{- end }}
 
-{{/* Rejects a default that may rename the cluster, because the cloud provider would abandon its load
-     balancers. Returns a YAML list. Argument: context. */}}
+{{/* Rejects values that may rename the cluster, because the cloud provider would abandon its load
+     balancers. Returns a YAML list. Argument: dict with root and recorded, which is the name in use. */}}
 {{- define "pilothouse.clusterNameErrors" -}}
-{{- $errors := list -}}
-{{- $cloud := .Values.cloudControllerManager -}}
+{{- $values := .root.Values -}}
+{{- $cloud := $values.cloudControllerManager -}}
 {{- $flag := include "pilothouse.flagValue" (list $cloud.extraArgs "cluster-name") -}}
-{{- if and $flag .Values.clusterName (ne $flag .Values.clusterName) -}}
-{{- $errors = append $errors "cloudControllerManager.extraArgs: --cluster-name would override clusterName. Remove one of them." -}}
-{{- else if and $cloud.enabled (not $flag) (not .Values.clusterName) -}}
-{{- $name := include "pilothouse.clusterName" . -}}
-{{- /* This lookup never changes the output, so tools that render without a cluster get the same objects. */ -}}
-{{- $live := and .Release.IsUpgrade (lookup "apps/v1" "Deployment" .Release.Namespace (include "pilothouse.name" (list . "cloud-controller-manager"))) -}}
-{{- if $live -}}
-{{- $current := $name -}}
-{{- range (first $live.spec.template.spec.containers).args -}}
-{{- if regexMatch "^--(set-json=clusterName|cluster-name)=" . -}}
-{{- $current = splitList "=" . | last | trimAll `"` -}}
+{{- $name := $flag | default (include "pilothouse.clusterName" .root) -}}
+{{- if and $flag $values.clusterName (ne $flag $values.clusterName) }}
+- "cloudControllerManager.extraArgs: --cluster-name would override clusterName. Remove one of them."
+{{- else if and $cloud.enabled .recorded -}}
+  {{- if ne $name .recorded -}}
+    {{- include "pilothouse.changeError" (dict "key" "clusterName" "from" .recorded "to" $name
+          "reason" "the cloud provider finds its load balancers by that name") -}}
+  {{- end -}}
+{{- else if and $cloud.enabled (not (or $flag $values.clusterName)) (or $values.restore.url $values.import.awaitSnapshot) -}}
+  {{- $own := printf "%s.%s" .root.Release.Namespace (include "pilothouse.release" .root) -}}
+  {{- $source := $values.restore.cluster | default $own }}
+- >-
+  The cloud provider finds its load balancers by the cluster's name. Set clusterName to the name that the restored or
+  imported cluster had. The default of the release {{ $source }} is {{ include "pilothouse.defaultClusterName" $source }}.
 {{- end -}}
-{{- end -}}
-{{- if ne $current $name -}}
-{{- $errors = append $errors (printf "This upgrade would rename the cluster to %s, and the cloud provider would lose its load balancers. Set clusterName to %s." $name $current) -}}
-{{- end -}}
-{{- else if or .Values.restore.url .Values.import.awaitSnapshot -}}
-{{- $source := .Values.restore.cluster | default (printf "%s.%s" .Release.Namespace (include "pilothouse.release" .)) -}}
-{{- $errors = append $errors (printf "The cloud provider finds its load balancers by the cluster's name. Set clusterName to the name that the restored or imported cluster had. The default of the release %s is %s." $source (include "pilothouse.defaultClusterName" $source)) -}}
-{{- end -}}
-{{- end -}}
-{{ toYaml $errors }}
 {{- end }}

@@ -28,10 +28,20 @@
 {{ include "pilothouse.mirroredImage" (list $root $values (printf "%s/%s" $root.Values.images.pilothouse (index . 2)) $root.Chart.AppVersion) }}
 {{- end }}
 
+{{/* The versions to run. The defaults are not in values.yaml, so that the chart can tell a version that
+     you chose from a missing one. Argument: context. */}}
+{{- define "pilothouse.kubernetesVersion" -}}
+{{ .Values.kubernetesVersion | default "1.37.2" }}
+{{- end }}
+
+{{- define "pilothouse.etcdVersion" -}}
+{{ .Values.etcd.version | default "3.7.3" }}
+{{- end }}
+
 {{/* An upstream Kubernetes image. Argument: list context values name. */}}
 {{- define "pilothouse.kubernetesImage" -}}
 {{- $root := index . 0 -}}
-{{ include "pilothouse.mirroredImage" (list $root (index . 1) (printf "%s/%s" $root.Values.images.kubernetes (index . 2)) (printf "v%s" $root.Values.kubernetesVersion)) }}
+{{ include "pilothouse.mirroredImage" (list $root (index . 1) (printf "%s/%s" $root.Values.images.kubernetes (index . 2)) (printf "v%s" (include "pilothouse.kubernetesVersion" $root))) }}
 {{- end }}
 
 {{/* The names in a list of pull Secrets, as a YAML list. Charts disagree on whether the global list

@@ -2,7 +2,7 @@
 
 {{/* Returns "true" if the Kubernetes version is newer than the tested ones. Argument: context. */}}
 {{- define "pilothouse.untestedKubernetes" -}}
-{{- if semverCompare ">=1.38.0 <2.0.0" .Values.kubernetesVersion -}}true{{- end -}}
+{{- if semverCompare ">=1.38.0 <2.0.0" (include "pilothouse.kubernetesVersion" .) -}}true{{- end -}}
 {{- end }}
 
 {{/* The name of a flag, as the upstream binaries read it. Argument: `--flag` or `--flag=value`. */}}

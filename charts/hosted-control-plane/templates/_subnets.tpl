@@ -51,3 +51,9 @@ has host bits set. Use the first address of the range
 {{- $shared := min (regexFind "[0-9]+$" (first .) | atoi) (regexFind "[0-9]+$" (last .) | atoi) | int -}}
 {{- if and (eq (len $one) (len $other)) (eq (substr 0 $shared $one) (substr 0 $shared $other)) -}}true{{- end -}}
 {{- end }}
+
+{{/* Returns "true" if the first of two valid CIDRs contains the second. Argument: list CIDR CIDR. */}}
+{{- define "pilothouse.contains" -}}
+{{- $isLarger := le (regexFind "[0-9]+$" (first .) | atoi) (regexFind "[0-9]+$" (last .) | atoi) -}}
+{{- if and $isLarger (include "pilothouse.overlap" .) -}}true{{- end -}}
+{{- end }}

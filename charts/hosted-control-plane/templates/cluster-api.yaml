@@ -10,7 +10,7 @@ metadata:
     {{- include "pilothouse.labels" (list $ "cluster-api") | nindent 4 }}
 spec:
   {{- /* Cluster API creates no Machines while this version is ahead of the one in the status. */}}
-  version: v{{ .Values.emulatedVersion | default .Values.kubernetesVersion }}
+  version: v{{ .Values.emulatedVersion | default (include "pilothouse.kubernetesVersion" .) }}
 ---
 {{- /* The role that is aggregated to the core manager does not reach the bootstrap provider. */}}
 apiVersion: rbac.authorization.k8s.io/v1

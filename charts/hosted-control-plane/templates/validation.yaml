@@ -15,20 +15,22 @@
 {{- end }}
 
 {{- /* Versions. */}}
+{{- $kubernetesVersion := include "pilothouse.kubernetesVersion" . }}
+{{- $etcdVersion := include "pilothouse.etcdVersion" . }}
 {{- if include "pilothouse.untestedKubernetes" . }}
 {{- if not .Values.allowUntestedKubernetes }}
-{{- $errors = append $errors (printf "Pilothouse has not been tested with Kubernetes %s. Set kubernetesVersion to 1.35.x, 1.36.x or 1.37.x, or set allowUntestedKubernetes to true." .Values.kubernetesVersion) }}
+{{- $errors = append $errors (printf "Pilothouse has not been tested with Kubernetes %s. Set kubernetesVersion to 1.35.x, 1.36.x or 1.37.x, or set allowUntestedKubernetes to true." $kubernetesVersion) }}
 {{- end }}
-{{- else if not (regexMatch "^1\\.(35|36|37)\\." .Values.kubernetesVersion) }}
-{{- $errors = append $errors (printf "Kubernetes %s is not supported. Set kubernetesVersion to 1.35.x, 1.36.x or 1.37.x." .Values.kubernetesVersion) }}
+{{- else if not (regexMatch "^1\\.(35|36|37)\\." $kubernetesVersion) }}
+{{- $errors = append $errors (printf "Kubernetes %s is not supported. Set kubernetesVersion to 1.35.x, 1.36.x or 1.37.x." $kubernetesVersion) }}
 {{- end }}
 {{- with .Values.emulatedVersion }}
-{{- if or (semverCompare "<1.35.0" .) (ne (sub (semver $.Values.kubernetesVersion).Minor (semver .).Minor) 1) }}
-{{- $errors = append $errors (printf "Kubernetes %s cannot emulate %s, only the previous minor version from 1.35 on. To roll back or to finish an upgrade, remove emulatedVersion." $.Values.kubernetesVersion .) }}
+{{- if or (semverCompare "<1.35.0" .) (ne (sub (semver $kubernetesVersion).Minor (semver .).Minor) 1) }}
+{{- $errors = append $errors (printf "Kubernetes %s cannot emulate %s, only the previous minor version from 1.35 on. To roll back or to finish an upgrade, remove emulatedVersion." $kubernetesVersion .) }}
 {{- end }}
 {{- end }}
-{{- if not (regexMatch "^3\\.(6|7)\\." .Values.etcd.version) }}
-{{- $errors = append $errors (printf "etcd %s is not supported. Set etcd.version to 3.6.x or 3.7.x." .Values.etcd.version) }}
+{{- if not (regexMatch "^3\\.(6|7)\\." $etcdVersion) }}
+{{- $errors = append $errors (printf "etcd %s is not supported. Set etcd.version to 3.6.x or 3.7.x." $etcdVersion) }}
 {{- end }}
 
 {{- /* The configuration of nodes. */}}
@@ -267,7 +269,6 @@
 {{- $errors = concat $errors (include "pilothouse.clusterAPIErrors" . | fromYamlArray) }}
 
 {{- /* The cloud controller manager. */}}
-{{- $errors = concat $errors (include "pilothouse.clusterNameErrors" . | fromYamlArray) }}
 {{- $cloud := .Values.cloudControllerManager }}
 {{- if and $cloud.enabled (or (not $cloud.image.repository) (not (or $cloud.image.tag $cloud.image.digest)) (not $cloud.command)) }}
 {{- $errors = append $errors "The cloud controller manager needs an image and a command. Set cloudControllerManager.image.repository, its tag or digest, and cloudControllerManager.command." }}
@@ -281,6 +282,11 @@
 {{- if and ($.Values.hibernation).after (has (toString (.targetPort | default .port)) (list "6443" "direct")) }}
 {{- $errors = append $errors (printf "With hibernation, port 6443 of a Pod neither wakes the API server nor keeps it awake. Set targetPort to https for %s in apiServer.service.additionalPorts." .name) }}
 {{- end }}
+{{- end }}
+
+{{- /* The comparison with a running cluster needs valid subnets. */}}
+{{- if $valid }}
+{{- $errors = concat $errors (include "pilothouse.changeErrors" . | fromYamlArray) }}
 {{- end }}
 
 {{- if $errors }}

@@ -35,18 +35,6 @@ tests:
           path: spec.template.spec.containers[0].args[?(@ =~ /^--set-json=clusterName=/)]
           pattern: '"shop"'
         template: cloud-controller-manager/deployment.yaml
-  - it: rejects an upgrade that would rename the cluster
-    release: {upgrade: true}
-    kubernetesProvider:
-      scheme:
-        apps/v1/Deployment: {gvr: {group: apps, version: v1, resource: deployments}, namespaced: true}
-      objects:
-        - apiVersion: apps/v1
-          kind: Deployment
-          metadata: {name: demo-cloud-controller-manager, namespace: red}
-          spec: {template: {spec: {containers: [{args: [run, '--set-json=clusterName="demo"']}]}}}
-    template: validation.yaml
-    asserts: [{failedTemplate: {errorPattern: 'Set clusterName to demo\.'}}]
   - it: passes an empty list of accounts instead of the default
     set: {cloudControllerManager.serviceAccounts: []}
     asserts:

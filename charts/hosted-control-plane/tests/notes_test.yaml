@@ -17,7 +17,7 @@ tests:
       - matchRegexRaw: {pattern: "etcd's volumes, the CA and key Secrets"}
       - matchRegexRaw: {pattern: "delete persistentvolumeclaims --selector app.kubernetes.io/instance=demo,app.kubernetes.io/component=etcd"}
       - matchRegexRaw: {pattern: "delete secrets demo-ca-cluster demo-ca-etcd demo-ca-etcd-peer demo-ca-front-proxy demo-ca-internal demo-keys-service-account demo-keys-encryption\n"}
-      - matchRegexRaw: {pattern: "delete configmap demo-etcd-record demo-version-record\n"}
+      - matchRegexRaw: {pattern: "delete configmap demo-etcd-record demo-settings-record demo-version-record\n"}
       - matchRegexRaw: {pattern: "Reinstall with etcd.replicas=3 or more"}
       - notMatchRegexRaw: {pattern: "WARNING"}
   - it: warns about an emptyDir

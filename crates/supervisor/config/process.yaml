@@ -51,6 +51,9 @@ state:
   # -- File or ConfigMap with the highest version that all API servers have run. It prevents
   # downgrades and skipped versions.
   versionRecord:
+  # -- File or ConfigMap with the values that the cluster depends on. A process does not start with
+  # a change that would damage the cluster. The certificate authority creates the ConfigMap.
+  settingsRecord:
   # -- Directory or Lease that lets only one replica at a time restart for new CAs or keys.
   # Without it, the replicas in `peers` agree on an order through `/statusz`.
   restartLock:

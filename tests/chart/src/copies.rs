@@ -46,6 +46,19 @@ impl ChartCopies {
         Rendered::at(&self.with_version(chart, version)?, values, settings)
     }
 
+    /// Returns a parent chart that has the chart twice, under the aliases `one` and `two`.
+    pub fn with_two_aliases(&self, chart: &str) -> Result<PathBuf> {
+        let parent = self.directory.path().join("aliases");
+        copy_directory(&checkout().join(chart), &parent.join("charts/child"))?;
+        let alias = |name| format!("{{name: hosted-control-plane, version: '*', alias: {name}}}");
+        let dependencies = format!("dependencies: [{}, {}]\n", alias("one"), alias("two"));
+        write(
+            &parent.join("Chart.yaml"),
+            &format!("apiVersion: v2\nname: parent\nversion: 1.0.0\n{dependencies}"),
+        )?;
+        Ok(parent)
+    }
+
     /// Renders a parent chart that has the chart as a conditional dependency.
     pub fn render_in_parent(&self, chart: &str, settings: &[&str]) -> Result<Rendered> {
         let parent = self.directory.path().join("parent");

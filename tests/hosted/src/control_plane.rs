@@ -6,7 +6,7 @@ use std::time::Duration;
 use base_names::{Component, ports};
 use base_process::ProcessHandle;
 use management_cluster::{ContainerProcess, ManagementCluster};
-use net_health::{HealthClient, StatusDocument};
+use net_health::{HealthClient, Reason, StatusDocument};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use test_harness::{eventually, open_process};
@@ -191,6 +191,18 @@ impl HostedControlPlane<'_> {
             .run(request)
             .await
             .map_err(|error| format!("{error:?}"))
+    }
+
+    /// Waits until an unready Pod of `component` rejects its values with this remedy.
+    pub async fn until_change_rejected(&self, component: Component, remedy: &str, timeout: Duration) {
+        eventually(&format!("{component} rejects the change"), timeout, async || {
+            let pod = self.pods_of(component).await.into_iter().find(|pod| !pod.ready);
+            let problems = self.document(&pod.ok_or("no Pod is unready")?).await?.problems;
+            let is_rejected =
+                problems.iter().any(|it| it.reason == Reason::ChangeRejected && it.remedy.contains(remedy));
+            if is_rejected { Ok(()) } else { Err(format!("{problems:?}")) }
+        })
+        .await;
     }
 
     /// Kills and force-deletes all Pods of a component.

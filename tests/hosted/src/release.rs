@@ -1,11 +1,13 @@
 //! A Helm release that a tenant installs, upgrades and uninstalls.
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base_names::ReleaseObjects;
+use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::Pod;
-use test_harness::eventually;
+use test_harness::{binary, eventually};
 use tokio::time::Instant;
 
 use crate::helm::{Helm, HelmOutput, chart};
@@ -83,6 +85,45 @@ impl<'a> Release<'a> {
         line.extend(self.values.iter().map(String::as_str));
         line.extend(values);
         self.helm.succeeds(&line, HELM_TIMEOUT).await
+    }
+
+    /// Like [`Self::try_upgrade`], but asserts that it fails. Returns its stderr.
+    pub async fn upgrade_rejected(&self, values: &[&str]) -> String {
+        let result = self.try_upgrade(values).await;
+        assert!(!result.succeeded, "{} was upgraded: {}", self.name, result.output);
+        result.errors
+    }
+
+    /// Runs `helm upgrade` with the original chart and values plus `values`. It may fail.
+    pub async fn try_upgrade(&self, values: &[&str]) -> HelmOutput {
+        let mut line = self.line("upgrade");
+        line.extend(values.iter().map(|value| (*value).to_owned()));
+        self.helm.run(&line, HELM_TIMEOUT).await
+    }
+
+    /// Applies the original values plus `values` without the chart's lookups, as Argo CD and
+    /// `helm rollback` do.
+    pub async fn sync(&self, values: &[&str]) {
+        let mut line = self.line("template");
+        line.extend(values.iter().chain(&["--no-hooks"]).map(|value| (*value).to_owned()));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let rendered = self.helm.succeeds(&line, HELM_TIMEOUT).await.output;
+        file.as_file().write_all(rendered.as_bytes()).unwrap();
+        let source = format!("--filename={}", file.path().display());
+        self.tenant.kubectl(&["apply", "--server-side", "--field-manager=helm", &source]).await.unwrap();
+    }
+
+    /// Runs `pilothouse wait`. The error is its output.
+    pub async fn wait(&self) -> Result<(), String> {
+        let kubeconfig = format!("--kubeconfig={}", self.tenant.kubeconfig().display());
+        let line =
+            ["wait", "--release", &self.name, "--namespace", self.namespace(), "--timeout=4m", &kubeconfig];
+        let spawn = Spawn::new(binary("pilothouse")).arguments(line).allow_any_thread();
+        let ran = Box::pin(capture(&spawn, HELM_TIMEOUT)).await.unwrap();
+        if ran.exit == ChildExit::Exited(0) {
+            return Ok(());
+        }
+        Err(String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned())
     }
 
     /// Runs `helm upgrade` with the current values plus `values`, as the upgrade guide describes.

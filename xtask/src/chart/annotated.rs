@@ -4,6 +4,8 @@
 //! - `# @schema {...}` adds JSON Schema keywords to the key below it. It ends at its last brace.
 //!   Two more keywords exist: `like: path` reuses the schema of another value, and `open` allows any
 //!   keys in a map (`open: true`, or the type of the map's values, such as `open: string`).
+//! - `# @change CLASS. text` says what a change of the value does to a running cluster. It comes last,
+//!   and the text may continue on further comment lines.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +19,8 @@ pub(crate) struct Annotation {
     pub(crate) description: String,
     /// The object after `# @schema `.
     pub(crate) schema: BTreeMap<String, Value>,
+    /// The text after `# @change `, joined into one line.
+    pub(crate) change: String,
 }
 
 /// A chart's default values and their annotations.
@@ -88,8 +92,11 @@ impl Reader {
             self.pending = Some(Annotation { description, ..Annotation::default() });
         } else if let Some(schema) = comment.strip_prefix("@schema ") {
             return self.schema(schema.to_owned());
-        } else if let Some(pending) = &mut self.pending {
-            pending.description = format!("{} {comment}", pending.description);
+        } else if let Some(change) = comment.strip_prefix("@change ") {
+            change.clone_into(&mut self.pending.get_or_insert_default().change);
+        } else if let Some(Annotation { description, change, .. }) = &mut self.pending {
+            let text = if change.is_empty() { description } else { change };
+            *text = format!("{text} {comment}");
         }
         Ok(())
     }

@@ -33,7 +33,7 @@ pub(super) fn generated() -> Result<[Generated; 3]> {
         Generated { path: folder().join("reserved-flags.json"), content: reserved_flags()? },
         Generated {
             path: checkout::root().join("docs/reference/values.md"),
-            content: table::page(&annotated),
+            content: table::page(&annotated)?,
         },
     ])
 }

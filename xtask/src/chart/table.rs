@@ -1,8 +1,11 @@
 //! Builds the reference page of the chart's values. No I/O.
 
+use std::fmt::Write as _;
+
+use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use super::annotated::Annotated;
+use super::annotated::{Annotated, Annotation};
 
 const HEADER: &str = "\
 # Helm values
@@ -15,24 +18,56 @@ Durations are written like `30s`, `5m`, `1h30m` or `7d`.
 The `pods` values apply to all control plane Pods. Each component has a `pod` value with the same
 keys. Non-empty values there override `pods`, and maps such as labels are merged.
 
-| Value | Default | Description |
-|---|---|---|
+The column *Change* says what a change, a removal or a rollback does to a running cluster:
+
+| Class | Meaning |
+|---|---|
+| safe | The change is applied. Going back undoes it. |
+| conditional | The change is applied if the cluster's state allows it. |
+| one-way | Going back does not undo the change, or only one direction is allowed. |
+| fixed | The value cannot change once the cluster uses it. |
+
+Any other change is [rejected](../how-to/change-values.md#if-a-change-is-rejected), and the cluster keeps serving.
+
+| Value | Default | Description | Change |
+|---|---|---|---|
 ";
 
-/// Returns the content of docs/reference/values.md.
-pub(crate) fn page(annotated: &Annotated) -> String {
-    HEADER.to_owned() + &rows(annotated)
+const CLASSES: [&str; 4] = ["safe", "conditional", "one-way", "fixed"];
+
+/// Returns the content of docs/reference/values.md. Fails if a value has no class of change.
+pub(crate) fn page(annotated: &Annotated) -> Result<String> {
+    let mut page = HEADER.to_owned();
+    for (path, annotation) in described(annotated) {
+        let change = change(annotation).with_context(|| format!("values.yaml: {path}"))?;
+        writeln!(page, "{} {change} |", cells(annotated, path, annotation))?;
+    }
+    Ok(page)
 }
 
 /// Returns a table row for each key that has a description.
 pub(super) fn rows(annotated: &Annotated) -> String {
-    let described = annotated.keys.iter().filter(|(_, of)| !of.description.is_empty());
-    let rows = described.map(|(path, annotation)| {
-        let default = annotated.default(path).map_or_else(String::new, rendered);
-        let description = annotation.description.replace('|', "\\|");
-        format!("| `{path}` | {default} | {description} |\n")
-    });
-    rows.collect()
+    described(annotated).map(|(path, annotation)| cells(annotated, path, annotation) + "\n").collect()
+}
+
+fn described(annotated: &Annotated) -> impl Iterator<Item = &(String, Annotation)> {
+    annotated.keys.iter().filter(|(_, annotation)| !annotation.description.is_empty())
+}
+
+fn cells(annotated: &Annotated, path: &str, annotation: &Annotation) -> String {
+    let default = annotated.default(path).map_or_else(String::new, rendered);
+    format!("| `{path}` | {default} | {} |", annotation.description.replace('|', "\\|"))
+}
+
+fn change(annotation: &Annotation) -> Result<String> {
+    let (class, rule) = annotation.change.split_once(". ").unwrap_or((&annotation.change, ""));
+    ensure!(
+        CLASSES.contains(&class),
+        "add `# @change CLASS` above the key, with one of {}",
+        CLASSES.join(", ")
+    );
+    ensure!(rule.is_empty() == (class == "safe"), "state a rule after every class except `safe`");
+    Ok(if rule.is_empty() { class.to_owned() } else { format!("**{class}.** {rule}") })
 }
 
 fn rendered(value: &Value) -> String {
@@ -45,7 +80,21 @@ mod tests {
 
     #[test]
     fn lists_described_values_and_escapes_pipes() {
-        let page = page(&Annotated::parse("# -- One | two.\na: 1\nb: {}\n").unwrap());
-        assert_eq!(page.strip_prefix(HEADER), Some("| `a` | `1` | One \\| two. |\n"));
+        let values = "# -- One | two.\n# @change fixed. It is\n#   stored.\na: 1\nb: {}\n";
+        let page = page(&Annotated::parse(values).unwrap()).unwrap();
+        assert_eq!(
+            page.strip_prefix(HEADER),
+            Some("| `a` | `1` | One \\| two. | **fixed.** It is stored. |\n")
+        );
+    }
+
+    #[test]
+    fn every_value_has_a_class_of_change() {
+        let values = include_str!("../../../charts/hosted-control-plane/values.yaml");
+        page(&Annotated::parse(values).unwrap()).unwrap();
+        for change in ["", "# @change harmless\n", "# @change fixed\n"] {
+            let annotated = Annotated::parse(&format!("# -- A.\n{change}a: 1\n")).unwrap();
+            assert_eq!(page(&annotated).unwrap_err().to_string(), "values.yaml: a");
+        }
     }
 }

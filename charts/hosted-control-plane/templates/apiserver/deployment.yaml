@@ -132,4 +132,5 @@ state:
   clusterRecord: {object: {{ include "pilothouse.name" (list $ "etcd-record") }}}
   {{- end }}
   versionRecord: {object: {{ include "pilothouse.name" (list $ "version-record") }}}
+  settingsRecord: {object: {{ include "pilothouse.name" (list $ "settings-record") }}}
 {{- end }}

@@ -3,4 +3,8 @@
 {{- $records = append $records "etcd-record" }}
 {{- end }}
 {{- $record := include "pilothouse.rule" (list $ "" "configmaps" $records (list "get" "create" "patch" "update")) }}
-{{- include "pilothouse.identity" (list $ "kube-apiserver" (list (include "pilothouse.supervisorRules" (list $ "kube-apiserver")) $record | join "\n")) }}
+{{- $rules := list
+      (include "pilothouse.supervisorRules" (list $ "kube-apiserver"))
+      $record
+      (include "pilothouse.rule" (list $ "" "configmaps" (list "settings-record") (list "get" "update"))) }}
+{{- include "pilothouse.identity" (list $ "kube-apiserver" (join "\n" $rules)) }}

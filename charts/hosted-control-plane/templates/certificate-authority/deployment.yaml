@@ -41,6 +41,8 @@ certificateAuthority:
   tokenReview: {{ omit .Values.certificateAuthority.tokenReview "createClusterRole" | toJson }}
 management:
   release: {{ include "pilothouse.release" . | quote }}
+state:
+  settingsRecord: {object: {{ include "pilothouse.name" (list $ "settings-record") }}}
 keepStateOnUninstall: {{ toJson .Values.keepStateOnUninstall }}
 network: {{ pick .Values.network "serviceSubnets" "dnsDomain" | toJson }}
 nodes: {{ pick .Values.nodes "delayCARotation" | toJson }}

@@ -8,6 +8,7 @@
       (include "pilothouse.rule" (list $ "" "configmaps" (list "trust") (list "get" "create" "patch" "update" "watch")))
       (include "pilothouse.rule" (list $ "" "configmaps" (list "anchor") (list "get")))
       (include "pilothouse.rule" (list $ "" "configmaps" (list "etcd-record" "version-record") (list "get" "update")))
+      (include "pilothouse.rule" (list $ "" "configmaps" (list "settings-record") (list "get" "create" "patch" "update")))
       (include "pilothouse.rule" (list $ "" "serviceaccounts" $components (list "get")))
       (include "pilothouse.rule" (list $ "" "services" (list "kube-apiserver" "konnectivity") (list "get" "watch")))
       "# Pods are read to authenticate callers, and listed to track a rotation.\n- apiGroups: [\"\"]\n  resources: [pods]\n  verbs: [get, list]" }}

@@ -36,4 +36,6 @@ spec:
 {{- define "pilothouse.settings.cloud-controller-manager" }}
 {{ include "pilothouse.leaderElectedSettings" (list . "cloudControllerManager") }}
 clusterName: {{ include "pilothouse.clusterName" . | quote }}
+state:
+  settingsRecord: {object: {{ include "pilothouse.name" (list $ "settings-record") }}}
 {{- end }}

@@ -67,6 +67,10 @@ apiServer:
 cloudControllerManager:
   enabled: true
   serviceAccounts: {{ .Values.cloudControllerManager.serviceAccounts | default list | toJson }}
+  {{- /* The settings record holds the name that the provider really uses. */}}
+  {{- with include "pilothouse.flagValue" (list .Values.cloudControllerManager.extraArgs "cluster-name") }}
+  extraArgs: [{{ printf "--cluster-name=%s" . | quote }}]
+  {{- end }}
 {{- end }}
 advertise:
   {{- with include "pilothouse.nodeProxyAddress" . }}
@@ -85,4 +89,5 @@ peers:
     {{- include "pilothouse.internalApiServer" . | nindent 4 }}
 state:
   versionRecord: {object: {{ include "pilothouse.name" (list $ "version-record") }}}
+  settingsRecord: {object: {{ include "pilothouse.name" (list $ "settings-record") }}}
 {{- end }}

@@ -1,5 +1,6 @@
 {{- $rules := list
       (include "pilothouse.rule" (list $ "" "configmaps" (list "trust" "version-record") (list "get" "watch")))
+      (include "pilothouse.rule" (list $ "" "configmaps" (list "settings-record") (list "get" "update")))
       (include "pilothouse.rule" (list $ "" "services" (list "kube-apiserver" "konnectivity") (list "get" "watch"))) }}
 {{- with include "pilothouse.kubeconfigSecrets" . | fromYamlArray }}
 {{- $rules = append $rules (include "pilothouse.rule" (list $ "" "secrets" . (list "get" "watch"))) }}

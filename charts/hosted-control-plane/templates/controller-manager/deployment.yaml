@@ -40,6 +40,8 @@ spec:
 {{- define "pilothouse.settings.kube-controller-manager" }}
 {{ include "pilothouse.leaderElectedSettings" (list . "controllerManager") }}
 clusterName: {{ include "pilothouse.clusterName" . | quote }}
+state:
+  settingsRecord: {object: {{ include "pilothouse.name" (list $ "settings-record") }}}
 emulatedVersion: {{ toJson .Values.emulatedVersion }}
 featureGates: {{ toJson .Values.featureGates }}
 network:

@@ -13,10 +13,6 @@
 {{- if not ($etcd.external).secretName -}}
 {{- $errors = append $errors "An external etcd needs a client certificate. Set etcd.external.secretName to a Secret with tls.crt, tls.key and ca.crt." -}}
 {{- end -}}
-{{- /* This lookup never changes the output, so tools that render without a cluster get the same objects. */ -}}
-{{- if and .Release.IsUpgrade (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "pilothouse.name" (list . "etcd"))) -}}
-{{- $errors = append $errors "This release has its own etcd, which the upgrade would delete. Remove etcd.external, or install a new release." -}}
-{{- end -}}
 {{- /* Templates cannot read the defaults of values.yaml, so this repeats them. */ -}}
 {{- range $key, $isSet := dict
       "backup.url" .Values.backup.url
@@ -45,7 +41,7 @@
 {{- end -}}
 {{- end -}}
 {{- if not .Values.keepStateOnUninstall -}}
-{{- $errors = append $errors "An uninstall would delete the keys but leave their data in the external etcd. Set keepStateOnUninstall to true. Never add etcd.external to an existing release: that would delete its etcd volumes." -}}
+{{- $errors = append $errors "An uninstall would delete the keys but leave their data in the external etcd. Set keepStateOnUninstall to true." -}}
 {{- end -}}
 {{- else if or ($etcd.external).prefix ($etcd.external).secretName -}}
 {{- $errors = append $errors "An external etcd needs an address. Set etcd.external.endpoints, or remove the other etcd.external values." -}}

@@ -1,7 +1,7 @@
 {{- if not (.Values.etcd.external).endpoints }}
 {{- $metricsPort := include "pilothouse.etcdMetricsPort" . | int }}
 {{- $etcd := .Values.etcd }}
-{{- $tag := printf "%s-0" $etcd.version }}
+{{- $tag := printf "%s-0" (include "pilothouse.etcdVersion" .) }}
 {{- $component := dict "root" $ "name" "etcd" "binary" "etcd-supervisor" "uid" 10002 "values" $etcd "stateful" true "volumeGroup" true
       "initContainers" (include "pilothouse.restoreContainers" . | fromYamlArray)
       "image" (include "pilothouse.mirroredImage" (list $ $etcd.image (printf "%s/etcd" .Values.images.kubernetes) $tag)) }}
@@ -10,8 +10,7 @@ kind: StatefulSet
 metadata:
   {{- include "pilothouse.metadata" (list $ "etcd") | nindent 2 }}
   annotations:
-    {{- /* Argo CD renders without `lookup`, so the chart cannot reject a switch to an external etcd.
-           Pruning this object could delete the volumes. Deleting the Application still works. */}}
+    {{- /* Pruning this object could delete the volumes. Deleting the Application still works. */}}
     argocd.argoproj.io/sync-options: Prune=false
 spec:
   {{- /* Supervisors read the count from this object, so scaling does not restart any Pod. */}}

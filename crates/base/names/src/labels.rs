@@ -12,6 +12,8 @@ pub const INSTANCE: &str = "app.kubernetes.io/instance";
 pub const COMPONENT: &str = "app.kubernetes.io/component";
 /// The annotation on a hosted cluster's Node with the fingerprint of the CA that it has moved to.
 pub const NODE_AUTHORITY: &str = "pilothouse.io/certificate-authority";
+/// The annotation on a hosted cluster's Node with the `HOST:PORT` at which it reaches the API servers.
+pub const NODE_API_ADDRESS: &str = "pilothouse.io/api-address";
 /// The annotation with which `pilothouse fence` keeps a release from starting (ADR 51).
 pub const FENCE: &str = "pilothouse.io/fence";
 /// The value of [`NAME`] on every object of the Pilothouse chart.

@@ -12,6 +12,8 @@ pub const MAX_RELEASE_NAME_LENGTH: usize = 30;
 pub const CLUSTER_RECORD_KEY: &str = "record.json";
 /// The key of the Kubernetes version in the version record's ConfigMap.
 pub const VERSION_RECORD_KEY: &str = "kubernetes";
+/// The key of the settings record in its ConfigMap.
+pub const SETTINGS_RECORD_KEY: &str = "settings.json";
 /// The key of the kubeconfig in its Secret, as Cluster API expects it.
 pub const KUBECONFIG_KEY: &str = "value";
 
@@ -38,6 +40,12 @@ impl ReleaseObjects {
     #[must_use]
     pub fn of_version_record(name: &str) -> Option<Self> {
         name.strip_suffix(&Self::of("").version_record()).map(Self::of)
+    }
+
+    /// The inverse of [`Self::settings_record`]. Returns `None` for a custom name.
+    #[must_use]
+    pub fn of_settings_record(name: &str) -> Option<Self> {
+        name.strip_suffix(&Self::of("").settings_record()).map(Self::of)
     }
 
     /// The inverse of [`Self::restart_lease`]. Returns `None` for a custom name.
@@ -129,6 +137,12 @@ impl ReleaseObjects {
     #[must_use]
     pub fn version_record(&self) -> String {
         self.named("version-record")
+    }
+
+    /// The ConfigMap with the values that the cluster's data and nodes depend on.
+    #[must_use]
+    pub fn settings_record(&self) -> String {
+        self.named("settings-record")
     }
 
     /// The ConfigMap through which a restore passes the encrypted keys to the certificate authority.

@@ -63,7 +63,9 @@ pub async fn collect_hosted(access: &Access) -> Result<Archive, DiagnoseError> {
         archive.add_json(&format!("objects/{resource}.json"), list);
     }
     let objects = ReleaseObjects::of(release);
-    for name in [objects.trust(), objects.cluster_record(), objects.version_record()] {
+    for name in
+        [objects.trust(), objects.cluster_record(), objects.version_record(), objects.settings_record()]
+    {
         let path = format!("/api/v1/namespaces/{namespace}/configmaps/{name}");
         if let Some(map) = read(&mut archive, &format!("ConfigMap {name}"), path).await {
             archive.add_json(&format!("objects/{name}.json"), map);

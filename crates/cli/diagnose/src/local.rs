@@ -17,9 +17,14 @@ pub async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Result<Arc
         Err(error) => archive.add_problem("the status", &error_chain(&error)),
     }
     let generations = paths.trust().join(files::GENERATIONS);
-    for path in
-        [paths.manifest(), paths.cluster_record(), paths.version_record(), paths.desired_keys(), generations]
-    {
+    for path in [
+        paths.manifest(),
+        paths.cluster_record(),
+        paths.version_record(),
+        paths.settings_record(),
+        paths.desired_keys(),
+        generations,
+    ] {
         let (content, name) =
             (read(&path, &mut archive), path.file_name().unwrap_or_default().to_string_lossy());
         match serde_json::from_slice(&content) {

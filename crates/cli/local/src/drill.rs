@@ -26,7 +26,9 @@ use crate::ports::{PortBlock, PortUse};
 use crate::runner::RunnerContext;
 use crate::up::{Running, start};
 use crate::views::Views;
-use crate::{PrepareError, caller_tokens, components, instance_values, port_check, prepare, status};
+use crate::{
+    PrepareError, caller_tokens, components, instance_values, port_check, prepare, settings_record, status,
+};
 
 const NAME: &str = "drill";
 /// The backup does not say which quota its source had.
@@ -126,7 +128,7 @@ impl Drill {
             at_target: &restore.target_keys,
             admin_kubeconfig: restore.admin_kubeconfig,
         };
-        let keys = ImportedKeys::from_backup(bundles, &restore.identity, NAME, &[])?;
+        let keys = ImportedKeys::from_backup(bundles, &restore.identity, NAME)?;
         let mut content = Content::new(&supervisor_flags::encryption_keys(keys.encryption_keys())?);
         let plan = self.prepare(&NAME.parse()?, paths, block).await?;
         base_telemetry::print_stderr(&format!("Restoring {restore} in {}.", paths.root().display()));
@@ -175,6 +177,7 @@ impl Drill {
         base_fs::create_private_directory(paths.root())?;
         prepare::create_directories(paths)?;
         instance_values::write(manifest.settings.values.for_supervisors()?, &manifest, &plan, paths)?;
+        settings_record::create(paths, None).await?;
         caller_tokens::enroll_all(&plan, paths)?;
         Ok(plan)
     }

@@ -41,6 +41,7 @@ fn add_wiring(values: &mut Document, manifest: &Manifest, plan: &Plan, paths: &S
         ("trust.path", paths.trust()),
         ("clusterRecord.path", paths.cluster_record()),
         ("versionRecord.path", paths.version_record()),
+        ("settingsRecord.path", paths.settings_record()),
         ("restartLock.path", paths.restart_locks()),
         ("authority.directory", paths.authority()),
         ("authority.callersDirectory", paths.callers()),

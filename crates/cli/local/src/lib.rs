@@ -28,6 +28,7 @@ mod revoke;
 mod rotate;
 mod runner;
 mod seed;
+mod settings_record;
 mod shell;
 mod state_directory;
 mod status;

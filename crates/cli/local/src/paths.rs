@@ -84,6 +84,12 @@ impl StatePaths {
         self.root.join("version-record")
     }
 
+    /// The record of the values that the cluster's data and nodes depend on.
+    #[must_use]
+    pub fn settings_record(&self) -> PathBuf {
+        self.root.join("settings-record.json")
+    }
+
     /// The desired key numbers, which `pilothouse rotate` writes.
     #[must_use]
     pub fn desired_keys(&self) -> PathBuf {

@@ -15,7 +15,7 @@ use serde_json::Value;
 use supervisor_config::{ConfigError, Document, ensure, parse};
 use supervisor_flags::KubernetesVersion;
 use supervisor_flags::skew::SkewCheck;
-use supervisor_store::{StoreError, VersionRecord};
+use supervisor_store::{RejectedChange, StoreError, VersionRecord};
 
 use crate::cluster_name::ClusterName;
 use crate::components::{ComponentError, check_components, check_supervisors};
@@ -30,7 +30,7 @@ use crate::ports::{BLOCK_SIZE, HIGHEST, LOWEST, PortBlock};
 use crate::seed::{self, SeedError};
 use crate::state_directory::{StateDirectory, StateError, read_manifest, sibling_manifests};
 use crate::values::{Values, make_paths_absolute};
-use crate::{caller_tokens, instance_values, leftovers, stores};
+use crate::{caller_tokens, instance_values, leftovers, settings_record, stores};
 
 const VERSION: &str = "kubernetesVersion";
 const EMULATED: &str = "emulatedVersion";
@@ -76,7 +76,10 @@ pub enum PrepareError {
         /// The violated rule and its remedy.
         reason: String,
     },
-    /// The version record cannot be read.
+    /// A changed value would damage the cluster.
+    #[error(transparent)]
+    Change(#[from] RejectedChange),
+    /// The version record or the settings record cannot be used.
     #[error(transparent)]
     Record(#[from] StoreError),
     /// The backup or the imported cluster cannot be used.
@@ -114,9 +117,9 @@ pub struct Prepared {
 }
 
 /// Validates the values, and returns those that a start would save, as YAML. Contacts and writes nothing.
-pub fn dry_run(request: &UpRequest) -> Result<String, PrepareError> {
+pub async fn dry_run(request: &UpRequest) -> Result<String, PrepareError> {
     let recorded = recorded(request)?;
-    let values = merged_values(request, recorded.as_ref())?;
+    let values = merged_values(request, recorded.as_ref()).await?;
     print_notices(request, &values, recorded.is_some())?;
     let saved = Value::Object(values.saved.0);
     // JSON is valid YAML.
@@ -217,6 +220,7 @@ pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepar
     }
     instance_values::write(manifest.settings.values.for_supervisors()?, &manifest, &plan, &paths)?;
     directory.record(manifest.clone())?;
+    settings_record::create(&paths, previous.as_ref()).await?;
     if is_seeded {
         base_fs::remove_file(&paths.purged())?;
     }
@@ -233,7 +237,7 @@ fn recorded(request: &UpRequest) -> Result<Option<Manifest>, StateError> {
 }
 
 /// Merges the given values over the saved ones, and validates the result.
-fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Values, PrepareError> {
+async fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Values, PrepareError> {
     let earlier = recorded.map(|known| &known.settings.values);
     let mut document = earlier.map(|it| it.saved.clone()).unwrap_or_default();
     if request.components.is_some() {
@@ -269,6 +273,8 @@ fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Val
         );
         values.check_change(earlier, &remedy)?;
     }
+    let in_use = settings_record::read(&request.paths, recorded).await?;
+    settings_record::check(&in_use, &values, request.name.as_str())?;
     Ok(values)
 }
 
@@ -289,7 +295,7 @@ async fn resolve_settings(
     request: &UpRequest,
     recorded: Option<&Manifest>,
 ) -> Result<Settings, PrepareError> {
-    let (values, requested) = (merged_values(request, recorded)?, release(&request.values)?);
+    let (values, requested) = (merged_values(request, recorded).await?, release(&request.values)?);
     // An existing control plane changes its binaries only on request.
     let kept = recorded.map(|known| &known.settings).filter(|known| {
         requested.is_none() || (release(&known.values.saved) == Ok(requested) && known.components.is_dir())
@@ -477,15 +483,15 @@ mod tests {
         assert!(error.starts_with(VERSION) && error.contains("has Kubernetes 1.37.2"), "{error}");
     }
 
-    #[test]
-    fn the_values_of_a_restore_may_be_repeated_but_not_changed() {
+    #[tokio::test]
+    async fn the_values_of_a_restore_may_be_repeated_but_not_changed() {
         let restored = Manifest::with_values("restore: {url: /gone, identityFile: /gone}");
         let mut request = request(Path::new("/nowhere"), 3);
         request.values.merge(restored.settings.values.saved.clone());
-        merged_values(&request, Some(&restored)).unwrap();
+        merged_values(&request, Some(&restored)).await.unwrap();
         request.values.set("restore.revision", 7);
         for existing in [restored, Manifest::example()] {
-            let error = merged_values(&request, Some(&existing)).unwrap_err();
+            let error = merged_values(&request, Some(&existing)).await.unwrap_err();
             assert!(matches!(error, PrepareError::Seed(SeedError::Exists(_))), "{error}");
         }
     }

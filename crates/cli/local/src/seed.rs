@@ -103,8 +103,7 @@ pub(crate) async fn write(
         at_target: &restore.target_keys,
         admin_kubeconfig: restore.admin_kubeconfig,
     };
-    let (origin, subnets) = (restore.to_string(), &config.network.service_subnets);
-    let keys = ImportedKeys::from_backup(bundles, &restore.identity, &origin, subnets)?;
+    let keys = ImportedKeys::from_backup(bundles, &restore.identity, &restore.to_string())?;
     if let Some(recorded) = &keys.kubernetes_version {
         check_version(version, recorded)?;
         base_fs::write_private(&paths.version_record(), recorded.as_bytes())?;

@@ -124,7 +124,7 @@ impl Values {
         Ok(values)
     }
 
-    /// Rejects changes that the existing data does not allow. `remedy` says how to start over.
+    /// Rejects changes of etcd that one machine cannot apply. `remedy` says how to start over.
     pub(crate) fn check_change(&self, earlier: &Self, remedy: &str) -> Result<(), ConfigError> {
         let (new, old) = (&self.config, &earlier.config);
         let immutable = |is_kept, key, old: Value| {
@@ -137,18 +137,7 @@ impl Values {
         // The API servers check the prefix, which may be corrected until they have used it.
         let (is_external, was) = (new.etcd.external.is_enabled(), &old.etcd.external);
         immutable(is_external == was.is_enabled(), "etcd.external.endpoints", json!(was.endpoints))?;
-        immutable(new.etcd.replicas == old.etcd.replicas, "etcd.replicas", json!(old.etcd.replicas))?;
-        let services = &old.network.service_subnets;
-        immutable(new.network.service_subnets == *services, "network.serviceSubnets", json!(services))?;
-        // kube-controller-manager exits at startup if a node's range lies outside the cluster's.
-        let (new, old) = (&new.network.pod_subnets, &old.network.pod_subnets);
-        let grows = new.len() >= old.len() && new.iter().zip(old).all(|(new, old)| new.contains(old));
-        let problem = format!(
-            "the new ranges must contain {}, in the same order, because nodes may already use them; if no node \
-             does, start once with `--set network.podSubnets=null` first",
-            json!(old)
-        );
-        ensure(new.is_empty() || grows, "network.podSubnets", problem)
+        immutable(new.etcd.replicas == old.etcd.replicas, "etcd.replicas", json!(old.etcd.replicas))
     }
 
     /// Returns the number of instances of a component.

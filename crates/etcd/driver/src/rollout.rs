@@ -32,6 +32,9 @@ const PEER_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const REVISION_LABEL: &str = "controller-revision-hash";
 const ONLY_COPY_CHECK: &str = "onlyCopy";
+const QUOTA_CHECK: &str = "lowerQuota";
+/// How often a rejected quota is compared with the database, which may shrink.
+const QUOTA_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs until it is dropped. Returns at once if the member list is fixed.
 pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
@@ -81,6 +84,7 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
         rollout.reset();
         child.maintenance.borrow_mut().pod_change = None;
         member.status.problem(ONLY_COPY_CHECK, None);
+        member.status.problem(QUOTA_CHECK, None);
     }
 }
 
@@ -166,7 +170,14 @@ impl Rollout<'_> {
             }
         };
         remove_surplus(member, set, &etcd, status.member, &listed, &mut self.surplus_status).await?;
-        let text = self.update(&etcd, &object, &listed).await;
+        let rejection = quota_rejection(&object, member.config.etcd.quota.0, status.database_bytes);
+        member.status.problem(QUOTA_CHECK, rejection.clone());
+        let text = if rejection.is_some() {
+            self.next_read = Some(Instant::now() + QUOTA_RETRY_INTERVAL);
+            None
+        } else {
+            self.update(&etcd, &object, &listed).await
+        };
         self.updating = text.is_some();
         self.update_status.set(&text.unwrap_or_default());
         Ok(())
@@ -273,6 +284,24 @@ fn update_blocked(pod: &str) -> Problem {
     )
 }
 
+/// A member whose quota is below the size of its database stops all writes of the cluster. Both numbers
+/// are in bytes.
+fn quota_rejection(set: &StatefulSet, running_quota: u64, database: u64) -> Option<Problem> {
+    const MEBIBYTE: u64 = 1 << 20;
+    let next = set.spec.template.spec.quota()?.0;
+    (next < running_quota && next <= database).then(|| {
+        let (next, running, database) =
+            (next / MEBIBYTE, running_quota / MEBIBYTE, database.div_ceil(MEBIBYTE));
+        Problem::new(
+            Reason::ChangeRejected,
+            format!(
+                "etcd.quota cannot change from {running}Mi to {next}Mi, because the database has {database}Mi"
+            ),
+            format!("set etcd.quota to {running}Mi, or delete objects and defragment etcd"),
+        )
+    })
+}
+
 /// With any other strategy, Kubernetes updates the Pods itself.
 fn uses_on_delete(set: &StatefulSet) -> bool {
     set.spec.update_strategy.kind == "OnDelete"
@@ -317,6 +346,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn only_a_lower_quota_that_the_database_exceeds_is_rejected() {
+        let with_quota = |quota: &str| {
+            let arguments = json!(["run", format!(r#"--set-json=etcd={{"quota":"{quota}"}}"#), "--", "etcd"]);
+            let set = json!({"spec": {"template": {"spec": {"containers": [{"args": arguments}]}}}});
+            serde_json::from_value::<StatefulSet>(set).unwrap()
+        };
+        let rejection = |quota, database: u64| quota_rejection(&with_quota(quota), 8 << 30, database << 30);
+        assert!(rejection("2Gi", 3).unwrap().remedy.starts_with("set etcd.quota to 8192Mi"));
+        assert_eq!(rejection("2Gi", 1), None);
+        assert_eq!(rejection("8Gi", 9), None, "an update may be what repairs a full database");
+    }
 
     fn set(generation: i64, observed: i64, updated: i32) -> StatefulSet {
         serde_json::from_value(json!({

@@ -16,7 +16,7 @@ use crate::observation::{Data, PeerVolume};
 use crate::quorum::has_quorum;
 
 pub use self::steps::RecoverySource;
-pub use content::{KmsPlugin, UnreadableSecrets, service_subnet_rejection};
+pub use content::{KmsPlugin, UnreadableSecrets, service_subnet_rejection, stored_service_subnet};
 pub use report::report;
 pub use revision::first_revision;
 pub use steps::{Phase, RecordState, RecoveryProgress, RecoveryStep, Verdict, next_recovery_step};

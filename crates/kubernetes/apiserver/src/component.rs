@@ -38,6 +38,7 @@ use crate::first_start::FirstStart;
 use crate::flags::{external_etcd_arguments, flags};
 use crate::health::Probes;
 use crate::hibernation::Hibernator;
+use crate::recorded_settings::RecordedApiServer;
 use crate::reload::ReloadTracker;
 use crate::upgrade::{Recording, Upgrades};
 
@@ -51,6 +52,7 @@ pub struct Apiserver {
     etcd: EtcdQuorum,
     external: Option<Rc<ExternalEtcd>>,
     fence: Option<Fence>,
+    settings: Option<Rc<RecordedApiServer>>,
     first_start: FirstStart,
     config_files: ConfigFiles,
     loaded: ReloadTracker,
@@ -138,6 +140,7 @@ impl Apiserver {
             recording: Recording::default(),
             binary: UpstreamBinary::new(context.child.program.clone()),
             fence: record.and_then(Location::object).map(|name| Fence::new(&context, &name)).transpose()?,
+            settings: RecordedApiServer::new(etcd.clone(), &context)?,
             first_start: FirstStart::new(etcd.clone(), &context.instance),
             _cluster_id_poller: proxy
                 .is_none()
@@ -199,8 +202,14 @@ impl Supervised for Apiserver {
         self.prepared_with.set(Some(cluster));
         self.serving.set(Some(cluster));
         let version = validated.version;
+        let allowed = async {
+            if let Some(settings) = &self.settings {
+                settings.until_accepted(progress).await;
+            }
+            self.upgrades.until_allowed(version, progress).await;
+        };
         tokio::select! {
-            () = self.upgrades.until_allowed(version, progress) => {}
+            () = allowed => {}
             () = self.loaded.follow(&self.config_files) => {}
         }
         wait_for_port(self.configuration.listen_address, progress).await?;
@@ -235,6 +244,9 @@ impl Supervised for Apiserver {
         }
         if health.ready.is_ok() {
             self.deprecated.poll();
+            if let Some(settings) = &self.settings {
+                settings.record();
+            }
         }
         health
     }

@@ -76,7 +76,7 @@ pub(crate) fn start(
 }
 
 /// One pass over all values. It never goes back, because nothing writes with the old keys any more.
-struct Scan {
+pub(crate) struct Scan {
     /// The beginnings of values that need an old key.
     old_prefixes: Vec<String>,
     /// The first etcd key that has not passed the check.
@@ -91,11 +91,20 @@ impl Scan {
     /// All of `key_names` but the first are about to be removed.
     fn new(key_names: &[String], prefix: &str) -> Self {
         let old = key_names.iter().skip(1).map(|name| format!("k8s:enc:secretbox:v1:{name}:"));
+        Self::with_prefixes(old.collect(), prefix)
+    }
+
+    /// Returns a scan for values that a KMS plugin has encrypted.
+    pub(crate) fn for_kms(prefix: &str) -> Self {
+        Self::with_prefixes(vec!["k8s:enc:kms:".to_owned()], prefix)
+    }
+
+    fn with_prefixes(old_prefixes: Vec<String>, prefix: &str) -> Self {
         // `0` is the byte after `/`.
         let (next, end) = prefix
             .strip_suffix('/')
             .map_or((vec![0], vec![0]), |it| (prefix.into(), format!("{it}0").into()));
-        Self { old_prefixes: old.collect(), next, end, client: None }
+        Self { old_prefixes, next, end, client: None }
     }
 
     fn needs_old_key(&self, value: &[u8]) -> bool {
@@ -103,7 +112,7 @@ impl Scan {
     }
 
     /// Returns the next etcd key whose value needs an old key, or `None` at the end. Cancel-safe.
-    async fn advance(
+    pub(crate) async fn advance(
         &mut self,
         etcd: &EtcdQuorum,
         external: Option<&ExternalEtcd>,

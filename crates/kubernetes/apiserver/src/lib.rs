@@ -24,6 +24,7 @@ mod metrics;
 mod mode;
 mod node_proxy;
 mod readiness;
+mod recorded_settings;
 mod reload;
 mod upgrade;
 

@@ -12,9 +12,11 @@ mod node;
 mod objects;
 mod outage_guard;
 mod pending;
+mod recorder;
 mod serving_policy;
 mod signing_request;
 pub(crate) mod support;
+mod used_settings;
 
 use std::time::Duration;
 

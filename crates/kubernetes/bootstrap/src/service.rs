@@ -8,7 +8,7 @@ use net_tls::TlsFiles;
 use pki_certificates::{Authority, Profile, SubjectAltName};
 use supervisor_config::process::Location;
 use supervisor_config::{Config, ConfigError, ensure, parse};
-use supervisor_runtime::{Context, Credentials, Hibernation, RuntimeError, Service};
+use supervisor_runtime::{Context, Credentials, Hibernation, RuntimeError, Service, settings_record};
 use tokio_util::sync::CancellationToken;
 
 use crate::client_bindings::ClientBindings;
@@ -134,6 +134,7 @@ fn node_support(server: String, identity: TlsFiles, context: &Context) -> Result
             Some(Location::Path(file)) => VersionSource::File(file),
             None => VersionSource::ApiServer,
         },
+        settings_record: settings_record(&context.config, &context.management)?,
         join: advertised(nodes.join_address.or(advertise.join.address), advertise.join.service, "https")?,
         tunnel: advertised(advertise.konnectivity.address, advertise.konnectivity.service, "agent")?,
         release: match &context.config.management.release {

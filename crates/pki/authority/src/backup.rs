@@ -33,6 +33,7 @@ pub(crate) struct BundledKeys {
     pub(crate) admin_kubeconfig: u64,
     /// The content of the version record, once it exists.
     pub(crate) kubernetes_version: Option<String>,
+    /// Only earlier versions of Pilothouse read this. The snapshot decides the subnet of a restore.
     pub(crate) service_subnets: Vec<IpNet>,
 }
 

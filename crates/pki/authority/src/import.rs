@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use base_fs::create_directory_once;
-use ipnet::IpNet;
 use pki_age::Identity;
 use pki_certificates::{Authority, SharedKeySet, sha256_hex};
 use time::OffsetDateTime;
@@ -77,16 +76,9 @@ impl ImportedKeys {
         bundles: BundlePair<'_>,
         identity: &Identity,
         origin: &str,
-        service_subnets: &[IpNet],
     ) -> Result<Self, ImportError> {
         let (mut newest, mut at_target) =
             (open(bundles.newest, identity)?, open(bundles.at_target, identity)?);
-        // A second subnet can be added to a cluster, but the first one never changes.
-        if let (Some(&backup), Some(&given)) = (at_target.service_subnets.first(), service_subnets.first())
-            && backup != given
-        {
-            return Err(ImportError::ServiceSubnet { backup, given });
-        }
         let mut stored = BTreeMap::new();
         for id in *KeySetId::ALL {
             let encrypts = id == KeySetId::Shared(SharedKeySet::Encryption);

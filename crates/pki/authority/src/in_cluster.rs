@@ -97,6 +97,7 @@ pub(crate) async fn serve_release(
             api.namespace(),
         ),
         konnectivity_service: release.konnectivity_service,
+        settings_record: release.settings_record,
         reports: Reports::new(registry.clone()),
         published: RefCell::default(),
         rolled_back: Cell::default(),
@@ -156,12 +157,6 @@ pub(crate) async fn serve_release(
         std::future::pending().await
     };
     let serving = sign(listener, service, cert, listen_address, registry.clone(), stop);
-    let readiness = async {
-        loop {
-            registry.readiness(release.reports.readiness());
-            registry.next_check(CHECK_INTERVAL).await;
-        }
-    };
     tokio::select! {
         () = serving => Ok(()),
         never = reconciling => match never {},
@@ -170,7 +165,14 @@ pub(crate) async fn serve_release(
         never = closing => never,
         never = rotations.run() => match never {},
         never = release.refresh_keys(&keys, &contents) => never,
-        never = readiness => never,
+        never = report_readiness(&release, &registry) => match never {},
+    }
+}
+
+async fn report_readiness(release: &Release, registry: &StatusRegistry) -> Infallible {
+    loop {
+        registry.readiness(release.reports.readiness());
+        registry.next_check(CHECK_INTERVAL).await;
     }
 }
 

@@ -41,6 +41,8 @@ pub struct ReleaseSettings {
     /// The Service through which agents reach the konnectivity servers, if its address is not known
     /// in advance.
     pub konnectivity_service: Option<String>,
+    /// The ConfigMap of the settings record, if the release has one. It has the same owner as the keys.
+    pub settings_record: Option<String>,
 }
 
 /// Settings of the certificate-authority.

@@ -41,6 +41,33 @@ impl ValueArguments {
     }
 }
 
+/// The settings in the arguments of a container that the Pilothouse chart has rendered.
+#[derive(Debug)]
+pub struct ContainerArguments {
+    /// The values from `--set-json`.
+    pub values: Document,
+    /// The flags of the upstream binary.
+    pub child: Vec<String>,
+}
+
+impl ContainerArguments {
+    /// Returns `None` for any other container, including one that gets its values in another way.
+    #[must_use]
+    pub fn parse(arguments: &[String]) -> Option<Self> {
+        let mut words = arguments.iter();
+        let mut values = Document::default();
+        for word in words.by_ref().take_while(|word| *word != "--") {
+            match word.strip_prefix("--set-json=") {
+                Some(assignment) => values.merge(parse_set_json(assignment).ok()?),
+                None if word == "run" || word.starts_with("--set=instance.") => {}
+                None => return None,
+            }
+        }
+        // The first word is the path of the upstream binary.
+        (!values.0.is_empty()).then(|| Self { values, child: words.skip(1).cloned().collect() })
+    }
+}
+
 /// Also reads pipes, such as `/dev/stdin`.
 fn read(path: &Path, defaults: &Document) -> Result<Document, ConfigError> {
     let (name, mut text) = (path.display().to_string(), String::new());

@@ -30,7 +30,7 @@ const EXTERNAL_KEY_NOTICE: Duration = Duration::from_hours(2);
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Config {
-    pub kubernetes_version: String,
+    pub kubernetes_version: Option<String>,
     pub emulated_version: Option<Text<KubernetesVersion>>,
     pub allow_untested_kubernetes: bool,
     pub keep_state_on_uninstall: bool,

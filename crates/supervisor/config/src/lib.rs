@@ -20,7 +20,7 @@ mod tests;
 mod validation;
 pub mod values;
 
-pub use arguments::ValueArguments;
+pub use arguments::{ContainerArguments, ValueArguments};
 pub use config::Config;
 pub use document::Document;
 pub use error::{ConfigError, ensure, parse, required};

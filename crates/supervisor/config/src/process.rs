@@ -83,6 +83,7 @@ pub struct State {
     pub trust: Option<Location>,
     pub cluster_record: Option<Location>,
     pub version_record: Option<Location>,
+    pub settings_record: Option<Location>,
     pub restart_lock: Option<Location>,
     pub authority: AuthorityState,
 }

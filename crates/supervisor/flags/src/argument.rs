@@ -139,7 +139,7 @@ fn union(defaults: &str, user_value: &[&str]) -> String {
 }
 
 /// Returns the entries of all comma-separated lists that the user passes with `flag`.
-pub(crate) fn entries(user: &[String], flag: &str) -> Result<Vec<String>, ArgumentError> {
+pub fn entries(user: &[String], flag: &str) -> Result<Vec<String>, ArgumentError> {
     let given = parse(user)?;
     let values = given.iter().filter(|(name, _)| name == flag).filter_map(|(_, value)| value.as_deref());
     Ok(values.flat_map(|value| value.split(',')).map(|entry| entry.trim().to_owned()).collect())

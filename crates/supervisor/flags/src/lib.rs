@@ -22,7 +22,7 @@ pub mod skew;
 mod version;
 
 pub use apiserver::{ApiserverFlags, EtcdClientFiles, ServiceAccountFiles, kube_apiserver};
-pub use argument::{ArgumentError, flag_value, parse as parse_flags};
+pub use argument::{ArgumentError, entries as flag_entries, flag_value, parse as parse_flags};
 pub use authentication::{ANONYMOUS_PATHS, authentication_configuration};
 pub use client_go::client_go_environment;
 pub use cloud_controller_manager::{CloudControllerManagerFlags, cloud_controller_manager};

@@ -21,6 +21,8 @@ mod replica_service;
 mod restart;
 mod run;
 mod settings;
+mod settings_check;
+mod settings_owner;
 mod trust_mirror;
 
 pub use command_line::{
@@ -38,3 +40,5 @@ pub use pod_events::PodEvents;
 pub use replica_service::{InvalidReplicaService, ReplicaService, ResolveError};
 pub use restart::peers::Replicas;
 pub use settings::{instance_name, management_access};
+pub use settings_check::{NotAccepted, SettingsCheck, settings_record};
+pub use settings_owner::SettingsOwner;

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base_names::Component;
 use base_process::Signals;
 use base_wait::{Pace, Progress, wait_for};
 use net_health::{HealthClient, HealthServer, State, StatusRegistry};
@@ -17,6 +18,7 @@ use pki_certificates::{
 use supervisor_config::Config;
 use supervisor_config::process::Location;
 use supervisor_lifecycle::{Configuration, RestartReason};
+use supervisor_store::{RecordedSettings, is_restricted};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -35,6 +37,7 @@ use crate::restart::claim::ClaimLock;
 use crate::restart::lease::LeaseLock;
 use crate::restart::lock::AnyRestartLock;
 use crate::settings::{Settings, lifecycle, management_access};
+use crate::settings_check::SettingsCheck;
 use crate::trust_mirror::TrustMirror;
 
 /// Subdirectory of the runtime directory that mirrors the trust ConfigMap.
@@ -73,7 +76,7 @@ impl Process {
         config.logging.install()?;
         let registry = StatusRegistry::new(&instance, component, base_telemetry::VERSION);
         // etcd's supervisor decides this from the member list.
-        registry.set_low_power(config.low_power && component != base_names::Component::Etcd);
+        registry.set_low_power(config.low_power && component != Component::Etcd);
         tracing::info!(%component, instance, version = base_telemetry::VERSION, "started");
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
@@ -140,8 +143,9 @@ impl Process {
         Ok(Self { context, restart_requests, renewer, files, mirror, tasks, stop })
     }
 
-    /// Obtains all credentials. Returns `false` if a shutdown signal arrives first.
-    async fn bootstrap(&mut self, signals: &Signals) -> Result<bool, RuntimeError> {
+    /// Obtains all credentials, and waits until the values are accepted. Returns `false` if a shutdown
+    /// signal arrives first.
+    async fn bootstrap(&mut self, component: Component, signals: &Signals) -> Result<bool, RuntimeError> {
         let progress = StatusProgress { registry: &self.context.registry, state: State::Bootstrapping };
         let obtain = async {
             wait_for(&mut self.files, Pace::DEFAULT, &progress).await;
@@ -151,6 +155,7 @@ impl Process {
                 }
                 renewer.obtain(&progress).await?;
             }
+            check_settings(component, &self.context).await?;
             Ok(true)
         };
         tokio::select! {
@@ -176,6 +181,21 @@ impl Process {
     }
 }
 
+async fn check_settings(component: Component, context: &Context) -> Result<(), RuntimeError> {
+    // An API server runs the check itself, because it also needs etcd.
+    if !is_restricted(component) || component == Component::KubeApiserver {
+        return Ok(());
+    }
+    let Some(settings) = SettingsCheck::new(context)? else { return Ok(()) };
+    let check = async |recorded: RecordedSettings| {
+        Ok(recorded.check(component, &context.config, &context.child.extra_arguments)?)
+    };
+    settings
+        .until_accepted(check, &StatusProgress { registry: &context.registry, state: State::Waiting })
+        .await;
+    Ok(())
+}
+
 pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     component: A,
     config: Arc<Config>,
@@ -188,7 +208,7 @@ pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     let max_shutdown_delay = configuration.timings.max_shutdown_delay;
     let mut process =
         Process::set_up(config, settings, component.credentials(), child, max_shutdown_delay).await?;
-    if !process.bootstrap(&signals).await? {
+    if !process.bootstrap(name, &signals).await? {
         process.shut_down().await;
         return Ok(0);
     }
@@ -215,7 +235,7 @@ async fn linger_with_error(context: &Context, error: Option<&RuntimeError>, sign
 async fn supervise<A: SupervisedComponent>(
     component: A,
     process: &mut Process,
-    name: base_names::Component,
+    name: Component,
     configuration: Configuration,
     signals: &Signals,
 ) -> Result<u8, RuntimeError> {
@@ -265,7 +285,7 @@ async fn renew(
     }
 }
 
-fn restart_lock(component: base_names::Component, process: &Process) -> Result<AnyRestartLock, RuntimeError> {
+fn restart_lock(component: Component, process: &Process) -> Result<AnyRestartLock, RuntimeError> {
     let context = &process.context;
     Ok(match &context.config.state.restart_lock {
         Some(Location::Object(name)) => {
@@ -290,10 +310,10 @@ pub(crate) async fn run_service<S: Service>(
     settings: Settings,
     signals: Signals,
 ) -> Result<u8, RuntimeError> {
-    let credentials = service.credentials();
+    let (name, credentials) = (settings.component, service.credentials());
     let mut process =
         Process::set_up(config, settings, credentials, ChildBinary::default(), Duration::ZERO).await?;
-    if !process.bootstrap(&signals).await? {
+    if !process.bootstrap(name, &signals).await? {
         process.shut_down().await;
         return Ok(0);
     }

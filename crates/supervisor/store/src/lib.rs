@@ -3,6 +3,7 @@
 //! A [`Store`] holds one [`Record`] in a file (local control plane) or in a ConfigMap (management
 //! cluster). Every write is a compare-and-swap, and an invalid record is never overwritten.
 
+mod settings_record;
 mod version_record;
 
 use std::marker::PhantomData;
@@ -16,6 +17,10 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::ObjectMeta;
 use net_management_api::{Creation, ManagementApi, ManagementError, create_only, find, replace};
 
+pub use settings_record::{
+    ApiServerSettings, KmsSettings, NodeSettings, NotSettings, RecordedSettings, RejectedChange,
+    SettingsRecord, check_service_subnets, cloud_cluster_name, is_restricted,
+};
 pub use version_record::{NotAVersion, VersionRecord};
 
 /// Largest record file, in bytes. The cluster record of five etcd members is below 1 KiB.

@@ -2,6 +2,8 @@
 //! enforces the `restricted` Pod Security Standard, and the user has only the built-in `admin`
 //! role. There are no nodes: the `hosted` suite tests that Pods become ready.
 
+mod changes;
+
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

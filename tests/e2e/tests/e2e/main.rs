@@ -14,6 +14,7 @@ mod authority_in_cluster;
 mod bad_input;
 mod ca_rotation;
 mod certificates;
+mod changes;
 mod clock;
 mod cloud_controller_manager;
 mod commands;

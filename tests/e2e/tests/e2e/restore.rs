@@ -128,12 +128,6 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
         (&empty, &backups, &[], "holds no backup"),
         (&backups, &backups, &["--set=restore.time=2020-01-01T00:00:00Z"], "before the first base"),
         (&backups, &backups, &["--set=restore.time=2200-01-01T00:00:00Z"], "after the end of the backup"),
-        (
-            &backups,
-            &backups,
-            &["--set=network.serviceSubnets={10.32.0.0/16}"],
-            "the backup has the Service subnet",
-        ),
     ] {
         set(&mut plane, &restoring(store, identity, more));
         plane.assert_start_fails(&[message]).await;
@@ -153,7 +147,17 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
 
     println!("a time, into three members");
     let to_time = restoring(&backups, &backups, &[&format!("--set=restore.time={before}"), EVENT_TTL]);
-    let url = start(&mut plane, &to_time).await;
+    let subnet = |range| [&to_time[..], &[format!("--set=network.serviceSubnets={{{range}}}")]].concat();
+    set(&mut plane, &subnet("10.32.0.0/16"));
+    plane.start();
+    let names_subnet = |seen: &String| seen.contains("set network.serviceSubnets to 10.96.0.0/16");
+    plane
+        .until("a wrong Service subnet is rejected", TIMEOUT, |all| {
+            all.iter().any(|instance| instance.last_observation.as_ref().is_some_and(names_subnet))
+        })
+        .await;
+    plane.stop().await;
+    let url = start(&mut plane, &subnet("10.96.0.0/16")).await;
     let admin = old.client(&url);
     events(&admin).get("sale").await.expect("the Event is restored");
     assert!(has_secret(&admin, "shop", "second").await && !has_secret(&admin, "default", "late").await);

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_harness::{ControlPlane, SMALLEST, component, eventually};
 
+use crate::changes::until_rejected;
 use crate::key_rotation::stored_objects;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -21,7 +22,7 @@ const SECRETBOX: &str = "k8s:enc:secretbox:v1:";
 const KMS: &str = "k8s:enc:kms:v2:kms:";
 
 /// Runs kubectl until it succeeds, and returns its stdout.
-async fn kubectl(plane: &ControlPlane, line: &str) -> String {
+pub(crate) async fn kubectl(plane: &ControlPlane, line: &str) -> String {
     eventually(line, TIMEOUT, async || try_kubectl(plane, line)).await
 }
 
@@ -53,7 +54,7 @@ async fn token(plane: &ControlPlane) -> (String, String) {
     (token, header["alg"].as_str().unwrap().to_owned())
 }
 
-async fn restart(plane: &mut ControlPlane, arguments: &[&str]) {
+pub(crate) async fn restart(plane: &mut ControlPlane, arguments: &[&str]) {
     plane.stop().await;
     plane.set_arguments(arguments);
     plane.start();
@@ -257,6 +258,22 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     kubectl(&plane, "get secret/old configmap/old").await;
     kubectl(&plane, "create secret generic new --from-literal=key=value").await;
     assert!(stored_objects(&plane, "secrets").await["/registry/secrets/default/new"].starts_with(SECRETBOX));
+
+    // The plugin cannot go while an object needs it.
+    let disabled = ["--set=apiServer.encryption.kms.mode=Disabled"];
+    plane.stop().await;
+    plane.set_arguments(&disabled);
+    plane.start();
+    until_rejected(&plane, "could not decrypt /registry/priorityclasses/").await;
+    restart(&mut plane, &["--set=apiServer.encryption.kms.mode=DecryptOnly"]).await;
+    assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
+    eventually("the rotation", ROTATION_TIMEOUT, async || {
+        let stage = plane.rotations().await.remove("encryption").map(|it| it.stage);
+        if stage.as_deref() == Some("key 3 is in use") { Ok(()) } else { Err(stage) }
+    })
+    .await;
+    restart(&mut plane, &disabled).await;
+    kubectl(&plane, "get secret/old priorityclass/system-node-critical").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,6 +13,7 @@
 )]
 
 mod ca_rotation;
+mod changes;
 mod commands;
 mod etcd;
 mod etcd_network;

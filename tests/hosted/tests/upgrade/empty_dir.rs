@@ -51,5 +51,5 @@ async fn a_release_with_an_empty_dir_survives_an_upgrade_and_a_rollback() {
 
     plane.replaced(KubeApiserver, TIMEOUT, async || drop(release.roll_back().await)).await;
     assert_intact().await;
-    cluster.down().await.unwrap();
+    nodes.cluster.down().await.unwrap();
 }

@@ -9,6 +9,7 @@
     reason = "test code panics on failure and prints its progress"
 )]
 
+mod changed_values;
 mod empty_dir;
 mod one_machine;
 mod release;

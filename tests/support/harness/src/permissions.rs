@@ -74,6 +74,15 @@ pub fn permissions_of(component: Component, objects: &ReleaseObjects) -> Vec<Per
         // A standby checks whether the leader's container has exited.
         permissions.push(Permission::new("", "pods", Vec::new(), &["get"]));
     }
+    let settings_record: &[&str] = match component {
+        Component::CertificateAuthority => MANAGE,
+        Component::KubeApiserver | Component::ClusterBootstrap => &["get", "update"],
+        Component::KubeControllerManager | Component::CloudControllerManager => &["get"],
+        _ => &[],
+    };
+    if !settings_record.is_empty() {
+        permissions.push(Permission::config_maps(vec![objects.settings_record()], settings_record));
+    }
     if component == Component::Etcd {
         let members: Vec<String> = (0..5).map(|ordinal| objects.etcd_member(ordinal)).collect();
         let claims = members.iter().map(|member| format!("data-{member}")).collect();

@@ -68,20 +68,10 @@ fn only_paths_become_absolute() {
 }
 
 #[test]
-fn members_and_service_ranges_are_fixed_and_pod_ranges_can_only_grow() {
+fn the_number_of_members_is_fixed() {
     let first = values("{}");
-    for (yaml, is_allowed) in [
-        ("apiServer: {replicas: 3}", true),
-        ("etcd: {replicas: 1}", false),
-        ("network: {serviceSubnets: [10.97.0.0/16]}", false),
-        ("network: {podSubnets: [10.244.0.0/15, 'fd00:244::/56']}", true),
-        ("network: {podSubnets: null}", true),
-        ("network: {podSubnets: [10.244.0.0/17]}", false),
-        ("network: {podSubnets: ['fd00:244::/56', 10.244.0.0/16]}", false),
-    ] {
-        assert_eq!(values(yaml).check_change(&first, "").is_ok(), is_allowed, "{yaml}");
-    }
-    first.check_change(&values("network: {podSubnets: null}"), "").unwrap();
+    values("apiServer: {replicas: 3}").check_change(&first, "").unwrap();
+    values("etcd: {replicas: 1}").check_change(&first, "").unwrap_err();
 }
 
 proptest! {

@@ -7,6 +7,7 @@ use std::path::Path;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::NamespaceResourceScope;
 use serde::{Deserialize, Serialize};
+use supervisor_config::{Bytes, ContainerArguments};
 
 /// The fields of a `StatefulSet` that the supervisor reads.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -23,6 +24,13 @@ pub(crate) struct SetSpec {
     pub(crate) replicas: Option<i32>,
     pub(crate) ordinals: Option<Ordinals>,
     pub(crate) update_strategy: Strategy,
+    pub(crate) template: Template,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Template {
+    pub(crate) spec: PodSpec,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -82,6 +90,7 @@ pub(crate) struct Condition {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Container {
+    args: Vec<String>,
     volume_mounts: Vec<VolumeMount>,
 }
 
@@ -101,6 +110,13 @@ struct Volume {
 }
 
 impl PodSpec {
+    /// Returns `etcd.quota`, if the Pilothouse chart has rendered the arguments.
+    pub(crate) fn quota(&self) -> Option<Bytes> {
+        let arguments =
+            self.containers.iter().find_map(|container| ContainerArguments::parse(&container.args))?;
+        arguments.values.get("etcd.quota")?.as_str()?.to_owned().try_into().ok()
+    }
+
     /// Whether the files in `directory` are deleted with the Pod.
     pub(crate) fn is_ephemeral(&self, directory: &Path) -> bool {
         let mounts = self.containers.iter().flat_map(|container| &container.volume_mounts);

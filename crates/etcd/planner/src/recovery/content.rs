@@ -75,12 +75,12 @@ impl<'a> UnreadableSecrets<'a> {
     }
 }
 
-/// Returns why the stored default `ServiceCIDR` object rules out the Service subnet `expected`.
+/// Returns the first subnet of a `ServiceCIDR` object as etcd stores it.
 ///
 /// The object is protobuf, in which `spec.cidrs` is a string field with the number 1. The subnets
 /// are the only such strings that look like a CIDR.
 #[must_use]
-pub fn service_subnet_rejection(stored: &[u8], expected: &str) -> Option<String> {
+pub fn stored_service_subnet(stored: &[u8]) -> Option<&str> {
     let string_at = |start: usize| {
         let [0x0a, length, rest @ ..] = stored.get(start..)? else { return None };
         str::from_utf8(rest.get(..usize::from(*length))?).ok()
@@ -91,7 +91,13 @@ pub fn service_subnet_rejection(stored: &[u8], expected: &str) -> Option<String>
             address.parse::<std::net::IpAddr>().is_ok() && bits.parse::<u8>().is_ok()
         })
     };
-    let found = (0..stored.len()).filter_map(string_at).find(is_subnet)?;
+    (0..stored.len()).filter_map(string_at).find(is_subnet)
+}
+
+/// Returns why the stored default `ServiceCIDR` object rules out the Service subnet `expected`.
+#[must_use]
+pub fn service_subnet_rejection(stored: &[u8], expected: &str) -> Option<String> {
+    let found = stored_service_subnet(stored)?;
     (found != expected).then(|| {
         format!(
             "the snapshot has the Service subnet {found}, but {expected} is configured; set \

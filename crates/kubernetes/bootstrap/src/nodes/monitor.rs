@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::node::{self, NODES, Node, names};
 use super::pending::{Claims, Pending, Sample};
+use super::recorder::Recorder;
 use super::serving_policy::{Policy, Request};
 use super::support::{NODES_WARNING, NodeSupport, REQUESTS_WARNING, Shared, VERSIONS_WARNING, first_of};
 use crate::bounded::{self, Projected, Projection, Query, failed, object_path, one_line};
@@ -38,11 +39,12 @@ pub(crate) struct NodeMonitor<'a> {
     shared: &'a Shared,
     /// The names of the Events whose cause persists, so that each is created once.
     reported: BTreeSet<String>,
+    recorder: Recorder<'a>,
 }
 
 impl<'a> NodeMonitor<'a> {
     pub(crate) fn new(support: &'a NodeSupport, shared: &'a Shared) -> Self {
-        Self { support, shared, reported: BTreeSet::new() }
+        Self { support, shared, reported: BTreeSet::new(), recorder: Recorder::new(support, shared) }
     }
 
     pub(crate) async fn run(mut self) {
@@ -132,6 +134,7 @@ impl<'a> NodeMonitor<'a> {
         self.support
             .warn(REQUESTS_WARNING, &first_of(&problems, problems.len() + all_pending - pending.len()));
         self.create_events(&client, events).await;
+        self.recorder.update(&client, &nodes).await;
         Ok((client, version))
     }
 

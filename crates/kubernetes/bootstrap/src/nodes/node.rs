@@ -2,7 +2,8 @@
 //!
 //! A whole Node is mostly a list of images. A large cluster's Nodes would exceed the memory limit.
 
-use base_names::labels::NODE_AUTHORITY;
+use base_names::labels::{NODE_API_ADDRESS, NODE_AUTHORITY};
+use ipnet::IpNet;
 use kube::api::ListParams;
 use serde_json::json;
 use supervisor_flags::Release;
@@ -16,6 +17,8 @@ pub(crate) const GUARD_TAINT: &str = "pilothouse.io/unresponsive";
 pub(crate) const MAX_NODES: usize = 10_000;
 /// Memory for the selected fields of one Node. It holds 1,000 addresses.
 const MAX_NODE_BYTES: usize = 1024 * 1024;
+/// A DNS name, a colon and a port.
+const MAX_ADDRESS_BYTES: usize = 259;
 /// How many nodes a status message names before it only counts the rest.
 const MAX_NAMED: usize = 5;
 
@@ -33,6 +36,10 @@ pub(crate) struct Node {
     pub(crate) kubelet: Option<Release>,
     /// The fingerprint of the CA that the node is known to have moved to.
     pub(crate) authority: Option<String>,
+    /// The `HOST:PORT` at which the node is known to reach the API servers.
+    pub(crate) api_address: Option<String>,
+    /// At most one range per IP family.
+    pub(crate) pod_cidrs: Vec<IpNet>,
 }
 
 /// Passes all Nodes to `each`. The error is a status message.
@@ -41,9 +48,9 @@ pub(crate) async fn list(client: &kube::Client, each: &mut dyn FnMut(Node)) -> R
     let paths = [
         "metadata.name", "metadata.uid", "status.conditions.type", "status.conditions.status",
         "status.conditions.message", "status.addresses.address", "status.nodeInfo.kubeletVersion",
-        "spec.taints.key",
+        "spec.taints.key", "spec.podCIDRs",
     ];
-    let annotation = json!({ "metadata": { "annotations": { NODE_AUTHORITY: "" } } });
+    let annotation = json!({ "metadata": { "annotations": { NODE_AUTHORITY: "", NODE_API_ADDRESS: "" } } });
     let query = Query::new(
         NODES,
         ListParams::default(),
@@ -68,7 +75,11 @@ impl From<&Projected> for Node {
         let ready = object.items("/status/conditions").iter().find(|it| it["type"] == "Ready");
         let addresses = object.items("/status/addresses").iter().filter_map(|it| it["address"].as_str());
         let authority = object.value["metadata"]["annotations"][NODE_AUTHORITY].as_str();
+        let api_address = object.value["metadata"]["annotations"][NODE_API_ADDRESS].as_str();
+        let pod_cidrs = object.items("/spec/podCIDRs").iter().filter_map(|it| it.as_str()?.parse().ok());
         Self {
+            api_address: api_address.filter(|it| it.len() <= MAX_ADDRESS_BYTES).map(str::to_owned),
+            pod_cidrs: pod_cidrs.take(2).collect(),
             name: object.text("/metadata/name").to_owned(),
             uid: object.text("/metadata/uid").to_owned(),
             ready: ready.is_some_and(|it| it["status"] == "True"),
@@ -87,6 +98,10 @@ impl Node {
     /// Returns whether the kubelet violates the version skew policy by having a newer minor version.
     pub(crate) fn is_newer_than(&self, control_plane: Release) -> bool {
         self.kubelet.is_some_and(|kubelet| kubelet >= control_plane.next_minor())
+    }
+
+    pub(crate) fn needs_address_annotation(&self) -> bool {
+        self.kubelet.is_some() && self.api_address.is_none()
     }
 
     /// Returns whether a kubelet may still need an older CA than the one with this fingerprint.

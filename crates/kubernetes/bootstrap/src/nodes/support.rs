@@ -16,7 +16,7 @@ use net_tls::{TlsFiles, kubernetes_client};
 use pki_certificates::fingerprints_without_parents;
 use supervisor_config::{Config, HostPort};
 use supervisor_flags::Release;
-use supervisor_store::NotAVersion;
+use supervisor_store::{NotAVersion, SettingsRecord};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -77,6 +77,8 @@ pub(crate) struct NodeSupport {
     pub(crate) release: Option<(ManagementApi, base_names::ReleaseObjects)>,
     /// The version that nodes and kube-proxy follow.
     pub(crate) version: VersionSource,
+    /// The record of the settings that the nodes depend on, if the control plane has one.
+    pub(crate) settings_record: Option<SettingsRecord>,
     /// The API servers' address for nodes. Without one, nodes cannot join with kubeadm.
     pub(crate) join: Advertised,
     /// The konnectivity servers' address, if there are any.
@@ -90,7 +92,7 @@ pub(crate) struct NodeSupport {
 pub(crate) struct Shared {
     /// The version that all API servers have reached.
     pub(crate) version: Cell<Option<Release>>,
-    /// Notified when the version or the CA bundle changes.
+    /// Notified when the version, the CA bundle or the join address changes.
     pub(crate) changed: Notify,
     /// The CA bundle that is known to be in cluster-info.
     pub(crate) published_bundle: RefCell<String>,
@@ -197,7 +199,9 @@ impl NodeSupport {
             return Ok(());
         }
         let join_address = within(self.join_address(known)).await;
-        shared.join_address.replace(known.verified.clone());
+        if shared.join_address.replace(known.verified.clone()) != known.verified {
+            shared.changed.notify_one();
+        }
         let tunnel_address = self.tunnel.address();
         if known.pod_bundle_hash != bundle_hash(&known.bundle) {
             known.pod_bundle_hash = bundle_hash(&within(self.pod_bundle(&known.bundle)).await?);

@@ -1,7 +1,6 @@
 //! The errors of a restore or an import of keys.
 
 use base_fs::FileError;
-use ipnet::IpNet;
 use pki_age::AgeError;
 
 use crate::GenerateError;
@@ -15,17 +14,6 @@ pub enum ImportError {
     /// The bundle has another format.
     #[error("cannot use the key bundle: {0}; restore it with the Pilothouse release that wrote it")]
     Bundle(String),
-    /// Existing Services would have addresses outside the range.
-    #[error(
-        "the backup has the Service subnet {backup}, but {given} is configured; set \
-         network.serviceSubnets to {backup}"
-    )]
-    ServiceSubnet {
-        /// The first subnet of the backup.
-        backup: IpNet,
-        /// The first configured subnet.
-        given: IpNet,
-    },
     /// A provided file is missing or unusable.
     #[error("cannot import {file}: {problem}")]
     Provided {

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ipnet::IpNet;
 use pki_age::KeyBundle;
 use pki_certificates::{
     BackupKeys, CertificateInfo, NamingSettings, Profile, Requester, TokenAlgorithm, bundle_fingerprints,
@@ -47,16 +48,11 @@ fn bundle(keys: &AuthorityKeys, version: &str) -> BackupKeys {
     bundler.bundle(keys, Some(version.to_owned())).unwrap()
 }
 
-fn restore(
-    newest: &BackupKeys,
-    at_target: &BackupKeys,
-    seed: u8,
-    subnet: &str,
-) -> Result<ImportedKeys, ImportError> {
+fn restore(newest: &BackupKeys, at_target: &BackupKeys, seed: u8) -> Result<ImportedKeys, ImportError> {
     let keys =
         |it: &BackupKeys| KeyBundle::open(&STANDARD.decode(&it.bundle).unwrap(), &identity(1)).unwrap().keys;
     let bundles = BundlePair { newest: &keys(newest), at_target: &keys(at_target), admin_kubeconfig: 1 };
-    ImportedKeys::from_backup(bundles, &identity(seed), "a test", &subnets(subnet))
+    ImportedKeys::from_backup(bundles, &identity(seed), "a test")
 }
 
 /// Stores the keys in a directory and reads them as the certificate authority does.
@@ -103,7 +99,7 @@ proptest! {
         prop_assert_eq!(&newest.identity, &at_target.identity);
         prop_assert_eq!(newest.generations[pki_certificates::PublishedGenerations::ADMIN_KUBECONFIG], 3);
 
-        let imported = restore(&newest, &at_target, 1, "10.96.0.0/12").unwrap();
+        let imported = restore(&newest, &at_target, 1).unwrap();
         prop_assert_eq!(imported.kubernetes_version.as_deref(), Some("1.36.1"));
         let restored = read_back(&imported);
         prop_assert_eq!(restored.admin_kubeconfig(), 3);
@@ -141,12 +137,10 @@ fn the_bundle_id_changes_with_a_stage_or_the_version_but_not_with_time() {
 }
 
 #[test]
-fn a_wrong_identity_or_service_subnet_is_rejected() {
+fn a_wrong_identity_is_rejected() {
     let bundle = bundle(&new_keys(), "1.37.2");
-    let error = restore(&bundle, &bundle, 2, "10.96.0.0/12").unwrap_err();
+    let error = restore(&bundle, &bundle, 2).unwrap_err();
     assert!(matches!(error, ImportError::Decrypt(AgeError::WrongIdentity)), "{error}");
-    let error = restore(&bundle, &bundle, 1, "10.96.0.0/16").unwrap_err().to_string();
-    assert!(error.contains("has the Service subnet 10.96.0.0/12"), "{error}");
 }
 
 fn parameters(name: &str) -> CertificateParams {
@@ -192,8 +186,7 @@ fn only_the_intermediate_of_a_tls_secret_is_trusted() {
     // A backup from any stage of a rotation has the root exactly while it has the intermediate.
     for has_own in [true, true, true, true, false, false] {
         let backup = bundle(&keys, "1.37.2");
-        let restored =
-            read_back(&restore(&backup, &backup, 1, "10.96.0.0/12").unwrap()).bundle(Authority::Cluster);
+        let restored = read_back(&restore(&backup, &backup, 1).unwrap()).bundle(Authority::Cluster);
         let chain = with_parents(&restored);
         assert_eq!(
             [chain.contains(&own), chain.contains(&root), restored.contains(&root)],

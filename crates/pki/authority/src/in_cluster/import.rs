@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use base_names::labels::recommended;
 use base_names::objects::VERSION_RECORD_KEY;
 use base_names::{Component, restore};
-use ipnet::IpNet;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::ObjectMeta;
@@ -34,8 +33,6 @@ pub enum KeySource {
         request: String,
         /// The Secret with the operator's age identity.
         identity_secret: String,
-        /// The configured Service subnets, which must match the backup.
-        service_subnets: Vec<IpNet>,
     },
     /// A Secret with the files of [`crate::PROVIDED_FILES`].
     Provided {
@@ -129,7 +126,7 @@ impl SecretStore {
     ) -> Result<ImportedKeys, SecretStoreError> {
         let awaited = SecretStoreError::Awaited;
         let missing = |name: &str| awaited(format!("Secret {name} does not exist; create it"));
-        let (request, identity_secret, service_subnets) = match source {
+        let (request, identity_secret) = match source {
             KeySource::Provided { secret, with_snapshot } => {
                 let files = self.files(secret).await?.ok_or_else(|| missing(secret))?;
                 return Ok(ImportedKeys::from_files(
@@ -140,9 +137,7 @@ impl SecretStore {
                     now,
                 )?);
             }
-            KeySource::Backup { request, identity_secret, service_subnets } => {
-                (request, identity_secret, service_subnets)
-            }
+            KeySource::Backup { request, identity_secret } => (request, identity_secret),
         };
         let files = self.files(identity_secret).await?.ok_or_else(|| missing(identity_secret))?;
         let identity = files.get(restore::IDENTITY).and_then(|text| text.parse().ok()).ok_or_else(|| {
@@ -176,7 +171,7 @@ impl SecretStore {
             bundles.get(restore::ADMIN_KUBECONFIG).and_then(|it| str::from_utf8(&it.0).ok()?.parse().ok());
         let bundles =
             BundlePair { newest: &newest.0, at_target: &at_target.0, admin_kubeconfig: number.unwrap_or(1) };
-        Ok(ImportedKeys::from_backup(bundles, &identity, request, service_subnets)?)
+        Ok(ImportedKeys::from_backup(bundles, &identity, request)?)
     }
 
     /// The entries of an operator's Secret as text, or `None` if it does not exist.

@@ -32,6 +32,7 @@ pub(super) struct Release {
     pub(super) owner: Owner,
     pub(super) addresses: Addresses,
     pub(super) konnectivity_service: Option<String>,
+    pub(super) settings_record: Option<String>,
     pub(super) reports: Reports,
     pub(super) health: HealthClient,
     /// The generations that this replica publishes.

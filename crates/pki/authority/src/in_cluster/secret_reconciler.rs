@@ -2,7 +2,7 @@
 //! owner.
 //!
 //! By default the Secrets have no owner, so they survive an uninstall. With `keepStateOnUninstall=false`,
-//! the anchor owns them. The same applies to the etcd cluster record and the version record.
+//! the anchor owns them. The same applies to the cluster, version and settings records.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -134,7 +134,8 @@ impl Release {
         }
         // The etcd and API server supervisors create these records after the keys exist.
         let mut awaited = Vec::new();
-        for name in [self.objects.cluster_record(), self.objects.version_record()] {
+        let records = [self.objects.cluster_record(), self.objects.version_record()];
+        for name in records.into_iter().chain(self.settings_record.clone()) {
             match find::<ConfigMap>(&self.api, &name).await? {
                 Some(mut record) => self.own(&mut record, anchor.as_ref(), &mut outcome).await?,
                 None if anchor.is_some() => awaited.push(name),

@@ -7,8 +7,7 @@ use std::time::Duration;
 use base_names::Component;
 use hosted_tests::fault_plan::{Change, Trial};
 use hosted_tests::{
-    HostedControlPlane, PodView, Status, Tenant, Upgrade, chart, current_key, node_of, rotation_value,
-    until_rotated,
+    HostedControlPlane, PodView, Status, Tenant, Upgrade, current_key, node_of, rotation_value, until_rotated,
 };
 use management_cluster::ComponentVersions;
 use test_harness::eventually;
@@ -128,6 +127,12 @@ impl Operator<'_> {
         self.values.retain(|known| !known.starts_with(&format!("--set={key}=")));
         self.values.push(format!("--set={value}"));
         let values: Vec<&str> = self.values.iter().map(String::as_str).collect();
-        self.plane.release.upgrade(&chart(), &values).await;
+        // The chart rejects a scale-down while a fault keeps the remaining members unready.
+        eventually("the chart accepts the values", Duration::from_secs(300), async || {
+            let result = self.plane.release.try_upgrade(&values).await;
+            assert!(result.succeeded || result.errors.contains("have no quorum"), "{}", result.errors);
+            if result.succeeded { Ok(()) } else { Err(result.errors) }
+        })
+        .await;
     }
 }

@@ -43,7 +43,7 @@ pub(crate) async fn check_kept_objects(
         let listed = maps.list(&ListParams::default()).await.unwrap().items;
         let mut kept: Vec<String> = listed.into_iter().map(|map| names(map.metadata)).collect();
         kept.sort();
-        if kept == ["demo-etcd-record", "demo-version-record", "kube-root-ca.crt"] {
+        if kept == ["demo-etcd-record", "demo-settings-record", "demo-version-record", "kube-root-ca.crt"] {
             Ok(())
         } else {
             Err(kept)

@@ -142,7 +142,7 @@ fn changed() -> Value {
             "service": {"annotations": {"example.com/pool": "a"}},
             "externalAddresses": ["api.example.com", "203.0.113.8"],
             "certSANs": ["203.0.113.7"],
-            "serviceAccountIssuers": ["https://issuer.example.com", "https://kubernetes.default.svc"],
+            "serviceAccountIssuers": ["https://kubernetes.default.svc", "https://issuer.example.com"],
             "jwtAuthenticators": [{
                 "issuer": {"url": "https://login.example.com", "audiences": ["kubernetes"]},
                 "claimMappings": {"username": {"claim": "sub", "prefix": "login:"}},

@@ -43,6 +43,7 @@ async fn round_without(rejected: &'static str) -> (String, bool) {
             join: Advertised::new(Some(address.clone())),
             tunnel: Advertised::default(),
             release: None,
+            settings_record: None,
             reserved_names: Vec::new(),
         };
         let mut known = Known { verified: Some(address), ..Known::default() };

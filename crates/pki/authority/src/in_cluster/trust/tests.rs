@@ -74,6 +74,7 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
         owner: Owner::new(api.clone(), &objects, true),
         addresses: Addresses::new(Vec::new(), 6443, &objects, "tenants"),
         konnectivity_service: None,
+        settings_record: None,
         metrics_client: false,
         client_secrets: Vec::new(),
         reports: Reports::new(StatusRegistry::new("demo-0", Component::CertificateAuthority, "0")),

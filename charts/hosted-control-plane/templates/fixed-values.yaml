@@ -1,0 +1,26 @@
+{{- /* A change of these two values replaces the release's objects, so no process could reject it. Helm
+       rejects it with `lookup`, which Argo CD lacks. Argo CD therefore applies these immutable
+       ConfigMaps in an earlier wave: Kubernetes rejects the change, and the sync stops (ADR 70). */}}
+{{- /* This name must not depend on nameOverride. One Helm release can have several subcharts. */}}
+{{- $prefix := .Release.Name }}
+{{- if contains "/charts/" .Template.BasePath }}
+{{- $prefix = printf "%s-%s" $prefix (sha256sum .Template.BasePath | trunc 8) }}
+{{- end }}
+{{- $fixed := dict
+      (printf "%s-name-is-fixed" $prefix) (include "pilothouse.release" .)
+      (include "pilothouse.name" (list . "etcd-mode-is-fixed")) (include "pilothouse.etcdMode" .) }}
+{{- range $name, $value := $fixed }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels:
+    {{- include "pilothouse.labels" (list $ "fixed-values") | nindent 4 }}
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
+immutable: true
+data:
+  value: {{ $value | quote }}
+{{- end }}

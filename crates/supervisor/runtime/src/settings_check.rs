@@ -1,0 +1,137 @@
+//! Keeps a process from starting with values that the settings record rejects (ADR 70).
+//!
+//! The Pod stays unready, so its Deployment keeps the old Pods. A Pod's values never change. It
+//! therefore passes the check only once, and can restart its containers while the management API is down.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base_telemetry::error_chain;
+use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use net_health::{Problem, Reason, StatusRegistry};
+use supervisor_config::Config;
+use supervisor_config::process::Location;
+use supervisor_store::{RecordedSettings, RejectedChange, SettingsRecord};
+
+use crate::context::Context;
+use crate::error::RuntimeError;
+use crate::management::Management;
+use crate::pod_events::PodEvents;
+
+/// A rejection can last for days, and each check reads the management API. An API server's check may
+/// also search all of etcd.
+const PACE: Pace = Pace {
+    longest: Duration::from_secs(10),
+    growth: 1.2,
+    probe_timeout: Duration::from_secs(60),
+    ..Pace::EAGER
+};
+const CHECK: &str = "settingsRecord";
+
+/// Why a process cannot start yet.
+#[derive(Debug, thiserror::Error)]
+pub enum NotAccepted {
+    /// The values would damage the cluster.
+    #[error(transparent)]
+    Rejected(#[from] RejectedChange),
+    /// The check needs something that is unavailable. The text is a status message.
+    #[error("{0}")]
+    Unknown(String),
+}
+
+/// The check of one process.
+#[derive(Debug, Clone)]
+pub struct SettingsCheck {
+    /// The record.
+    pub record: SettingsRecord,
+    /// A file on the Pod's memory volume that exists once the check has passed.
+    passed: Option<PathBuf>,
+    registry: StatusRegistry,
+    events: PodEvents,
+}
+
+impl SettingsCheck {
+    /// Returns `None` without `state.settingsRecord`. Fails if that names a ConfigMap, and the
+    /// instance has no access to a management cluster.
+    pub fn new(context: &Context) -> Result<Option<Self>, RuntimeError> {
+        let record = settings_record(&context.config, &context.management)?;
+        Ok(record.map(|record| Self {
+            // On one machine, the directory outlives a change of the values.
+            passed: record.is_remote().then(|| context.paths.runtime_directory().join("settings-accepted")),
+            record,
+            registry: context.registry.clone(),
+            events: context.events.clone(),
+        }))
+    }
+
+    /// Returns the check of a process that has no runtime directory and writes no Events.
+    pub(crate) fn stateless(record: SettingsRecord, registry: StatusRegistry, events: PodEvents) -> Self {
+        Self { record, passed: None, registry, events }
+    }
+
+    /// Waits until `check` accepts the record. Must be called in a `LocalSet`.
+    pub async fn until_accepted(
+        &self,
+        check: impl AsyncFnMut(RecordedSettings) -> Result<(), NotAccepted>,
+        progress: &dyn Progress,
+    ) {
+        if self.passed.as_ref().is_some_and(|file| file.exists()) {
+            return;
+        }
+        Box::pin(wait_for(&mut Accepted { settings: self, check }, PACE, progress)).await;
+        self.registry.problem(CHECK, None);
+        if let Some(Err(error)) = self.passed.as_ref().map(|file| base_fs::write_private(file, b"")) {
+            tracing::warn!(error = error_chain(&error), "cannot save the result of the settings check");
+        }
+    }
+}
+
+/// Returns the store that `state.settingsRecord` names.
+pub fn settings_record(
+    config: &Config,
+    management: &Management,
+) -> Result<Option<SettingsRecord>, RuntimeError> {
+    Ok(match &config.state.settings_record {
+        Some(Location::Object(name)) => Some(SettingsRecord::config_map(management.api()?, name)),
+        Some(Location::Path(file)) => Some(SettingsRecord::file(file)),
+        None => None,
+    })
+}
+
+struct Accepted<'a, F> {
+    settings: &'a SettingsCheck,
+    check: F,
+}
+
+impl<F: AsyncFnMut(RecordedSettings) -> Result<(), NotAccepted>> Condition for Accepted<'_, F> {
+    type Output = ();
+
+    fn awaits(&self) -> String {
+        "the check of changed values".to_owned()
+    }
+
+    async fn check(&mut self) -> CheckResult<()> {
+        let SettingsCheck { record, registry, events, .. } = self.settings;
+        let recorded = match record.read().await {
+            Ok(Some(recorded)) => recorded,
+            // A release of an earlier version has no record yet, but its values must not change either.
+            Ok(None) => {
+                let origin = record.origin();
+                return CheckResult::NotYet(format!(
+                    "the certificate authority has not created {origin} yet"
+                ));
+            }
+            Err(error) => return CheckResult::NotYet(error_chain(&error)),
+        };
+        match (self.check)(recorded).await {
+            Ok(()) => CheckResult::Met(()),
+            Err(NotAccepted::Unknown(why)) => CheckResult::NotYet(why),
+            Err(NotAccepted::Rejected(rejected)) => {
+                let problem = Problem::new(Reason::ChangeRejected, &rejected.message, &rejected.remedy);
+                registry.problem(CHECK, Some(problem));
+                events.report_rejection(&rejected.to_string());
+                CheckResult::NotYet(rejected.to_string())
+            }
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The certificate authority's part in the settings record: it creates a missing record from the
+//! arguments of the Pods that are ready (ADR 70).
+//!
+//! A new release has no ready Pods, so its record starts empty. A release of an earlier version of
+//! Pilothouse gets the values that it runs, and not those of the upgrade.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use base_names::labels::{COMPONENT, selector};
+use base_names::{Component, ReleaseObjects};
+use base_telemetry::error_chain;
+use base_wait::{CheckResult, Condition, Pace, jitter, wait_for};
+use k8s_openapi::api::core::v1::Pod;
+use net_health::{State, StatusRegistry};
+use net_management_api::{ManagementApi, pods};
+use pki_certificates::SubjectAltName;
+use supervisor_config::{Config, ContainerArguments, HostPort};
+use supervisor_store::{RecordedSettings, SettingsRecord, Update, cloud_cluster_name};
+
+use crate::error::RuntimeError;
+use crate::management::Management;
+use crate::pod_events::PodEvents;
+use crate::run::StatusProgress;
+use crate::settings::management_access;
+use crate::settings_check::{SettingsCheck, settings_record};
+
+/// New Pods wait for this long, before jitter, if the record has been deleted.
+const RECREATE_INTERVAL: Duration = Duration::from_secs(120);
+/// Creating the record takes four requests of up to 5 s each.
+const PACE: Pace = Pace { probe_timeout: Duration::from_secs(25), ..Pace::EAGER };
+const SOURCES: [Component; 3] =
+    [Component::KubeApiserver, Component::ClusterBootstrap, Component::CloudControllerManager];
+
+/// The settings record, as the certificate authority uses it.
+#[derive(Debug)]
+pub struct SettingsOwner {
+    record: SettingsRecord,
+    /// `None` on one machine, where `pilothouse up` creates the record.
+    release: Option<(ManagementApi, ReleaseObjects)>,
+}
+
+impl SettingsOwner {
+    /// Returns `None` without `state.settingsRecord`. Fails if the management cluster is needed and
+    /// no client can be created.
+    pub fn new(config: &Config) -> Result<Option<Self>, RuntimeError> {
+        let management = Management::new(management_access(config));
+        let Some(record) = settings_record(config, &management)? else { return Ok(None) };
+        let release = match &config.management.release {
+            Some(name) => Some((management.api()?, ReleaseObjects::of(name))),
+            None => None,
+        };
+        Ok(Some(Self { record, release }))
+    }
+
+    /// Waits until the record exists and accepts `config`. Returns the hosts at which nodes reach the
+    /// API servers, which must stay in the serving certificates.
+    pub async fn until_accepted(&self, config: &Config, registry: &StatusRegistry) -> Vec<SubjectAltName> {
+        let component = Component::CertificateAuthority;
+        let progress = StatusProgress { registry, state: State::Waiting };
+        wait_for(&mut &*self, PACE, &progress).await;
+        let mut hosts = Vec::new();
+        let check = async |recorded: RecordedSettings| {
+            recorded.check(component, config, &[])?;
+            let addresses = recorded.nodes.iter().flat_map(|nodes| &nodes.addresses);
+            hosts.extend(addresses.filter_map(|text| Some(text.parse::<HostPort>().ok()?.host)));
+            Ok(())
+        };
+        let settings =
+            SettingsCheck::stateless(self.record.clone(), registry.clone(), PodEvents::disabled(component));
+        settings.until_accepted(check, &progress).await;
+        hosts
+    }
+
+    /// Creates the record again if it is deleted.
+    pub async fn maintain(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(jitter(RECREATE_INTERVAL)).await;
+            if let Err(error) = self.create_if_missing().await {
+                tracing::debug!(error, "cannot check the settings record");
+            }
+        }
+    }
+
+    /// The error is a status message.
+    async fn create_if_missing(&self) -> Result<(), String> {
+        let Some((api, objects)) = &self.release else { return Ok(()) };
+        if self.record.read().await.map_err(|error| error_chain(&error))?.is_some() {
+            return Ok(());
+        }
+        let found = pods(api, &selector(objects, &SOURCES)).await.map_err(|error| error.summary())?;
+        let running = running_settings(found);
+        let created = self.record.try_update(|stored| stored.is_none().then_some(running)).await;
+        if created.map_err(|error| error_chain(&error))? == Update::Written {
+            tracing::info!(record = self.record.origin(), "created the settings record");
+        }
+        Ok(())
+    }
+}
+
+impl Condition for &SettingsOwner {
+    type Output = ();
+
+    fn awaits(&self) -> String {
+        self.record.origin()
+    }
+
+    async fn check(&mut self) -> CheckResult<()> {
+        self.create_if_missing().await.map_or_else(CheckResult::NotYet, CheckResult::Met)
+    }
+}
+
+/// Returns the settings of each component's oldest ready Pod.
+fn running_settings(mut pods: Vec<Pod>) -> RecordedSettings {
+    pods.retain(is_ready);
+    pods.sort_by(|one, other| one.metadata.creation_timestamp.cmp(&other.metadata.creation_timestamp));
+    let settings_of = |component: Component| {
+        let runs = |pod: &&Pod| {
+            pod.metadata
+                .labels
+                .iter()
+                .any(|labels| labels.get(COMPONENT).is_some_and(|name| name == component.name()))
+        };
+        let containers = &pods.iter().find(runs)?.spec.as_ref()?.containers;
+        let arguments =
+            containers.iter().find_map(|container| ContainerArguments::parse(container.args.as_ref()?))?;
+        Some((Config::new(&arguments.values).ok()?, arguments.child))
+    };
+    let mut record = RecordedSettings::default();
+    if let Some((config, arguments)) = settings_of(Component::KubeApiserver) {
+        record.assume_api_server(&config, &arguments);
+    }
+    if let Some((config, _)) = settings_of(Component::ClusterBootstrap) {
+        record.assume_nodes(&config);
+    }
+    if let Some((config, arguments)) = settings_of(Component::CloudControllerManager) {
+        record.cloud_cluster_name = cloud_cluster_name(&config, &arguments);
+    }
+    record
+}
+
+fn is_ready(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn api_server(minute: u8, ready: &str, subnet: &str) -> Pod {
+        let network = format!(r#"--set-json=network={{"serviceSubnets":["{subnet}"]}}"#);
+        let arguments =
+            json!(["run", network, "--set=instance.podUID=$(POD_UID)", "--", "/bin", "--etcd-prefix=/a"]);
+        serde_json::from_value(json!({
+            "metadata": {
+                "labels": {COMPONENT: "kube-apiserver"},
+                "creationTimestamp": format!("2026-01-01T00:0{minute}:00Z"),
+            },
+            "spec": {"containers": [{"name": "sidecar", "args": ["run"]}, {"name": "own", "args": arguments}]},
+            "status": {"conditions": [{"type": "Ready", "status": ready}]},
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn the_record_has_the_values_of_the_oldest_ready_pod() {
+        let pods = vec![
+            api_server(3, "True", "10.3.0.0/16"),
+            api_server(1, "False", "10.1.0.0/16"),
+            api_server(2, "True", "10.2.0.0/16"),
+        ];
+        let recorded = running_settings(pods).api_server.unwrap();
+        assert_eq!(recorded.service_subnets, ["10.2.0.0/16".parse().unwrap()]);
+        assert_eq!(recorded.etcd_prefix, "/a");
+    }
+
+    #[test]
+    fn values_that_have_never_worked_are_not_recorded() {
+        assert_eq!(
+            running_settings(vec![api_server(1, "False", "10.1.0.0/16")]),
+            RecordedSettings::default()
+        );
+    }
+}
