@@ -51,6 +51,13 @@ emulatedVersion: ""
 # @change safe
 allowUntestedKubernetes: false
 
+# -- Names of fields to accept in values that have an upstream format, such as audit rules or parts of
+# a Pod spec. Any other unknown field is an error. Use it for a field of a newer version, for example
+# `[newField]`. See docs/how-to/configure-components.md.
+# @schema {items: {type: string, minLength: 1}}
+# @change safe
+allowUnknownFields: []
+
 # -- Keep the cluster's state on uninstall, so that a reinstall under the same name reuses it.
 # The state is etcd's volumes, the CA and key Secrets, and the ConfigMaps `<release>-*-record`.
 # Reinstall with at least as many `etcd.replicas` as before, or etcd has no quorum.

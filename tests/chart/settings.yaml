@@ -9,7 +9,16 @@ valid:
   - {clusterName: Shop_1, cloudControllerManager.serviceAccounts: [cloud-provider, a.b]}
   - {kubernetesVersion: 1.38.0, allowUntestedKubernetes: true, konnectivity.enabled: false}
   - {emulatedVersion: 1.36.3}
-  - {allowUntestedKubernetes: true, nodes.kubeletConfiguration: {newField: 1}}
+  - allowUnknownFields: [newField]
+    nodes.kubeletConfiguration: {newField: 1}
+    apiServer.audit: {enabled: true, rules: [{level: None, newField: [a]}]}
+    pods.tolerations: [{operator: Exists, newField: {any: 1}}]
+  # Fields of embedded structs, and fields that take a number or a string.
+  - pods.volumes:
+      - {name: a, configMap: {name: a, defaultMode: 420}}
+      - {name: b, ephemeral: {volumeClaimTemplate: {metadata: {labels: {a: b}}, spec: {resources: {requests: {storage: 1Gi}}}}}}
+    pods.initContainers: [{name: a, image: a, resources: {limits: {cpu: 1}}, startupProbe: {tcpSocket: {port: http}}}]
+    networkPolicies.egress.to: [{to: [{ipBlock: {cidr: 10.0.0.0/8}}], ports: [{port: 443}]}]
   - nodes.kubeletConfiguration:
       kubeReserved: {cpu: "1"}
       maxOpenFiles: 2000000
@@ -79,6 +88,35 @@ invalid:
   etcd.storage.sise: [1]
   certificateAuthority.lifetimes.bogus: [72h]
   addons.kubeProxy.replicas: [1]
+  # Unknown fields in an upstream format. kube-apiserver would apply this rule to every request.
+  apiServer.audit.rules[0].user:
+    - apiServer.audit: &audit {enabled: true, rules: [{level: None, user: ["system:kube-proxy"]}, {level: Metadata}]}
+    - {apiServer.audit: *audit, allowUntestedKubernetes: true, allowUnknownFields: [other]}
+  apiServer.audit.rules[1].resources[0].resourcenames:
+    - apiServer.audit.rules: [{level: Metadata}, {level: None, resources: [{resourcenames: [a]}]}]
+  apiServer.jwtAuthenticators[0].claimValidationRule:
+    - apiServer.jwtAuthenticators: [{issuer: {url: "https://a"}, claimMappings: {}, claimValidationRule: []}]
+  apiServer.service.additionalPorts[0].targetport:
+    - apiServer.service.additionalPorts: [{name: a, port: 1, targetport: 2}]
+  apiServer.tlsRoute.parentRefs[0].section: [{apiServer.tlsRoute.parentRefs: [{name: a, section: tls}]}]
+  networkPolicies.apiServerFrom[0].podSelector.matchLabel:
+    - networkPolicies.apiServerFrom: [{podSelector: {matchLabel: {app: a}}}]
+  networkPolicies.metricsFrom[0].namespaceselector: [{networkPolicies.metricsFrom: [{namespaceselector: {}}]}]
+  networkPolicies.egress.to[0].ipBlock: [{networkPolicies.egress.to: [{ipBlock: {cidr: 10.0.0.0/8}}]}]
+  backup.egress[0].port: [{backup.egress: [{port: 443}]}]
+  podMonitor.metricRelabelings[0].source_labels: [{podMonitor.metricRelabelings: [{source_labels: [a]}]}]
+  pods.affinity.nodeAfinity: [{pods.affinity: {nodeAfinity: {}}}]
+  pods.volumes[0].secret.name: [{pods.volumes: [{name: a, secret: {name: a}}]}]
+  etcd.pod.volumeMounts[0].readonly: [{etcd.pod.volumeMounts: [{name: a, mountPath: /a, readonly: true}]}]
+  apiServer.pod.initContainers[0].securityContext.runAsNonroot:
+    - apiServer.pod.initContainers: [{name: a, securityContext: {runAsNonroot: true}}]
+  scheduler.resources.limit: [{scheduler.resources.limit.memory: 1Gi}]
+  konnectivity.extraEnv[0].values: [{konnectivity.extraEnv: [{name: A, values: b}]}]
+  addons.coreDNS.resources.request: [{addons.coreDNS.resources.request.cpu: 1}]
+  addons.kubeProxy.pod.tolerations[0].efect: [{addons.kubeProxy.pod.tolerations: [{efect: NoSchedule}]}]
+  addons.kubeProxy.configuration.Mode: [nftables]
+  # This would not remove the default of `clusterDNS`.
+  nodes.kubeletConfiguration.clusterDns: [null]
   # The chart and `pilothouse up` derive these.
   peers: [{peers.etcd.url: "https://etcd:2379"}]
   emulatedVersion:
@@ -277,6 +315,8 @@ invalidForAProcess:
     - [peers.kube-apiserver, --set=peers.kube-apiserver.hibernates=true]
   cluster-bootstrap:
     - [advertise.endpoints, --set=advertise.endpoints.service=api]
+    - [nodes.kubeletConfiguration.maxPod, --set=nodes.kubeletConfiguration.maxPod=1]
+    - [addons.coreDNS.pod.affinity.nodeAfinity, "--set-json=addons.coreDNS.pod.affinity.nodeAfinity={}"]
   etcd-backup:
     - [clusterName, --set=clusterName=Demo]
     - [backup.caBundle, --set=backup.caBundle=PEM]

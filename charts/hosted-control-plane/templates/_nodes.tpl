@@ -52,35 +52,3 @@ join:
 nodes: {{ toJson $settings.nodes }}
 addons: {{ toJson $addons }}
 {{- end }}
-
-{{/* The errors in a field of a kubelet or kube-proxy configuration, as a YAML list. Arguments: the
-     value, its type from node-configuration-types.json, its key, and whether unknown fields are allowed. */}}
-{{- define "pilothouse.fieldTypeErrors" -}}
-{{- $value := index . 0 }}{{ $type := index . 1 }}{{ $key := index . 2 }}{{ $allowUnknown := index . 3 -}}
-{{- if or (kindIs "invalid" $value) (eq (toString $type) "any") -}}
-{{- else if not $type -}}
-{{- if not $allowUnknown }}
-- {{ printf "%s is an unknown field. Correct its spelling, or set allowUntestedKubernetes." $key | quote }}
-{{- end -}}
-{{- else if and (kindIs "map" $type) (kindIs "map" $value) -}}
-{{- range $name, $field := $value -}}
-{{- include "pilothouse.fieldTypeErrors" (list $field (get $type $name | default (get $type "*")) (printf "%s.%s" $key $name) $allowUnknown) -}}
-{{- end -}}
-{{- else if and (kindIs "slice" $type) (kindIs "slice" $value) -}}
-{{- range $item := $value -}}
-{{- include "pilothouse.fieldTypeErrors" (list $item (first $type) $key $allowUnknown) -}}
-{{- end -}}
-{{- else -}}
-{{- $rule := ternary $type (kindOf $type) (kindIs "string" $type) | get (dict
-      "map" (list `^\{` "a map")
-      "slice" (list `^\[` "a list")
-      "string" (list `^"` "a string, and put a number in quotes")
-      "boolean" (list `^(true|false)$` "true or false")
-      "integer" (list `^-?[0-9]+$` "a whole number")
-      "number" (list `^-?[0-9]` "a number")
-      "duration" (list `^"(0|([0-9]*\.?[0-9]+(ns|us|ms|s|m|h))+)"$` "a duration such as 1h30m")) -}}
-{{- if not (regexMatch (first $rule) (toJson $value)) }}
-- {{ printf "%s has the wrong type. Use %s." $key (last $rule) | quote }}
-{{- end -}}
-{{- end -}}
-{{- end }}

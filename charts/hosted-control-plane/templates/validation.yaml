@@ -33,11 +33,8 @@
 {{- $errors = append $errors (printf "etcd %s is not supported. Set etcd.version to 3.6.x or 3.7.x." $etcdVersion) }}
 {{- end }}
 
-{{- /* The configuration of nodes. */}}
-{{- $types := .Files.Get "node-configuration-types.json" | fromJson }}
-{{- range $key, $fields := dict "nodes.kubeletConfiguration" .Values.nodes.kubeletConfiguration "addons.kubeProxy.configuration" .Values.addons.kubeProxy.configuration }}
-{{- $errors = concat $errors (include "pilothouse.fieldTypeErrors" (list $fields (get $types $key) $key $.Values.allowUntestedKubernetes) | fromYamlArray) }}
-{{- end }}
+{{- /* Values in an upstream format. */}}
+{{- $errors = concat $errors (include "pilothouse.upstreamFieldErrors" . | fromYamlArray) }}
 {{- range $key, $reserved := pick (.Values.nodes.kubeletConfiguration | default dict) "kubeReserved" "systemReserved" }}
 {{- range $resource, $amount := kindIs "map" $reserved | ternary $reserved dict }}
 {{- if and (kindIs "string" $amount) (not (regexMatch `^[0-9]*\.?[0-9]+([numkMGTPE]|[KMGTPE]i|[eE][-+]?[0-9]+)?$` $amount)) }}

@@ -111,6 +111,14 @@ mod tests {
     }
 
     #[test]
+    fn the_upstream_types_come_from_the_newest_minor_version() {
+        let module = GoModule::read(&pins().join("configuration-types")).unwrap();
+        let version = module.version_of("k8s.io/api").unwrap().replacen("0.", "1.", 1);
+        let remedy = "update tests/support/upstream/configuration-types, and run it";
+        assert!(version.starts_with(&format!("{DEFAULT_KUBERNETES}.")), "{version}: {remedy}");
+    }
+
+    #[test]
     fn the_pinned_patch_version_is_accepted() {
         let pinned = Release::pinned("1.37").unwrap().kubernetes_version;
         assert_eq!(Release::pinned(&format!("v{pinned}")).unwrap().kubernetes_version, pinned);

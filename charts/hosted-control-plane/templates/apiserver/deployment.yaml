@@ -101,6 +101,7 @@ apiServer:
 {{- if include "pilothouse.nodeProxyAddress" . }}
 instance: {ports: {nodeProxy: 6445}}
 {{- end }}
+allowUnknownFields: {{ toJson .Values.allowUnknownFields }}
 emulatedVersion: {{ toJson .Values.emulatedVersion }}
 featureGates: {{ toJson .Values.featureGates }}
 network: {{ pick .Values.network "serviceSubnets" | toJson }}

@@ -48,6 +48,7 @@ spec:
 
 {{- define "pilothouse.settings.cluster-bootstrap" }}
 {{ include "pilothouse.nodeSettings" . }}
+allowUnknownFields: {{ toJson .Values.allowUnknownFields }}
 clusterName: {{ include "pilothouse.clusterName" . | quote }}
 manifests: {{ .Values.manifests | default list | toJson }}
 management:

@@ -217,12 +217,12 @@ mod tests {
     fn inline_values_become_files_and_an_import_becomes_a_check() {
         let directory = tempfile::tempdir().unwrap();
         let config = written(
-            "{apiServer: {jwtAuthenticators: [{a: 1}], externalAddresses: [api.example.com], service: {port: 7443}},
+            "{apiServer: {jwtAuthenticators: [{issuer: {url: a}}], externalAddresses: [api.example.com], service: {port: 7443}},
               backup: {caBundle: PEM}, import: {directory: /pki, snapshotFile: /db, acceptedChanges: [b]}}",
             &directory,
         );
         let read = |path: Option<PathBuf>| std::fs::read_to_string(path.unwrap()).unwrap();
-        assert_eq!(read(config.api_server.jwt_authenticators_file), r#"[{"a":1}]"#);
+        assert_eq!(read(config.api_server.jwt_authenticators_file), r#"[{"issuer":{"url":"a"}}]"#);
         assert_eq!(read(config.backup.ca_file), "PEM");
         assert_eq!(config.advertise.join.address.unwrap().to_string(), "api.example.com:7443");
         let compared = config.restore.expect.values.unwrap();

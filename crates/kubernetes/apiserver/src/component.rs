@@ -26,6 +26,7 @@ use supervisor_store::VersionRecord;
 use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::audit_policy;
 use crate::config_files::{ConfigFiles, RenderError};
 use crate::configuration::ApiserverConfiguration;
 use crate::deprecated_apis::DeprecatedApis;
@@ -190,6 +191,7 @@ impl Supervised for Apiserver {
         if let Some(fence) = &self.fence {
             fence.until_open().await;
         }
+        audit_policy::check(&self.context.config, &self.context.child.extra_arguments)?;
         retry_while_disk_full(progress, || self.config_files.refresh(), RenderError::is_disk_full).await?;
         let mut etcd = self.etcd.clone();
         let quorum = async {

@@ -4,6 +4,7 @@
 //! never fails its liveness. Its drain is cut short if etcd has no quorum.
 
 mod adopted;
+mod audit_policy;
 mod component;
 mod config_files;
 mod configuration;

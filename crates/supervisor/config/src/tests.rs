@@ -23,6 +23,7 @@ fn every_default_has_a_type_or_applies_only_to_pods() {
     let defaults = Document::defaults().unwrap();
     let config = Config::new(&defaults).unwrap();
     config.validate().unwrap();
+    config.check_upstream_fields(&defaults).unwrap();
     for component in Component::ALL {
         config.validate_for(component, &[]).unwrap();
     }

@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::error::{ConfigError, ensure};
 use crate::process::Peer;
 use crate::scalars::{HostPort, Period};
-use crate::{external_etcd, field_types, subnets};
+use crate::{external_etcd, subnets};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Smallest `etcd.quota`, in bytes, that leaves a Kubernetes cluster room for its history.
@@ -28,7 +28,6 @@ impl Config {
     /// Checks the description of a whole control plane.
     pub fn validate(&self) -> Checked {
         sections(self)?;
-        field_types::check(self, self.allow_untested_kubernetes)?;
         subnets::pod_subnets(&self.network, &self.controller_manager.extra_args)?;
         for component in Component::ALL {
             self.validate_arguments(component, &self.child_arguments(component))?;
@@ -61,10 +60,6 @@ impl Config {
         sections(self)?;
         if component == Component::KubeControllerManager {
             subnets::pod_subnets(&self.network, arguments)?;
-        }
-        if component == Component::ClusterBootstrap {
-            // This process does not get `allowUntestedKubernetes`.
-            field_types::check(self, true)?;
         }
         if component == Component::Etcd {
             let expects_data = self.restore.url.is_some()
@@ -241,6 +236,13 @@ fn certificate_authority(Config { certificate_authority: authority, .. }: &Confi
 fn nodes(Config { nodes, addons, .. }: &Config) -> Checked {
     for suffix in &nodes.serving_certificates.allowed_dns_suffixes {
         domain(suffix, "nodes.servingCertificates.allowedDNSSuffixes")?;
+    }
+    for (fields, key) in [
+        (&nodes.kubelet_configuration, "nodes.kubeletConfiguration"),
+        (&addons.kube_proxy.configuration, "addons.kubeProxy.configuration"),
+    ] {
+        let has_type = fields.contains_key("apiVersion") || fields.contains_key("kind");
+        ensure(!has_type, key, "remove apiVersion and kind, which cannot be changed")?;
     }
     seconds(nodes.outage_guard, Duration::ZERO, "nodes.outageGuard")?;
     within(&addons.core_dns.replicas.unwrap_or(1), 1..=1000, "addons.coreDNS.replicas")

@@ -151,6 +151,7 @@ pub fn load_config(
         ));
     }
     config.validate_for(component, &arguments)?;
+    config.check_upstream_fields(&document)?;
     Ok(Arc::new(config))
 }
 

@@ -77,6 +77,18 @@ async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
     assert_eq!(plane.command(&["up", "--dry-run"]).await, saved);
 }
 
+/// kube-apiserver would start, and record no request.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unknown_field_in_an_audit_policy_file_is_named() {
+    let policy = tempfile::NamedTempFile::new().unwrap();
+    let rules = serde_json::json!([{"level": "None", "user": ["system:kube-proxy"]}, {"level": "Metadata"}]);
+    let content = serde_json::json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules});
+    serde_json::to_writer(&policy, &content).unwrap();
+    let flag = format!("--set=apiServer.extraArgs={{--audit-policy-file={}}}", policy.path().display());
+    let mut plane = ControlPlane::planned(&[&SMALLEST[..], &[flag.as_str()]].concat());
+    plane.assert_start_fails(&["kube-apiserver", "policy.rules[0].user", "unknown field"]).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crashing_childs_own_error_is_shown() {
     let missing = "--set=apiServer.extraArgs={--audit-policy-file=/no/such/policy.yaml}";
