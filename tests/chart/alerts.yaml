@@ -174,6 +174,18 @@ tests:
       - {eval_time: 5m, expr: 'count(ALERTS{alertname="PilothouseNodesUnreachable", alertstate="firing"})', exp_samples: []}
       - {eval_time: 7m, expr: 'count(ALERTS{alertname="PilothouseNodesUnreachable", alertstate="firing"})', exp_samples: [{value: 1}]}
       - {eval_time: 12m, expr: 'count(ALERTS{alertname="PilothouseNodesUnreachable", alertstate="firing"})', exp_samples: []}
+  - name: Two Pods report that DNS is down from minute 5 to minute 25, next to problems that must not alert
+    interval: 1m
+    input_series:
+      - {series: 'pilothouse_problems{job="tenants/demo", reason="DNSUnavailable", effect="Degraded", pod="a"}', values: '_x5 1x10 stale'}
+      - {series: 'pilothouse_problems{job="tenants/demo", reason="DNSUnavailable", effect="Degraded", pod="b"}', values: '_x15 1x9 stale'}
+      - {series: 'pilothouse_problems{job="tenants/demo", reason="EmulatingVersion", effect="Notice"}', values: '1x30'}
+      - {series: 'pilothouse_problems{job="tenants/demo", reason="ApplyingObjects", effect="Progressing"}', values: '1x30'}
+      - {series: 'pilothouse_problems{job="tenants/demo", reason="BackupFailing", effect="Degraded"}', values: '1x30'}
+    promql_expr_test:
+      - {eval_time: 19m, expr: 'count(ALERTS{alertname="PilothouseDegraded", alertstate="firing"})', exp_samples: []}
+      - {eval_time: 21m, expr: 'count(ALERTS{alertname="PilothouseDegraded", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 27m, expr: 'count(ALERTS{alertname="PilothouseDegraded", alertstate="firing"})', exp_samples: []}
   - name: A second gap appears at minute 70
     interval: 1m
     input_series:

@@ -38,7 +38,8 @@ Exit codes:
   0    Success
   1    Failure
   2    Invalid usage
-  3    An instance is not ready (status), or a change is not complete (wait)
+  3    A control plane is unavailable or degraded (status, list), or the wait timed out (wait)
+  4    A change is rejected or blocked (wait)
   69   A download host is unreachable (download)
   130  Interrupted";
 
@@ -68,13 +69,17 @@ pub(crate) enum Action {
     /// Show the version, health, nodes and backup state of all control planes
     ///
     /// Lists the local control planes that have no --state-dir, and the releases of the chart in the
-    /// management cluster. You need the permissions of `status`.
+    /// management cluster. Exits with 3 if any of them is unavailable, degraded or unknown. You need
+    /// the permissions of `status`.
     List(ListArguments),
     /// Wait until a change is complete
     ///
     /// All instances must be ready and up to date, old Pods must be gone, etcd must have its number of
-    /// members, and rotations must have finished. After the timeout, the command prints what is
-    /// outstanding and exits with 3. You need the permissions of `status`.
+    /// members, and manifests, revocations and rotations must be complete. Problems of the nodes and
+    /// add-ons are only printed.
+    ///
+    /// After the timeout, the command prints what is outstanding and exits with 3. If the change is
+    /// rejected, it exits with 4 without waiting that long. You need the permissions of `status`.
     Wait {
         /// Longest time to wait
         #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = positive_duration)]
@@ -85,9 +90,9 @@ pub(crate) enum Action {
         #[command(flatten)]
         plane: ControlPlane,
     },
-    /// Show the state of every replica
+    /// Show the health, the state of every replica, and each problem with its remedy
     ///
-    /// Exits with 3 if any instance is not ready, or the backup has failed its verification.
+    /// Exits with 3 if the control plane is unavailable or degraded.
     ///
     /// Use --release for a control plane that was installed with Helm. This needs permission to list
     /// pods, deployments and statefulsets, and to get and create pods/portforward. The built-in role

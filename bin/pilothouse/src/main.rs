@@ -9,11 +9,12 @@ use anyhow::{Context as _, Result};
 use base_process::{InstalledSignals, Signals};
 use clap::CommandFactory as _;
 use cli_backup::Request;
-use cli_commands::{CommandError, Target};
+use cli_commands::{CommandError, Summary, Target};
 use cli_download::DownloadError;
 use cli_join::JoinCommand;
 use cli_local::{Daemon, Display, LogRequest, PrepareError};
-use cli_status::{HostedError, InstanceStatus, table};
+use cli_status::HostedError;
+use cli_verdict::{ControlPlaneStatus, Report, Verdict, problem_list, table};
 use supervisor_runtime::block_on;
 use time::OffsetDateTime;
 
@@ -26,6 +27,7 @@ const SUCCESS: u8 = 0;
 const FAILURE: u8 = 1;
 const USAGE: u8 = 2;
 const NOT_READY: u8 = 3;
+const BLOCKED: u8 = 4;
 /// `EX_UNAVAILABLE`. On this code, `cargo xtask up` builds the binaries from source instead.
 const UNREACHABLE: u8 = 69;
 /// Three ConfigMaps of up to 1 MiB each, and their metadata.
@@ -45,6 +47,7 @@ fn main() -> ExitCode {
             (Some(PrepareError::Settings(_) | PrepareError::Change(_)), _) => USAGE,
             (_, Some(DownloadError::Unreachable { .. })) => UNREACHABLE,
             _ if matches!(error.downcast_ref(), Some(CommandError::Incomplete { .. })) => NOT_READY,
+            _ if matches!(error.downcast_ref(), Some(CommandError::Blocked(_))) => BLOCKED,
             _ => FAILURE,
         }
     }))
@@ -64,10 +67,8 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         }
         Action::List(arguments) => interruptible(signals, list(arguments), None).await,
         Action::Wait { timeout, ignore_rotations, plane } => {
-            let wait = async {
-                plane.target()?.wait(timeout, !ignore_rotations).await?;
-                print_line("The control plane is ready and up to date.")
-            };
+            let wait =
+                async { print_line(&completion(&plane.target()?.wait(timeout, !ignore_rotations).await?)) };
             interruptible(signals, wait, None).await
         }
         Action::Status(arguments) => status(arguments, signals).await,
@@ -201,26 +202,32 @@ async fn up_detached(arguments: UpArguments, signals: &Signals) -> Result<u8> {
     interruptible(signals, start, Some(hint)).await
 }
 
+/// A problem that the change did not cause does not fail `wait`, but is printed.
+fn completion(verdict: &Verdict) -> String {
+    if verdict.is_healthy() {
+        return "The control plane is ready and up to date.".to_owned();
+    }
+    format!(
+        "The control plane is up to date, but degraded.\n\n{}",
+        problem_list(&verdict.problems).trim_end()
+    )
+}
+
 /// Prints the status once, or repeatedly with `--watch`. Returns the exit code of the last round.
 async fn status(StatusArguments { output, watch, plane }: StatusArguments, signals: &Signals) -> Result<u8> {
     let target = plane.target()?;
     let mut observer = target.observer().await?;
     let mut last_code = None;
     loop {
-        let statuses = tokio::select! {
-            status = observer.status() => status.map(|it| it.instances).map_err(anyhow::Error::from),
+        let status = tokio::select! {
+            status = observer.status() => status.map_err(anyhow::Error::from),
             _ = signals.stop_requested() => return Ok(last_code.unwrap_or(FAILURE)),
         };
-        let code = match statuses {
-            Ok(statuses) => {
-                let is_damaged =
-                    statuses.iter().flat_map(|it| &it.backup).any(|it| it.verification_failure.is_some());
-                let code = if statuses.iter().all(|status| status.ready) && !is_damaged {
-                    SUCCESS
-                } else {
-                    NOT_READY
-                };
-                if !print(render_status(output, watch, &statuses)?.as_bytes())? || !watch {
+        let code = match status {
+            Ok(status) => {
+                let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
+                let code = if verdict.is_healthy() { SUCCESS } else { NOT_READY };
+                if !print(render_status(output, watch, &status, &verdict)?.as_bytes())? || !watch {
                     return Ok(code);
                 }
                 code
@@ -250,16 +257,24 @@ async fn list(ListArguments { all_namespaces, output, management }: ListArgument
         Output::Json => serde_json::to_string_pretty(&summaries)? + "\n",
     };
     print(text.as_bytes())?;
+    let code = if summaries.iter().all(Summary::is_healthy) { SUCCESS } else { NOT_READY };
     match hosted {
-        Err(HostedError::NoKubeconfig { .. }) if is_optional => Ok(SUCCESS),
-        hosted => Ok(hosted.map(|()| SUCCESS)?),
+        Err(HostedError::NoKubeconfig { .. }) if is_optional => Ok(code),
+        hosted => Ok(hosted.map(|()| code)?),
     }
 }
 
-fn render_status(output: Output, watch: bool, statuses: &[InstanceStatus]) -> Result<String> {
+fn render_status(
+    output: Output,
+    watch: bool,
+    status: &ControlPlaneStatus,
+    verdict: &Verdict,
+) -> Result<String> {
     let mut text = match output {
-        Output::Table => table(statuses, OffsetDateTime::now_utc()),
-        Output::Json => serde_json::to_string_pretty(statuses)? + "\n",
+        Output::Table => table(status, verdict, OffsetDateTime::now_utc()),
+        Output::Json => {
+            serde_json::to_string_pretty(&Report { verdict, instances: &status.instances })? + "\n"
+        }
     };
     if watch && std::io::stdout().is_terminal() {
         // Move the cursor to the top left and clear the screen.

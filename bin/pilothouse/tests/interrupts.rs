@@ -113,7 +113,7 @@ fn a_closed_pipe_stops_a_watch_without_an_error() {
     let mut watch = pilothouse(paths.root(), &["status", "--watch"]);
     let mut first = String::new();
     BufReader::new(watch.0.stdout.take().unwrap()).read_line(&mut first).unwrap();
-    assert!(first.starts_with("NAME"), "{first}");
+    assert!(first.starts_with("Unavailable"), "{first}");
     assert_eq!(watch.0.wait().unwrap().code(), Some(3));
     assert_eq!(std::io::read_to_string(watch.0.stderr.take().unwrap()).unwrap(), "");
 }

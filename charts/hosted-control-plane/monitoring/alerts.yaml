@@ -58,6 +58,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} nodes stopped sending heartbeats together. They probably cannot reach the API."
+      # The excluded reasons have their own alerts.
+      - alert: PilothouseDegraded
+        expr: >-
+          max by (reason) (pilothouse_problems{job="$job", effect=~"Degraded|Unavailable",
+          reason!~"NodesUnreachable|CertificateNotRenewed|BackupDamaged|BackupFailing"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The control plane reports the problem {{ $labels.reason }}.
   - name: pilothouse.etcd
     rules:
       - alert: PilothouseEtcdMemberDown

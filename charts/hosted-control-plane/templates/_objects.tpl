@@ -93,8 +93,10 @@ spec:
     {{- if $policies.egress.enabled }}
     - Egress
     {{- end }}
-  {{- /* During a rotation, the certificate-authority asks each Pod which keys it uses. */}}
-  {{- $ingress := concat (index . 2) (include "pilothouse.ingressFrom" (list $root (list "certificate-authority") (list 8686)) | fromYamlArray) }}
+  {{- /* During a rotation, the certificate-authority asks each Pod which keys it uses. `helm test`
+         reads each Pod's status too. */}}
+  {{- $readers := list "certificate-authority" "test" }}
+  {{- $ingress := concat (index . 2) (include "pilothouse.ingressFrom" (list $root $readers (list 8686)) | fromYamlArray) }}
   {{- if $policies.metricsFrom }}
   {{- $ports := list }}
   {{- range index . 3 }}

@@ -289,6 +289,14 @@ readinessProbe:
           audience: pilothouse.{{ .root.Release.Namespace }}.{{ include "pilothouse.release" .root }}
           expirationSeconds: 3600
 {{- end }}
+{{ include "pilothouse.managementVolume" . }}
+{{- with $pod.volumes }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{/* The volume with the credentials for the management API. */}}
+{{- define "pilothouse.managementVolume" -}}
 - name: management
   projected:
     sources:
@@ -298,7 +306,4 @@ readinessProbe:
           items: [{key: ca.crt, path: ca.crt}]
       - downwardAPI:
           items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
-{{- with $pod.volumes }}
-{{ toYaml . }}
-{{- end }}
 {{- end }}

@@ -14,7 +14,7 @@ tests:
   - it: disables the PodMonitor and the cloud controller manager by default
     templates: [monitoring/podmonitor.yaml, cloud-controller-manager/deployment.yaml, cloud-controller-manager/rbac.yaml, cloud-controller-manager/policies.yaml]
     asserts: [{hasDocuments: {count: 0}}]
-  - it: allows ingress only from the certificate-authority by default
+  - it: allows ingress only from the certificate-authority and the test by default
     template: scheduler/policies.yaml
     documentIndex: 1
     asserts:

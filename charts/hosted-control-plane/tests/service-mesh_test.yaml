@@ -22,7 +22,7 @@ tests:
     asserts:
       - isSubset: {path: metadata.labels, content: {sidecar.istio.io/inject: "false", team: a}}
       - isSubset: {path: metadata.annotations, content: {linkerd.io/inject: disabled, note: b, helm.sh/hook: test}}
-      - contains: {path: "spec.containers[0].env", content: {name: NO_PROXY, value: "*"}}
+      - contains: {path: "spec.initContainers[1].env", content: {name: NO_PROXY, value: "*"}}
   - it: leaves Pods alone by default
     template: scheduler/deployment.yaml
     set: {pods.excludeFromServiceMesh: false}

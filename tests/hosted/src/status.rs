@@ -7,7 +7,7 @@ use std::time::Duration;
 use base_names::Component;
 use base_process::{ChildExit, Spawn, capture};
 use serde::Deserialize;
-use test_harness::{Rotation, binary};
+use test_harness::{Rotation, Verdict, binary, status_rows};
 
 use crate::release::Release;
 
@@ -52,6 +52,8 @@ pub struct StatusRow {
 pub struct Status {
     /// Its exit code.
     pub code: i32,
+    /// The verdict, or an empty one if the output is not JSON.
+    pub verdict: Verdict,
     /// The rows, if there are any.
     pub rows: Vec<StatusRow>,
     /// Its standard output.
@@ -77,7 +79,8 @@ impl Status {
         let output = String::from_utf8(captured.stdout).unwrap();
         Self {
             code,
-            rows: serde_json::from_str(&output).unwrap_or_default(),
+            verdict: serde_json::from_str(&output).unwrap_or_default(),
+            rows: status_rows(&output).unwrap_or_default(),
             output,
             errors: String::from_utf8(captured.stderr).unwrap(),
         }

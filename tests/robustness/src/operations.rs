@@ -126,7 +126,7 @@ async fn ready_servers(state: &Path, restarted: Option<&Instance>) -> Vec<Instan
     let until = Instant::now() + ROLL_TIMEOUT;
     loop {
         let (_code, output, _error) = pilothouse(&["status", "-o", "json"], state).await;
-        let mut servers: Vec<Instance> = serde_json::from_str(&output).unwrap_or_default();
+        let mut servers: Vec<Instance> = test_harness::status_rows(&output).unwrap_or_default();
         servers.retain(|instance| instance.component == "kube-apiserver");
         let not_restarted = |now: &Instance| {
             restarted.is_some_and(|old| now.name == old.name && now.supervisor_pid == old.supervisor_pid)

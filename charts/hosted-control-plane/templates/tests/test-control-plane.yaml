@@ -1,7 +1,8 @@
 {{- /* `helm test` connects through the Service with the admin kubeconfig. It waits for the API
        server, writes and reads an object, and checks that controllers and schedulers act. Checking
        their leases would not be enough, because a dead leader still holds its lease.
-       Each step is an init container, because the kubectl image has no shell. */}}
+       Each step is an init container, because the kubectl image has no shell. The main container
+       then requires the verdict of `pilothouse status` to be healthy (ADR 71). */}}
 {{- $name := include "pilothouse.name" (list $ "test") }}
 {{- $image := include "pilothouse.kubernetesImage" (list $ .Values.test.image "kubectl") }}
 {{- $deadline := include "pilothouse.seconds" .Values.test.timeout }}
@@ -16,6 +17,7 @@
       (list "check-controllers" (list "wait" "serviceaccount/default" "--namespace" $testNamespace "--for=create" $timeout))
       (list "create-pod" (list "apply" "--server-side" "--force-conflicts" "--filename=/objects/pod.json" $requestTimeout))
       (list "check-scheduler" (list "wait" "pod/unschedulable" "--namespace" $testNamespace "--for=condition=PodScheduled=False" $timeout))
+      (list "clean-up" (list "delete" "namespace" $testNamespace $timeout))
 }}
 apiVersion: v1
 kind: ConfigMap
@@ -44,6 +46,7 @@ metadata:
 spec:
   restartPolicy: Never
   activeDeadlineSeconds: {{ $deadline }}
+  serviceAccountName: {{ $name }}
   automountServiceAccountToken: false
   enableServiceLinks: false
   securityContext:
@@ -77,9 +80,19 @@ spec:
       {{- include "pilothouse.testContainer" (list $ $image (last .)) | nindent 6 }}
     {{- end }}
   containers:
-    - name: clean-up
-      {{- include "pilothouse.testContainer" (list $ $image (list "delete" "namespace" $testNamespace $timeout)) | nindent 6 }}
+    - name: check-conditions
+      {{- $bootstrap := list $ .Values.clusterBootstrap.image "cluster-bootstrap" }}
+      image: {{ include "pilothouse.pilothouseImage" $bootstrap | quote }}
+      imagePullPolicy: {{ .Values.images.pullPolicy }}
+      command: [/cluster-bootstrap]
+      args: [check-release, {{ include "pilothouse.release" . | quote }}, --timeout={{ $stepSeconds }}s]
+      resources:
+        {{- toYaml .Values.test.resources | nindent 8 }}
+      {{- include "pilothouse.containerSecurity" "" | nindent 6 }}
+      volumeMounts:
+        - {name: management, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
   volumes:
+    {{- include "pilothouse.managementVolume" . | nindent 4 }}
     {{- /* The kubelet does not start the Pod until this Secret exists. */}}
     - name: kubeconfig
       secret: {secretName: {{ include "pilothouse.name" (list $ "kubeconfig") }}, defaultMode: 0440}

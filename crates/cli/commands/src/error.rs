@@ -36,4 +36,6 @@ pub enum CommandError {
     NoHome,
     #[error("timed out after {timeout:?}, waiting for:\n  {}", outstanding.join("\n  "))]
     Incomplete { timeout: std::time::Duration, outstanding: Vec<String> },
+    #[error("the change cannot complete:\n\n{}", .0.trim_end())]
+    Blocked(String),
 }

@@ -5,11 +5,13 @@ use std::io::Write as _;
 
 use base_names::Component;
 use cli_local::{ClusterName, StatePaths, state_root};
-use cli_status::{Access, ControlPlaneStatus, HostedControlPlane, HostedError};
+use cli_status::{Access, HostedControlPlane, HostedError};
+use cli_verdict::{Condition, ControlPlaneStatus, Finding, Verdict};
 use futures_util::{StreamExt as _, stream};
-use net_health::{NodeCount, State};
+use net_health::NodeCount;
 use serde::Serialize;
 use tabwriter::TabWriter;
+use time::OffsetDateTime;
 
 use crate::error::CommandError;
 use crate::target::Observer;
@@ -25,10 +27,24 @@ pub struct Summary {
     name: String,
     /// The API servers' versions. There are two during an upgrade.
     versions: BTreeSet<String>,
-    health: &'static str,
+    health: String,
+    /// Only reachable nodes count as ready.
     nodes: Option<NodeCount>,
     backup: &'static str,
+    /// The reason of the problem that decides the health, or why the status cannot be read.
     reason: String,
+    conditions: Vec<Condition>,
+    problems: Vec<Finding>,
+    #[serde(skip)]
+    is_healthy: bool,
+}
+
+impl Summary {
+    /// Returns whether the control plane is known to be available and not degraded.
+    #[must_use]
+    pub fn is_healthy(&self) -> bool {
+        self.is_healthy
+    }
 }
 
 /// Summarizes the control planes in the default state directories.
@@ -67,20 +83,14 @@ fn summarize(
     name: String,
     status: Result<ControlPlaneStatus, CommandError>,
 ) -> Summary {
-    let unknown = Summary { namespace, name, health: "Unknown", backup: "Unknown", ..Summary::default() };
+    let unknown =
+        Summary { namespace, name, health: "Unknown".to_owned(), backup: "Unknown", ..Summary::default() };
     let status = match status {
         Ok(status) => status,
         Err(error) => return Summary { reason: base_telemetry::error_chain(&error), ..unknown },
     };
     let servers = || status.of(Component::KubeApiserver);
-    let failing = status.instances.iter().find(|it| !it.ready || !it.rejected_files.is_empty());
-    let health = match failing {
-        None if servers().next().is_none() => "Unavailable",
-        None if servers().all(|it| it.state == State::Asleep.to_string()) => "Asleep",
-        None => "Ready",
-        Some(_) if servers().any(|it| it.ready) => "Degraded",
-        Some(_) => "Unavailable",
-    };
+    let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
     let service = status.of(Component::EtcdBackup).max_by_key(|it| it.ready);
     let backup = match service.map(|it| (it.ready, &it.backup)) {
         None => "Off",
@@ -96,22 +106,12 @@ fn summarize(
                 Some(it.signals.kubernetes_version.clone()? + suffix)
             })
             .collect(),
-        nodes: status.instances.iter().find_map(|it| it.signals.nodes),
-        reason: failing
-            .or(service.filter(|_| backup != "OK"))
-            .map(|it| {
-                let seen =
-                    it.rejected_files.iter().chain(&it.last_observation).find(|seen| **seen != it.reason);
-                format!(
-                    "{}: {}: {}{}",
-                    it.name,
-                    it.state,
-                    it.reason,
-                    seen.map(|it| format!(": {it}")).unwrap_or_default()
-                )
-            })
-            .unwrap_or_default(),
-        health,
+        nodes: status.nodes(),
+        reason: verdict.cause().map(|it| it.problem.reason.to_string()).unwrap_or_default(),
+        health: verdict.health.to_string(),
+        is_healthy: verdict.is_healthy(),
+        conditions: verdict.conditions.into(),
+        problems: verdict.problems,
         backup,
         ..unknown
     }
@@ -131,13 +131,13 @@ pub fn list_table(summaries: &[Summary]) -> String {
             it.namespace.as_deref().unwrap_or("(local)"),
             &it.name,
             versions,
-            it.health,
+            &it.health,
             nodes,
             it.backup,
             &it.reason,
         ];
         // The text comes from other people's Pods, so it could be huge or hold escape sequences.
-        let cells = cells.map(|cell| format!("{cell:.300}").replace(char::is_control, " "));
+        let cells = cells.map(|cell| format!("{cell:.200}").replace(char::is_control, " "));
         let _ = writeln!(writer, "{}", cells.join("\t"));
     }
     String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()

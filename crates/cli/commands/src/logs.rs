@@ -102,5 +102,5 @@ fn container(pod: &Pod) -> Option<String> {
     let pending = pod.status.iter().filter(|it| it.phase.as_deref() == Some("Pending"));
     let init = pending.flat_map(|it| it.init_container_statuses.iter().flatten()).find(|it| !it.ready);
     init.map(|it| it.name.clone())
-        .or_else(|| Some(cli_status::main_container(pod.spec.as_ref()?)?.name.clone()))
+        .or_else(|| Some(cli_verdict::main_container(pod.spec.as_ref()?)?.name.clone()))
 }

@@ -8,7 +8,8 @@ use cli_access::{AdminKubeconfig, Administrator};
 use cli_backup::{Request, Response};
 use cli_diagnose::{Archive, DiagnoseError};
 use cli_local::{ClusterName, Plan, StatePaths, read_manifest, shell_quote};
-use cli_status::{Access, ControlPlaneStatus, HostedControlPlane};
+use cli_status::{Access, HostedControlPlane};
+use cli_verdict::ControlPlaneStatus;
 use time::OffsetDateTime;
 
 use crate::error::CommandError;
@@ -39,11 +40,7 @@ impl Observer<'_> {
         match self {
             Self::Hosted(hosted) => Ok(hosted.status().await?),
             Self::Local(paths, name) => {
-                let instances = cli_local::collect_status(&Plan::load(paths, name)?, paths).await?;
-                Ok(ControlPlaneStatus {
-                    replicas: instances.iter().map(|it| (it.component, 1)).collect(),
-                    instances,
-                })
+                Ok(cli_local::control_plane_status(&Plan::load(paths, name)?, paths).await?)
             }
         }
     }

@@ -1,47 +1,51 @@
 //! `pilothouse wait`: polls a control plane until a change is complete.
 
-mod outstanding;
-
 use std::time::Duration;
 
 use base_telemetry::{error_chain, print_stderr};
-use cli_local::{PidFile, SELF};
 use cli_status::HostedError;
-use pki_certificates::DesiredKeys;
+use cli_verdict::{ControlPlaneStatus, Verdict, problem_list};
+use net_health::OnWait;
 use pki_certificates::kubeconfig::admin_number;
+use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 
 use crate::error::CommandError;
-use crate::target::{Observer, Target};
+use crate::target::Target;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a problem must last to fail the wait. A process needs a moment to notice a rollback.
+const FAIL_AFTER: Duration = Duration::from_secs(10);
 
 impl Target {
-    /// Returns once no change is outstanding, and reports the progress on stderr. After `timeout`,
-    /// returns [`CommandError::Incomplete`].
-    pub async fn wait(&self, timeout: Duration, with_rotations: bool) -> Result<(), CommandError> {
+    /// Returns the verdict once no change is outstanding, and reports the progress on stderr. Returns
+    /// [`CommandError::Incomplete`] after `timeout`, or [`CommandError::Blocked`] earlier.
+    pub async fn wait(&self, timeout: Duration, with_rotations: bool) -> Result<Verdict, CommandError> {
         let mut outstanding = vec!["the first status".to_owned()];
         let polling = async {
-            let (mut observer, mut next_report, mut has_worked) =
-                (self.observer().await?, Instant::now(), false);
+            let mut observer = self.observer().await?;
+            let mut next_report = Instant::now();
+            let mut has_worked = false;
+            let mut blocked = Blocked::default();
             loop {
-                let round = self.outstanding(&mut observer, with_rotations).await;
-                has_worked |= round.is_ok();
-                let lines = match round {
-                    Ok(lines) => lines,
-                    Err(CommandError::Hosted(
-                        error @ (HostedError::Call { .. } | HostedError::Timeout { .. }),
-                    )) => vec![error_chain(&error)],
-                    // Credentials can expire during a long wait. The next round reads them again.
-                    Err(CommandError::Hosted(error @ HostedError::Unauthorized { .. })) if has_worked => {
-                        vec![error.to_string()]
+                outstanding = match observer.status().await {
+                    Ok(status) => {
+                        has_worked = true;
+                        let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
+                        blocked.check(&verdict, Instant::now())?;
+                        let lines = self.outstanding(&status, &verdict, with_rotations).await;
+                        if lines.is_empty() {
+                            return Ok(verdict);
+                        }
+                        lines
+                    }
+                    // The text comes from the network and could hold terminal escape sequences.
+                    Err(error) if is_temporary(&error, has_worked) => {
+                        vec![error_chain(&error).replace(char::is_control, " ")]
                     }
                     Err(error) => return Err(error),
                 };
-                // The text comes from the network and could hold terminal escape sequences.
-                outstanding = lines.iter().map(|line| line.replace(char::is_control, " ")).collect();
-                let Some(first) = outstanding.first() else { return Ok(()) };
-                if Instant::now() >= next_report {
+                if let Some(first) = outstanding.first().filter(|_| Instant::now() >= next_report) {
                     next_report = Instant::now() + REPORT_INTERVAL;
                     print_stderr(&format!("Waiting ({} outstanding): {first}", outstanding.len()));
                 }
@@ -54,24 +58,12 @@ impl Target {
 
     async fn outstanding(
         &self,
-        observer: &mut Observer<'_>,
+        status: &ControlPlaneStatus,
+        verdict: &Verdict,
         with_rotations: bool,
-    ) -> Result<Vec<String>, CommandError> {
-        let status = observer.status().await?;
-        let mut lines = outstanding::rollout(&status);
-        // A release requests its numbers in the Pod template, which the rollout covers.
-        let mut requested = DesiredKeys::default();
-        if let Self::Local(paths, _) = self {
-            requested = cli_local::desired_keys(&paths.desired_keys())?;
-            if lines.is_empty() && !PidFile::read_running(paths, SELF).is_some_and(|it| it.ready) {
-                lines.push(format!("`{}` does not serve the API", self.command("up")));
-            }
-        }
-        if with_rotations {
-            lines.extend(outstanding::rotations(&status, requested));
-        }
-        let number = outstanding::admin_number(&status, requested);
-        lines.extend(outstanding::revocation(&status, number));
+    ) -> Vec<String> {
+        let mut lines: Vec<String> = verdict.outstanding(with_rotations).map(ToString::to_string).collect();
+        let number = status.admin_number();
         // A user who cannot read the kubeconfig has no need to wait for its replacement.
         if lines.is_empty()
             && number > 1
@@ -79,6 +71,54 @@ impl Target {
         {
             lines.push(format!("the stored admin kubeconfig does not have number {number} yet"));
         }
-        Ok(lines)
+        lines
+    }
+}
+
+fn is_temporary(error: &CommandError, has_worked: bool) -> bool {
+    match error {
+        CommandError::Hosted(HostedError::Call { .. } | HostedError::Timeout { .. }) => true,
+        // Credentials can expire during a long wait. The next round reads them again.
+        CommandError::Hosted(HostedError::Unauthorized { .. }) => has_worked,
+        _ => false,
+    }
+}
+
+/// Tracks for how long the change has needed the operator.
+#[derive(Default)]
+struct Blocked {
+    since: Option<Instant>,
+}
+
+impl Blocked {
+    fn check(&mut self, verdict: &Verdict, now: Instant) -> Result<(), CommandError> {
+        let fatal: Vec<_> = verdict.problems.iter().filter(|it| it.problem.on_wait == OnWait::Fail).collect();
+        self.since = (!fatal.is_empty()).then(|| self.since.unwrap_or(now));
+        match self.since {
+            Some(since) if now - since >= FAIL_AFTER => Err(CommandError::Blocked(problem_list(fatal))),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use net_health::Problem;
+
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_rejection_fails_the_wait() {
+        let verdict = |problems| {
+            Verdict::of(&ControlPlaneStatus { problems, ..Default::default() }, OffsetDateTime::UNIX_EPOCH)
+        };
+        let rejected = verdict(vec![Problem::rejected("network.serviceSubnets has changed")]);
+        let start = Instant::now();
+        let mut blocked = Blocked::default();
+        blocked.check(&rejected, start).unwrap();
+        blocked.check(&verdict(Vec::new()), start + FAIL_AFTER).unwrap();
+        blocked.check(&rejected, start + FAIL_AFTER * 2).unwrap();
+        let error = blocked.check(&rejected, start + FAIL_AFTER * 3).unwrap_err().to_string();
+        assert!(error.contains("serviceSubnets has changed") && error.contains("helm rollback"), "{error}");
     }
 }

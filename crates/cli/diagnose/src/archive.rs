@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cli_status::{HostedError, InstanceStatus, table};
+use cli_status::HostedError;
+use cli_verdict::{ControlPlaneStatus, Report, Verdict, table};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::Value;
@@ -79,9 +80,11 @@ impl Archive {
         self.add_text(&format!("logs/{name}.log"), &String::from_utf8_lossy(last_lines(log, MAX_LOG_BYTES)));
     }
 
-    pub(crate) fn add_status(&mut self, statuses: &[InstanceStatus]) {
-        self.add_text("status.txt", &table(statuses, OffsetDateTime::now_utc()));
-        match serde_json::to_value(statuses) {
+    pub(crate) fn add_status(&mut self, status: &ControlPlaneStatus) {
+        let now = OffsetDateTime::now_utc();
+        let verdict = Verdict::of(status, now);
+        self.add_text("status.txt", &table(status, &verdict, now));
+        match serde_json::to_value(Report { verdict: &verdict, instances: &status.instances }) {
             Ok(value) => self.add_json("status.json", value),
             Err(error) => self.add_problem("the status", &error.to_string()),
         }

@@ -38,7 +38,7 @@ const MIN_LOG_TIMEOUT: Duration = Duration::from_secs(30);
 pub async fn collect_hosted(access: &Access) -> Result<Archive, DiagnoseError> {
     let mut archive = Archive::new()?;
     match HostedControlPlane::open(access).await?.status().await {
-        Ok(status) => archive.add_status(&status.instances),
+        Ok(status) => archive.add_status(&status),
         // A user who may not forward ports can still collect the rest.
         Err(error @ HostedError::Forbidden { .. }) => archive.add_problem("the status", &error_chain(&error)),
         Err(error) => return Err(error.into()),

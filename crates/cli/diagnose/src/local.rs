@@ -4,7 +4,7 @@ use std::path::Path;
 
 use base_names::files;
 use base_telemetry::error_chain;
-use cli_local::{ClusterName, Plan, SELF, StatePaths, collect_status};
+use cli_local::{ClusterName, Plan, SELF, StatePaths, control_plane_status};
 
 use crate::{Archive, DiagnoseError};
 
@@ -12,8 +12,8 @@ use crate::{Archive, DiagnoseError};
 pub async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Result<Archive, DiagnoseError> {
     let plan = Plan::load(paths, name)?;
     let mut archive = Archive::new()?;
-    match collect_status(&plan, paths).await {
-        Ok(statuses) => archive.add_status(&statuses),
+    match control_plane_status(&plan, paths).await {
+        Ok(status) => archive.add_status(&status),
         Err(error) => archive.add_problem("the status", &error_chain(&error)),
     }
     let generations = paths.trust().join(files::GENERATIONS);

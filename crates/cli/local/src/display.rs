@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use base_names::Component;
-use cli_status::InstanceStatus;
+use cli_verdict::InstanceStatus;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use net_health::{LAST_CRASH_DETAIL, State};
 use tokio::time::Instant;

@@ -58,6 +58,6 @@ pub use rotate::{RotateError, desired_keys, rotate};
 pub use seed::SeedError;
 pub use shell::{shell_exports, shell_quote};
 pub use state_directory::{StateDirectory, StateError, read_manifest, state_root};
-pub use status::collect_status;
+pub use status::{collect_status, control_plane_status};
 pub use up::{UpError, up};
 pub use values::ADVERTISED;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base_fs::{FileError, read_limited};
 use base_names::{Component, files};
-use cli_status::InstanceStatus;
+use cli_verdict::InstanceStatus;
 use net_health::HealthClientError;
 use pki_certificates::{DesiredKeys, PublishedGenerations};
 use tokio::time::{Instant, sleep};

@@ -1,12 +1,8 @@
-//! Collects the status of a control plane in a management cluster, using the user's kubeconfig.
-//!
-//! Each Pod's `/statusz` is read through port forwarding. Kubernetes objects explain the Pods that do
-//! not respond. All access is read-only.
+//! A control plane in a management cluster.
 
 mod access;
 mod control_plane;
 mod error;
-mod rows;
 mod statusz;
 
 pub use access::{
@@ -14,4 +10,3 @@ pub use access::{
 };
 pub use control_plane::HostedControlPlane;
 pub use error::HostedError;
-pub use rows::main_container;

@@ -1,17 +1,11 @@
-//! The output of `pilothouse status`: one row per instance, as a table or as JSON.
+//! Collects the status of a control plane in a management cluster, using the user's kubeconfig.
 //!
-//! [`HostedControlPlane`] collects the rows of a control plane in a management cluster. The crate
-//! `cli-local` collects those of a local one.
+//! Each Pod's `/statusz` is read through port forwarding. Kubernetes objects explain the Pods that do
+//! not respond. All access is read-only.
 
 mod hosted;
-mod nodes;
-mod row;
-mod table;
-mod upgrade;
 
 pub use hosted::{
     Access, Connection, HostedControlPlane, HostedError, KubeconfigSource, ObjectName, ObjectNameError,
-    describe_kube_error, main_container,
+    describe_kube_error,
 };
-pub use row::{ControlPlaneStatus, InstanceStatus};
-pub use table::table;

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use etcd_planner::{PeerIntent, Placement, VolumeEvidence, VolumeVerdict};
+use net_health::{Problem, Reason};
 use net_management_api::{Followed, ManagementApi, ManagementError, delete_claim, evict, find, follow};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -16,7 +17,7 @@ use crate::child::Child;
 use crate::cluster::objects::Pod;
 use crate::cluster::{KnownMember, REQUEST_TIMEOUT, count_voters};
 use crate::member::Member;
-use crate::status_line::StatusLine;
+use crate::status_line::ProblemGuard;
 
 /// Kubernetes deletes a Pod at least 40 s after its Node, and the watch must have begun by then.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -33,8 +34,7 @@ struct Absent {
 pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
     let is_enabled = !member.config.etcd.lost_volume_timeout.0.is_zero();
     let Some(set) = member.desired.set().filter(|_| is_enabled) else { return };
-    let mut status =
-        StatusLine::new(&member.status, "lostVolume", "a member cannot reach its volume").warning();
+    let report = ProblemGuard::new(&member.status, "lostVolume");
     let mut absent = BTreeMap::new();
     loop {
         base_wait::next_tick(INTERVAL).await;
@@ -54,7 +54,9 @@ pub(crate) async fn run(member: Rc<Member>, child: Rc<Child>) {
             }
             absent.insert(peer.name, watched);
         }
-        status.set(&lines.join("; "));
+        let remedy = "bring the node back, or let the member start with a new volume";
+        report
+            .set((!lines.is_empty()).then(|| Problem::new(Reason::EtcdVolumeLost, lines.join("; "), remedy)));
     }
 }
 

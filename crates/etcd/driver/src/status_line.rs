@@ -1,6 +1,28 @@
-//! A detail in `/statusz` that describes an ongoing activity.
+//! Details and problems in `/statusz` that last only as long as the task that reports them.
 
-use net_health::StatusRegistry;
+use net_health::{Problem, StatusRegistry};
+
+/// Clears the problem of a check when dropped.
+pub(crate) struct ProblemGuard {
+    registry: StatusRegistry,
+    check: &'static str,
+}
+
+impl ProblemGuard {
+    pub(crate) fn new(registry: &StatusRegistry, check: &'static str) -> Self {
+        Self { registry: registry.clone(), check }
+    }
+
+    pub(crate) fn set(&self, problem: Option<Problem>) {
+        self.registry.problem(self.check, problem);
+    }
+}
+
+impl Drop for ProblemGuard {
+    fn drop(&mut self) {
+        self.set(None);
+    }
+}
 
 /// Logs each change of the text, and removes the detail when dropped.
 pub(crate) struct StatusLine {

@@ -218,7 +218,7 @@ impl Supervised for Apiserver {
         self.first_start.wait_for_lock(cluster, progress).await;
         self.recording.begin(&self.upgrades, version);
         // The keys may have changed during the waits.
-        self.config_files.refresh_or_warn();
+        self.config_files.refresh_or_report(&self.context.registry);
         self.loaded.child_starts(&self.config_files.files());
         let direct = direct_hosts(&self.etcd.endpoints, self.configuration.advertise_address);
         Ok(ChildCommand {
@@ -229,7 +229,7 @@ impl Supervised for Apiserver {
     }
 
     async fn health(&self) -> Health {
-        self.config_files.refresh_or_warn();
+        self.config_files.refresh_or_report(&self.context.registry);
         self.loaded.poll(self.config_files.files());
         if self.prepared_with.get() != self.serving.get() {
             // The child's caches may hold objects that the new cluster never had, at revisions that

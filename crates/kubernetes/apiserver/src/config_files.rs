@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
 use base_fs::{FileError, read_limited, read_private, write_private};
+use net_health::{Problem, Reason, StatusRegistry};
 use pki_certificates::{SharedKeySet, sha256_hex};
 use supervisor_flags::{
     EncryptionSettings, authentication_configuration, encryption_configuration, encryption_keys,
@@ -79,7 +80,6 @@ struct Written {
     encryption: Vec<u8>,
     /// The generation of the keys in `encryption`.
     generation: u64,
-    last_error: Option<String>,
 }
 
 /// SHA-256 of both files, in hexadecimal, and the generation of the encryption keys.
@@ -112,7 +112,6 @@ impl ConfigFiles {
         replace_if_new(&self.authentication, authentication, &mut written.authentication)?;
         replace_if_new(&self.encryption, encryption, &mut written.encryption)?;
         written.generation = generation;
-        written.last_error = None;
         Ok(())
     }
 
@@ -132,19 +131,15 @@ impl ConfigFiles {
         number.ok_or_else(|| RenderError::Generation { path: self.generation.clone() })
     }
 
-    /// Like [`Self::refresh`], but logs each new error once and keeps the last good files.
-    pub(crate) fn refresh_or_warn(&self) {
-        if let Err(error) = self.refresh() {
-            let last_error = base_telemetry::error_chain(&error);
-            let mut written = self.written.borrow_mut();
-            if written.last_error.as_ref() != Some(&last_error) {
-                tracing::warn!(
-                    error = last_error,
-                    "cannot update kube-apiserver's configuration files; keeping the previous ones until the source is corrected"
-                );
-                written.last_error = Some(last_error);
-            }
-        }
+    /// Like [`Self::refresh`], but reports an error as a problem and keeps the last good files.
+    pub(crate) fn refresh_or_report(&self, registry: &StatusRegistry) {
+        let problem = self.refresh().err().map(|error| {
+            let error = base_telemetry::error_chain(&error);
+            let message = format!("cannot update kube-apiserver's configuration files: {error}");
+            let remedy = "correct the source; the previous files stay in use";
+            Problem::new(Reason::ConfigurationNotLoaded, message, remedy)
+        });
+        registry.problem("configurationFiles", problem);
     }
 
     fn render_authentication(&self) -> Result<serde_json::Value, RenderError> {
@@ -235,13 +230,16 @@ mod tests {
         assert!(String::from_utf8(read()).unwrap().contains("\"key1\""));
 
         write_private(&source, &keys(&["key2", "key1"])).unwrap();
-        config_files.refresh_or_warn();
+        let registry = StatusRegistry::new("api", base_names::Component::KubeApiserver, "0");
+        config_files.refresh_or_report(&registry);
+        assert_eq!(registry.document().problems, []);
         let two_keys = read();
         let text = String::from_utf8(two_keys.clone()).unwrap();
         assert!(text.find("key2").unwrap() < text.find("key1").unwrap());
 
         write_private(&source, b"[]").unwrap();
-        config_files.refresh_or_warn();
+        config_files.refresh_or_report(&registry);
+        assert_eq!(registry.document().problems[0].reason, Reason::ConfigurationNotLoaded);
         assert_eq!(read(), two_keys);
         assert!(config_files.refresh().is_err());
         let files = config_files.files();

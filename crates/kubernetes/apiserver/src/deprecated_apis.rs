@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use net_health::{DEPRECATED_APIS_DETAIL, StatusRegistry};
+use net_health::{Problem, Reason, StatusRegistry};
 use net_tls::TlsFiles;
 use supervisor_runtime::Context;
 use tokio::time::Instant;
@@ -63,7 +63,7 @@ impl DeprecatedApis {
         let (registry, requested) = (self.registry.clone(), Rc::clone(&self.requested));
         let task = tokio::task::spawn_local(async move {
             match scrape(&url, &identity, &[METRIC]).await {
-                Ok(lines) => registry.detail(DEPRECATED_APIS_DETAIL, &requested.borrow_mut().add(&lines)),
+                Ok(lines) => registry.problem("deprecatedAPIs", in_use(&requested.borrow_mut().add(&lines))),
                 Err(why) => tracing::warn!(why, "cannot check for requests to deprecated APIs"),
             }
         });
@@ -75,6 +75,12 @@ impl DeprecatedApis {
         self.due.set(None);
         self.in_progress.take();
     }
+}
+
+fn in_use(apis: &str) -> Option<Problem> {
+    let message = format!("clients have requested deprecated APIs: {apis}");
+    let remedy = "update those clients before you upgrade Kubernetes";
+    (!apis.is_empty()).then(|| Problem::new(Reason::DeprecatedAPIsInUse, message, remedy))
 }
 
 /// The descriptions of the APIs, by the minor version that removes them.

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use net_health::StatusRegistry;
+use net_health::{Problem, Reason, StatusRegistry};
 use net_tls::TlsFiles;
 use supervisor_runtime::PodEvents;
 use tokio::task::AbortHandle;
@@ -30,12 +30,14 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// kube-apiserver reads the authenticators once a minute and allows another minute to apply them
 /// (`pkg/kubeapiserver/options/authentication.go`).
 const REJECTED_AFTER: Duration = Duration::from_secs(125);
-const REJECTED: &str = "kube-apiserver has not loaded the new JWT authenticators and still uses the previous ones; \
-                       see its log for the reason, and correct them before it restarts, or it will fail to start";
-/// The name of the key set in the status. The two constants after it are status details.
+const REJECTED: &str =
+    "kube-apiserver has not loaded the new JWT authenticators and still uses the previous ones";
+const REMEDY: &str =
+    "see its log for the reason, and correct them before it restarts, or it will fail to start";
+/// The name of the key set in the status.
 const KEY_SET: &str = "encryption";
 const KEYS_DETAIL: &str = "encryptionKeys";
-const AUTHENTICATORS_DETAIL: &str = "jwtAuthenticators";
+const AUTHENTICATORS_CHECK: &str = "jwtAuthenticators";
 
 /// Tracks the reloads of one kube-apiserver.
 #[derive(Debug)]
@@ -85,7 +87,7 @@ impl ReloadTracker {
     /// waits to start, which can take days and must not block a key rotation.
     pub(crate) async fn follow(&self, config_files: &ConfigFiles) {
         loop {
-            config_files.refresh_or_warn();
+            config_files.refresh_or_report(&self.state.registry);
             self.child_starts(&config_files.files());
             self.state.registry.next_check(REFRESH_INTERVAL).await;
         }
@@ -150,7 +152,7 @@ impl ReloadState {
         let mut desired = self.desired.borrow_mut();
         if desired.0 != files.authentication {
             *desired = (files.authentication.clone(), Instant::now());
-            self.registry.detail(AUTHENTICATORS_DETAIL, "");
+            self.registry.problem(AUTHENTICATORS_CHECK, None);
         }
         self.loaded.borrow().authentication != files.authentication
     }
@@ -169,11 +171,9 @@ impl ReloadState {
         match loaded_last(metrics, AUTHENTICATION_METRIC, &files.authentication) {
             Some(true) => self.authenticators_loaded(files),
             Some(false) if self.desired.borrow().1.elapsed() >= REJECTED_AFTER => {
-                if !self.registry.document().details.contains_key(AUTHENTICATORS_DETAIL) {
-                    tracing::warn!("{REJECTED}");
-                }
-                self.registry.detail(AUTHENTICATORS_DETAIL, REJECTED);
-                self.events.report_rejection(REJECTED);
+                let problem = Problem::new(Reason::ConfigurationNotLoaded, REJECTED, REMEDY);
+                self.registry.problem(AUTHENTICATORS_CHECK, Some(problem));
+                self.events.report_rejection(&format!("{REJECTED}; {REMEDY}"));
             }
             // Not a rejection: the reload is not overdue, or the metric is absent.
             Some(false) | None => {}
@@ -202,7 +202,7 @@ impl ReloadState {
     fn authenticators_loaded(&self, files: &FileHashes) {
         self.loaded.borrow_mut().authentication.clone_from(&files.authentication);
         // A reload can succeed late, for example after an outage of the issuer.
-        self.registry.detail(AUTHENTICATORS_DETAIL, "");
+        self.registry.problem(AUTHENTICATORS_CHECK, None);
     }
 
     /// Shows why the loaded keys are not confirmed.
@@ -278,7 +278,8 @@ mod tests {
             ..FileHashes::default()
         };
         let metrics = |hash| line(AUTHENTICATION_METRIC, "1d", hash);
-        let reported = || registry.document().details.contains_key(AUTHENTICATORS_DETAIL);
+        let reported =
+            || registry.document().problems.iter().any(|it| it.reason == Reason::ConfigurationNotLoaded);
         state.authenticators_loaded(&files("good"));
         assert!(!state.awaits_authenticators(&files("good")));
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base_fs::{read_limited, write_private};
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
-use net_health::{HealthClient, StatusRegistry};
+use net_health::{HealthClient, Problem, StatusRegistry};
 use net_tls::TlsFiles;
 use supervisor_flags::skew::{SkewCheck, version_to_record};
 use supervisor_flags::{KubernetesVersion, Release};
@@ -131,7 +131,10 @@ impl Upgrades {
             }
             Err(why) => return Err(why),
         };
-        match supervisor_flags::skew::api_server(own, record, &serving.versions) {
+        let skew = supervisor_flags::skew::api_server(own, record, &serving.versions);
+        let problem = if let SkewCheck::Rejected(why) = &skew { Some(Problem::rejected(why)) } else { None };
+        self.registry.problem("version", problem);
+        match skew {
             SkewCheck::Allowed => {
                 self.note(own);
                 Ok(())

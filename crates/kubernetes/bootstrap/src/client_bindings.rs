@@ -18,7 +18,8 @@ use tokio::time::{sleep, timeout};
 
 use self::plan::{LABEL, Plan, Secrets};
 use crate::bounded::{self, Projection, Query, failed, next_change, one_line};
-use crate::nodes::support::{KUBECONFIGS_WARNING, NodeSupport};
+use crate::checks::{BINDINGS, REVOCATIONS};
+use crate::nodes::support::NodeSupport;
 use crate::reconcile::FIELD_MANAGER;
 
 const LISTS: [&str; 2] = [
@@ -44,9 +45,22 @@ pub(crate) struct ClientBindings<'a> {
 
 impl<'a> ClientBindings<'a> {
     pub(crate) fn new(support: &'a NodeSupport) -> Self {
+        let bindings = Self {
+            support,
+            secrets: RefCell::default(),
+            changed: Notify::new(),
+            is_pending: Cell::new(false),
+        };
         // A new Pod may have fewer grants than the previous one.
-        let is_pending = Cell::new(support.release.is_some());
-        Self { support, secrets: RefCell::default(), changed: Notify::new(), is_pending }
+        if support.release.is_some() {
+            bindings.set_pending();
+        }
+        bindings
+    }
+
+    fn set_pending(&self) {
+        self.is_pending.set(true);
+        REVOCATIONS.pending(&self.support.registry, "updating the bindings of the scoped kubeconfigs");
     }
 
     /// Returns whether a change has yet to be sent, for which sleeping API servers must wake.
@@ -70,7 +84,7 @@ impl<'a> ClientBindings<'a> {
                 Followed::Unavailable(_) => return,
             };
             if self.secrets.borrow_mut().insert(client.to_owned(), uid.clone()) != Some(uid) {
-                self.is_pending.set(true);
+                self.set_pending();
                 self.changed.notify_one();
             }
         })
@@ -88,8 +102,9 @@ impl<'a> ClientBindings<'a> {
             let round =
                 round.unwrap_or_else(|_| Err("the update of the kubeconfigs' bindings timed out".to_owned()));
             // The main loop reports API servers that are starting or down.
-            let failure = round.as_ref().err().filter(|_| self.support.registry.document().is_responsive());
-            self.support.warn(KUBECONFIGS_WARNING, failure.map_or("", String::as_str));
+            if round.is_ok() || self.support.registry.document().is_responsive() {
+                self.report(round.as_ref().err().map_or("", String::as_str));
+            }
             let Ok((client, versions)) = round else {
                 let _elapsed = timeout(backoff.next_delay(), self.changed.notified()).await;
                 continue;
@@ -104,6 +119,18 @@ impl<'a> ClientBindings<'a> {
                 () = self.changed.notified() => {}
                 () = sleep(RESYNC_INTERVAL) => {}
             }
+        }
+    }
+
+    /// Reports the result of a round. `failure` is empty after a success.
+    fn report(&self, failure: &str) {
+        let NodeSupport { registry, settings, .. } = self.support;
+        let all_are_read = self.secrets.borrow().len() == settings.kubeconfigs.len();
+        BINDINGS.report(registry, if self.is_pending() { "" } else { failure });
+        if self.is_pending() && !failure.is_empty() {
+            REVOCATIONS.report(registry, &format!("a revoked kubeconfig may still work: {failure}"));
+        } else if !self.is_pending() && all_are_read {
+            REVOCATIONS.report(registry, "");
         }
     }
 

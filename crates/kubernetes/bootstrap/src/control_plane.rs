@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep};
 use self::objects::HostedObjects;
 use crate::bounded::one_line;
 use crate::endpoints::source::EndpointSource;
-use crate::nodes::support::warnings;
 use crate::rbac::components;
 use crate::reconcile::drift::Drift;
 use crate::reconcile::{Outcome, ReconcileError, Reconciler};
@@ -170,9 +169,7 @@ fn succeeded(last: &RefCell<Last>, registry: &StatusRegistry, outcomes: &[Outcom
     let mut last = last.borrow_mut();
     last.good = Some(Instant::now());
     last.error.clear();
-    let reason =
-        warnings(registry).unwrap_or_else(|| format!("all {} objects are reconciled", outcomes.len()));
-    registry.enter(State::Running, &reason);
+    registry.enter(State::Running, &format!("all {} objects are reconciled", outcomes.len()));
     registry.readiness(Ok(()));
 }
 

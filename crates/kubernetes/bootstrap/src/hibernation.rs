@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::path::Path;
 
 use base_names::files;
-use net_health::{State, StatusDocument, StatusRegistry};
+use net_health::{Reason, State, StatusDocument, StatusRegistry};
 use pki_certificates::{PublishedGenerations, bundle_fingerprints};
 use supervisor_runtime::Hibernation;
 
@@ -36,11 +36,12 @@ pub(crate) async fn while_awake<T>(
     }
 }
 
-/// Returns whether a revocation or a rotation waits for the instance with this status.
+/// Returns whether a change, a revocation or a rotation waits for the instance with this status.
 fn is_awaited(status: &StatusDocument, published: &PublishedGenerations, authorities: &[String]) -> bool {
     let lacks = |name: &str, generation| status.key_generations.get(name).copied() < generation;
     let nodes = status.signals.nodes_on_old_authority.as_ref();
-    lacks(PublishedGenerations::ADMIN_KUBECONFIG, published.admin_kubeconfig)
+    status.problems.iter().any(|problem| problem.reason == Reason::ApplyingObjects)
+        || lacks(PublishedGenerations::ADMIN_KUBECONFIG, published.admin_kubeconfig)
         || lacks(PublishedGenerations::REWRITTEN, published.rewrite_stored)
         || matches!(authorities, [_, .., new] if nodes.is_none_or(|it| it.new_authority != *new))
 }
@@ -71,5 +72,7 @@ mod tests {
         let report = NodesOnOldAuthority { new_authority: "b".to_owned(), count: 0, names: String::new() };
         registry.signal(|it| it.nodes_on_old_authority = Some(report));
         assert_eq!(all(), [false; 3]);
+        crate::checks::MANIFESTS.pending(&registry, "applying the manifests");
+        assert_eq!(all(), [true; 3]);
     }
 }

@@ -7,6 +7,7 @@
 
 mod addons;
 mod bounded;
+mod checks;
 mod client_bindings;
 mod control_plane;
 mod endpoints;

@@ -1,7 +1,7 @@
 //! Everything that cluster-bootstrap does for nodes.
 //!
 //! None of it affects readiness: a control plane works without nodes, and a tenant's webhook can
-//! reject an add-on. Problems are reported as warnings in the status.
+//! reject an add-on. The loops report problems instead.
 
 mod addon_health;
 mod cluster_api;
@@ -24,6 +24,17 @@ use tokio::time::sleep;
 
 use self::monitor::NodeMonitor;
 use self::support::{NodeSupport, Shared};
+use crate::checks;
+
+/// Reports the checks that have no result yet. Call this before the process becomes ready, or
+/// `pilothouse wait` could return too early.
+pub(crate) fn report_pending(support: &NodeSupport) {
+    checks::NODE_OBJECTS.pending(&support.registry, "applying the objects for nodes");
+    checks::ADDONS.pending(&support.registry, "checking the nodes and add-ons");
+    if !support.settings.manifests.is_empty() {
+        checks::MANIFESTS.pending(&support.registry, "applying the manifests");
+    }
+}
 
 /// Runs forever. The future can be dropped at any time.
 pub(crate) async fn run(support: &NodeSupport) {

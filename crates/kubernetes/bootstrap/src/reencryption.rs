@@ -101,15 +101,14 @@ impl Reencryptor {
                         tracing::info!(generation, count, "re-encrypted all Secrets");
                         self.registry.key_generation(PublishedGenerations::REWRITTEN, generation);
                         self.registry.detail(DETAIL, "");
-                        self.registry.detail(PublishedGenerations::REWRITE_FAILURE_DETAIL, "");
+                        self.report_failure("");
                         let _repeat = tokio::time::timeout(REPEAT_AFTER, self.until_outdated(pass)).await;
                         in_progress = None;
                         backoff.reset();
                     }
                     Err(error) => {
                         let why = one_line(&error_chain(&error));
-                        self.registry.detail(PublishedGenerations::REWRITE_FAILURE_DETAIL, &why);
-                        tracing::warn!(generation, why, "cannot re-encrypt all Secrets; retrying");
+                        self.report_failure(&why);
                         if pass.written > written_before {
                             backoff.reset();
                         }
@@ -120,10 +119,16 @@ impl Reencryptor {
                 }
             } else {
                 self.registry.detail(DETAIL, "");
-                self.registry.detail(PublishedGenerations::REWRITE_FAILURE_DETAIL, "");
+                self.report_failure("");
             }
             self.registry.next_check(POLL_INTERVAL).await;
         }
+    }
+
+    /// An empty text clears the failure. The certificate authority quotes the detail in its rotation.
+    fn report_failure(&self, why: &str) {
+        self.registry.detail(PublishedGenerations::REWRITE_FAILURE_DETAIL, why);
+        crate::checks::REENCRYPTION.report(&self.registry, why);
     }
 
     /// Resolves when the request has changed, or a resource is served that `pass` did not cover.

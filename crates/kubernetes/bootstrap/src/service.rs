@@ -83,6 +83,7 @@ impl Service for ClusterBootstrap {
                     config.api_server.encryption.resources.iter().map(|it| it.0.clone()).collect(),
                 );
         let bindings = ClientBindings::new(&nodes);
+        crate::nodes::report_pending(&nodes);
         let work = async || {
             tokio::join!(
                 reconcile_forever(&reconciler, &source, &context),

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use base_wait::{CheckResult, Condition};
+use net_health::{Problem, StatusRegistry};
 use net_proxy::ProxyWatch;
 use net_tls::TlsFiles;
 use supervisor_flags::Release;
@@ -79,6 +80,7 @@ pub(crate) struct NewEnoughApiServers<'a> {
     pub(crate) proxy: Option<ProxyWatch>,
     pub(crate) files: &'a TlsFiles,
     pub(crate) events: &'a PodEvents,
+    pub(crate) registry: &'a StatusRegistry,
     pub(crate) own: Release,
 }
 
@@ -100,7 +102,10 @@ impl Condition for NewEnoughApiServers<'_> {
             Ok(found) => found.versions,
             Err(error) => return CheckResult::NotYet(base_telemetry::error_chain(&error)),
         };
-        match supervisor_flags::skew::controller(self.own, &serving) {
+        let skew = supervisor_flags::skew::controller(self.own, &serving);
+        let problem = if let SkewCheck::Rejected(why) = &skew { Some(Problem::rejected(why)) } else { None };
+        self.registry.problem("version", problem);
+        match skew {
             SkewCheck::Allowed => CheckResult::Met(()),
             SkewCheck::Wait(why) => CheckResult::NotYet(why),
             SkewCheck::Rejected(why) => {

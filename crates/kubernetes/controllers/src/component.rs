@@ -233,6 +233,7 @@ impl Supervised for Controller {
                 proxy: self.proxy.as_ref().map(Proxy::watch),
                 files: &self.identity,
                 events: &self.context.events,
+                registry: &self.context.registry,
                 own,
             };
             wait_for(&mut servers, Pace::EAGER, progress).await;

@@ -11,7 +11,7 @@ use crate::standby::Standby;
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use k8s_openapi::api::coordination::v1::Lease;
-use net_health::{State, StatusRegistry};
+use net_health::{Problem, Reason, State, StatusRegistry};
 use tokio_util::task::AbortOnDropHandle;
 
 /// Poll interval for the Lease. A standby itself polls every 1.0 to 2.2 s.
@@ -37,8 +37,14 @@ impl Leadership {
     pub(crate) fn new(lease: LeaderLease, registry: StatusRegistry, instance: &str) -> Self {
         let hostname = own_hostname(instance)
             .inspect_err(|error| {
-                tracing::warn!(%error, "cannot release leader Leases; a failover takes 15 s instead of 3 s");
-                registry.detail("leaseRelease", &format!("off: {error}"));
+                tracing::info!(%error, "lease release is off");
+                let problem = Problem::new(
+                    Reason::SlowFailover,
+                    "lease release is off, so a failover takes 15 s instead of 3 s",
+                    "give each instance its name as its hostname; on one machine, that needs root or user \
+                     namespaces",
+                );
+                registry.problem("leaseRelease", Some(problem));
             })
             .ok();
         Self { lease, registry, hostname, restore: Cell::default() }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use base_names::{Component, ReleaseObjects, labels};
 use base_wait::{Backoff, next_tick};
 use futures_util::future::{join, join_all};
-use net_health::{HealthClient, HealthClientError, SLOW_INTERVAL, StatusRegistry};
+use net_health::{HealthClient, HealthClientError, Problem, Reason, SLOW_INTERVAL, StatusRegistry};
 use net_management_api::{Evicted, ManagementApi, ManagementError, evict, pods};
 use tokio::time::Instant;
 
@@ -91,10 +91,9 @@ impl Monitor {
                 .await
                 .unwrap_or_else(|error| format!("cannot evict unreachable Pods: {}", error.summary()));
             if status != reported {
-                self.registry.detail("eviction", &status);
-                if !status.is_empty() {
-                    tracing::warn!(status, "a Pod does not respond");
-                }
+                let remedy = "check the Pod's node; if it is dead, delete the Node object";
+                let problem = Problem::new(Reason::EvictionBlocked, &status, remedy);
+                self.registry.problem("eviction", (!status.is_empty()).then_some(problem));
                 reported = status;
             }
             if reported.is_empty() {

@@ -54,9 +54,6 @@ pub const LAST_CRASH_DETAIL: &str = "lastCrash";
 /// The key in `details` that says what keeps an API server awake.
 pub const HIBERNATION_DETAIL: &str = "hibernation";
 
-/// The key in `details` that lists the deprecated APIs that an API server has served.
-pub const DEPRECATED_APIS_DETAIL: &str = "deprecatedAPIs";
-
 /// How a component loads a renewed certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -332,7 +329,8 @@ pub struct StatusDocument {
     /// The state of the backup. Only etcd-backup reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
-    /// What needs attention. Omitted if empty.
+    /// What needs attention, in addition to what the other fields imply. See
+    /// [Conditions](conditions.md). Omitted if empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// The facts on which other instances and `pilothouse` base their decisions.

@@ -4,6 +4,7 @@
 //! and a [`HealthClient`] reads the status of other instances.
 
 mod client;
+mod derived;
 mod document;
 mod metrics;
 mod problem;
@@ -15,9 +16,9 @@ mod server;
 
 pub use client::{HealthClient, HealthClientError};
 pub use document::{
-    ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, DEPRECATED_APIS_DETAIL,
-    HIBERNATION_DETAIL, LAST_CRASH_DETAIL, NodeCount, NodeOutage, NodesOnOldAuthority, RESTART_DETAIL,
-    ReloadBehavior, RotationStatus, Signals, State, StatusDocument,
+    ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, HIBERNATION_DETAIL, LAST_CRASH_DETAIL,
+    NodeCount, NodeOutage, NodesOnOldAuthority, RESTART_DETAIL, ReloadBehavior, RotationStatus, Signals,
+    State, StatusDocument,
 };
 pub use problem::{Effect, OnWait, Problem, Reason};
 pub use registry::{MAX_READINESS_AGE, SLOW_INTERVAL, StatusRegistry};

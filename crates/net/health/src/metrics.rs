@@ -45,6 +45,12 @@ struct KeySetLabel {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ProblemLabels {
+    reason: String,
+    effect: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct BuildLabels {
     version: String,
     component: &'static str,
@@ -138,6 +144,7 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
 
     let mut text = String::new();
     encode_registry(&mut text, &registry)?;
+    encode_registry(&mut text, &problem_metrics(document))?;
     if let Some(backup) = &document.backup {
         encode_registry(&mut text, &backup_metrics(backup))?;
     }
@@ -146,6 +153,21 @@ pub(crate) fn encode(document: &StatusDocument) -> Result<String, fmt::Error> {
     }
     encode_eof(&mut text)?;
     Ok(text)
+}
+
+fn problem_metrics(document: &StatusDocument) -> Registry {
+    let problems = Family::<ProblemLabels, Gauge>::default();
+    for problem in document.all_problems(time::OffsetDateTime::now_utc()) {
+        let labels = ProblemLabels { reason: problem.reason.to_string(), effect: problem.effect.to_string() };
+        problems.get_or_create(&labels).inc();
+    }
+    let mut registry = Registry::with_prefix("pilothouse");
+    registry.register(
+        "problems",
+        "Number of problems that the instance reports. Absent if there is none",
+        problems,
+    );
+    registry
 }
 
 fn node_metrics(outage: NodeOutage) -> Registry {
@@ -223,6 +245,8 @@ mod tests {
         status.restarted();
         status.restarted();
         status.key_generation("encryption", 7);
+        status.signal(|it| it.node_outage = Some(NodeOutage::default()));
+        status.problem("values", Some(crate::Problem::rejected("unknown key")));
         let text = encode(&status.document()).unwrap();
         for line in [
             "pilothouse_supervisor_state{state=\"Bootstrapping\"} 1",
@@ -230,6 +254,8 @@ mod tests {
             "pilothouse_supervisor_child_restarts_total 2",
             "pilothouse_supervisor_key_generation{key_set=\"encryption\"} 7",
             "pilothouse_supervisor_ready 0",
+            "pilothouse_problems{reason=\"NodesUnreachable\",effect=\"Degraded\"} 1",
+            "pilothouse_problems{reason=\"ChangeRejected\",effect=\"Degraded\"} 1",
         ] {
             assert!(text.lines().any(|found| found == line), "{line} not in:\n{text}");
         }

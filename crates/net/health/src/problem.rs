@@ -15,7 +15,7 @@ pub struct Problem {
     pub reason: Reason,
     /// What is wrong, and with which object.
     pub message: String,
-    /// What the operator can do.
+    /// What the operator can do. Empty if the problem ends by itself.
     pub remedy: String,
     /// The condition of the control plane that the problem changes.
     pub effect: Effect,
@@ -49,28 +49,156 @@ pub enum OnWait {
     Wait,
 }
 
-/// The kind of a problem.
+/// The kind of a problem. Likely causes come before their effects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reason {
+    /// etcd has raised an alarm, because it exceeded its quota or its members' data differs.
+    EtcdRejectsWrites,
+    /// No etcd member is ready.
+    EtcdUnavailable,
+    /// No API server is ready, or `pilothouse up` is not running.
+    APIServerUnavailable,
     /// A new Pod does not start because of a changed or mistyped value. The old Pods keep serving.
     ChangeRejected,
     /// An update is not applied, because replacing a Pod would delete data.
     UpdateBlocked,
+    /// The data directory of a running etcd member was deleted.
+    EtcdDataDeleted,
+    /// An etcd member cannot reach its volume.
+    EtcdVolumeLost,
+    /// A Pod does not respond, and cannot be evicted.
+    EvictionBlocked,
+    /// A certificate or key file is not used.
+    CredentialsRejected,
+    /// A replica is missing or not ready, or a new Pod does not start.
+    InstanceNotReady,
+    /// No replica of a controller manager or the scheduler leads.
+    NoLeader,
+    /// An API server still uses its previous authenticators or encryption keys.
+    ConfigurationNotLoaded,
+    /// A Secret or record of the control plane cannot be read or written.
+    StateNotStored,
+    /// A certificate or CA is due for renewal, and is not renewed.
+    CertificateNotRenewed,
+    /// An object cannot be encrypted with the new key, so a rotation cannot finish.
+    ReencryptionFailed,
+    /// A revoked scoped kubeconfig may still have its roles.
+    RevocationBlocked,
+    /// The backup has failed its verification.
+    BackupDamaged,
+    /// A task of the backup keeps failing.
+    BackupFailing,
+    /// Another server responds at a host name of the control plane.
+    HostNameTaken,
+    /// Most nodes have stopped sending heartbeats. They can still be `Ready` because of the outage
+    /// guard, or because the control plane is asleep.
+    NodesUnreachable,
+    /// The add-ons or kubeadm's objects are not applied, or nodes have no usable address.
+    NodeObjectsFailed,
+    /// A manifest cannot be read or applied.
+    ManifestFailed,
+    /// A Node is not ready.
+    NodesNotReady,
+    /// The cluster has nodes, and CoreDNS has no ready Pod.
+    DNSUnavailable,
+    /// An add-on lacks ready Pods.
+    AddonNotReady,
+    /// The cluster has ready nodes, and no konnectivity agent is connected.
+    NoKonnectivityAgent,
+    /// The outage guard or the checks of the nodes and add-ons fail.
+    NodesNotMonitored,
+    /// A kubelet's certificate request is not approved or not recorded.
+    KubeletCertificatePending,
+    /// A kubelet is newer than the control plane.
+    KubeletTooNew,
+    /// A scoped kubeconfig lacks one of its roles.
+    KubeconfigNotBound,
+    /// The objects of Cluster API are missing, wrong or cannot be updated.
+    ClusterAPIFailed,
+    /// Instances are being started, replaced or removed.
+    RollingOut,
+    /// etcd does not report its desired number of voting members.
+    EtcdMembersChanging,
+    /// A child has to restart to load new certificates, keys or a memory limit.
+    RestartPending,
+    /// Manifests or add-ons are being applied or checked.
+    ApplyingObjects,
+    /// The revocation of a kubeconfig is not applied or backed up yet.
+    RevocationPending,
+    /// A rotation of keys or CAs is running. `wait --ignore-rotations` does not wait for it.
+    RotationInProgress,
+    /// A setting applies only after the next rotation.
+    RotationNeeded,
+    /// The components emulate the previous Kubernetes version.
+    EmulatingVersion,
+    /// Clients have requested APIs that a later Kubernetes version removes.
+    DeprecatedAPIsInUse,
+    /// A supervisor cannot release its leader Lease.
+    SlowFailover,
+    /// The cluster uses konnectivity, and has no nodes.
+    NoNodes,
     /// A reason of a newer version of Pilothouse.
     #[serde(other)]
     Unknown,
 }
 
 impl Reason {
+    /// `wait` only reports what a tenant can cause without touching the operator's change.
     fn consequences(self) -> (Effect, OnWait) {
         match self {
+            Self::EtcdRejectsWrites | Self::EtcdUnavailable | Self::APIServerUnavailable => {
+                (Effect::Unavailable, OnWait::Wait)
+            }
             Self::ChangeRejected | Self::UpdateBlocked => (Effect::Degraded, OnWait::Fail),
-            Self::Unknown => (Effect::Degraded, OnWait::Wait),
+            Self::EtcdDataDeleted
+            | Self::EtcdVolumeLost
+            | Self::EvictionBlocked
+            | Self::CredentialsRejected
+            | Self::InstanceNotReady
+            | Self::ConfigurationNotLoaded
+            | Self::StateNotStored
+            | Self::RevocationBlocked
+            | Self::HostNameTaken
+            | Self::ManifestFailed
+            | Self::Unknown => (Effect::Degraded, OnWait::Wait),
+            Self::NoLeader
+            | Self::CertificateNotRenewed
+            | Self::ReencryptionFailed
+            | Self::BackupDamaged
+            | Self::BackupFailing
+            | Self::NodesUnreachable
+            | Self::NodeObjectsFailed
+            | Self::NodesNotReady
+            | Self::DNSUnavailable
+            | Self::AddonNotReady
+            | Self::NoKonnectivityAgent
+            | Self::NodesNotMonitored
+            | Self::KubeletCertificatePending
+            | Self::KubeletTooNew
+            | Self::KubeconfigNotBound
+            | Self::ClusterAPIFailed => (Effect::Degraded, OnWait::Report),
+            Self::RollingOut
+            | Self::EtcdMembersChanging
+            | Self::RestartPending
+            | Self::ApplyingObjects
+            | Self::RevocationPending
+            | Self::RotationInProgress => (Effect::Progressing, OnWait::Wait),
+            Self::RotationNeeded
+            | Self::EmulatingVersion
+            | Self::DeprecatedAPIsInUse
+            | Self::SlowFailover
+            | Self::NoNodes => (Effect::Notice, OnWait::Report),
         }
     }
 }
 
 impl fmt::Display for Reason {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, formatter)
+    }
+}
+
+impl fmt::Display for Effect {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, formatter)
     }
@@ -89,6 +217,12 @@ impl Problem {
             effect,
             on_wait,
         }
+    }
+
+    /// Creates a [`Reason::ChangeRejected`] from an error message that has no separate remedy.
+    #[must_use]
+    pub fn rejected(why: &str) -> Self {
+        Self::new(Reason::ChangeRejected, why, "correct the value, or undo the change with `helm rollback`")
     }
 }
 

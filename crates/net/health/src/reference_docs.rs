@@ -6,7 +6,10 @@ use std::fmt::Write as _;
 use base_names::Component;
 use time::OffsetDateTime;
 
-use crate::{CertificateStatus, ReloadBehavior, StatusRegistry, metrics};
+use crate::{CertificateStatus, Problem, ReloadBehavior, StatusRegistry, metrics};
+
+/// The item that has its own page.
+const REASONS: &str = "pub enum Reason ";
 
 #[allow(clippy::disallowed_methods, reason = "the tests rewrite documentation pages")]
 fn assert_page(name: &str, body: &str) {
@@ -58,7 +61,8 @@ fn metrics_page_is_up_to_date() {
 
 #[test]
 fn statusz_page_is_up_to_date() {
-    let items = include_str!("document.rs").split("\n\n").filter_map(section);
+    let problems = include_str!("problem.rs").split("\n\n").filter(|item| !item.contains(REASONS));
+    let items = include_str!("document.rs").split("\n\n").chain(problems).filter_map(section);
     let (root, others): (Vec<_>, Vec<_>) = items.partition(|text| text.starts_with("\n## StatusDocument\n"));
     let page = format!(
         "# /statusz\n\nEvery supervisor and service serves a JSON `StatusDocument` at `/statusz` on its health port\n\
@@ -68,6 +72,23 @@ fn statusz_page_is_up_to_date() {
         others.concat()
     );
     assert_page("statusz.md", &page);
+}
+
+#[test]
+fn reasons_page_is_up_to_date() {
+    let mut page =
+        "# Reasons\n\nEach problem of a control plane has one of these reasons. Its effect decides which\n\
+                    [condition](conditions.md) changes, and the third column what `pilothouse wait` does.\n\n\
+                    | Reason | Effect | `wait` | Meaning |\n|---|---|---|---|\n"
+            .to_owned();
+    let source = include_str!("problem.rs").split("\n\n").find(|item| item.contains(REASONS)).unwrap();
+    for row in section(source).unwrap().lines().filter_map(|line| line.strip_prefix("| `")) {
+        let (name, meaning) = row.split_once("` | ").unwrap();
+        let Problem { effect, on_wait, .. } =
+            Problem::new(serde_json::from_value(name.into()).unwrap(), "", "");
+        writeln!(page, "| `{name}` | {effect} | {on_wait:?} | {meaning}").unwrap();
+    }
+    assert_page("reasons.md", &page);
 }
 
 /// Renders the source of one struct or enum as a section. Returns `None` for any other item.
@@ -114,6 +135,7 @@ fn json_type(rust: &str) -> String {
         "f64" => "number".into(),
         "OffsetDateTime" => "RFC 3339 time".into(),
         "serde_json::Value" => "object".into(),
+        "Reason" => "[Reason](reasons.md)".into(),
         name => format!("[{name}](#{})", name.to_lowercase()),
     }
 }

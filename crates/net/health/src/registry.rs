@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::document::{
     AuthorityInUse, BackupStatus, CertificateStatus, RotationStatus, Signals, State, StatusDocument,
 };
-use crate::problem::Problem;
+use crate::problem::{Effect, OnWait, Problem};
 
 /// A readiness result that is older than this counts as not ready. Low power adds [`SLOW_INTERVAL`].
 pub const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
@@ -28,6 +28,9 @@ const SLOW_AFTER: Duration = Duration::from_secs(30);
 /// connections that wait for the wake, which takes a few seconds.
 const MAX_WAKE_TIME: Duration = Duration::from_secs(30);
 
+/// How long a failure that is retried counts as progress. It covers the restart of an API server.
+const RETRY_GRACE: Duration = Duration::from_secs(20);
+
 /// A shared handle to the status document of this process. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct StatusRegistry {
@@ -38,7 +41,7 @@ pub struct StatusRegistry {
 struct Inner {
     document: StatusDocument,
     /// The current problems, by the check that found them.
-    problems: BTreeMap<String, Problem>,
+    problems: BTreeMap<String, Reported>,
     /// When the last readiness result was recorded, and how long it is valid.
     readiness: (Instant, Duration),
     healthy_since: Option<Instant>,
@@ -48,6 +51,28 @@ struct Inner {
     is_asleep: watch::Sender<bool>,
     /// When the instance left `Asleep`, until the wake has succeeded or failed.
     woken_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Reported {
+    problem: Problem,
+    /// When the check began to fail, if it is retried.
+    failing_since: Option<Instant>,
+}
+
+impl Reported {
+    fn is_in_grace(&self) -> bool {
+        self.failing_since.is_some_and(|at| at.elapsed() < RETRY_GRACE)
+    }
+
+    fn current(&self) -> Problem {
+        let problem = self.problem.clone();
+        if self.is_in_grace() {
+            Problem { effect: Effect::Progressing, on_wait: OnWait::Wait, ..problem }
+        } else {
+            problem
+        }
+    }
 }
 
 impl Inner {
@@ -123,6 +148,10 @@ impl StatusRegistry {
                 (State::Waiting, State::Starting) => inner.woken_at,
                 _ => None,
             };
+        }
+        if state == State::Asleep {
+            // Requests fail while the API servers fall asleep, and nothing retries them during sleep.
+            inner.problems.retain(|_, reported| !reported.is_in_grace());
         }
         inner.document.state = state;
         reason.clone_into(&mut inner.document.reason);
@@ -219,9 +248,24 @@ impl StatusRegistry {
     /// Sets or clears the problem that one check has found, and logs a new one. `check` is any name
     /// that is unique in this process. The state and readiness do not change.
     pub fn problem(&self, check: &str, problem: Option<Problem>) {
-        let Some(problem) = problem else { return drop(self.lock().problems.remove(check)) };
-        let previous = self.lock().problems.insert(check.to_owned(), problem.clone());
-        if previous.as_ref() != Some(&problem) {
+        self.report(check, problem, false);
+    }
+
+    /// Like [`Self::problem`], for a check that is retried and often succeeds later. The problem counts
+    /// as `Progressing` until the check has failed for 20 s.
+    pub fn failure(&self, check: &str, problem: Option<Problem>) {
+        self.report(check, problem, true);
+    }
+
+    fn report(&self, check: &str, problem: Option<Problem>, is_retried: bool) {
+        let mut inner = self.lock();
+        let previous = inner.problems.remove(check);
+        let Some(problem) = problem else { return };
+        let failed_before = previous.as_ref().and_then(|previous| previous.failing_since);
+        let failing_since = is_retried.then(|| failed_before.unwrap_or_else(Instant::now));
+        inner.problems.insert(check.to_owned(), Reported { problem: problem.clone(), failing_since });
+        drop(inner);
+        if problem.effect != Effect::Progressing && previous.is_none_or(|it| it.problem != problem) {
             tracing::warn!(reason = %problem.reason, remedy = %problem.remedy, "{}", problem.message);
         }
     }
@@ -282,7 +326,7 @@ impl StatusRegistry {
     pub fn document(&self) -> StatusDocument {
         let inner = self.lock();
         let mut document = inner.document.clone();
-        document.problems = inner.problems.values().cloned().collect();
+        document.problems = inner.problems.values().map(Reported::current).collect();
         let (probed_at, max_age) = inner.readiness;
         if document.ready && probed_at.elapsed() > max_age {
             document.ready = false;
@@ -342,6 +386,7 @@ impl StatusRegistry {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Reason;
 
     fn seen(registry: &StatusRegistry) -> Option<String> {
         registry.document().last_observation
@@ -465,6 +510,24 @@ mod tests {
         });
         let signals: Signals = serde_json::from_value(written.clone()).unwrap();
         assert_eq!(serde_json::json!(signals), written);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_counts_as_progress_at_first_and_never_affects_readiness() {
+        let registry = StatusRegistry::new("bootstrap", Component::ClusterBootstrap, "0");
+        let fail = |check, why| registry.failure(check, Some(Problem::new(Reason::AddonNotReady, why, "")));
+        let consequences =
+            || registry.document().problems.iter().map(|it| (it.effect, it.on_wait)).collect::<Vec<_>>();
+        fail("old", "one error");
+        assert_eq!(consequences(), [(Effect::Progressing, OnWait::Wait)]);
+        tokio::time::advance(RETRY_GRACE).await;
+        fail("old", "another error");
+        fail("new", "the API server falls asleep");
+        registry.enter(State::Asleep, "no clients");
+        assert_eq!(consequences(), [(Effect::Degraded, OnWait::Report)]);
+        assert!(registry.document().ready);
+        registry.failure("old", None);
+        assert_eq!(consequences(), []);
     }
 
     #[test]

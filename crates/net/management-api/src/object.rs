@@ -54,8 +54,13 @@ pub async fn find<K: Object>(api: &ManagementApi, name: &str) -> Result<Option<K
 
 /// Lists the Pods that match the label selector.
 pub async fn pods(api: &ManagementApi, labels: &str) -> Result<Vec<Pod>, ManagementError> {
-    let (pods, parameters) = (api.objects::<Pod>(), ListParams::default().labels(labels));
-    with_timeout::<Pod, _>("list", api, labels, pods.list(&parameters)).await.map(|list| list.items)
+    list(api, labels).await
+}
+
+/// Lists the objects that match the label selector.
+pub async fn list<K: Object>(api: &ManagementApi, labels: &str) -> Result<Vec<K>, ManagementError> {
+    let (objects, parameters) = (api.objects::<K>(), ListParams::default().labels(labels));
+    with_timeout::<K, _>("list", api, labels, objects.list(&parameters)).await.map(|list| list.items)
 }
 
 /// Creates `object` unless it already exists with different content.

@@ -96,7 +96,8 @@ mod tests {
 # Exit codes
 
 These are the exit codes of the supervisors, `certificate-authority` and `cluster-bootstrap`.
-`pilothouse --help` lists the exit codes of the CLI.
+`pilothouse --help` lists the exit codes of the CLI. Those of `status`, `list` and `wait` follow from the
+[conditions](conditions.md#health-and-exit-codes), in which code {EXIT_CODE_CONFIG} of a Pod appears as `ChangeRejected`.
 
 | Code | Meaning |
 |---|---|

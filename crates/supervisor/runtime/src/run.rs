@@ -9,7 +9,7 @@ use std::time::Duration;
 use base_names::Component;
 use base_process::Signals;
 use base_wait::{Pace, Progress, wait_for};
-use net_health::{HealthClient, HealthServer, State, StatusRegistry};
+use net_health::{HealthClient, HealthServer, Problem, State, StatusRegistry};
 use net_management_api::PodReference;
 use pki_certificates::{
     Authority, AuthorityClient, CertificateRenewer, Change, Changed, FileRestartLock, RenewerConfig,
@@ -228,6 +228,7 @@ async fn linger_with_error(context: &Context, error: Option<&RuntimeError>, sign
     }
     let why = context.registry.document().reason;
     context.events.report_rejection(&why);
+    context.registry.problem("configuration", Some(Problem::rejected(&why)));
     tracing::error!(why, "invalid configuration; serving the error on /statusz before exiting");
     tokio::time::timeout(ERROR_LINGER, signals.stop_requested()).await.is_ok()
 }

@@ -36,8 +36,8 @@ async fn bad_stores_and_damaged_objects_are_reported_and_the_backup_recovers() {
     backups.until_stored(put(&mut etcd, 0, 10).await).await;
     backups.set_credential(name, StoreServer::WRONG_SECRET);
     kill_process(plane.instance(BACKUP).await.supervisor_pid);
-    eventually("the status names the problem", TIMEOUT, async || match plane.command(&["status"]).await {
-        (3, table, _) if table.contains("access was denied") => Ok(()),
+    eventually("the status names the problem", TIMEOUT, async || match plane.status_text().await {
+        (3, table) if table.contains("access was denied") => Ok(()),
         other => Err(other),
     })
     .await;
@@ -76,7 +76,8 @@ async fn bad_stores_and_damaged_objects_are_reported_and_the_backup_recovers() {
         println!("{output}");
         assert!(code == 1 && (is_deleted || output.contains(&name.path())));
         plane.until_backup("the failure", |status| status.verification_failure.is_some()).await;
-        assert_eq!(plane.command(&["status"]).await.0, 3);
+        let (code, text) = plane.status_text().await;
+        assert!(code == 3 && text.contains("Degraded (BackupDamaged)"), "{text}");
         plane.until_backup("a new base", has_gaps(round, revisions[1])).await;
         backups.until_stored(put(&mut etcd, 2, 10).await).await;
         let inside = backups.catalog().await.plan(None, Target::Revision(revisions[0]));

@@ -42,7 +42,7 @@ async fn survive_outage(
         last = put(&mut etcd, last as usize % 100, 300).await;
     }
     plane.until_backup("the RPO shows the outage", |it| it.rpo_seconds >= duration.as_secs_f64()).await;
-    let (_, table, _) = plane.command(&["status"]).await;
+    let (_, table) = plane.status_text().await;
     assert!(table.contains("check that the store is available"), "{table}");
     // The changes now exist only in the memory of etcd-backup.
     etcd.compact(last, None).await.unwrap();

@@ -13,7 +13,7 @@ async fn a_revocation_is_stored_at_once_or_reported_and_a_shutdown_waits_for_it(
     let mut plane = start(&backups, &SMALLEST).await;
     let until_shown = async |text: &str| {
         eventually(text, TIMEOUT, async || {
-            let (_, table, _) = plane.command(&["status"]).await;
+            let (_, table) = plane.status_text().await;
             if table.contains(text) { Ok(()) } else { Err(table) }
         })
         .await;

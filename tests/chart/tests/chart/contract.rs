@@ -133,7 +133,7 @@ fn object_names_match_the_binaries() -> Result<()> {
     let volumes = test["spec"]["volumes"].to_string();
     assert!(volumes.contains(&demo.kubeconfig()), "{volumes}");
     assert!(
-        test["spec"]["containers"]
+        test["spec"]["initContainers"]
             .to_string()
             .contains(&format!("--kubeconfig=/kubeconfig/{KUBECONFIG_KEY}"))
     );
@@ -226,7 +226,12 @@ fn roles_grant_exactly_the_permissions_that_the_binaries_use() -> Result<()> {
         expected.extend(kubeconfig_permission(component, demo().scoped_kubeconfig("ci")));
         assert_eq!(permissions(&rendered, component)?, sorted(expected), "{component}");
     }
-    assert_eq!(rendered.kind("Role").count(), Component::ALL.len());
+    let test = serde_json::json!([
+        {"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]},
+        {"apiGroups": ["apps"], "resources": ["deployments", "statefulsets"], "verbs": ["list"]},
+    ]);
+    assert_eq!(rendered.object("Role", "demo-test")?["rules"], test);
+    assert_eq!(rendered.kind("Role").count(), Component::ALL.len() + 1);
     assert_eq!(rendered.kind("ClusterRole").count() + rendered.kind("ClusterRoleBinding").count(), 0);
     Ok(())
 }

@@ -191,7 +191,7 @@ async fn down_during_startup_works_and_a_damaged_state_directory_is_reported() {
     assert!(code == 3 && table.contains("kube-apiserver-0"), "not ready is 3: {code}: {table}{error}");
     let (code, json, _) = plane.command(&["status", "-o", "json"]).await;
     assert!(
-        code == 3 && serde_json::from_str::<serde_json::Value>(&json).unwrap().is_array(),
+        code == 3 && serde_json::from_str::<serde_json::Value>(&json).unwrap()["health"] == "Unavailable",
         "{code}: {json}"
     );
     let (code, logs, error) = plane.command(&["logs", "certificate-authority"]).await;

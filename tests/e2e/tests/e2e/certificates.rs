@@ -114,7 +114,7 @@ async fn restart_etcd_members(plane: &ControlPlane) {
 async fn expiries(plane: &ControlPlane, profiles: &[&str]) -> BTreeMap<String, BTreeMap<String, String>> {
     let (_code, output, error) = plane.command(&["status", "-o", "json"]).await;
     let rows: Vec<serde_json::Value> =
-        serde_json::from_str(&output).unwrap_or_else(|_| panic!("{output}{error}"));
+        test_harness::status_rows(&output).unwrap_or_else(|_| panic!("{output}{error}"));
     let mut found: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
     for row in rows {
         for certificate in row["certificates"].as_array().into_iter().flatten() {

@@ -52,7 +52,7 @@ async fn a_detached_control_plane_is_ready_at_once_and_down_removes_all_of_it() 
     run_until_interrupted(&plane, &["status", "--watch"], async |printed| {
         eventually("the table is printed twice", Duration::from_secs(10), async || {
             let printed = printed();
-            if printed.matches("certificate-authority-0").count() >= 2 { Ok(()) } else { Err(printed) }
+            if printed.matches("\ncertificate-authority-0 ").count() >= 2 { Ok(()) } else { Err(printed) }
         })
         .await;
     })

@@ -60,12 +60,8 @@ async fn names_the_disk(plane: &ControlPlane) {
     let data = plane.state_directory().join("instances/etcd-0/data");
     let wanted = format!("the disk of {} is full", data.display());
     eventually("the status names the disk", Duration::from_secs(60), async || {
-        let (_, table, error) = plane.command(&["status"]).await;
-        if table.contains(&wanted) && table.contains("free space") {
-            Ok(())
-        } else {
-            Err(format!("{table}{error}"))
-        }
+        let (_, table) = plane.status_text().await;
+        if table.contains(&wanted) && table.contains("free space") { Ok(()) } else { Err(table) }
     })
     .await;
 }

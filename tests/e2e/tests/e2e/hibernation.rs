@@ -149,7 +149,7 @@ async fn only_clients_and_rotations_keep_it_awake() {
     assert!(backup.latest_revision >= Some(revision.unsigned_abs()), "{backup:?}");
     through_a_renewal(&plane, |it| it.state == "Asleep").await;
     let (code, table, _) = plane.command(&["status"]).await;
-    assert!(code == 0 && table.contains("The control plane is asleep"), "{table}");
+    assert!(code == 0 && table.starts_with("Asleep: "), "{table}");
 
     // Each of these has a step that needs an API server.
     for target in ["admin-kubeconfig", "certificate-authorities"] {

@@ -14,9 +14,11 @@ use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Node, PodTemplateSpec, Secret, Service};
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt as _};
+use net_health::Reason;
 use serde_json::json;
 use test_harness::{
-    ControlPlane, SMALLEST, client, components, eventually, older_components, reexec_in_namespaces, shell,
+    ControlPlane, SMALLEST, Verdict, client, components, eventually, older_components, reexec_in_namespaces,
+    shell,
 };
 use tokio::time::Instant;
 
@@ -65,10 +67,11 @@ async fn kubeadm_joins_a_node_that_gets_only_its_own_names() {
     assert!(second.read("etc/kubernetes/bootstrap-kubelet.conf").contains(ADDRESS));
     let warning = event(&admin, "second", "KubeletTooNew").await;
     assert!(warning.contains("install kubelet and kubeadm 1."), "{warning}");
-    until_reason(&plane, "the kubelet on second is newer than the control plane").await;
+    until_degraded(&plane, Reason::KubeletTooNew, "the kubelet on second is newer than the control plane")
+        .await;
 
     foreign_names_stay_pending(&admin, &first, &second).await;
-    until_reason(&plane, "is not approved").await;
+    until_degraded(&plane, Reason::KubeletCertificatePending, "is not approved").await;
     Box::pin(bad_commands_fail(&plane, &admin, &command)).await;
 
     let maps: Api<ConfigMap> = Api::namespaced(admin.clone(), "kube-system");
@@ -105,7 +108,8 @@ async fn kubeadm_joins_a_node_that_gets_only_its_own_names() {
 
     // An address that the certificate lacks is not published.
     restart_with(&mut plane, "addons=null,nodes.joinAddress=other.example:443").await;
-    until_reason(&plane, "other.example is not in the API servers' certificate; add it to").await;
+    let text = "other.example is not in the API servers' certificate; add it to";
+    until_degraded(&plane, Reason::NodeObjectsFailed, text).await;
     assert!(join_command(&plane, "1h").await.contains(ADDRESS));
 }
 
@@ -284,12 +288,11 @@ async fn event(admin: &Client, object: &str, reason: &str) -> String {
     .await
 }
 
-async fn until_reason(plane: &ControlPlane, expected: &str) {
-    eventually(expected, TIMEOUT, async || {
-        let reason = plane.instance("cluster-bootstrap-0").await.reason;
-        if reason.contains(expected) { Ok(()) } else { Err(reason) }
-    })
-    .await;
+/// Waits until a problem degrades the control plane, and checks that cluster-bootstrap stays ready.
+async fn until_degraded(plane: &ControlPlane, reason: Reason, text: &str) -> Verdict {
+    let verdict = plane.until_verdict(text, TIMEOUT, |it| it.is_degraded_by(reason, text)).await;
+    assert!(plane.instance("cluster-bootstrap-0").await.ready);
+    verdict
 }
 
 /// Waits until the text "STAGE; WAITING FOR" of the CA rotation contains `expected`, and returns it.

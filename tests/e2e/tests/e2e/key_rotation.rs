@@ -127,7 +127,7 @@ async fn rotating_both_keys_is_invisible_to_clients() {
     }
     eventually("no API server has the old encryption key", Duration::from_secs(90), async || {
         let (_code, output, _error) = plane.command(&["status", "-o", "json"]).await;
-        let rows: Vec<Value> = serde_json::from_str(&output).unwrap_or_default();
+        let rows: Vec<Value> = test_harness::status_rows(&output).unwrap();
         let mut servers = rows.iter().filter(|row| row["component"] == "kube-apiserver");
         if servers.all(|row| row["keyGenerations"]["encryption"] == 4) { Ok(()) } else { Err(output) }
     })

@@ -99,8 +99,7 @@ async fn a_crashing_childs_own_error_is_shown() {
         line.map(|line| println!("{line}")).ok_or(text.clone())
     };
     let timeout = Duration::from_secs(60);
-    eventually("`status` shows the error", timeout, async || has_error(plane.command(&["status"]).await.1))
-        .await;
+    eventually("`status` shows the error", timeout, async || has_error(plane.status_text().await.1)).await;
     eventually("`up` shows the error", timeout, async || has_error(plane.output())).await;
 }
 

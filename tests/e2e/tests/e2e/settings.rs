@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use base_process::{Child, Signal, Spawn};
 use base64::Engine as _;
+use net_health::Reason;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_harness::{ControlPlane, SMALLEST, component, eventually};
+use test_harness::{ControlPlane, SMALLEST, Verdict, component, eventually};
 
 use crate::changes::until_rejected;
 use crate::key_rotation::stored_objects;
@@ -231,8 +232,8 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     restart(&mut plane, &[classes, &socket, "--set=certificateAuthority.serviceAccountAlgorithm=RS256"])
         .await;
     kubectl(&plane, "get secret/old configmap/old").await;
-    let details = plane.instance("certificate-authority-0").await.details;
-    assert!(details["serviceAccountAlgorithm"].contains("RS256 only after the next rotation"), "{details:?}");
+    let has_notice = |it: &Verdict| it.find(Reason::RotationNeeded, "RS256 only after the next").is_some();
+    plane.until_verdict("the algorithm needs a rotation", ROTATION_TIMEOUT, has_notice).await;
 
     for key in ["service-account-key", "encryption-key"] {
         assert_eq!(plane.command(&["rotate", key]).await.0, 0);

@@ -5,6 +5,7 @@ mod fence;
 mod konnectivity;
 mod management;
 mod pod;
+mod problems;
 mod restart_lease;
 
 use std::time::Duration;
@@ -221,6 +222,7 @@ async fn replicas_services_and_records_are_found_in_the_cluster() {
     many_create_one_record(&management).await;
     a_scheduler_waits_for_an_api_server_behind_a_name(&management).await;
     endpoints_follow_a_service(&management).await;
+    Box::pin(problems::cluster_bootstrap_reports_what_it_cannot_do(&management)).await;
 }
 
 async fn many_create_one_record(management: &Management) {

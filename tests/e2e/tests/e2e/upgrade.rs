@@ -11,8 +11,9 @@ use std::time::Duration;
 use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
+use net_health::Reason;
 use test_harness::{
-    ControlPlane, SMALLEST, client, components, create_namespace, eventually, older_components,
+    ControlPlane, SMALLEST, Verdict, client, components, create_namespace, eventually, older_components,
 };
 use tokio::time::Instant;
 
@@ -77,17 +78,13 @@ async fn the_status_shows_emulation_and_deprecated_apis_and_finishing_is_final()
     assert_eq!(api.apiserver_version().await.unwrap().emulation_minor.as_deref(), Some("36"));
     plane.until_ready(TIMEOUT).await;
     settled(&plane, &Binaries { kubernetes: "1.36.3".to_owned(), ..Binaries::of(components()).await }).await;
-    plane
-        .until("the warning appears", TIMEOUT, |all| {
-            all.iter().any(|it| it.details.contains_key(net_health::DEPRECATED_APIS_DETAIL))
-        })
-        .await;
-    let (_, status, _) = plane.command(&["status"]).await;
-    for expected in
-        ["emulates 1.36.3", "deprecated APIs: resource.k8s.io/v1beta2 deviceclasses (removed in 1.39)."]
-    {
-        assert!(status.contains(expected), "{status}");
-    }
+    let api = "resource.k8s.io/v1beta2 deviceclasses (removed in 1.39)";
+    let has_notices = |it: &Verdict| {
+        it.find(Reason::DeprecatedAPIsInUse, api)
+            .and(it.find(Reason::EmulatingVersion, "emulates 1.36.3"))
+            .is_some()
+    };
+    plane.until_verdict("both notices appear", TIMEOUT, has_notices).await;
     plane.stop().await;
 
     plane.set_arguments(&["--set=emulatedVersion=null"]);

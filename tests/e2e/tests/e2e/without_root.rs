@@ -37,14 +37,12 @@ async fn a_control_plane_without_root_identifies_its_leaders() {
                 other => Err(other),
             })
             .await;
-        let instance = plane.instance(&format!("{component}-0")).await;
-        let clearing = instance.details.get("leaseRelease");
+        let (_, status) = plane.status_text().await;
+        assert_eq!(status.contains("Notice (SlowFailover)"), !hostnames, "{status}");
         if hostnames {
             assert!(holder.starts_with(&format!("{component}-0_")), "{holder}");
-            assert_eq!(clearing, None);
         } else {
-            println!("this machine does not let unprivileged users set a hostname: {clearing:?}");
-            assert!(clearing.is_some_and(|clearing| clearing.starts_with("off: ")), "{clearing:?}");
+            println!("this machine does not let unprivileged users set a hostname");
         }
     }
 }

@@ -12,6 +12,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
+use net_health::Reason;
 use test_harness::{eventually, with_slow_polling};
 
 const TIMEOUT: Duration = Duration::from_secs(360);
@@ -131,7 +132,7 @@ async fn an_isolated_node_evicts_nothing(plane: &HostedControlPlane<'_>, tenant:
     // A replacement would otherwise be Ready on the isolated node, which its kubelet still manages.
     plane.cluster.kubectl(["cordon", "node-2", "node-3"]).await.unwrap();
     cut_node_2(plane, "10.244.1.0/24, 10.244.3.0/24").await;
-    until_reports(plane, &isolated, "eviction", "no majority").await;
+    until_reports(plane, &isolated, Reason::EvictionBlocked, "no majority").await;
     until_only_node_3_serves(tenant).await;
     assert_eq!(remaining(plane, &working).await, 2);
     plane.cluster.kubectl(["uncordon", "node-2", "node-3"]).await.unwrap();
@@ -150,7 +151,7 @@ async fn each_side_sees_the_other_dead(plane: &HostedControlPlane<'_>) {
         assert!(!left.contains(&0), "the last replica was evicted: {left:?}");
         let mut reports = String::new();
         for observer in &observers {
-            reports.extend(plane.document(observer).await?.details.remove("eviction"));
+            reports += &message(plane, observer, Reason::EvictionBlocked).await?;
         }
         let is_settled = left[1] == 1 && reports.matches("is not evicted").count() == 2;
         if is_settled { Ok(()) } else { Err(format!("{left:?}: {reports}")) }
@@ -168,7 +169,8 @@ async fn a_drained_node_keeps_its_volume(plane: &HostedControlPlane<'_>, tenant:
     let server = pod_on(plane, KubeApiserver, 2).await;
     tenant.kubectl(&["delete", "pod", &member.name, &server.name]).await.unwrap();
     until_waits_for_own_node(tenant, KubeApiserver).await;
-    until_reports(plane, &plane.etcd_leader().await, "lostVolume", "if that node will not return").await;
+    until_reports(plane, &plane.etcd_leader().await, Reason::EtcdVolumeLost, "if that node will not return")
+        .await;
     plane.uncordon(2).await;
     plane.until_healthy(TIMEOUT).await;
     assert_eq!(claims(tenant).await, before);
@@ -180,7 +182,7 @@ async fn nothing_is_evicted_without_the_management_api(plane: &HostedControlPlan
         (pod_on(plane, CertificateAuthority, 3).await, pod_on(plane, KubeApiserver, 3).await);
     plane.cluster.stop_api_server().await.unwrap();
     plane.cluster.kill_node(2).await.unwrap();
-    until_reports(plane, &observer, "eviction", "cannot evict").await;
+    until_reports(plane, &observer, Reason::EvictionBlocked, "cannot evict").await;
     plane.until_pod_ready(&survivor).await;
 }
 
@@ -231,9 +233,15 @@ async fn claims(tenant: &Tenant) -> Vec<(String, String)> {
     listed.into_iter().filter_map(|claim| claim.metadata.name.zip(claim.metadata.uid)).collect()
 }
 
-async fn until_reports(plane: &HostedControlPlane<'_>, pod: &PodView, detail: &str, text: &str) {
+/// Returns the message of the Pod's problem with this reason, or an empty one.
+async fn message(plane: &HostedControlPlane<'_>, pod: &PodView, reason: Reason) -> Result<String, String> {
+    let problems = plane.document(pod).await?.problems;
+    Ok(problems.into_iter().filter(|it| it.reason == reason).map(|it| it.message).collect())
+}
+
+async fn until_reports(plane: &HostedControlPlane<'_>, pod: &PodView, reason: Reason, text: &str) {
     let report = eventually(&format!("{} reports {text:?}", pod.name), TIMEOUT, async || {
-        let report = plane.document(pod).await?.details.remove(detail).unwrap_or_default();
+        let report = message(plane, pod, reason).await?;
         if report.contains(text) { Ok(report) } else { Err(report) }
     })
     .await;

@@ -3,6 +3,7 @@
 use hosted_tests::gateway::SmallCluster;
 use hosted_tests::{Status, Tenant, TestNodes, WORKER_TIMEOUT};
 use k8s_openapi::api::core::v1::Secret;
+use net_health::Reason;
 use tempfile::TempDir;
 use test_harness::{eventually, with_slow_polling};
 
@@ -21,7 +22,12 @@ async fn a_kubeconfig_has_only_its_roles_and_is_renewed_and_revoked() {
     with_slow_polling(Box::pin(async {
         let leaked = mount(cluster).await;
         until_access(cluster, &leaked, VIEW, true).await;
-        until_bootstrap(cluster, r#"namespaces "shop" not found"#).await;
+        eventually("the missing namespace is reported", WORKER_TIMEOUT, async || {
+            let verdict = Status::of(&cluster.release(), cluster.tenant.kubeconfig()).await.verdict;
+            let text = r#"namespaces "shop" not found"#;
+            verdict.find(Reason::KubeconfigNotBound, text).map(drop).ok_or_else(|| format!("{verdict:?}"))
+        })
+        .await;
         cluster.until("create namespace shop").await;
         until_access(cluster, &leaked, EDIT, true).await;
         until_access(cluster, &leaked, "get secrets --namespace=kube-system", false).await;
@@ -94,13 +100,12 @@ async fn until_access(cluster: &SmallCluster<'_>, secret: &TempDir, line: &str, 
     }
 }
 
-/// Waits for text in cluster-bootstrap's row of `pilothouse status`, which wakes nothing.
+/// Waits for a state in cluster-bootstrap's row of `pilothouse status`, which wakes nothing.
 async fn until_bootstrap(cluster: &SmallCluster<'_>, text: &str) {
     eventually(&format!("cluster-bootstrap reports {text}"), WORKER_TIMEOUT, async || {
         let rows = Status::of(&cluster.release(), cluster.tenant.kubeconfig()).await.rows;
         let row = rows.into_iter().find(|row| row.component == "cluster-bootstrap");
-        let is_found =
-            row.as_ref().is_some_and(|it| it.state.eq_ignore_ascii_case(text) || it.reason.contains(text));
+        let is_found = row.as_ref().is_some_and(|it| it.state.eq_ignore_ascii_case(text));
         if is_found { Ok(()) } else { Err(row) }
     })
     .await;

@@ -96,11 +96,19 @@ async fn a_second_claim_is_reported(red: &SmallCluster<'_>, blue: &SmallCluster<
             let mut found = Vec::new();
             for cluster in [red, blue] {
                 let status = Status::of(&cluster.release(), cluster.tenant.kubeconfig()).await;
-                if status.code != 0 {
+                let taken = status.verdict.find(net_health::Reason::HostNameTaken, "");
+                if status.rows.is_empty() || !status.not_ready().is_empty() {
                     return Err(status.not_ready());
                 }
-                let warning = status.rows.iter().find_map(|row| row.details.get("routes"));
-                found.extend(warning.map(|text| format!("{}: {text}", cluster.tenant.namespace())));
+                if let Some(problem) = taken {
+                    assert_eq!((status.code, status.verdict.health.as_str()), (3, "Degraded"));
+                    found.push(format!(
+                        "{}: {}: {}",
+                        cluster.tenant.namespace(),
+                        problem.message,
+                        problem.remedy
+                    ));
+                }
             }
             if found.len() == count { Ok(found.concat()) } else { Err(found) }
         })

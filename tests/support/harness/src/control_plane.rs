@@ -12,6 +12,7 @@ use crate::environment::{binary, binary_for, component, components};
 use crate::leftovers::{assert_no_processes_left, processes_of};
 use crate::nobody::Nobody;
 use crate::ports::free_port;
+use crate::verdict::{Verdict, status_rows};
 use crate::wait::eventually;
 
 /// Timeout for a start on two busy cores. It also applies to commands, since `up --detach` is one.
@@ -246,7 +247,30 @@ impl ControlPlane {
     /// The status of all instances. The error holds the command's output.
     pub async fn status(&self) -> Result<Vec<Instance>, String> {
         let (_code, output, error) = self.command(&["status", "-o", "json"]).await;
-        serde_json::from_str(&output).map_err(|problem| format!("{problem}: {output} {error}"))
+        status_rows(&output).map_err(|problem| format!("{problem}: {output} {error}"))
+    }
+
+    /// The exit code and output of `pilothouse status`. Single spaces replace the line breaks.
+    pub async fn status_text(&self) -> (i32, String) {
+        let (code, output, error) = self.command(&["status"]).await;
+        (code, output.split_whitespace().chain(error.split_whitespace()).collect::<Vec<_>>().join(" "))
+    }
+
+    /// Waits until the verdict satisfies `wanted`, and checks that the exit code agrees with it.
+    pub async fn until_verdict(
+        &self,
+        what: &str,
+        timeout: Duration,
+        wanted: impl Fn(&Verdict) -> bool,
+    ) -> Verdict {
+        eventually(what, timeout, async || {
+            let (code, output, error) = self.command(&["status", "-o", "json"]).await;
+            let verdict: Verdict = serde_json::from_str(&output).map_err(|_| error)?;
+            let is_unhealthy = ["Degraded", "Unavailable"].contains(&verdict.health.as_str());
+            assert_eq!(code, if is_unhealthy { 3 } else { 0 }, "{verdict:?}");
+            if wanted(&verdict) { Ok(verdict) } else { Err(format!("{verdict:?}")) }
+        })
+        .await
     }
 
     /// The rotations by key set. Empty while the certificate-authority is down.
@@ -263,15 +287,14 @@ impl ControlPlane {
             .unwrap_or_else(|| panic!("no instance {name}"))
     }
 
-    /// Waits until `pilothouse status` succeeds. Panics with the end of the log on timeout.
+    /// Waits until all instances are ready. Panics with the end of the log on timeout.
     pub async fn until_ready(&self, timeout: Duration) {
         eventually("everything ready", timeout, async || {
-            let (code, table, error) = self.command(&["status"]).await;
-            if code == 0 {
-                Ok(())
-            } else {
-                Err(Unescaped(format!("{table}{error}\n{}", tail(&self.output()))))
+            if self.status().await.is_ok_and(|all| all.iter().all(|instance| instance.ready)) {
+                return Ok(());
             }
+            let (_code, table, error) = self.command(&["status"]).await;
+            Err(Unescaped(format!("{table}{error}\n{}", tail(&self.output()))))
         })
         .await;
     }

@@ -39,6 +39,7 @@ mod size;
 mod store_server;
 mod tls_secrets;
 mod upstream_calls;
+mod verdict;
 mod wait;
 mod writer;
 
@@ -73,5 +74,6 @@ pub use size::{fill_etcd, memory_mib};
 pub use store_server::StoreServer;
 pub use tls_secrets::{TestCa, TlsSecret};
 pub use upstream_calls::UpstreamCalls;
+pub use verdict::{Verdict, status_rows};
 pub use wait::{eventually, median, with_slow_polling};
 pub use writer::{FailedWrite, Report, Writer};

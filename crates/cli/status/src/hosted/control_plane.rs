@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use base_names::labels;
+use cli_verdict::{Answer, ControlPlaneStatus, Observation, component_of_pod, status_port};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
@@ -14,10 +15,8 @@ use time::OffsetDateTime;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::ControlPlaneStatus;
 use crate::hosted::access::{Access, Connection, describe};
 use crate::hosted::error::{HostedError, KubeMessage};
-use crate::hosted::rows::{Answer, Observation, component_of_pod, rows, status_port};
 use crate::hosted::statusz::{self, FetchError};
 
 /// A control plane in a management cluster.
@@ -99,13 +98,9 @@ impl HostedControlPlane {
         // The Pods are listed last. Ready Pods from before a rollout would hide that it has begun.
         let pods = self.list::<Pod>("pods").await?;
         let ((deployments, stateful_sets), answers) = (workloads?, self.answers(&pods).await?);
-        let observation = Observation { pods, deployments, stateful_sets, answers };
-        let (replicas, instances) = (observation.replicas(), rows(observation, OffsetDateTime::now_utc()));
-        if instances.is_empty() {
-            Err(self.not_found().await?)
-        } else {
-            Ok(ControlPlaneStatus { instances, replicas })
-        }
+        let status =
+            Observation { pods, deployments, stateful_sets, answers }.status(OffsetDateTime::now_utc());
+        if status.instances.is_empty() { Err(self.not_found().await?) } else { Ok(status) }
     }
 
     async fn answers(&self, pods: &[Pod]) -> Result<BTreeMap<String, Answer>, HostedError> {

@@ -6,7 +6,7 @@
 
 use std::cell::Cell;
 
-use net_health::{StatusDocument, StatusRegistry};
+use net_health::{Problem, Reason, StatusDocument, StatusRegistry};
 use serde::{Deserialize, Serialize};
 
 const VERSION: u32 = 1;
@@ -84,9 +84,17 @@ impl PeerStatusPublisher {
         let bytes = |bytes: Option<u64>| bytes.map(|bytes| bytes.to_string()).unwrap_or_default();
         self.registry.detail("diskFreeBytes", &bytes(status.disk_free_bytes));
         self.registry.detail("receivedBytes", &bytes(status.received_bytes));
-        self.registry
-            .detail("dataDirectory", if status.data_deleted { "deleted while etcd runs" } else { "" });
+        self.registry.problem("dataDirectory", status.data_deleted.then(data_deleted));
     }
+}
+
+fn data_deleted() -> Problem {
+    Problem::new(
+        Reason::EtcdDataDeleted,
+        "the data directory was deleted while etcd runs; the member is replaced once the others have a \
+         quorum without it",
+        "if no other member has the data, save it with `etcd-supervisor snapshot` before etcd exits",
+    )
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use std::time::Duration;
 use base_telemetry::error_chain;
 use etcd_api::{EtcdError, MemberClient, MemberStatus};
 use etcd_planner::{ClusterView, Identity, LearnerAction, LearnerMonitor, ListedMember};
+use net_health::{Problem, Reason};
 use supervisor_flags::Release;
 use tokio::time::{Instant, timeout};
 
@@ -200,9 +201,9 @@ impl Reconciler<'_> {
                 Some(format!("cannot update {} within {RECORD_UPDATE_TIMEOUT:?}", record.origin()))
             }
         };
-        if error.is_some() && error != self.record_error {
-            tracing::warn!(error, "failed to update this member's entry in the cluster record; will retry");
-        }
+        let remedy = "check that the supervisor can write the cluster record";
+        let problem = error.as_ref().map(|error| Problem::new(Reason::StateNotStored, error, remedy));
+        self.member.status.failure("record", problem);
         self.record_error = error;
     }
 

@@ -4,6 +4,7 @@
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use etcd_api::MemberStatus;
+use net_health::Problem;
 use supervisor_flags::Release;
 use supervisor_flags::skew::{self, SkewCheck};
 use supervisor_runtime::PodEvents;
@@ -44,7 +45,10 @@ impl Condition for Compatible<'_> {
             Ok(stored) => stored,
             Err(error) => return CheckResult::NotYet(error_chain(&error)),
         };
-        match check_skew(self.version, stored, async || peers_version(self.member).await).await {
+        let skew = check_skew(self.version, stored, async || peers_version(self.member).await).await;
+        let problem = if let SkewCheck::Rejected(why) = &skew { Some(Problem::rejected(why)) } else { None };
+        self.member.status.problem("version", problem);
+        match skew {
             SkewCheck::Allowed => CheckResult::Met(()),
             SkewCheck::Wait(reason) => CheckResult::NotYet(reason),
             SkewCheck::Rejected(reason) => {

@@ -20,8 +20,8 @@ use tokio_rustls::rustls::CertificateError::{
 };
 use tokio_rustls::rustls::Error::InvalidCertificate;
 
-/// The /statusz detail that holds the warning.
-pub(crate) const ROUTES_WARNING: &str = "routes";
+use crate::checks;
+
 const INTERVAL: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -33,7 +33,7 @@ enum Responder {
     Unknown,
 }
 
-/// Keeps the warning up to date. `bundle` is the file of the cluster CA.
+/// Reports the names that are taken. `bundle` is the file of the cluster CA.
 pub(crate) async fn check_routes(config: &Config, bundle: &Path, registry: &StatusRegistry) {
     let mut routes: Vec<_> = config.advertise.routes.iter().map(|it| (it, Responder::Unknown)).collect();
     while !routes.is_empty() {
@@ -43,27 +43,12 @@ pub(crate) async fn check_routes(config: &Config, bundle: &Path, registry: &Stat
             ([before, *last] == [Responder::Other; 2]).then(|| address.to_string())
         });
         let taken: Vec<_> = join_all(checks).await.into_iter().flatten().collect();
-        let message = warning(&taken);
-        if !taken.is_empty() && registry.document().details.get(ROUTES_WARNING) != Some(&message) {
-            tracing::warn!("{message}");
-        }
-        registry.detail(ROUTES_WARNING, &message);
+        let message = (!taken.is_empty()).then(|| format!("another server responds at {}", taken.join(", ")));
+        checks::ROUTES.report(registry, &message.unwrap_or_default());
         // Each further handshake would keep the API servers awake.
         routes.retain(|(_, last)| !(config.hibernates() && *last == Responder::Own));
         sleep(INTERVAL).await;
     }
-}
-
-fn warning(taken: &[String]) -> String {
-    if taken.is_empty() {
-        return String::new();
-    }
-    format!(
-        "another server responds at {}: if another control plane claims the name, change the newer one's \
-         apiServer.externalAddresses, konnectivity.externalAddress or \
-         addons.apiServerProxy.externalAddress; otherwise check that the router passes TLS through",
-        taken.join(", ")
-    )
 }
 
 async fn responder(address: &HostPort, bundle: &Path) -> Responder {

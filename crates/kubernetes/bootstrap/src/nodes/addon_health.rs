@@ -9,10 +9,18 @@ use crate::reconcile::desired::{Desired, Resource};
 
 const MAX_OBJECT_BYTES: usize = 64 * 1024;
 
-/// Returns a status message, which is empty if all workloads in `list` are ready.
-pub(super) async fn check(client: &Client, list: &[Desired]) -> Result<String, String> {
+/// The status messages of the add-ons that are not ready.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Unready {
+    /// Empty unless CoreDNS has no ready Pod at all.
+    pub(super) dns: String,
+    pub(super) others: Vec<String>,
+}
+
+/// Checks the workloads in `list`.
+pub(super) async fn check(client: &Client, list: &[Desired]) -> Result<Unready, String> {
     let fields = Projection::new(&["spec.replicas", "status"], MAX_OBJECT_BYTES);
-    let mut problems = Vec::new();
+    let mut unready = Unready::default();
     for desired in list.iter().filter(|it| it.exists) {
         let counts = match desired.resource {
             Resource::Deployment => ["/status/readyReplicas", "/spec/replicas"],
@@ -27,7 +35,7 @@ pub(super) async fn check(client: &Client, list: &[Desired]) -> Result<String, S
         let [ready, wanted] = counts.map(|it| live.value.pointer(it).and_then(Value::as_u64).unwrap_or(0));
         // A DaemonSet that selects no node is how network plugins turn kube-proxy off.
         if wanted == 0 && desired.resource == Resource::DaemonSet && desired.name != "kube-proxy" {
-            problems.push(format!(
+            unready.others.push(format!(
                 "{} runs on no node (check its node selector, affinity and tolerations)",
                 desired.name
             ));
@@ -37,10 +45,15 @@ pub(super) async fn check(client: &Client, list: &[Desired]) -> Result<String, S
                 None => first_cause(client, desired).await.map_err(failed)?,
             };
             let cause = cause.unwrap_or_else(|| format!("see the Events of {}", desired.describe()));
-            problems.push(format!("{} has {ready} of {wanted} Pods ready ({cause:.200})", desired.name));
+            let message = format!("{} has {ready} of {wanted} Pods ready ({cause:.200})", desired.name);
+            if desired.name == "coredns" && ready == 0 {
+                unready.dns = message;
+            } else {
+                unready.others.push(message);
+            }
         }
     }
-    Ok(problems.join("; "))
+    Ok(unready)
 }
 
 /// Reads one page of Pods, which is enough if most of them fail.
@@ -95,7 +108,7 @@ mod tests {
         Box::pin(against(answer, async |_, client| {
             let list = ["kube-proxy", "konnectivity-agent"]
                 .map(|name| object(Resource::DaemonSet, KUBE_SYSTEM, name, json!({})));
-            let message = check(&client, &list).await.unwrap();
+            let message = check(&client, &list).await.unwrap().others.concat();
             assert!(message.starts_with("konnectivity-agent runs on no node"), "{message}");
         }))
         .await;

@@ -1,4 +1,4 @@
-//! Tells Cluster API when and where machines can join, and warns about mistakes in the Cluster (ADR 58).
+//! Tells Cluster API when and where machines can join, and reports mistakes in the Cluster (ADR 58).
 
 mod contract;
 
@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use self::contract::KIND;
-use super::support::{CLUSTER_API_WARNING, NodeSupport, Shared};
+use super::support::{NodeSupport, Shared};
+use crate::checks::CLUSTER_API;
 
 /// How often the inputs are compared. They are in memory, so this sends no request.
 const INPUT_INTERVAL: Duration = Duration::from_secs(1);
@@ -81,14 +82,14 @@ pub(super) async fn run(support: &NodeSupport, shared: &Shared) {
                 && let Err(error) =
                     publish(api, name, live, contract::endpoint(&address), contract::status(version)).await
             {
-                support.warn(CLUSTER_API_WARNING, &describe(&error));
+                CLUSTER_API.report(&support.registry, &describe(&error));
                 sleep(backoff.next_delay()).await;
                 continue;
             }
             backoff.reset();
             let spec = live.and_then(|_| cluster.borrow().clone());
             let checked = spec.and_then(|spec| contract::check_cluster(name, &spec, &address));
-            support.warn(CLUSTER_API_WARNING, &checked.err().unwrap_or_default());
+            CLUSTER_API.report(&support.registry, &checked.err().unwrap_or_default());
         }
     };
     tokio::select! {

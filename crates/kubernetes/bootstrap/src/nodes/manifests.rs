@@ -1,7 +1,6 @@
 //! Applies the operator's manifests to the hosted cluster (ADR 63).
 //!
-//! An object is applied once for each change of its text. A failure is a warning, and does not
-//! affect other objects.
+//! An object is applied once for each change of its text. A failure does not affect other objects.
 
 mod document;
 
@@ -21,8 +20,9 @@ use supervisor_config::nodes::ManifestSource;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::document::Header;
-use super::support::{MANIFESTS_WARNING, NodeSupport, Shared, first_of};
+use super::support::{NodeSupport, Shared, first_of};
 use crate::bounded::{self, APPLY, Projection, failed, object_path, request};
+use crate::checks;
 use crate::reconcile::MANIFESTS_MANAGER;
 use crate::reconcile::desired::short_hash;
 
@@ -72,10 +72,13 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
             Some((first, others)) => first_of(&[first.join("; ")], others.len() + 1),
             None => problems.join("; "),
         };
-        support.warn(MANIFESTS_WARNING, &message);
+        checks::MANIFESTS.report(&support.registry, &message);
         let until = Instant::now() + if problems.is_empty() { RESYNC_INTERVAL } else { backoff.next_delay() };
         while Instant::now() < until && inputs() == current {
             sleep(POLL_INTERVAL).await;
+        }
+        if inputs() != current {
+            checks::MANIFESTS.pending(&support.registry, "applying the changed manifests");
         }
         if problems.is_empty() || Instant::now() < until {
             backoff.reset();

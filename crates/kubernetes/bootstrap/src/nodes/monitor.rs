@@ -19,8 +19,9 @@ use super::node::{self, NODES, Node, names};
 use super::pending::{Claims, Pending, Sample};
 use super::recorder::Recorder;
 use super::serving_policy::{Policy, Request};
-use super::support::{NODES_WARNING, NodeSupport, REQUESTS_WARNING, Shared, VERSIONS_WARNING, first_of};
+use super::support::{NodeSupport, Shared, first_of};
 use crate::bounded::{self, Projected, Projection, Query, failed, object_path, one_line};
+use crate::checks;
 use crate::events::Warning;
 
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
@@ -64,14 +65,20 @@ impl<'a> NodeMonitor<'a> {
                     _ => std::future::pending().await,
                 }
             };
-            if let Err(message) = &passed {
-                self.support.warn(REQUESTS_WARNING, message);
+            let registry = &self.support.registry;
+            checks::NODE_MONITOR.report(registry, passed.as_ref().err().map_or("", String::as_str));
+            if passed.is_err() {
                 // An outdated report could let a CA rotation continue, or show dead nodes as ready.
-                self.support.registry.signal(|it| (it.nodes_on_old_authority, it.nodes) = (None, None));
+                registry.signal(|it| (it.nodes_on_old_authority, it.nodes) = (None, None));
                 // Nothing is watched now, so a joining node waits for the next pass.
                 pause = pause.min(MIN_PAUSE * 4);
             }
-            if self.support.registry.document().signals.nodes.is_some_and(|it| it.ready < it.total) {
+            let nodes = registry.document().signals.nodes;
+            if nodes.is_none_or(|it| it.total == 0) {
+                checks::DNS.report(registry, "");
+                checks::ADDONS.report(registry, "");
+            }
+            if nodes.is_some_and(|it| it.ready < it.total) {
                 pause = pause.min(MAX_PAUSE / 4);
             }
             pause = tokio::select! {
@@ -131,8 +138,8 @@ impl<'a> NodeMonitor<'a> {
         let (count, names) = (on_old_ca.len(), names(on_old_ca));
         let report = new_ca.map(|ca| NodesOnOldAuthority { new_authority: ca.clone(), count, names });
         registry.signal(|it| it.nodes_on_old_authority = report);
-        self.support
-            .warn(REQUESTS_WARNING, &first_of(&problems, problems.len() + all_pending - pending.len()));
+        let summary = first_of(&problems, problems.len() + all_pending - pending.len());
+        checks::KUBELET_CERTIFICATES.report(registry, &summary);
         self.create_events(&client, events).await;
         self.recorder.update(&client, &nodes).await;
         Ok((client, version))
@@ -153,7 +160,7 @@ impl<'a> NodeMonitor<'a> {
         node::list(client, &mut add).await?;
         let (ready, total) = (nodes.iter().filter(|node| node.ready).count(), nodes.len());
         self.support.registry.signal(|it| it.nodes = Some(NodeCount { ready, total }));
-        self.support.warn(NODES_WARNING, &first_of(first_unready.as_slice(), total - ready));
+        checks::NODES.report(&self.support.registry, &first_of(first_unready.as_slice(), total - ready));
         Ok(nodes)
     }
 
@@ -172,20 +179,18 @@ impl<'a> NodeMonitor<'a> {
     fn check_versions(&self, nodes: &[Node]) -> Vec<Warning> {
         let Some(version) = self.shared.version.get() else { return Vec::new() };
         let message = |nodes: &str| {
-            format!(
-                "the kubelet on {nodes} is newer than the control plane, which is unsupported; install \
-                 kubelet and kubeadm {}, or upgrade the control plane",
-                version.series()
-            )
+            format!("the kubelet on {nodes} is newer than the control plane, which is unsupported")
         };
+        let remedy =
+            format!("install kubelet and kubeadm {}, or upgrade the control plane", version.series());
         let too_new: Vec<&Node> = nodes.iter().filter(|node| node.is_newer_than(version)).collect();
         let summary =
             if too_new.is_empty() { String::new() } else { message(&names(too_new.iter().copied())) };
-        self.support.warn(VERSIONS_WARNING, &summary);
+        checks::KUBELET_VERSIONS.report(&self.support.registry, &summary);
         let event = |node: &Node| Warning {
             object: json!({ "apiVersion": "v1", "kind": "Node", "name": node.name, "uid": node.uid }),
             reason: "KubeletTooNew",
-            message: message(&node.name),
+            message: format!("{}; {remedy}", message(&node.name)),
         };
         too_new.into_iter().take(MAX_NODE_EVENTS).map(event).collect()
     }

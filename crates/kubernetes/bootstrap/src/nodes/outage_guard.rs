@@ -20,8 +20,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::planner::{Lease, Planner};
 use super::node::{self, MAX_NODES, Node};
-use super::support::{GUARD_WARNING, NodeSupport, Shared};
+use super::support::{NodeSupport, Shared};
 use crate::bounded::{self, Projected, Projection, Query, failed};
+use crate::checks;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 /// `RENEW_TIME/SECONDS`: how long the Lease has been guarded. It is void once a kubelet has changed
@@ -82,8 +83,8 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
         // Until the first response, the reconcile loop reports the API server.
         let failure =
             result.as_ref().err().filter(|_| guard.observed > observed || observed.elapsed() > IDLE_INTERVAL);
-        support.warn(
-            GUARD_WARNING,
+        checks::OUTAGE_GUARD.report(
+            &support.registry,
             &failure.map(|it| format!("the outage guard fails: {it}")).unwrap_or_default(),
         );
         if result.is_err() {

@@ -20,11 +20,11 @@ use supervisor_store::{NotAVersion, SettingsRecord};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::addon_health;
+use super::addon_health::{self, Unready};
 use super::kubeadm::CLUSTER_INFO;
 use crate::bounded::{self, Projection, failed, one_line};
+use crate::checks;
 use crate::endpoints::advertised::Advertised;
-use crate::endpoints::routes::ROUTES_WARNING;
 use crate::node_inputs::{Network, NodeObjects};
 use crate::reconcile::Reconciler;
 use crate::reconcile::desired::{Desired, short_hash};
@@ -38,16 +38,6 @@ const UNREADY_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// Timeout of the requests that precede a round.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// The /statusz details that hold warnings.
-pub(crate) const OBJECTS_WARNING: &str = "nodeObjects";
-pub(crate) const REQUESTS_WARNING: &str = "kubeletCertificates";
-pub(crate) const VERSIONS_WARNING: &str = "kubeletVersions";
-pub(crate) const NODES_WARNING: &str = "unreadyNodes";
-pub(crate) const GUARD_WARNING: &str = "outageGuard";
-pub(crate) const MANIFESTS_WARNING: &str = "manifests";
-pub(crate) const KUBECONFIGS_WARNING: &str = "kubeconfigs";
-pub(crate) const CLUSTER_API_WARNING: &str = "clusterAPI";
-const ADDONS_WARNING: &str = "addons";
 
 /// The location of the version record (ADR 14).
 pub(crate) enum VersionSource {
@@ -65,7 +55,7 @@ pub(crate) struct NodeSupport {
     pub(crate) server: String,
     /// The client certificate, and the cluster CA bundle that nodes get.
     pub(crate) identity: TlsFiles,
-    /// Receives the warnings and the number of nodes.
+    /// Receives the problems and the number of nodes.
     pub(crate) registry: StatusRegistry,
     /// The name in kubeadm's configuration.
     pub(crate) cluster_name: String,
@@ -129,14 +119,6 @@ struct Known {
 }
 
 impl NodeSupport {
-    /// Sets a warning, or removes it if `message` is empty. Logs each new message.
-    pub(crate) fn warn(&self, name: &str, message: &str) {
-        if !message.is_empty() && self.registry.document().details.get(name).is_none_or(|it| it != message) {
-            tracing::warn!("{message}");
-        }
-        self.registry.detail(name, message);
-    }
-
     /// Returns the cluster CA bundle as PEM.
     pub(crate) fn bundle(&self) -> Result<String, String> {
         let path = &self.identity.authority;
@@ -158,11 +140,11 @@ impl NodeSupport {
     pub(super) async fn maintain_objects(&self, shared: &Shared) {
         let reconciler = Reconciler::new(self.server.clone(), self.identity.clone());
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
-        let mut known = Known::default();
+        let mut known = Known { addons_due: Some(Instant::now()), ..Known::default() };
         let mut drift = Box::pin(Fuse::terminated());
         loop {
             let result = self.round(&reconciler, shared, &mut known).await;
-            self.warn(OBJECTS_WARNING, result.as_ref().err().map_or("", String::as_str));
+            checks::NODE_OBJECTS.report(&self.registry, result.as_ref().err().map_or("", String::as_str));
             if result.is_ok() {
                 backoff.reset();
             }
@@ -177,14 +159,25 @@ impl NodeSupport {
         }
     }
 
+    /// The node monitor clears both problems while there are no nodes.
     async fn check_addons(&self, known: &mut Known) {
-        if self.registry.document().signals.nodes.is_none_or(|it| it.total == 0) {
-            self.warn(ADDONS_WARNING, "");
-        } else if known.addons_due.is_some_and(|due| due <= Instant::now()) {
-            let check = async { addon_health::check(&self.client(None)?, &known.list).await };
-            let message = within(check).await.unwrap_or_else(|failure| failure);
-            known.addons_due = (!message.is_empty()).then(|| Instant::now() + UNREADY_INTERVAL);
-            self.warn(ADDONS_WARNING, &message);
+        let has_nodes = || self.registry.document().signals.nodes.is_some_and(|it| it.total > 0);
+        if !has_nodes() || known.addons_due.is_none_or(|due| due > Instant::now()) {
+            return;
+        }
+        let check = async { addon_health::check(&self.client(None)?, &known.list).await };
+        let result = within(check).await;
+        if !has_nodes() {
+            return;
+        }
+        let is_ready = result.as_ref().is_ok_and(|unready| *unready == Unready::default());
+        known.addons_due = (!is_ready).then(|| Instant::now() + UNREADY_INTERVAL);
+        match result {
+            Ok(Unready { dns, others }) => {
+                checks::DNS.report(&self.registry, &dns);
+                checks::ADDONS.report(&self.registry, &others.join("; "));
+            }
+            Err(failure) => checks::ADDONS.report(&self.registry, &failure),
         }
     }
 
@@ -297,18 +290,6 @@ impl NodeSupport {
     pub(super) fn client(&self, server_name: Option<&str>) -> Result<kube::Client, String> {
         kubernetes_client(&self.server, server_name, &self.identity).map_err(|error| error_chain(&error))
     }
-}
-
-/// Returns all warnings as one status reason, with likely causes before their effects.
-pub(crate) fn warnings(registry: &StatusRegistry) -> Option<String> {
-    #[rustfmt::skip]
-    let names = [
-        GUARD_WARNING, OBJECTS_WARNING, MANIFESTS_WARNING, NODES_WARNING, ADDONS_WARNING, REQUESTS_WARNING,
-        VERSIONS_WARNING, ROUTES_WARNING, KUBECONFIGS_WARNING, CLUSTER_API_WARNING,
-    ];
-    let mut details = registry.document().details;
-    let present: Vec<String> = names.iter().filter_map(|name| details.remove(*name)).collect();
-    (!present.is_empty()).then(|| format!("warning: {}", present.join("; ")))
 }
 
 /// Summarizes `count` problems, of which `problems` are the first.

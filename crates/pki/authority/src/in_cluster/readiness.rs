@@ -1,9 +1,9 @@
-//! Collects the results of a replica's tasks into its readiness and its `/statusz` details.
+//! Collects the results of a replica's tasks into its readiness and its problems.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use net_health::StatusRegistry;
+use net_health::{Problem, Reason, StatusRegistry};
 
 /// The latest result of each task.
 #[derive(Debug)]
@@ -43,12 +43,13 @@ impl Reports {
         if before == error {
             return;
         }
-        if let Some(reason) = &error {
-            tracing::warn!(task, error = reason, "task failed; retrying");
-        } else {
+        if error.is_none() {
             tracing::info!(task, "task recovered");
         }
-        self.registry.detail(task, error.as_deref().unwrap_or_default());
+        let remedy = "check the management cluster's API, and the permissions and quotas in the namespace";
+        let problem =
+            error.map(|error| Problem::new(Reason::StateNotStored, format!("{task}: {error}"), remedy));
+        self.registry.failure(task, problem);
     }
 
     /// Whether the replica is ready. The error is the reason shown on `/readyz`.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use base_fs::FileError;
 use base_names::timings::REQUEST_TIMEOUT;
 use base_telemetry::error_chain;
-use net_health::{CertificateStatus, ReloadBehavior, RotationStatus, State, StatusRegistry};
+use net_health::{CertificateStatus, Problem, Reason, ReloadBehavior, RotationStatus, State, StatusRegistry};
 use net_management_api::ManagementError;
 use pki_certificates::{
     Authority, DesiredKeys, PublishedGenerations, RotationTarget, SharedKeySet, TokenAlgorithm,
@@ -425,16 +425,17 @@ impl<P: RotationBackend> Rotations<P> {
     }
 
     /// Explains why the requested algorithm does not sign, if key number `key` has another one.
-    fn unapplied_algorithm(&self, key: u64) -> Option<String> {
+    fn unapplied_algorithm(&self, key: u64) -> Option<Problem> {
         let requested = self.settings.token_algorithm?;
         let stored = self.keys.stored(KeySetId::Shared(SharedKeySet::ServiceAccount))?;
         (token_key::algorithm(&stored.keys) != Some(requested)).then(|| {
-            format!(
-                "tokens are signed with {requested} only after the next rotation: set \
-                 certificateAuthority.rotation.serviceAccountKey to {}, or run `pilothouse rotate \
+            let message = format!("tokens are signed with {requested} only after the next rotation");
+            let remedy = format!(
+                "set certificateAuthority.rotation.serviceAccountKey to {}, or run `pilothouse rotate \
                  service-account-key`",
                 key + 1
-            )
+            );
+            Problem::new(Reason::RotationNeeded, message, remedy)
         })
     }
 
@@ -447,7 +448,7 @@ impl<P: RotationBackend> Rotations<P> {
             .then(|| self.unapplied_algorithm(position.key))
             .flatten();
         if target == RotationTarget::ServiceAccount {
-            self.registry.detail("serviceAccountAlgorithm", unapplied.as_deref().unwrap_or_default());
+            self.registry.problem("serviceAccountAlgorithm", unapplied);
         }
         let line = match &waiting_for {
             Some(awaited) => format!("{}: {stage}; waiting for {awaited}", target.plural()),
@@ -466,9 +467,6 @@ impl<P: RotationBackend> Rotations<P> {
             return;
         }
         let first = last_logged.insert(target, line.clone()).is_none();
-        if let Some(unapplied) = unapplied {
-            tracing::warn!("{unapplied}");
-        }
         if !first || in_progress {
             tracing::info!(generation = position.generation, "{line}");
         }

@@ -2,11 +2,12 @@
 
 use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, ListParams};
+use net_health::Reason;
 use serde_json::{Value, json};
 use test_harness::{ControlPlane, SMALLEST, client, eventually};
 
 use super::objects::{create, get, patch, until_field};
-use super::{ADDRESS, NETWORK, TIMEOUT, in_own_network, restart_with, until_reason};
+use super::{ADDRESS, NETWORK, TIMEOUT, in_own_network, restart_with, until_degraded};
 
 const DNS: &str = "/apis/apps/v1/namespaces/kube-system/deployments/coredns";
 const PROXY: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
@@ -56,9 +57,16 @@ async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
     create(admin, "/api/v1/nodes", json!({"metadata": metadata, "spec": spec})).await;
     restart_with(&mut plane, "addons.coreDNS.replicas=3,addons.kubeProxy.pod.nodeSelector.pool=a").await;
     until_field(admin, PROXY, "/spec/template/spec/nodeSelector", json!({"pool": "a"})).await;
-    for part in ["Node tainted is not ready", "coredns has 0 of 3 Pods ready", "untolerated taint"] {
-        until_reason(&plane, part).await;
+    until_degraded(&plane, Reason::NodesNotReady, "Node tainted is not ready").await;
+    for part in ["coredns has 0 of 3 Pods ready", "untolerated taint"] {
+        until_degraded(&plane, Reason::DNSUnavailable, part).await;
     }
+    // The tenant has caused both, so they do not hold up the operator.
+    let (code, output, errors) = plane.command(&["wait", "--timeout=50s"]).await;
+    assert!(
+        code == 0 && output.contains("but degraded") && output.contains("DNSUnavailable"),
+        "{output}{errors}"
+    );
 }
 
 /// The objects come before what they need, and after some bad ones.
@@ -108,11 +116,12 @@ async fn manifests_apply_once_per_change_and_bad_ones_block_nothing() {
     until_field(admin, "/apis/example.com/v1/pools/a", "/kind", "Pool").await;
     for part in ["split it", "line 1: this is not", "no kind Unknown", "cannot apply Secret a", "misspelled"]
     {
-        until_reason(&plane, part).await;
+        let verdict = until_degraded(&plane, Reason::ManifestFailed, part).await;
+        assert!(!format!("{verdict:?}").contains("hunter2"));
     }
-    let bootstrap = plane.instance("cluster-bootstrap-0").await;
-    println!("{}", bootstrap.reason);
-    assert!(bootstrap.ready && !bootstrap.reason.contains("hunter2"));
+    println!("{}", plane.command(&["status"]).await.1);
+    let (code, _, errors) = plane.command(&["wait", "--timeout=3s"]).await;
+    assert!(code == 3 && errors.contains("no kind Unknown"), "{errors}");
 
     patch(admin, API, json!({"data": {"host": "edited"}})).await;
     restart_with(&mut plane, "logging.level=info").await;
@@ -123,8 +132,16 @@ async fn manifests_apply_once_per_change_and_bad_ones_block_nothing() {
         &format!("{valid}---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: last}}}}"),
     );
     until_field(admin, "/api/v1/namespaces/default/configmaps/last", "/kind", "ConfigMap").await;
-    until_reason(&plane, "objects are reconciled").await;
+    plane.until_verdict("the manifests are applied", TIMEOUT, |it| it.health == "Ready").await;
     assert_eq!(get(admin, API).await["data"]["host"], "edited");
     write("network.yaml", &valid.replace("HOST", "PORT"));
     until_field(admin, API, "/data/host", plane.port().to_string()).await;
+
+    plane.stop().await;
+    let map = |index| format!("---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: many-{index}}}}}\n");
+    write("many.yaml", &(1..=400).map(map).collect::<String>());
+    plane.start();
+    let (code, _, errors) = plane.command(&["wait", "--timeout=55s"]).await;
+    assert_eq!(code, 0, "{errors}");
+    assert_eq!(get(admin, "/api/v1/namespaces/default/configmaps/many-400").await["kind"], "ConfigMap");
 }

@@ -1,11 +1,12 @@
 //! cluster-bootstrap does all its jobs in little memory, whatever a node or a tenant stores.
 
+use net_health::Reason;
 use serde_json::{Map, Value, json};
 use test_harness::{ControlPlane, SMALLEST, client, memory_mib};
 
 use super::machine::{Machine, issued};
 use super::objects::{create, get, patch, until_field};
-use super::{NETWORK, ROTATION_TIMEOUT, in_own_network, join_command, until_reason};
+use super::{NETWORK, ROTATION_TIMEOUT, in_own_network, join_command, until_degraded};
 
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
@@ -40,7 +41,7 @@ async fn many_and_large_objects_take_little_memory_and_stop_no_job() {
         create(&as_node, REQUESTS, json!({"metadata": metadata, "spec": pending["spec"]})).await;
     }
     issued(admin, &ordinary.request_serving(&[]).await).await;
-    until_reason(&plane, "(and 600 more)").await;
+    until_degraded(&plane, Reason::KubeletCertificatePending, "(and 600 more)").await;
     assert_small("certificate requests");
 
     let address = |index| json!({"type": "InternalDNS", "address": format!("a{index}")});
@@ -54,7 +55,7 @@ async fn many_and_large_objects_take_little_memory_and_stop_no_job() {
         create(admin, LEASES, json!({"metadata": metadata, "spec": lease})).await;
     }
     issued(admin, &ordinary.request_serving(&[]).await).await;
-    until_reason(&plane, "(and 121 more)").await;
+    until_degraded(&plane, Reason::NodesNotReady, "(and 121 more)").await;
     assert_small("Nodes and Leases");
 
     let rules = get(admin, ROLE).await["rules"].take();

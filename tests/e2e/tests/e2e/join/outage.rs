@@ -1,7 +1,8 @@
 //! The outage guard with the real node controller. The nodes are fakes that never send a heartbeat.
 
+use net_health::Reason;
 use serde_json::json;
-use test_harness::{ControlPlane, SMALLEST, client, eventually, with_slow_polling};
+use test_harness::{ControlPlane, SMALLEST, client, with_slow_polling};
 
 use super::objects::{create, get, until_field};
 use super::{TIMEOUT, restart_with};
@@ -21,19 +22,20 @@ async fn the_guard_holds_after_a_start_during_the_outage_and_then_ends() {
     }
     // The guard lasts longer than the node controller's grace period of 50 s.
     restart_with(&mut plane, "nodes.outageGuard=80s").await;
-    let until_status = async |expected: &str| {
-        with_slow_polling(eventually(expected, 2 * TIMEOUT, async || {
-            let text = plane.command(&["status"]).await.1;
-            if text.contains(expected) { Ok(()) } else { Err(text) }
-        }))
-        .await;
+    let until_degraded = async |reason, text: &str| {
+        with_slow_polling(plane.until_verdict(text, 2 * TIMEOUT, |it| it.is_degraded_by(reason, text))).await;
     };
-    until_status("Nodes: 2 unreachable. The outage guard keeps 2 ready").await;
-    until_status("Nodes: 2 unreachable. The outage guard is not").await;
+    for guard in ["keeps 2 ready", "is not"] {
+        let text = format!("2 nodes are unreachable; the outage guard {guard}");
+        until_degraded(Reason::NodesUnreachable, &text).await;
+        let (_, status) = plane.status_text().await;
+        assert!(status.starts_with("Degraded (NodesUnreachable)"), "{status}");
+        assert!(status.contains("Nodes: 0 of 2 ready and reachable"), "{status}");
+    }
     assert_eq!(get(admin, "/api/v1/nodes/a").await["status"]["conditions"][0]["status"], "True");
     for path in ["/api/v1/nodes/a", "/api/v1/nodes/b"] {
         until_field(admin, path, "/status/conditions/0/status", "Unknown").await;
     }
-    until_status("Node a is not ready").await;
-    until_status("Nodes: 2 unreachable").await;
+    until_degraded(Reason::NodesNotReady, "Node a is not ready").await;
+    until_degraded(Reason::NodesUnreachable, "2 nodes are unreachable").await;
 }

@@ -37,7 +37,7 @@ async fn until_all_ready(tenant: &Tenant, release: &Release<'_>, timeout: Durati
             let leads = |row: &&StatusRow| row.component == component && row.leader == Some(true);
             status.rows.iter().filter(leads).count()
         });
-        let healthy = status.code == READY && leaders == [1; 3];
+        let healthy = status.code == READY && status.verdict.health == "Ready" && leaders == [1; 3];
         if healthy { Ok(status) } else { Err((status.code, leaders, status.not_ready(), status.errors)) }
     })
     .await;
@@ -57,9 +57,11 @@ async fn check_table(tenant: &Tenant, release: &Release<'_>) {
     // On a busy machine, a Pod occasionally responds too late.
     let status = eventually("the table has a line for each, all ready", TIMEOUT, async || {
         let status = Status::run(release.name(), release.namespace(), tenant.kubeconfig(), &[]).await;
-        let (table, nodes) = status.output.split_once("\n\n").unwrap_or_default();
+        let (verdict, rest) = status.output.split_once("\n\n").unwrap_or_default();
+        let (table, problems) = rest.split_once("\n\n").unwrap_or_default();
         let healthy = (status.code, table.lines().count()) == (READY, HA_PODS + 1)
-            && nodes.contains("No agent is connected");
+            && verdict.starts_with("Ready: ")
+            && problems.contains("Notice (NoNodes)");
         if healthy { Ok(status) } else { Err((status.code, status.output)) }
     })
     .await;

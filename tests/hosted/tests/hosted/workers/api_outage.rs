@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use base_names::Component;
+use base_process::{ChildExit, Spawn, capture};
 use futures_util::future::try_join_all;
 use hosted_tests::samples::{PORT, Samples};
-use hosted_tests::{TestNodes, WORKER_TIMEOUT, Workers, with_workers};
-use net_health::NodeOutage;
-use test_harness::eventually;
+use hosted_tests::{Status, TestNodes, WORKER_TIMEOUT, Workers, with_workers};
+use net_health::{NodeOutage, Reason};
+use test_harness::{binary, eventually};
 use tokio::time::{Instant, interval};
 
 use super::workloads;
@@ -33,11 +34,22 @@ async fn workloads_serve_while_all_workers_are_cut_off() {
         ))
         .await;
         let before = readiness(workers).await;
+        until_listed(workers, 0, "Ready 2/2 Off").await;
 
         try_join_all(workers.machines.iter().map(async |it| it.cut_off_from_api().await)).await.unwrap();
         let (cut, mut checks) = (Instant::now(), interval(Duration::from_secs(15)));
         until_guarded(workers, Some(2)).await;
         println!("the guard started after {:.0?}", cut.elapsed());
+        until_listed(workers, 3, "Degraded 0/2 Off NodesUnreachable").await;
+        eventually("the status names the outage", WORKER_TIMEOUT, async || {
+            let status = Status::of(workers.plane.release, workers.tenant.kubeconfig()).await;
+            let is_degraded = status.verdict.is_degraded_by(Reason::NodesUnreachable, "keeps 2 ready");
+            if status.code == 3 && is_degraded { Ok(()) } else { Err(status.verdict) }
+        })
+        .await;
+        let wait = ["wait", "--release", workers.plane.release.name(), "--timeout=2m"];
+        let (code, text) = pilothouse(workers, &wait).await;
+        assert!(code == 0 && text.contains("but degraded. Degraded (NodesUnreachable)"), "{text}");
         workers.plane.force_delete(Component::ClusterBootstrap).await;
         workers.plane.force_delete(Component::KubeControllerManager).await;
         while checks.tick().await < cut + CUT {
@@ -46,6 +58,7 @@ async fn workloads_serve_while_all_workers_are_cut_off() {
         try_join_all(workers.machines.iter().map(async |it| it.reconnect_to_api().await)).await.unwrap();
         until_guarded(workers, None).await;
         workers.until_add_ons_ready().await;
+        until_listed(workers, 0, "Ready 2/2 Off").await;
         assert_eq!(readiness(workers).await, before);
         let codes = in_pod("cat /tmp/codes").await;
         let (all, failed) = (codes.lines().count(), codes.lines().filter(|code| *code != "200").count());
@@ -61,6 +74,7 @@ async fn workloads_serve_while_all_workers_are_cut_off() {
         })
         .await;
         println!("one dead node was not ready after {:.0?}", killed.elapsed());
+        until_listed(workers, 3, "Degraded 1/2 Off NodesNotReady").await;
     })
     .await;
 }
@@ -72,6 +86,29 @@ async fn readiness(workers: &Workers<'_>) -> String {
     let text = workers.until(&["-n=samples", "get", "nodes,pods", fields]).await;
     assert!(text.lines().all(|line| line.contains("True")), "{text}");
     text
+}
+
+/// Returns the exit code, and all output with single spaces.
+async fn pilothouse(workers: &Workers<'_>, arguments: &[&str]) -> (i32, String) {
+    let no_local_planes = tempfile::tempdir().unwrap();
+    let spawn = Spawn::new(binary("pilothouse"))
+        .arguments(arguments)
+        .arguments(["--namespace", workers.tenant.namespace()])
+        .environment("KUBECONFIG", workers.tenant.kubeconfig())
+        .environment("XDG_STATE_HOME", no_local_planes.path())
+        .allow_any_thread();
+    let captured = capture(&spawn, WORKER_TIMEOUT).await.unwrap();
+    let ChildExit::Exited(code) = captured.exit else { panic!("{captured:?}") };
+    let text = String::from_utf8([captured.stdout, captured.stderr].concat()).unwrap();
+    (code, text.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+async fn until_listed(workers: &Workers<'_>, code: i32, cells: &str) {
+    eventually(&format!("`list` shows {cells}"), WORKER_TIMEOUT, async || {
+        let listed = pilothouse(workers, &["list"]).await;
+        if listed.0 == code && listed.1.ends_with(cells) { Ok(()) } else { Err(listed) }
+    })
+    .await;
 }
 
 async fn outage(workers: &Workers<'_>) -> Result<Option<NodeOutage>, String> {

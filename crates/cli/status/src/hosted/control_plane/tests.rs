@@ -12,7 +12,7 @@ use tokio::task::LocalSet;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::InstanceStatus;
+use cli_verdict::InstanceStatus;
 
 /// A status code and a body.
 type Reply = (u16, Value);

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::*;
 use crate::fake_api_server::{against, rejection};
 
-/// Runs one round in which writes to objects named `rejected` fail. Returns the warning, and whether
+/// Runs one round in which writes to objects named `rejected` fail. Returns the error, and whether
 /// the CA bundle counts as published.
 async fn round_without(rejected: &'static str) -> (String, bool) {
     let directory = tempfile::tempdir().unwrap();

@@ -7,6 +7,15 @@ use net_health::{CertificateStatus, ReloadBehavior, Signals, StatusDocument};
 
 use super::*;
 
+fn table(instances: &[InstanceStatus], now: OffsetDateTime) -> String {
+    let status = ControlPlaneStatus {
+        replicas: instances.iter().map(|it| (it.component, 1)).collect(),
+        instances: instances.to_vec(),
+        ..ControlPlaneStatus::default()
+    };
+    super::table(&status, &Verdict::of(&status, now), now)
+}
+
 fn leading_etcd() -> StatusDocument {
     StatusDocument {
         name: "etcd-0".into(),
@@ -26,7 +35,7 @@ fn leading_etcd() -> StatusDocument {
         restarts: 0,
         wake_timeouts: 0,
         rejected_files: BTreeMap::new(),
-        signals: Signals { leader: Some(true), ..Signals::default() },
+        signals: Signals { leader: Some(true), members: Some(1), voters: Some(1), ..Signals::default() },
         certificates: vec![CertificateStatus {
             profile: "etcd-server".into(),
             not_before: OffsetDateTime::UNIX_EPOCH,
@@ -55,8 +64,8 @@ fn rows() -> [InstanceStatus; 3] {
     };
     let row = |name, component, reason| InstanceStatus::new(name, component, "Absent", reason);
     [
-        row("etcd-0", Component::Etcd, "").reported_by(leading_etcd()),
-        row("kube-apiserver-0", Component::KubeApiserver, "").reported_by(waiting),
+        row("etcd-0", Component::Etcd, "").reported_by(leading_etcd(), now()),
+        row("kube-apiserver-0", Component::KubeApiserver, "").reported_by(waiting, now()),
         row(
             "kube-controller-manager-0",
             Component::KubeControllerManager,
@@ -79,7 +88,7 @@ fn the_readme_shows_the_current_format() {
     let running = |component, leader| StatusDocument {
         component,
         reason: "ready".into(),
-        signals: Signals { leader, ..Signals::default() },
+        signals: Signals { leader, members: Some(3), voters: Some(3), ..Signals::default() },
         ..leading_etcd()
     };
     let restarted = StatusDocument {
@@ -97,7 +106,8 @@ fn the_readme_shows_the_current_format() {
         ("kube-apiserver-0", running(Component::KubeApiserver, None)),
         ("kube-scheduler-0", restarted),
     ];
-    let rows = rows.map(|(name, it)| InstanceStatus::new(name, it.component, "Absent", "").reported_by(it));
+    let rows =
+        rows.map(|(name, it)| InstanceStatus::new(name, it.component, "Absent", "").reported_by(it, now()));
     let table = table(&rows, now());
     assert!(include_str!("../../../../../README.md").contains(&table), "put this into README.md:\n{table}");
 }
@@ -112,81 +122,29 @@ fn pods_have_nodes() {
 }
 
 #[test]
-fn disabled_lease_release_is_shown() {
-    let controller = |leader, details: &[(&str, &str)]| StatusDocument {
-        component: Component::KubeScheduler,
-        reason: "the child runs".into(),
-        certificates: Vec::new(),
-        signals: Signals { leader, ..Signals::default() },
-        details: details.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
-        ..leading_etcd()
-    };
-    let row = |name: &str, leader, details: &[(&str, &str)]| {
-        InstanceStatus::new(name, Component::KubeScheduler, "Absent", "")
-            .reported_by(controller(leader, details))
-    };
-    let off = "off: the hostname is laptop, not kube-scheduler-0";
-    insta::assert_snapshot!(table(
-        &[
-            row("kube-scheduler-0", None, &[("leaseRelease", off)]),
-            row("kube-scheduler-1", Some(false), &[("leaseHolder", "laptop_1")]),
-        ],
-        now()
-    ));
-}
-
-#[test]
-fn a_pending_restart_is_shown() {
-    let waits = "to load the trust bundle etcd: no other replica is ready";
-    let mut etcd = leading_etcd();
-    etcd.details.insert("restart".to_owned(), waits.to_owned());
-    let row = InstanceStatus::new("etcd-0", Component::Etcd, "Absent", "").reported_by(etcd);
-    let table = table(&[row], now());
-    assert!(table.trim_end().ends_with(&format!("; restart pending {waits}")), "{table}");
-}
-
-#[test]
 fn what_prevents_sleep_is_shown_only_while_the_api_server_runs() {
-    let reason_in = |state, detail: &str| {
-        let details = [(HIBERNATION_DETAIL.to_owned(), detail.to_owned())].into();
+    let table_in = |state| {
+        let details = [(HIBERNATION_DETAIL.to_owned(), "a client".to_owned())].into();
         let document = StatusDocument { state, details, ..leading_etcd() };
-        reason(
-            &InstanceStatus::new("api", Component::KubeApiserver, "Absent", "").reported_by(document),
-            now(),
-        )
+        let row = InstanceStatus::new("api", Component::KubeApiserver, "Absent", "");
+        table(&[row.reported_by(document, now())], now())
     };
-    assert_eq!(reason_in(State::Running, "a client"), "serving; awake: a client");
-    assert_eq!(reason_in(State::Starting, "a client"), "serving");
+    assert!(table_in(State::Running).contains("api is awake: a client"));
+    assert!(!table_in(State::Starting).contains("awake"));
 }
 
-#[test]
-fn an_etcd_alarm_overrides_readiness() {
-    let mut etcd = leading_etcd();
-    etcd.signals.rejects_writes = true;
-    etcd.details.insert("alarm".to_owned(), "NOSPACE; the history is being compacted".to_owned());
-    etcd.last_observation = Some("an earlier observation".to_owned());
-    let row = InstanceStatus::new("etcd-0", Component::Etcd, "Absent", "").reported_by(etcd);
-    assert!(!row.ready && row.last_observation.is_none(), "{row:?}");
-    assert_eq!(row.reason, "etcd rejects writes: NOSPACE; the history is being compacted");
-}
-
-#[test]
-fn a_failed_renewal_is_shown_once_the_certificate_is_due() {
-    let mut etcd = leading_etcd();
-    etcd.certificates[0].last_failure = Some("the certificate-authority does not answer".to_owned());
-    let due = etcd.certificates[0].renew_at;
-    let row = InstanceStatus::new("etcd-0", Component::Etcd, "Absent", "").reported_by(etcd);
-    let text = "; cannot renew certificate etcd-server: the certificate-authority does not answer";
-    assert!(table(std::slice::from_ref(&row), due).trim_end().ends_with(text));
-    assert!(!table(&[row], due - time::Duration::seconds(1)).contains("renew"));
-}
-
-#[test]
-fn control_characters_are_removed() {
-    let mut row = InstanceStatus::new("etcd-0", Component::Etcd, "Waiting", "waits");
-    row.last_observation = Some("\x1b]0;title\x07 refused".into());
-    let table = table(&[row], now());
-    assert!(table.lines().count() == 2 && !table.contains(['\x1b', '\x07']), "{table:?}");
+proptest::proptest! {
+    #[test]
+    fn any_text_fits_and_has_no_control_characters(text in "([a-zä\x07\x1b\t\n]{1,30} ){0,60}") {
+        let mut row = InstanceStatus::new("etcd-0", Component::Etcd, "Waiting", &text);
+        row.last_observation = Some(format!("also {text}"));
+        row.problems.push(net_health::Problem { remedy: text.clone(), ..net_health::Problem::rejected(&text) });
+        let table = table(&[row], now());
+        proptest::prop_assert_eq!(table.lines().nth(1), Some(""));
+        for line in table.lines() {
+            proptest::prop_assert!(line.chars().count() <= TABLE_WIDTH && !line.contains(char::is_control));
+        }
+    }
 }
 
 #[test]

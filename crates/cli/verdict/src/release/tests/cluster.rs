@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::InstanceStatus;
+use crate::row::{ControlPlaneStatus, InstanceStatus};
 use base_names::Component;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::macros::datetime;
 
-use crate::hosted::rows::{Observation, rows};
+use crate::release::Observation;
 
 pub(super) const NOW: OffsetDateTime = datetime!(2026-11-23 02:00:00 UTC);
 
@@ -60,6 +60,10 @@ impl Cluster {
     }
 
     pub(super) fn rows(&self) -> Vec<InstanceStatus> {
+        self.status().instances
+    }
+
+    pub(super) fn status(&self) -> ControlPlaneStatus {
         let observation = Observation {
             pods: self.pods.values().map(|pod| serde_json::from_value::<Pod>(pod.clone()).unwrap()).collect(),
             deployments: self
@@ -78,7 +82,7 @@ impl Cluster {
                 .map(|(name, answer)| (name.clone(), answer.clone().map(Box::new)))
                 .collect(),
         };
-        rows(observation, NOW)
+        observation.status(NOW)
     }
 
     /// Returns the only row with this name.

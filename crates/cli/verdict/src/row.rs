@@ -5,19 +5,28 @@ use std::path::PathBuf;
 
 use base_names::Component;
 use net_health::{
-    ALARM_DETAIL, AuthorityInUse, BackupStatus, CertificateStatus, LAST_CRASH_DETAIL, RotationStatus,
+    AuthorityInUse, BackupStatus, CertificateStatus, LAST_CRASH_DETAIL, NodeCount, Problem, RotationStatus,
     Signals, State, StatusDocument,
 };
+use pki_certificates::{DesiredKeys, PublishedGenerations};
 use serde::Serialize;
 use time::OffsetDateTime;
 
+/// The state in the row of a workload that is rolling out.
+pub(crate) const UPDATING: &str = "Updating";
+
 /// The status of all instances of a control plane.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ControlPlaneStatus {
     /// A row for each existing or missing instance, and for each workload that is rolling out.
     pub instances: Vec<InstanceStatus>,
     /// The desired replica counts. Entries of the same component add up.
     pub replicas: Vec<(Component, usize)>,
+    /// The sequence numbers that `pilothouse rotate` has requested. A release requests its numbers
+    /// in the Pod template, which the rollout covers.
+    pub requested: DesiredKeys,
+    /// The problems that belong to no instance.
+    pub problems: Vec<Problem>,
 }
 
 impl ControlPlaneStatus {
@@ -30,6 +39,38 @@ impl ControlPlaneStatus {
     #[must_use]
     pub fn desired(&self, component: Component) -> usize {
         self.replicas.iter().filter(|(it, _)| *it == component).map(|(_, count)| count).sum()
+    }
+
+    /// Returns the sequence number that the admin kubeconfig should have.
+    #[must_use]
+    pub fn admin_number(&self) -> u64 {
+        let authorities = self.of(Component::CertificateAuthority);
+        authorities.filter_map(InstanceStatus::admin_number).fold(self.requested.admin_kubeconfig, u64::max)
+    }
+
+    /// Returns the number of nodes, and how many of them are ready and reachable.
+    #[must_use]
+    pub fn nodes(&self) -> Option<NodeCount> {
+        self.instances.iter().find_map(|it| it.reachable_nodes)
+    }
+
+    /// Returns whether the control plane has a workload for a component, even one without replicas.
+    pub(crate) fn has(&self, component: Component) -> bool {
+        self.replicas.iter().any(|(it, _)| *it == component)
+    }
+
+    pub(crate) fn ready(&self, component: Component) -> usize {
+        self.of(component).filter(|it| it.ready).count()
+    }
+
+    pub(crate) fn is_asleep(&self) -> bool {
+        let mut servers = self.of(Component::KubeApiserver).peekable();
+        servers.peek().is_some() && servers.all(|it| it.is_in(State::Asleep))
+    }
+
+    /// Returns the number of connected konnectivity agents. Every agent connects to every server.
+    pub(crate) fn agents(&self) -> Option<u32> {
+        self.instances.iter().filter_map(|it| it.signals.agents).max()
     }
 }
 
@@ -73,9 +114,15 @@ pub struct InstanceStatus {
     pub node: Option<String>,
     /// The instance's certificates.
     pub certificates: Vec<CertificateStatus>,
-    /// The problems of certificate and key files that the instance does not use.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub rejected_files: Vec<String>,
+    /// What the instance reports. The verdict lists these.
+    #[serde(skip)]
+    pub problems: Vec<Problem>,
+    /// Whether the Pod is terminating, or has other images or settings than its workload's template.
+    #[serde(skip)]
+    pub superseded: bool,
+    /// The nodes of the hosted cluster. Only cluster-bootstrap reports them.
+    #[serde(skip)]
+    pub reachable_nodes: Option<NodeCount>,
     /// The generation in use of each shared key set.
     pub key_generations: BTreeMap<String, u64>,
     /// The versions in use of each CA.
@@ -119,7 +166,9 @@ impl InstanceStatus {
             data_directory: None,
             node: None,
             certificates: Vec::new(),
-            rejected_files: Vec::new(),
+            problems: Vec::new(),
+            superseded: false,
+            reachable_nodes: None,
             key_generations: BTreeMap::new(),
             authorities: BTreeMap::new(),
             rotations: Vec::new(),
@@ -133,16 +182,34 @@ impl InstanceStatus {
     /// the crash.
     #[must_use]
     pub fn unexplained_crash(&self) -> Option<&str> {
-        let is_starting = [State::Waiting, State::Starting].iter().any(|it| it.to_string() == self.state);
+        let is_starting = [State::Waiting, State::Starting].into_iter().any(|it| self.is_in(it));
         self.details
             .get(LAST_CRASH_DETAIL)
             .map(String::as_str)
             .filter(|_| self.signals.crashed && is_starting)
     }
 
+    /// Returns the reason with all that is known about its cause.
+    pub(crate) fn explanation(&self) -> String {
+        let seen = self.last_observation.as_ref().filter(|seen| !self.ready && **seen != self.reason);
+        let seen = seen.map(|seen| format!(" (last seen: {seen})")).unwrap_or_default();
+        let crash = self.unexplained_crash().map(|it| format!("; last crash: {it}")).unwrap_or_default();
+        format!("{}{seen}{crash}", self.reason)
+    }
+
+    pub(crate) fn is_in(&self, state: State) -> bool {
+        self.state == state.to_string()
+    }
+
+    pub(crate) fn admin_number(&self) -> Option<u64> {
+        self.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG).copied()
+    }
+
     /// Overwrites the row's fields with those from the supervisor's status document.
     #[must_use]
-    pub fn reported_by(self, document: StatusDocument) -> Self {
+    pub fn reported_by(self, document: StatusDocument, now: OffsetDateTime) -> Self {
+        let problems = document.all_problems(now);
+        let reachable_nodes = document.reachable_nodes();
         let reason = if document.ready || document.not_ready_reason.is_empty() {
             document.reason
         } else {
@@ -159,7 +226,8 @@ impl InstanceStatus {
             supervisor_pid: Some(document.supervisor_pid),
             restarts: document.restarts,
             certificates: document.certificates,
-            rejected_files: document.rejected_files.into_values().collect(),
+            problems,
+            reachable_nodes,
             key_generations: document.key_generations,
             authorities: document.authorities,
             rotations: document.rotations,
@@ -172,8 +240,6 @@ impl InstanceStatus {
             return reported;
         }
         // Readiness probes check only reads. The observation of an earlier wait is unrelated.
-        let alarm = reported.details.get(ALARM_DETAIL).map_or("an alarm is raised", String::as_str);
-        let reason = format!("etcd rejects writes: {alarm}");
-        Self { ready: false, reason, last_observation: None, ..reported }
+        Self { ready: false, reason: "etcd rejects writes".to_owned(), last_observation: None, ..reported }
     }
 }

@@ -2,4 +2,5 @@
 
 mod cluster;
 mod pods;
+mod rollouts;
 mod workloads;

@@ -15,24 +15,29 @@ use time::OffsetDateTime;
 pub use self::fields::main_container;
 use self::fields::{component_of, health_port, name_of};
 use self::workload::Workload;
-use crate::InstanceStatus;
+use crate::row::{ControlPlaneStatus, InstanceStatus};
 
-pub(crate) use self::pod::Answer;
+pub use self::pod::Answer;
 
 /// The objects that have the release's label, including those from other charts.
 #[derive(Debug, Default)]
-pub(crate) struct Observation {
-    pub(crate) pods: Vec<Pod>,
-    pub(crate) deployments: Vec<Deployment>,
-    pub(crate) stateful_sets: Vec<StatefulSet>,
+pub struct Observation {
+    /// List the Pods last. Ready Pods from before a rollout would hide that it has begun.
+    pub pods: Vec<Pod>,
+    /// The Deployments.
+    pub deployments: Vec<Deployment>,
+    /// The StatefulSets.
+    pub stateful_sets: Vec<StatefulSet>,
     /// The results of the status requests, by Pod name.
-    pub(crate) answers: BTreeMap<String, Answer>,
+    pub answers: BTreeMap<String, Answer>,
 }
 
 impl Observation {
-    /// Returns the desired replica count of each workload.
-    pub(crate) fn replicas(&self) -> Vec<(Component, usize)> {
-        self.workloads().map(|it| (it.component, it.desired())).collect()
+    /// Returns the status. It has no instances if the release does not exist.
+    #[must_use]
+    pub fn status(self, now: OffsetDateTime) -> ControlPlaneStatus {
+        let replicas = self.workloads().map(|it| (it.component, it.desired())).collect();
+        ControlPlaneStatus { instances: rows(self, now), replicas, ..ControlPlaneStatus::default() }
     }
 
     fn workloads(&self) -> impl Iterator<Item = Workload> {
@@ -42,7 +47,7 @@ impl Observation {
 }
 
 /// Returns a row for each Pod, each missing Pod and each rollout, in the components' startup order.
-pub(crate) fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
+fn rows(observation: Observation, now: OffsetDateTime) -> Vec<InstanceStatus> {
     let workloads: Vec<Workload> = observation.workloads().collect();
     let Observation { mut pods, mut answers, .. } = observation;
     flag_unresponsive_nodes(&pods, &mut answers);
@@ -58,7 +63,11 @@ pub(crate) fn rows(observation: Observation, now: OffsetDateTime) -> Vec<Instanc
             // An evicted Pod stays in the API, but is irrelevant once it has been replaced.
             if !pod::is_finished(pod) || alive < desired {
                 let answer = answers.remove(name_of(&pod.metadata));
-                rows.push(pod::row(pod, component, answer, now));
+                let is_current = pod::is_alive(pod) && workloads.iter().any(|it| it.has_template_of(pod));
+                rows.push(InstanceStatus {
+                    superseded: !is_current,
+                    ..pod::row(pod, component, answer, now)
+                });
             }
         }
         // The supervisor that drives a rollout reports its progress.
@@ -92,12 +101,15 @@ fn flag_unresponsive_nodes(pods: &[Pod], answers: &mut BTreeMap<String, Answer>)
 }
 
 /// Returns the health port of a Pod if its supervisor is running.
-pub(crate) fn status_port(pod: &Pod) -> Option<u16> {
+#[must_use]
+pub fn status_port(pod: &Pod) -> Option<u16> {
     component_of_pod(pod)?;
     pod::is_running(pod).then(|| health_port(main_container(pod.spec.as_ref()?)?)).flatten()
 }
 
-pub(crate) fn component_of_pod(pod: &Pod) -> Option<Component> {
+/// Returns the component that a Pod runs, if it runs one.
+#[must_use]
+pub fn component_of_pod(pod: &Pod) -> Option<Component> {
     component_of(&pod.metadata, pod.spec.as_ref()?)
 }
 

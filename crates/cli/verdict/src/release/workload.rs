@@ -2,12 +2,12 @@
 
 use base_names::Component;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::fields::{component_of, name_of};
 use super::pod;
-use crate::InstanceStatus;
+use crate::row::{InstanceStatus, UPDATING};
 
 /// Limits the rows of a StatefulSet, whose owner can set any replica count.
 const MAX_MISSING: usize = 100;
@@ -18,6 +18,7 @@ pub(super) struct Workload {
     pub(super) component: Component,
     name: String,
     kind: Kind,
+    template: PodTemplateSpec,
     desired: i32,
     /// The number of Pods that the controller counts.
     pods: i32,
@@ -53,6 +54,7 @@ impl Workload {
             component: component_of(&deployment.metadata, spec.template.spec.as_ref()?)?,
             name: name_of(&deployment.metadata).to_owned(),
             kind: Kind::Deployment,
+            template: spec.template.clone(),
             desired: spec.replicas.unwrap_or(1),
             pods: status.replicas.unwrap_or(0),
             updated: status.updated_replicas.unwrap_or(0),
@@ -68,6 +70,7 @@ impl Workload {
         Some(Self {
             component: component_of(&set.metadata, spec.template.spec.as_ref()?)?,
             name: name_of(&set.metadata).to_owned(),
+            template: spec.template.clone(),
             kind: Kind::StatefulSet {
                 first: spec.ordinals.as_ref().and_then(|ordinals| ordinals.start).unwrap_or(0),
             },
@@ -82,6 +85,19 @@ impl Workload {
     /// The desired number of Pods.
     pub(super) fn desired(&self) -> usize {
         usize::try_from(self.desired).unwrap_or(0)
+    }
+
+    /// Returns whether a Pod has the template's images and settings. A comparison of revisions would
+    /// need permission to list `ReplicaSets`, and would lag behind the controller.
+    pub(super) fn has_template_of(&self, pod: &Pod) -> bool {
+        let is_in_pod = |wanted: &Container| {
+            containers(pod.spec.as_ref())
+                .any(|it| it.name == wanted.name && it.image == wanted.image && it.args == wanted.args)
+        };
+        let mut annotations = self.template.metadata.iter().flat_map(|it| it.annotations.iter().flatten());
+        let found = |key| pod.metadata.annotations.as_ref()?.get(key);
+        containers(self.template.spec.as_ref()).all(is_in_pod)
+            && annotations.all(|(key, value)| found(key) == Some(value))
     }
 
     /// Returns the rows for missing Pods and for a rollout. `progress` comes from the supervisor that
@@ -137,7 +153,7 @@ impl Workload {
             return None;
         };
         let reason = self.blocked_by.iter().fold(reason, |reason, blocked_by| reason + "; " + blocked_by);
-        Some(InstanceStatus::new(&self.name, self.component, "Updating", reason))
+        Some(InstanceStatus::new(&self.name, self.component, UPDATING, reason))
     }
 
     fn hint(&self) -> String {
@@ -147,6 +163,10 @@ impl Workload {
         };
         self.blocked_by.clone().unwrap_or_else(|| format!("see `kubectl describe {kind} {}`", self.name))
     }
+}
+
+fn containers(spec: Option<&PodSpec>) -> impl Iterator<Item = &Container> {
+    spec.into_iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers))
 }
 
 fn is_observed(metadata: &ObjectMeta, observed: Option<i64>) -> bool {

@@ -8,11 +8,11 @@ use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use net_health::StatusDocument;
 use time::{Duration, OffsetDateTime};
 
-use super::container::{PodState, describe_exit, in_an_init_container, in_its_container};
+use super::container::{PodState, describe_exit, in_an_init_container, in_its_container, rejection};
 use super::fields::{
     condition, health_port, main_container, main_status, name_of, node, since, status, timestamp,
 };
-use crate::InstanceStatus;
+use crate::row::InstanceStatus;
 
 /// How long a Pod may outlast its grace period. A kubelet confirms a termination within seconds.
 const DELETION_MARGIN: Duration = Duration::seconds(30);
@@ -37,8 +37,10 @@ pub(super) fn row(
         supervisor_restarts: main_status(pod).map_or(0, |status| status.restart_count.max(0).cast_unsigned()),
         ..InstanceStatus::new(name_of(&pod.metadata), component, state, reason)
     };
-    let Some(document) = document else { return known };
-    let reported = known.reported_by(*document);
+    let Some(document) = document else {
+        return InstanceStatus { problems: rejection(pod, component).into_iter().collect(), ..known };
+    };
+    let reported = known.reported_by(*document, now);
     match unready_reason(pod, component, now) {
         // The observation of an earlier wait is unrelated to this reason.
         Some(unready_reason) if reported.ready => {
@@ -174,4 +176,4 @@ fn data_directory(pod: &Pod) -> Option<&str> {
 }
 
 /// A Pod's status document, or the text that its row shows instead.
-pub(crate) type Answer = Result<Box<StatusDocument>, String>;
+pub type Answer = Result<Box<StatusDocument>, String>;

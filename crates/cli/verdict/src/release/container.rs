@@ -1,9 +1,32 @@
 //! Explains why a Pod's containers are not running, from their Kubernetes status.
 
+use base_names::Component;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
+use net_health::Problem;
 use time::OffsetDateTime;
 
 use super::fields::{condition, main_status, name_of, node, since, timestamp};
+
+/// `EX_CONFIG`, with which a Pilothouse process rejects its settings.
+const EXIT_CODE_CONFIG: i32 = 78;
+
+/// Returns the problem of a Pod whose process has last exited because of its settings.
+pub(super) fn rejection(pod: &Pod, component: Component) -> Option<Problem> {
+    // A container that runs again reports for itself.
+    let status = main_status(pod).filter(|it| it.state.as_ref().is_none_or(|it| it.running.is_none()))?;
+    let exit =
+        [&status.state, &status.last_state].into_iter().flatten().find_map(|it| it.terminated.as_ref());
+    let exit = exit.filter(|exit| exit.exit_code == EXIT_CODE_CONFIG)?;
+    let line = last_line(exit).unwrap_or("the settings are invalid; see the Pod's log");
+    // Without the program's name, the same mistake in several components is one problem.
+    let prefix = format!("{}: ", component.supervisor());
+    Some(Problem::rejected(line.strip_prefix(&prefix).unwrap_or(line)))
+}
+
+/// The termination message can be a log, so only its last line is used.
+fn last_line(terminated: &ContainerStateTerminated) -> Option<&str> {
+    terminated.message.as_deref()?.trim_end().lines().next_back()
+}
 
 pub(super) fn in_an_init_container(pod: &Pod) -> Option<PodState> {
     let status = pod.status.as_ref()?;
@@ -68,15 +91,14 @@ fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<Pod
     Some(PodState::new(word, text, since))
 }
 
-/// Describes a container's exit. The termination message can be a log, so only its last line is used.
+/// Describes a container's exit.
 pub(super) fn describe_exit(terminated: &ContainerStateTerminated) -> String {
     let how = match terminated.signal {
         Some(signal) if signal != 0 => format!("was killed by signal {signal}"),
         _ => format!("exited with code {}", terminated.exit_code),
     };
     let why = terminated.reason.as_deref().filter(|reason| !matches!(*reason, "Error" | "Completed"));
-    let last_line = terminated.message.as_deref().and_then(|message| message.trim_end().lines().next_back());
-    [why, last_line].into_iter().flatten().fold(how, |text, more| text + ": " + more)
+    [why, last_line(terminated)].into_iter().flatten().fold(how, |text, more| text + ": " + more)
 }
 
 /// A Pod's state according to Kubernetes.

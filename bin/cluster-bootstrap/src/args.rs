@@ -1,0 +1,39 @@
+//! The one-shot subcommand of cluster-bootstrap.
+
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Subcommand;
+use net_health::HealthClient;
+use net_management_api::ManagementAccess;
+use supervisor_runtime::{ExtraCommand, FatalError};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Wait until a release in this Pod's namespace is healthy, and print its status, for `helm test`
+    CheckRelease {
+        /// Name of the release
+        release: String,
+        /// Time after which the command exits with 1
+        #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = humantime::parse_duration)]
+        timeout: Duration,
+        /// Directory with the Pod's token, ca.crt and namespace
+        #[arg(long, value_name = "DIR", default_value = "/var/run/secrets/kubernetes.io/serviceaccount")]
+        credentials: PathBuf,
+    },
+}
+
+impl ExtraCommand for Command {
+    async fn execute(self) -> Result<u8, FatalError> {
+        let Self::CheckRelease { release, timeout, credentials } = self;
+        let api = ManagementAccess { url: None, credentials }.connect()?;
+        let health = HealthClient::new(REQUEST_TIMEOUT)?;
+        let result = cli_verdict::check_release(&api, &health, &release, timeout).await;
+        let (Ok(text) | Err(text)) = &result;
+        std::io::stdout().write_all(text.as_bytes())?;
+        Ok(u8::from(result.is_err()))
+    }
+}

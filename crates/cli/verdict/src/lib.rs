@@ -1,0 +1,16 @@
+//! The health of a control plane: a row for each instance, and one [`Verdict`] for all (ADR 71).
+//!
+//! `cli-status` collects the rows of a release from outside its cluster, [`check_release`] from inside,
+//! and `cli-local` those of a local control plane.
+
+mod helm_test;
+mod release;
+mod row;
+mod table;
+mod verdict;
+
+pub use helm_test::check_release;
+pub use release::{Answer, Observation, component_of_pod, main_container, status_port};
+pub use row::{ControlPlaneStatus, InstanceStatus};
+pub use table::{problem_list, table};
+pub use verdict::{Condition, ConditionType, Finding, Health, Report, Verdict};
