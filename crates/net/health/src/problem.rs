@@ -121,7 +121,7 @@ pub enum Reason {
     EtcdMembersChanging,
     /// A child has to restart to load new certificates, keys or a memory limit.
     RestartPending,
-    /// Manifests or add-ons are being applied or checked.
+    /// Manifests, add-ons or routes are being applied or checked.
     ApplyingObjects,
     /// The revocation of a kubeconfig is not applied or backed up yet.
     RevocationPending,

@@ -118,8 +118,8 @@ fn ready_instances_are_not_enough_awake_or_asleep() {
         (
             EtcdBackup,
             |it| {
-                it.backup =;
-                    Some(BackupStatus { verification_failure: Some("a".into()), ..Default::default() })
+                it.backup =
+                    Some(BackupStatus { verification_failure: Some("a".into()), ..Default::default() });
             },
             "Degraded BackupDamaged",
         ),

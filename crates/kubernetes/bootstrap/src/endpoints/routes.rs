@@ -43,8 +43,13 @@ pub(crate) async fn check_routes(config: &Config, bundle: &Path, registry: &Stat
             ([before, *last] == [Responder::Other; 2]).then(|| address.to_string())
         });
         let taken: Vec<_> = join_all(checks).await.into_iter().flatten().collect();
-        let message = (!taken.is_empty()).then(|| format!("another server responds at {}", taken.join(", ")));
-        checks::ROUTES.report(registry, &message.unwrap_or_default());
+        if !taken.is_empty() {
+            checks::ROUTES.report(registry, &format!("another server responds at {}", taken.join(", ")));
+        } else if routes.iter().any(|(_, last)| *last == Responder::Other) {
+            checks::ROUTES.pending(registry, "waiting for the router to load the routes");
+        } else {
+            checks::ROUTES.report(registry, "");
+        }
         // Each further handshake would keep the API servers awake.
         routes.retain(|(_, last)| !(config.hibernates() && *last == Responder::Own));
         sleep(INTERVAL).await;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use cli_verdict::InstanceStatus;
 use http::StatusCode;
 use net_http::{Limits, Request, respond, serve};
 use serde_json::{Value, json};
@@ -12,7 +13,6 @@ use tokio::task::LocalSet;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use cli_verdict::InstanceStatus;
 
 /// A status code and a body.
 type Reply = (u16, Value);
