@@ -21,10 +21,11 @@ pub(super) fn of_instance(
     now: OffsetDateTime,
 ) -> Vec<Problem> {
     let mut problems = instance.problems.clone();
-    for problem in problems.iter_mut().filter(|it| it.on_wait == OnWait::Fail) {
-        // After a rollback, the Pod with the rejected values is about to go. In contrast, only an
-        // outdated Pod can report that its update is blocked.
-        if instance.superseded && problem.reason != Reason::UpdateBlocked {
+    // After a rollback, the Pod with the rejected values is about to go. In contrast, etcd's leader
+    // judges the new template before it replaces a Pod, so its own Pod is always outdated.
+    let drives_rollout = instance.component == Component::Etcd && instance.ready;
+    if instance.superseded && !drives_rollout {
+        for problem in problems.iter_mut().filter(|it| it.on_wait == OnWait::Fail) {
             problem.on_wait = OnWait::Wait;
         }
     }

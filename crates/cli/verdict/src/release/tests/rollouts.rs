@@ -87,10 +87,12 @@ fn a_rejection_fails_a_wait_only_while_a_current_pod_has_it() {
 }
 
 #[test]
-fn a_blocked_update_fails_a_wait_although_its_pod_is_outdated() {
-    let mut cluster = upgrading();
-    cluster.stateful_sets[0]["spec"]["template"]["spec"]["containers"][1]["args"] = json!(["new"]);
-    let blocked = Problem::new(Reason::UpdateBlocked, "the only copy", "");
-    cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap().problems.push(blocked.clone());
-    assert_eq!(verdict(&cluster).cause().unwrap().problem, blocked);
+fn an_update_that_etcd_does_not_start_fails_a_wait_although_its_pod_is_outdated() {
+    for reason in [Reason::UpdateBlocked, Reason::ChangeRejected] {
+        let mut cluster = upgrading();
+        cluster.stateful_sets[0]["spec"]["template"]["spec"]["containers"][1]["args"] = json!(["new"]);
+        let problem = Problem::new(reason, "the update is not safe", "");
+        cluster.answers.get_mut("demo-etcd-0").unwrap().as_mut().unwrap().problems.push(problem.clone());
+        assert_eq!(verdict(&cluster).cause().unwrap().problem, problem);
+    }
 }
