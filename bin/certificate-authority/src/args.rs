@@ -67,6 +67,7 @@ pub(crate) fn settings(config: &Config) -> Result<ServerSettings, RuntimeError> 
                 .map(|it| it.host.clone())
                 .collect(),
         },
+        node_hosts: tokio::sync::watch::channel(Vec::new()).1,
         lifetimes: Lifetimes(authority.lifetimes.iter().map(|(profile, time)| (*profile, time.0)).collect()),
         rotation: RotationSettings {
             desired: DesiredKeys {

@@ -67,10 +67,10 @@ async fn check_and_serve(
     let Some(record) = SettingsOwner::new(config)? else {
         return Ok(serve(settings, registry.clone(), stop.clone()).await?);
     };
-    let Some(hosts) = stop.run_until_cancelled(record.until_accepted(config, registry)).await else {
+    if stop.run_until_cancelled(record.until_accepted(config, registry)).await.is_none() {
         return Ok(());
-    };
-    settings.naming.extra_names.extend(hosts);
+    }
+    settings.node_hosts = record.node_hosts();
     tokio::select! {
         served = serve(settings, registry.clone(), stop.clone()) => Ok(served?),
         never = record.maintain() => match never {},

@@ -15,7 +15,7 @@
   {{- include "pilothouse.storedDataErrors" (dict "root" $ "recorded" .) }}
 {{- end }}
 {{- with $record.nodes }}
-  {{- include "pilothouse.nodeChangeErrors" (dict "root" $ "recorded" .) }}
+  {{- include "pilothouse.nodeChangeErrors" (dict "root" $ "recorded" . "running" $running) }}
 {{- end }}
 {{- include "pilothouse.clusterNameErrors" (dict "root" . "recorded" $record.cloudClusterName) }}
 {{- end }}
@@ -256,7 +256,7 @@
 {{- end -}}
 {{- end }}
 
-{{/* Argument: dict with root and recorded, which is the part `nodes` of the settings record. */}}
+{{/* Argument: dict with root, running and recorded, which is the part `nodes` of the settings record. */}}
 {{- define "pilothouse.nodeChangeErrors" -}}
 {{- $network := .root.Values.network -}}
 {{- if ne $network.dnsDomain .recorded.dnsDomain -}}
@@ -276,9 +276,9 @@
   {{- end -}}
 {{- end -}}
 {{- range $address := .recorded.addresses -}}
-  {{- if not (include "pilothouse.servesAddress" (dict "root" $.root "address" $address)) }}
+  {{- if not (include "pilothouse.servesAddress" (dict "root" $.root "running" $.running "address" $address)) }}
 - >-
-  Nodes reach the API at {{ $address }}, which these values do not serve. Keep that address in
+  Nodes reach the API at {{ $address }}, which these values do not serve. Append that address to
   apiServer.externalAddresses, or keep its load balancer, until the nodes have moved. See "Change the address" in
   docs/how-to/expose-the-api.md.
   {{- end -}}
@@ -298,17 +298,22 @@
 {{ toJson $addresses }}
 {{- end }}
 
-{{/* "true" if the values still lead a HOST:PORT to the API servers. Argument: dict with root and address. */}}
+{{/* "true" if the values still lead a HOST:PORT to the API servers.
+     Argument: dict with root, running and address. */}}
 {{- define "pilothouse.servesAddress" -}}
 {{- $api := .root.Values.apiServer -}}
 {{- $port := printf ":%d" (int $api.service.port) -}}
 {{- $served := include "pilothouse.externalAddresses" .root | fromYamlArray -}}
 {{- $served = append $served .root.Values.nodes.joinAddress -}}
 {{- $served = append $served (print (include "pilothouse.host" (list .root "kube-apiserver")) $port) -}}
+{{- $host := include "pilothouse.externalHost" .address -}}
+{{- /* Any address that no value names came from the load balancer. Even if the load balancer has lost
+       it or does not exist now, these values are not the cause. */ -}}
+{{- $configured := dig "cluster-bootstrap" "advertise" "reservedNames" list .running | join " " | lower | splitList " " -}}
 {{- if and (eq $api.service.type "LoadBalancer") (hasSuffix $port .address) -}}
   {{- $served = concat $served (include "pilothouse.loadBalancerAddresses" .root | fromJsonArray) -}}
+  {{- if not (has $host $configured) }}{{ $served = append $served .address }}{{ end -}}
 {{- end -}}
-{{- $host := include "pilothouse.externalHost" .address -}}
 {{- $names := list $host (regexReplaceAll `^[^.]*` $host "*") -}}
 {{- $isServed := has .address (join " " $served | lower | splitList " ") -}}
 {{- /* A name in certSANs has no route. */ -}}

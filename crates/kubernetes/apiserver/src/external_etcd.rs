@@ -11,6 +11,7 @@ use base_names::files;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use etcd_client::{Client, Compare, CompareOp, GetOptions, KvClient, Txn, TxnOp};
 use futures_util::future::join_all;
+use net_health::StatusRegistry;
 use net_tls::etcd_client;
 use pki_certificates::PublishedGenerations;
 use supervisor_config::process::Location;
@@ -63,6 +64,7 @@ pub(crate) struct ExternalEtcd {
     /// A copy of the final record, so that the container can restart while the management API is down.
     copy: Store<Claim>,
     published: PathBuf,
+    registry: StatusRegistry,
     /// The ID of this control plane, once the checks have passed.
     owner: RefCell<Option<String>>,
 }
@@ -74,7 +76,14 @@ impl ExternalEtcd {
             other => other.and_then(Location::path).map(Store::file),
         };
         let copy = Store::file(context.paths.runtime_directory().join("cluster-record"));
-        Ok(Self { etcd, record, copy, published: context.published.clone(), owner: RefCell::default() })
+        Ok(Self {
+            etcd,
+            record,
+            copy,
+            published: context.published.clone(),
+            registry: context.registry.clone(),
+            owner: RefCell::default(),
+        })
     }
 
     pub(crate) async fn until_usable(&self, progress: &dyn Progress) -> EtcdCluster {
@@ -187,8 +196,14 @@ impl Condition for &ExternalEtcd {
     }
 
     async fn check(&mut self) -> CheckResult<EtcdCluster> {
+        let result = Box::pin(self.advance()).await;
+        let rejection = match &result {
+            Err(Problem::Conflict(conflict)) => Some(net_health::Problem::rejected(&conflict.to_string())),
+            _ => None,
+        };
+        self.registry.problem("externalEtcd", rejection);
         // Remedies come first, because the errors of several members can be long.
-        CheckResult::NotYet(match Box::pin(self.advance()).await {
+        CheckResult::NotYet(match result {
             Ok(Some(cluster)) => return CheckResult::Met(cluster),
             Ok(None) => "claiming the prefix".to_owned(),
             Err(Problem::Etcd(why)) if why.contains("permission denied") => format!(

@@ -3,7 +3,7 @@
 
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use base_names::Component;
 use base_telemetry::error_chain;
@@ -90,7 +90,7 @@ impl RecordedApiServer {
 
     fn check_record(&self, recorded: &RecordedSettings) -> Result<(), NotAccepted> {
         let Context { config, child, .. } = &self.context;
-        Ok(recorded.check(Component::KubeApiserver, config, &child.extra_arguments)?)
+        Ok(recorded.check(Component::KubeApiserver, config, &child.extra_arguments, SystemTime::now())?)
     }
 
     /// Returns the first subnet of the default `ServiceCIDR`, or `None` in a new cluster.
@@ -105,7 +105,8 @@ impl RecordedApiServer {
         // An old replica that restarts during a rollout must not undo what a new one has recorded.
         let update = |stored: Option<RecordedSettings>| {
             let stored = stored.filter(|recorded| self.check_record(recorded).is_ok())?;
-            let updated = RecordedSettings { api_server: Some(self.own.clone()), ..stored.clone() };
+            let mut updated = stored.clone();
+            updated.record_api_server(self.own.clone(), SystemTime::now());
             (updated != stored).then_some(updated)
         };
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);

@@ -16,14 +16,14 @@ pub(crate) async fn while_awake<T>(
     registry: &StatusRegistry,
     published: &Path,
     bundle: &Path,
-    is_revoking: impl Fn() -> bool,
+    has_change: impl Fn() -> bool,
     work: impl AsyncFn() -> T,
 ) -> Infallible {
     let has_work = || {
         let read = |path: &Path| std::fs::read(path).unwrap_or_default();
         let generations = PublishedGenerations::parse(&read(&published.join(files::GENERATIONS)));
         let authorities = bundle_fingerprints(&read(bundle)).unwrap_or_default();
-        is_revoking() || is_awaited(&registry.document(), &generations, &authorities)
+        has_change() || is_awaited(&registry.document(), &generations, &authorities)
     };
     loop {
         let why = tokio::select! {

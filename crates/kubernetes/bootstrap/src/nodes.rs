@@ -6,7 +6,7 @@
 mod addon_health;
 mod cluster_api;
 mod kubeadm;
-mod manifests;
+pub(crate) mod manifests;
 mod monitor;
 mod node;
 mod objects;
@@ -37,7 +37,7 @@ pub(crate) fn report_pending(support: &NodeSupport) {
 }
 
 /// Runs forever. The future can be dropped at any time.
-pub(crate) async fn run(support: &NodeSupport) {
+pub(crate) async fn run(support: &NodeSupport, manifest_files: &manifests::ReadFiles) {
     let shared = Shared::default();
     let loops = async {
         // Leave a starting API server to the objects that the control plane itself needs.
@@ -47,7 +47,7 @@ pub(crate) async fn run(support: &NodeSupport) {
         tokio::join!(
             support.maintain_objects(&shared),
             Box::pin(cluster_api::run(support, &shared)),
-            Box::pin(manifests::run(support, &shared)),
+            Box::pin(manifests::run(support, &shared, manifest_files)),
             NodeMonitor::new(support, &shared).run()
         );
     };

@@ -19,6 +19,7 @@ use crate::endpoints::routes::check_routes;
 use crate::endpoints::source::{EndpointService, EndpointSource};
 use crate::hibernation::while_awake;
 use crate::node_inputs::Network;
+use crate::nodes::manifests::ReadFiles;
 use crate::nodes::support::{NodeSupport, VersionSource};
 use crate::reconcile::Reconciler;
 use crate::reencryption::Reencryptor;
@@ -84,24 +85,25 @@ impl Service for ClusterBootstrap {
                 );
         let bindings = ClientBindings::new(&nodes);
         crate::nodes::report_pending(&nodes);
+        let manifest_files = ReadFiles::default();
         let work = async || {
             tokio::join!(
                 reconcile_forever(&reconciler, &source, &context),
                 reencryptor.run(),
                 Box::pin(bindings.run()),
                 check_routes(config, &nodes.identity.authority, &context.registry),
-                crate::nodes::run(&nodes),
+                crate::nodes::run(&nodes, &manifest_files),
             )
         };
         let hibernation = Hibernation::new(&context)?;
         let bundle = context.paths.trust(Authority::Cluster);
-        let is_revoking = || bindings.is_pending();
+        let has_change = || bindings.is_pending() || manifest_files.have_changed(&config.manifests);
         let keep = Box::pin(while_awake(
             &hibernation,
             &context.registry,
             &context.published,
             &bundle,
-            is_revoking,
+            has_change,
             work,
         ));
         let _stopped = stop.run_until_cancelled(async { tokio::join!(keep, bindings.watch_secrets()) }).await;

@@ -123,7 +123,7 @@ pub(crate) async fn serve_release(
     let resync = [Profile::Administrator, Profile::MetricsClient]
         .into_iter()
         .fold(RESYNC_INTERVAL, |resync, profile| resync.min(lifetimes.of(profile) / 12));
-    let ca = Rc::new(Signer::new(Rc::clone(&keys), naming, lifetimes));
+    let ca = Rc::new(Signer::new(Rc::clone(&keys), naming, lifetimes).with_node_hosts(settings.node_hosts));
     ca.set_discovered_names(discovered.clone());
     ca.set_discovered_konnectivity_names(for_agents);
     release.addresses.set_load_balancer(discovered);

@@ -75,7 +75,10 @@ async fn serve_directories(
         service_subnets: settings.naming.service_subnets.clone(),
         version_record: version_record.clone().map_or(VersionRecord::Unknown, VersionRecord::File),
     };
-    let ca = Rc::new(Signer::new(Rc::clone(&keys), settings.naming, settings.lifetimes));
+    let ca = Rc::new(
+        Signer::new(Rc::clone(&keys), settings.naming, settings.lifetimes)
+            .with_node_hosts(settings.node_hosts),
+    );
     let own_names = own_names(settings.listen_address);
     let (instance, now) = (&settings.instance, OffsetDateTime::now_utc());
     let cert = ServingCertificate::new(Rc::clone(&ca), instance, own_names, registry.clone(), now)?;

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use base_names::ReleaseObjects;
 use net_management_api::ManagementAccess;
 use pki_authn::TokenVerification;
-use pki_certificates::NamingSettings;
+use pki_certificates::{NamingSettings, SubjectAltName};
+use tokio::sync::watch;
 
 use crate::in_cluster::addresses::ExternalAddress;
 use crate::in_cluster::import::KeySource;
@@ -56,6 +57,8 @@ pub struct ServerSettings {
     pub listen_address: SocketAddr,
     /// The names in API server certificates.
     pub naming: NamingSettings,
+    /// The hosts at which nodes reach the API servers. They stay in those certificates (ADR 70).
+    pub node_hosts: watch::Receiver<Vec<SubjectAltName>>,
     /// Certificate lifetimes.
     pub lifetimes: Lifetimes,
     /// Rotation of shared keys and CAs.

@@ -12,6 +12,7 @@ use rcgen::{
     SanType, SerialNumber,
 };
 use time::OffsetDateTime;
+use tokio::sync::watch;
 
 use crate::issuer::to_pem;
 use crate::keys::AuthorityKeys;
@@ -25,6 +26,8 @@ pub struct Signer {
     /// The extra API server names from the command line.
     given_names: Vec<SubjectAltName>,
     given_konnectivity_names: Vec<SubjectAltName>,
+    /// The hosts at which nodes reach the API servers, whether or not they are still configured.
+    node_hosts: watch::Receiver<Vec<SubjectAltName>>,
     lifetimes: Lifetimes,
 }
 
@@ -74,7 +77,19 @@ impl Signer {
     pub fn new(keys: Rc<AuthorityKeys>, naming: NamingSettings, lifetimes: Lifetimes) -> Self {
         let given_names = naming.extra_names.clone();
         let given_konnectivity_names = naming.konnectivity_names.clone();
-        Self { keys, naming: RefCell::new(naming), given_names, given_konnectivity_names, lifetimes }
+        let node_hosts = watch::channel(Vec::new()).1;
+        Self {
+            keys,
+            naming: RefCell::new(naming),
+            given_names,
+            given_konnectivity_names,
+            node_hosts,
+            lifetimes,
+        }
+    }
+
+    pub(crate) fn with_node_hosts(self, node_hosts: watch::Receiver<Vec<SubjectAltName>>) -> Self {
+        Self { node_hosts, ..self }
     }
 
     /// Replaces the API server names that were discovered at run time. Supervisors pick them up
@@ -99,7 +114,10 @@ impl Signer {
         profile: Profile,
         requester: Requester<'_>,
     ) -> Result<CertificatePreview, IssueError> {
-        let mut contents = certificate_contents(profile, requester, &self.naming.borrow())?;
+        let mut naming = self.naming.borrow().clone();
+        // They come last, so that a host that is also configured does not change the certificate.
+        naming.extra_names.extend(self.node_hosts.borrow().iter().cloned());
+        let mut contents = certificate_contents(profile, requester, &naming)?;
         contents.organization = profile.organization(self.keys.admin_kubeconfig());
         Ok(CertificatePreview { contents, lifetime_seconds: self.lifetimes.of(profile).as_secs() })
     }

@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use base_names::Component;
 use base_process::Signals;
@@ -188,7 +188,7 @@ async fn check_settings(component: Component, context: &Context) -> Result<(), R
     }
     let Some(settings) = SettingsCheck::new(context)? else { return Ok(()) };
     let check = async |recorded: RecordedSettings| {
-        Ok(recorded.check(component, &context.config, &context.child.extra_arguments)?)
+        Ok(recorded.check(component, &context.config, &context.child.extra_arguments, SystemTime::now())?)
     };
     settings
         .until_accepted(check, &StatusProgress { registry: &context.registry, state: State::Waiting })

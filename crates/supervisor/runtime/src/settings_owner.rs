@@ -5,7 +5,7 @@
 //! Pilothouse gets the values that it runs, and not those of the upgrade.
 
 use std::convert::Infallible;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use base_names::labels::{COMPONENT, selector};
 use base_names::{Component, ReleaseObjects};
@@ -17,6 +17,7 @@ use net_management_api::{ManagementApi, pods};
 use pki_certificates::SubjectAltName;
 use supervisor_config::{Config, ContainerArguments, HostPort};
 use supervisor_store::{RecordedSettings, SettingsRecord, Update, cloud_cluster_name};
+use tokio::sync::watch;
 
 use crate::error::RuntimeError;
 use crate::management::Management;
@@ -25,8 +26,8 @@ use crate::run::StatusProgress;
 use crate::settings::management_access;
 use crate::settings_check::{SettingsCheck, settings_record};
 
-/// New Pods wait for this long, before jitter, if the record has been deleted.
-const RECREATE_INTERVAL: Duration = Duration::from_secs(120);
+/// The time between reads, before jitter. New Pods wait for this long if the record has been deleted.
+const POLL_INTERVAL: Duration = Duration::from_secs(120);
 /// Creating the record takes four requests of up to 5 s each.
 const PACE: Pace = Pace { probe_timeout: Duration::from_secs(25), ..Pace::EAGER };
 const SOURCES: [Component; 3] =
@@ -38,6 +39,7 @@ pub struct SettingsOwner {
     record: SettingsRecord,
     /// `None` on one machine, where `pilothouse up` creates the record.
     release: Option<(ManagementApi, ReleaseObjects)>,
+    node_hosts: watch::Sender<Vec<SubjectAltName>>,
 }
 
 impl SettingsOwner {
@@ -50,44 +52,52 @@ impl SettingsOwner {
             Some(name) => Some((management.api()?, ReleaseObjects::of(name))),
             None => None,
         };
-        Ok(Some(Self { record, release }))
+        Ok(Some(Self { record, release, node_hosts: watch::Sender::default() }))
     }
 
-    /// Waits until the record exists and accepts `config`. Returns the hosts at which nodes reach the
-    /// API servers, which must stay in the serving certificates.
-    pub async fn until_accepted(&self, config: &Config, registry: &StatusRegistry) -> Vec<SubjectAltName> {
+    /// Returns the hosts at which nodes reach the API servers. [`Self::maintain`] keeps them current.
+    #[must_use]
+    pub fn node_hosts(&self) -> watch::Receiver<Vec<SubjectAltName>> {
+        self.node_hosts.subscribe()
+    }
+
+    /// Waits until the record exists and accepts `config`.
+    pub async fn until_accepted(&self, config: &Config, registry: &StatusRegistry) {
         let component = Component::CertificateAuthority;
         let progress = StatusProgress { registry, state: State::Waiting };
         wait_for(&mut &*self, PACE, &progress).await;
-        let mut hosts = Vec::new();
         let check = async |recorded: RecordedSettings| {
-            recorded.check(component, config, &[])?;
-            let addresses = recorded.nodes.iter().flat_map(|nodes| &nodes.addresses);
-            hosts.extend(addresses.filter_map(|text| Some(text.parse::<HostPort>().ok()?.host)));
-            Ok(())
+            self.publish_hosts(&recorded);
+            Ok(recorded.check(component, config, &[], SystemTime::now())?)
         };
-        let settings =
-            SettingsCheck::stateless(self.record.clone(), registry.clone(), PodEvents::disabled(component));
+        let events = PodEvents::disabled(component);
+        let settings = SettingsCheck::stateless(self.record.clone(), registry.clone(), events);
         settings.until_accepted(check, &progress).await;
-        hosts
     }
 
-    /// Creates the record again if it is deleted.
+    fn publish_hosts(&self, recorded: &RecordedSettings) {
+        let addresses = recorded.nodes.iter().flat_map(|nodes| &nodes.addresses);
+        let hosts = addresses.filter_map(|text| Some(text.parse::<HostPort>().ok()?.host));
+        self.node_hosts.send_replace(hosts.collect());
+    }
+
+    /// Follows the record, and creates it again if it is deleted.
     pub async fn maintain(&self) -> Infallible {
         loop {
-            tokio::time::sleep(jitter(RECREATE_INTERVAL)).await;
-            if let Err(error) = self.create_if_missing().await {
+            tokio::time::sleep(jitter(POLL_INTERVAL)).await;
+            if let Err(error) = self.read_or_create().await {
                 tracing::debug!(error, "cannot check the settings record");
             }
         }
     }
 
     /// The error is a status message.
-    async fn create_if_missing(&self) -> Result<(), String> {
-        let Some((api, objects)) = &self.release else { return Ok(()) };
-        if self.record.read().await.map_err(|error| error_chain(&error))?.is_some() {
+    async fn read_or_create(&self) -> Result<(), String> {
+        if let Some(recorded) = self.record.read().await.map_err(|error| error_chain(&error))? {
+            self.publish_hosts(&recorded);
             return Ok(());
         }
+        let Some((api, objects)) = &self.release else { return Ok(()) };
         let found = pods(api, &selector(objects, &SOURCES)).await.map_err(|error| error.summary())?;
         let running = running_settings(found);
         let created = self.record.try_update(|stored| stored.is_none().then_some(running)).await;
@@ -106,7 +116,7 @@ impl Condition for &SettingsOwner {
     }
 
     async fn check(&mut self) -> CheckResult<()> {
-        self.create_if_missing().await.map_or_else(CheckResult::NotYet, CheckResult::Met)
+        self.read_or_create().await.map_or_else(CheckResult::NotYet, CheckResult::Met)
     }
 }
 

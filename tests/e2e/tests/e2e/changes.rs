@@ -83,6 +83,7 @@ async fn what_data_and_nodes_depend_on_cannot_change() {
 async fn without_a_trustworthy_record_the_data_decides_the_service_subnet() {
     let mut plane = ControlPlane::ready(&[&SMALLEST[..], &[SUBNET]].concat()).await;
     until_recorded(&plane, "/apiServer/serviceSubnets", json!(["10.100.0.0/16"])).await;
+    kubectl(&plane, "label servicecidr kubernetes 10.9.0.0/16=tenant").await;
     plane.stop().await;
     base_fs::write_private(&record(&plane), b"{}").unwrap();
     plane.set_arguments(&[OTHER_SUBNET]);

@@ -76,22 +76,27 @@ impl<'a> UnreadableSecrets<'a> {
 }
 
 /// Returns the first subnet of a `ServiceCIDR` object as etcd stores it.
-///
-/// The object is protobuf, in which `spec.cidrs` is a string field with the number 1. The subnets
-/// are the only such strings that look like a CIDR.
 #[must_use]
 pub fn stored_service_subnet(stored: &[u8]) -> Option<&str> {
-    let string_at = |start: usize| {
-        let [0x0a, length, rest @ ..] = stored.get(start..)? else { return None };
-        str::from_utf8(rest.get(..usize::from(*length))?).ok()
-    };
-    let is_subnet = |text: &&str| {
-        let parts = text.split_once('/');
-        parts.is_some_and(|(address, bits)| {
-            address.parse::<std::net::IpAddr>().is_ok() && bits.parse::<u8>().is_ok()
-        })
-    };
-    (0..stored.len()).filter_map(string_at).find(is_subnet)
+    // The fields are `raw` of runtime.Unknown, `spec` and `cidrs`.
+    let object = protobuf_field(stored.strip_prefix(b"k8s\0")?, 2)?;
+    str::from_utf8(protobuf_field(protobuf_field(object, 2)?, 1)?).ok()
+}
+
+/// Returns the first field with this number. All fields before it must be length-delimited.
+fn protobuf_field(mut message: &[u8], number: u8) -> Option<&[u8]> {
+    const LENGTH_DELIMITED: u8 = 2;
+    loop {
+        let (tag, rest) = message.split_first().filter(|(tag, _)| *tag & 0x87 == LENGTH_DELIMITED)?;
+        // A length has 7 bits per byte, lowest first. Four bytes exceed the size of any object.
+        let (length, rest) = rest.split_at(rest.iter().take(4).position(|byte| *byte < 0x80)? + 1);
+        let length = length.iter().rev().fold(0, |sum, byte| (sum << 7) | usize::from(byte & 0x7f));
+        let (value, rest) = rest.split_at_checked(length)?;
+        if tag >> 3 == number {
+            return Some(value);
+        }
+        message = rest;
+    }
 }
 
 /// Returns why the stored default `ServiceCIDR` object rules out the Service subnet `expected`.
@@ -151,7 +156,15 @@ mod tests {
 
     #[test]
     fn only_the_first_service_subnet_must_match() {
-        let stored = b"k8s\0\n\x0akubernetes\x12\x1a\n\x0c10.96.0.0/12\n\x0afd00::/112\x1a";
+        let field = |number: u8, value: &[u8]| {
+            let length = [value.len() as u8 | 0x80, (value.len() >> 7) as u8];
+            [&[(number << 3) | 2][..], &length, value].concat()
+        };
+        // A tenant's label can look like a subnet.
+        let metadata = [field(1, b"kubernetes"), field(11, &field(1, b"10.9.0.0/16")), field(12, &[0; 200])];
+        let spec = [field(1, b"10.96.0.0/12"), field(1, b"fd00::/112")];
+        let object = [field(1, &metadata.concat()), field(2, &spec.concat())].concat();
+        let stored = &[b"k8s\0".to_vec(), field(1, b"type"), field(2, &object)].concat();
         assert_eq!(service_subnet_rejection(stored, "10.96.0.0/12"), None);
         for other in ["10.96.0.0/16", "fd00::/112"] {
             assert!(service_subnet_rejection(stored, other).unwrap().ends_with("to 10.96.0.0/12"));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pki_certificates::identities::client_user;
+use pki_certificates::identities::{client_user, is_client_user};
 use serde_json::{Value, json};
 use supervisor_config::values::Grant;
 
@@ -26,8 +26,8 @@ pub(super) struct Plan {
     pub(super) apply: BTreeMap<String, Value>,
     /// Bindings whose Secret has not been read. They stay, so that an outage revokes nothing.
     unknown: Vec<String>,
-    /// Whether a binding in `apply` exists with another subject.
-    has_old_subject: bool,
+    /// Whether a binding that must change has a scoped kubeconfig as its subject.
+    revokes: bool,
 }
 
 impl Plan {
@@ -59,20 +59,25 @@ impl Plan {
     /// Takes account of an existing binding that has [`LABEL`].
     pub(super) fn observe(&mut self, live: &Value) {
         let path = path(live);
+        let mut subjects = live["subjects"].as_array().into_iter().flatten();
+        let has_client = subjects.any(|subject| subject["name"].as_str().is_some_and(is_client_user));
         // The role of a binding is immutable.
         match self.apply.get(&path).filter(|desired| desired["roleRef"] == live["roleRef"]) {
             Some(desired) if desired["subjects"] == live["subjects"] => drop(self.apply.remove(&path)),
-            Some(_) => self.has_old_subject = true,
-            None if !self.unknown.contains(&path) && self.delete.len() < MAX_DELETIONS => {
-                self.delete.push(path);
+            Some(_) => self.revokes |= has_client,
+            None if self.unknown.contains(&path) => {}
+            None => {
+                self.revokes |= has_client;
+                if self.delete.len() < MAX_DELETIONS {
+                    self.delete.push(path);
+                }
             }
-            None => {}
         }
     }
 
     /// Returns whether a revoked kubeconfig still has a role.
     pub(super) fn revokes(&self) -> bool {
-        self.has_old_subject || !self.delete.is_empty()
+        self.revokes
     }
 
     /// Returns the path of the first binding that must change.
@@ -100,6 +105,15 @@ mod tests {
         let grant =
             ("[rs]", option::of("n")).prop_map(|(cluster_role, namespace)| Grant { cluster_role, namespace });
         (btree_map("[a-c]", vec(grant, 0..3), 0..4), btree_map("[a-c]", option::of("[12]"), 0..4))
+    }
+
+    #[test]
+    fn a_labeled_binding_of_a_tenant_is_no_revocation() {
+        for (user, revokes) in [("alice", false), (&client_user("ci", "1"), true)] {
+            let mut plan = Plan::default();
+            plan.observe(&json!({"metadata": {"name": "a"}, "subjects": [subject("User", user)]}));
+            assert_eq!((plan.delete.len(), plan.revokes()), (1, revokes));
+        }
     }
 
     proptest! {

@@ -4,6 +4,7 @@
 
 mod document;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -46,7 +47,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 /// For the hash of each applied text, the hash of the object's identity.
 type Record = BTreeMap<String, String>;
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 struct File {
     /// The source and key, for messages.
     origin: String,
@@ -55,8 +56,19 @@ struct File {
     is_secret: bool,
 }
 
+/// The files that the last round has read. They outlast a sleep, unlike [`run`].
+#[derive(Default)]
+pub(crate) struct ReadFiles(RefCell<Vec<Result<Vec<File>, String>>>);
+
+impl ReadFiles {
+    /// Returns whether the files of `sources` differ, for which sleeping API servers must wake.
+    pub(crate) fn have_changed(&self, sources: &[ManifestSource]) -> bool {
+        *self.0.borrow() != sources.iter().map(files).collect::<Vec<_>>()
+    }
+}
+
 /// Runs forever, unless there are no manifests. The future can be dropped at any time.
-pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
+pub(crate) async fn run(support: &NodeSupport, shared: &Shared, last_read: &ReadFiles) {
     let sources = &support.settings.manifests;
     let inputs = || (sources.iter().map(files).collect::<Vec<_>>(), shared.join_address.borrow().clone());
     let mut backoff = Backoff::new(POLL_INTERVAL / 2, RESYNC_INTERVAL / 2);
@@ -66,6 +78,9 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
     }
     loop {
         let current = inputs();
+        if last_read.0.replace(current.0.clone()) != current.0 {
+            checks::MANIFESTS.pending(&support.registry, "applying the manifests");
+        }
         let result = round(support, &current.0, current.1.as_ref(), &mut unrecorded).await;
         let problems = result.unwrap_or_else(|problem| vec![problem]);
         let message = match problems.split_at_checked(MAX_REPORTED) {
@@ -77,8 +92,8 @@ pub(crate) async fn run(support: &NodeSupport, shared: &Shared) {
         while Instant::now() < until && inputs() == current {
             sleep(POLL_INTERVAL).await;
         }
-        if inputs() != current {
-            checks::MANIFESTS.pending(&support.registry, "applying the changed manifests");
+        if inputs().1 != current.1 {
+            checks::MANIFESTS.pending(&support.registry, "applying the manifests with the new address");
         }
         if problems.is_empty() || Instant::now() < until {
             backoff.reset();

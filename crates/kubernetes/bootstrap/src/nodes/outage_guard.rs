@@ -10,6 +10,7 @@ mod taint;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
@@ -133,13 +134,19 @@ impl Guard<'_> {
         if !self.planner.needs_probe(self.probed.map_or(Duration::MAX, |at| at.elapsed())) {
             return;
         }
+        let mut addresses = self.shared.node_addresses.borrow().clone();
+        if addresses.is_empty() {
+            addresses.extend(self.support.join.address().ok().flatten());
+        }
         // A load balancer that has lost its address counts as a failure.
         let mut succeeded = false;
-        if let Ok(Some(address)) = self.support.join.address() {
-            let probe = address::is_reachable(&address, &self.support.identity);
-            succeeded = timeout(SIDE_TASK_TIMEOUT, probe).await.unwrap_or(false);
+        if !addresses.is_empty() {
+            let probes =
+                join_all(addresses.iter().map(|it| address::is_reachable(it, &self.support.identity)));
+            succeeded =
+                timeout(SIDE_TASK_TIMEOUT, probes).await.is_ok_and(|results| !results.contains(&false));
             self.probed = Some(Instant::now());
-            tracing::debug!(%address, succeeded, "probed the API's address for nodes");
+            tracing::debug!(?addresses, succeeded, "probed the API's addresses for nodes");
         }
         self.planner.observe_probe(succeeded);
     }

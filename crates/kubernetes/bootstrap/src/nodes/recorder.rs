@@ -44,8 +44,9 @@ impl<'a> Recorder<'a> {
             self.cached = Some((written, Instant::now()));
         }
         let used = self.cached.as_ref().and_then(|(cached, _)| cached.nodes.as_ref());
+        let mut addresses = used.into_iter().flat_map(|settings| &settings.addresses);
+        self.shared.node_addresses.replace(addresses.clone().filter_map(|text| text.parse().ok()).collect());
         if let Some(configured) = self.configured_names() {
-            let mut addresses = used.into_iter().flat_map(|settings| &settings.addresses);
             let removed = addresses.find(|address| !is_configured(address, &configured));
             self.support.registry.problem(CHECK, removed.map(|address| address_is_used(address, nodes)));
         }
@@ -114,7 +115,7 @@ fn address_is_used(address: &str, nodes: &[Node]) -> Problem {
             names(nodes.iter().filter(uses_it))
         ),
         format!(
-            "add {address} to apiServer.externalAddresses. Or move each node with `pilothouse join-command \
+            "append {address} to apiServer.externalAddresses. Or move each node with `pilothouse join-command \
              --refresh`, and then remove its annotation {NODE_API_ADDRESS}"
         ),
     )

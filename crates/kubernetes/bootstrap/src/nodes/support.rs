@@ -88,6 +88,8 @@ pub(crate) struct Shared {
     pub(crate) published_bundle: RefCell<String>,
     /// The address for nodes, once the API servers' certificate covers it.
     pub(crate) join_address: RefCell<Option<HostPort>>,
+    /// The recorded addresses with which the existing nodes have joined.
+    pub(crate) node_addresses: RefCell<Vec<HostPort>>,
     /// The content of the version record's ConfigMap.
     record: Cell<Record>,
 }

@@ -56,6 +56,7 @@ impl Fixture {
 
     pub(crate) fn settings(&self, lifetimes: &[&str], names: &[&str]) -> ServerSettings {
         ServerSettings {
+            node_hosts: tokio::sync::watch::channel(Vec::new()).1,
             backup_recipients: Vec::new(),
             instance: "certificate-authority-0".to_owned(),
             environment: pki_authority::Environment::Directories(pki_authority::Directories {

@@ -3,7 +3,8 @@
 //!
 //! The chart reads the same JSON in `templates/_changes.tpl`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,9 @@ use supervisor_flags::{flag_entries, flag_value};
 const DEFAULT_ETCD_PREFIX: &str = "/registry";
 /// Events expire within hours, so they can move to another etcd.
 const EVENTS: &str = "/events";
+
+/// The kubelet renews a Pod's token within 24 hours (pkg/kubelet/token), and a rollout takes minutes.
+const TOKEN_RENEWAL: Duration = Duration::from_hours(25);
 
 /// The values that are in use. A part is `None` while nothing depends on it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +51,10 @@ pub struct ApiServerSettings {
     pub resources_in_other_etcd: BTreeSet<String>,
     /// The issuer of new ServiceAccount tokens.
     pub token_issuer: String,
+    /// The issuers that were `token_issuer` less than a day ago. Each has the time at which its last
+    /// tokens have been renewed, in seconds since the Unix epoch.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retiring_issuers: BTreeMap<String, u64>,
     /// The default audiences of those tokens. A token is valid while one of them is accepted.
     pub token_audiences: Vec<String>,
     /// The KMS plugin, unless it is disabled.
@@ -99,6 +107,7 @@ impl ApiServerSettings {
             etcd_prefix: format!("/{}", prefix.trim_matches('/')),
             resources_in_other_etcd: overridden.filter(|name| *name != EVENTS).map(str::to_owned).collect(),
             token_issuer: issuers.first().cloned().unwrap_or_default(),
+            retiring_issuers: BTreeMap::new(),
             token_audiences: if audiences.is_empty() { issuers.clone() } else { audiences },
             kms: encryption.plugin().map(|plugin| KmsSettings {
                 name: plugin.name.clone(),
@@ -123,6 +132,18 @@ impl ApiServerSettings {
 }
 
 impl RecordedSettings {
+    /// Stores the settings of an API server that has become ready.
+    pub fn record_api_server(&mut self, mut settings: ApiServerSettings, now: SystemTime) {
+        // Without nodes, no Pod has a token.
+        if let (Some(previous), Some(_)) = (&self.api_server, &self.nodes) {
+            let retiring = &mut settings.retiring_issuers;
+            retiring.clone_from(&previous.retiring_issuers);
+            retiring.insert(previous.token_issuer.clone(), unix_seconds(now + TOKEN_RENEWAL));
+            retiring.retain(|issuer, until| *issuer != settings.token_issuer && *until > unix_seconds(now));
+        }
+        self.api_server = Some(settings);
+    }
+
     /// Adds the settings with which an API server has run.
     pub fn assume_api_server(&mut self, config: &Config, arguments: &[String]) {
         self.api_server =
@@ -141,6 +162,10 @@ impl RecordedSettings {
             join_address,
         });
     }
+}
+
+pub(super) fn unix_seconds(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 /// Returns the name that a cloud controller manager gives the cluster, if it has one. `arguments`

@@ -1,13 +1,14 @@
 //! Decides whether a process may start with its values, given the recorded ones (ADR 70). No I/O.
 
 use std::fmt::Display;
+use std::time::SystemTime;
 
 use base_names::Component;
 use ipnet::IpNet;
 use supervisor_config::Config;
 use supervisor_config::process::Location;
 
-use super::format::{ApiServerSettings, NodeSettings, RecordedSettings, cloud_cluster_name};
+use super::format::{ApiServerSettings, NodeSettings, RecordedSettings, cloud_cluster_name, unix_seconds};
 
 /// A change of a value that would damage the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -37,7 +38,13 @@ pub fn is_restricted(component: Component) -> bool {
 impl RecordedSettings {
     /// Checks the values that `component` receives. In a Pod, all other keys of `config` have their
     /// defaults. `arguments` are all extra arguments of the component's child.
-    pub fn check(&self, component: Component, config: &Config, arguments: &[String]) -> Checked {
+    pub fn check(
+        &self,
+        component: Component,
+        config: &Config,
+        arguments: &[String],
+        now: SystemTime,
+    ) -> Checked {
         match component {
             Component::CertificateAuthority => {
                 self.check_service_subnets(config)?;
@@ -45,7 +52,7 @@ impl RecordedSettings {
             }
             Component::KubeApiserver => {
                 self.check_service_subnets(config)?;
-                self.check_api_server(config, arguments)
+                self.check_api_server(config, arguments, now)
             }
             Component::KubeControllerManager => {
                 self.check_service_subnets(config)?;
@@ -114,11 +121,12 @@ impl RecordedSettings {
         }
     }
 
-    fn check_api_server(&self, config: &Config, arguments: &[String]) -> Checked {
+    fn check_api_server(&self, config: &Config, arguments: &[String], now: SystemTime) -> Checked {
         let Some(recorded) = &self.api_server else { return Ok(()) };
         let given = ApiServerSettings::of(config, arguments);
         check_storage(recorded, &given)?;
         check_tokens(recorded, &given, &config.api_server.service_account_issuers)?;
+        check_retiring_issuers(recorded, &config.api_server.service_account_issuers, now)?;
         // On one machine, all API servers stop before the first one starts with new values.
         let old_replicas_serve = matches!(config.state.settings_record, Some(Location::Object(_)));
         check_kms(recorded, &given, old_replicas_serve)
@@ -170,6 +178,21 @@ fn check_tokens(recorded: &ApiServerSettings, given: &ApiServerSettings, issuers
             ),
             remedy: format!("include one of {audiences} in --api-audiences"),
         });
+    }
+    Ok(())
+}
+
+fn check_retiring_issuers(recorded: &ApiServerSettings, issuers: &[String], now: SystemTime) -> Checked {
+    for (issuer, until) in &recorded.retiring_issuers {
+        let hours = until.saturating_sub(unix_seconds(now)).div_ceil(3600);
+        if hours > 0 && !issuers.contains(issuer) {
+            return Err(RejectedChange {
+                message: format!(
+                    "apiServer.serviceAccountIssuers cannot drop {issuer} yet, because Pods still have its tokens"
+                ),
+                remedy: format!("keep {issuer} in the list for another {hours} h"),
+            });
+        }
     }
     Ok(())
 }

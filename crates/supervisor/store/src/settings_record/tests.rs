@@ -1,11 +1,14 @@
 //! Tests of the format and of the rules.
 
+use std::time::{Duration, SystemTime};
+
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use supervisor_config::{Config, Document};
 
 use super::*;
 
+const NOW: SystemTime = SystemTime::UNIX_EPOCH;
 const IN_PODS: &str = "state: {settingsRecord: {object: demo-settings-record}}";
 
 fn config(yaml: &str) -> Config {
@@ -30,7 +33,7 @@ fn record_of(config: &Config) -> RecordedSettings {
 fn rejections(record: &RecordedSettings, config: &Config) -> (Vec<&'static str>, String) {
     let (mut components, mut text) = (Vec::new(), String::new());
     for component in Component::ALL {
-        if let Err(rejection) = record.check(component, config, &config.child_arguments(component)) {
+        if let Err(rejection) = record.check(component, config, &config.child_arguments(component), NOW) {
             assert!(is_restricted(component), "{component} never reads the record");
             components.push(component.name());
             text = rejection.to_string();
@@ -45,7 +48,8 @@ fn format_1_is_stable_and_a_newer_format_is_rejected() {
     let sample = json!({
         "apiServer": {
             "serviceSubnets": ["10.96.0.0/16"], "unverified": true, "etcdPrefix": "/registry",
-            "resourcesInOtherEtcd": ["/pods"], "tokenIssuer": "a", "tokenAudiences": ["a", "b"],
+            "resourcesInOtherEtcd": ["/pods"], "tokenIssuer": "a", "retiringIssuers": {"b": 1_800_000_000},
+            "tokenAudiences": ["a", "b"],
             "kms": {"name": "vault", "resources": ["configmaps"], "encrypts": true},
         },
         "nodes": {
@@ -150,6 +154,20 @@ fn the_documented_steps_are_accepted() {
     }
 }
 
+#[test]
+fn a_replaced_issuer_stays_until_its_tokens_are_renewed() {
+    let with = |issuers: &str| config(&format!("apiServer: {{serviceAccountIssuers: {issuers}}}"));
+    let after = |hours| NOW + Duration::from_hours(hours);
+    let mut record = record_of(&with("[old]"));
+    // The second replica records the same values later.
+    for hours in [0, 1] {
+        record.record_api_server(ApiServerSettings::of(&with("[new, old]"), &[]), after(hours));
+    }
+    let check = |hours| record.check(Component::KubeApiserver, &with("[new]"), &[], after(hours));
+    assert_eq!(check(2).unwrap_err().remedy, "keep old in the list for another 23 h");
+    check(25).unwrap();
+}
+
 fn any_values() -> impl Strategy<Value = Config> {
     let pick = |choices: &'static [&'static str]| prop::sample::select(choices);
     let network = (pick(&["10.96.0.0/16", "10.100.0.0/16"]), pick(&["10.244.0.0/16", "10.32.0.0/12"]));
@@ -177,7 +195,7 @@ proptest! {
     #[test]
     fn old_and_new_api_servers_can_read_what_the_other_encrypts(old in any_values(), mut new in any_values()) {
         new.network = old.network.clone();
-        if record_of(&old).check(Component::KubeApiserver, &new, &[]).is_ok() {
+        if record_of(&old).check(Component::KubeApiserver, &new, &[], NOW).is_ok() {
             for (writer, reader) in [(&old, &new), (&new, &old)] {
                 let (written, read) = (&writer.api_server.encryption, &reader.api_server.encryption);
                 if written.kms.mode == supervisor_config::values::KmsMode::Encrypt {

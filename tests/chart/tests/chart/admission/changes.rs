@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use chart_tests::ChartCopies;
-use serde_json::{Value, json};
+use serde_json::json;
 use test_harness::component;
 
 use super::{HELM, HELM_3, Management, TENANT, chart};
@@ -38,21 +38,23 @@ impl Management {
         self.kubectl(&format!("create configmap {name} --namespace=tenants --from-literal={key}={content}"));
     }
 
-    fn set_status(&self, object: &str, status: &Value) {
-        let patch = json!({ "status": status });
-        self.kubectl(&format!("patch {object} --namespace=tenants --subresource=status --patch={patch}"));
+    fn mark_ready(&self, selector: &str) {
+        let patch = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+        let pods = self.kubectl(&format!("get pods --namespace=tenants --selector={selector} --output=name"));
+        let pods = pods.trim().replace('\n', " ");
+        self.kubectl(&format!("patch {pods} --namespace=tenants --subresource=status --patch={patch}"));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn harmful_changes_are_rejected_with_the_way_back() {
     let management = Management::ready().await;
-    the_record_decides(&management);
+    the_record_decides(&management).await;
     ready_pods_decide_without_a_record(&management).await;
     names_and_the_kind_of_etcd_are_fixed(&management);
 }
 
-fn the_record_decides(management: &Management) {
+async fn the_record_decides(management: &Management) {
     let values = format!(
         "kubernetesVersion=1.36.3,etcd.version=3.6.16,clusterName=shop,apiServer.service.type=LoadBalancer,\
          apiServer.externalAddresses={{api.example}},apiServer.encryption.kms.mode=Encrypt,\
@@ -67,17 +69,16 @@ fn the_record_decides(management: &Management) {
         },
         "nodes": {
             "dnsDomain": "cluster.local", "podSubnets": ["10.244.0.0/23"],
-            "addresses": ["api.example:6443", "203.0.113.9:6443"],
+            "addresses": ["203.0.113.9:6443", "api.example:6443"],
         },
         "cloudClusterName": "shop",
     });
     management.record("demo-settings-record", "settings.json", &settings.to_string());
     management.record("demo-version-record", "kubernetes", "1.36.3");
     management.record("demo-etcd-record", "record.json", "{}");
-    management.set_status(
-        "service/demo-kube-apiserver",
-        &json!({"loadBalancer": {"ingress": [{"ip": "203.0.113.9"}]}}),
-    );
+    management.pods("demo", 16).await;
+    // The load balancer has no address now, as after a reinstall.
+    management.mark_ready("app.kubernetes.io/instance=demo,app.kubernetes.io/component=cluster-bootstrap");
     #[rustfmt::skip]
     management.assert_upgrades("demo", &values, &[
         ("logging.level=debug", ""),
@@ -109,11 +110,7 @@ async fn ready_pods_decide_without_a_record(management: &Management) {
     let other_subnet = "network.serviceSubnets={10.96.0.0/16}";
     management.assert_upgrades("old", values, &[(other_subnet, "")]);
     management.pods("old", 14).await;
-    let pods = management
-        .kubectl("get pods --namespace=tenants --selector=app.kubernetes.io/instance=old --output=name");
-    for pod in pods.lines() {
-        management.set_status(pod, &json!({"conditions": [{"type": "Ready", "status": "True"}]}));
-    }
+    management.mark_ready("app.kubernetes.io/instance=old");
     let early_rotation =
         "apiServer.encryption.resources={pods},certificateAuthority.rotation.encryptionKey=2";
     #[rustfmt::skip]
