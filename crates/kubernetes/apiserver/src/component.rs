@@ -206,7 +206,7 @@ impl Supervised for Apiserver {
         let version = validated.version;
         let allowed = async {
             if let Some(settings) = &self.settings {
-                settings.until_accepted(progress).await;
+                settings.until_accepted().await;
             }
             self.upgrades.until_allowed(version, progress).await;
         };

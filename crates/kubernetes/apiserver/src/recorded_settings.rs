@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use base_names::Component;
 use base_telemetry::error_chain;
-use base_wait::{Backoff, Progress};
+use base_wait::Backoff;
 use etcd_planner::recovery::stored_service_subnet;
 use ipnet::IpNet;
 use supervisor_runtime::{Context, NotAccepted, RuntimeError, SettingsCheck};
@@ -47,14 +47,14 @@ impl RecordedApiServer {
     }
 
     /// Waits until the values are accepted. etcd must have a quorum.
-    pub(crate) async fn until_accepted(&self, progress: &dyn Progress) {
+    pub(crate) async fn until_accepted(&self) {
         if self.is_accepted.get() {
             return;
         }
         // The scan continues where the last attempt stopped.
         let mut scan = Scan::for_kms(&self.etcd.prefix);
         let check = async |recorded| self.check(recorded, &mut scan).await;
-        self.check.until_accepted(check, progress).await;
+        self.check.until(check).await;
         self.is_accepted.set(true);
     }
 

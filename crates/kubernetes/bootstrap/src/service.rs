@@ -8,7 +8,9 @@ use net_tls::TlsFiles;
 use pki_certificates::{Authority, Profile, SubjectAltName};
 use supervisor_config::process::Location;
 use supervisor_config::{Config, ConfigError, ensure, parse};
-use supervisor_runtime::{Context, Credentials, Hibernation, RuntimeError, Service, settings_record};
+use supervisor_runtime::{
+    Context, Credentials, Hibernation, RuntimeError, Service, SettingsCheck, settings_record,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::client_bindings::ClientBindings;
@@ -61,6 +63,12 @@ impl Service for ClusterBootstrap {
 
     async fn serve(self, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
         let (config, endpoints) = (&context.config, &context.config.advertise.endpoints);
+        if let Some(settings) = SettingsCheck::new(&context)? {
+            let accepted = settings.until_accepted(Component::ClusterBootstrap, config, &[]);
+            if stop.run_until_cancelled(accepted).await.is_none() {
+                return Ok(());
+            }
+        }
         let mut source = match &endpoints.service {
             Some(name) => {
                 let service = EndpointService::new(context.management.api()?, name);

@@ -19,7 +19,9 @@ use supervisor_probes::api_servers::{ApiServer, ApiServerSupervisors, url_host};
 use supervisor_probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
-use supervisor_runtime::{Context, Credentials, Hibernation, RuntimeError, SupervisedComponent};
+use supervisor_runtime::{
+    Context, Credentials, Hibernation, RuntimeError, SettingsCheck, SupervisedComponent,
+};
 
 use crate::api_server::{NewEnoughApiServers, ReadyApiServer, any_remains};
 use crate::configuration::KUBECONFIG;
@@ -45,6 +47,7 @@ pub struct Controller {
     context: Context,
     binary: UpstreamBinary,
     hibernation: Hibernation,
+    settings: Option<SettingsCheck>,
     identity: TlsFiles,
     /// The API server, over the same path that the child uses.
     api_server: ApiServer,
@@ -105,6 +108,7 @@ impl Controller {
         let standby = Standby::new(&context)?.filter(|_| !configuration.low_power);
         Ok(Self {
             hibernation: Hibernation::new(&context)?,
+            settings: SettingsCheck::new(&context)?,
             binary: UpstreamBinary::new(context.child.program.clone()),
             probes: Probes::new(kind, &base, &bundle),
             _observation: Rc::clone(&leadership).observe(standby),
@@ -209,6 +213,12 @@ fn proxy(
 impl Supervised for Controller {
     async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
         self.probes.reset();
+        if let Some(settings) = &self.settings {
+            let Context { config, child, .. } = &self.context;
+            settings
+                .until_accepted(self.configuration.kind.component(), config, &child.extra_arguments)
+                .await;
+        }
         self.write_kubeconfig(progress).await?;
         let mut api_server = self.ready_api_server();
         // A proxy runs the same check more cheaply and wakes this wait on a change.

@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use base_names::Component;
 use base_process::Signals;
@@ -18,7 +18,6 @@ use pki_certificates::{
 use supervisor_config::Config;
 use supervisor_config::process::Location;
 use supervisor_lifecycle::{Configuration, RestartReason};
-use supervisor_store::{RecordedSettings, is_restricted};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -37,7 +36,6 @@ use crate::restart::claim::ClaimLock;
 use crate::restart::lease::LeaseLock;
 use crate::restart::lock::AnyRestartLock;
 use crate::settings::{Settings, lifecycle, management_access};
-use crate::settings_check::SettingsCheck;
 use crate::trust_mirror::TrustMirror;
 
 /// Subdirectory of the runtime directory that mirrors the trust ConfigMap.
@@ -143,9 +141,8 @@ impl Process {
         Ok(Self { context, restart_requests, renewer, files, mirror, tasks, stop })
     }
 
-    /// Obtains all credentials, and waits until the values are accepted. Returns `false` if a shutdown
-    /// signal arrives first.
-    async fn bootstrap(&mut self, component: Component, signals: &Signals) -> Result<bool, RuntimeError> {
+    /// Obtains all credentials. Returns `false` if a shutdown signal arrives first.
+    async fn bootstrap(&mut self, signals: &Signals) -> Result<bool, RuntimeError> {
         let progress = StatusProgress { registry: &self.context.registry, state: State::Bootstrapping };
         let obtain = async {
             wait_for(&mut self.files, Pace::DEFAULT, &progress).await;
@@ -155,7 +152,6 @@ impl Process {
                 }
                 renewer.obtain(&progress).await?;
             }
-            check_settings(component, &self.context).await?;
             Ok(true)
         };
         tokio::select! {
@@ -181,21 +177,6 @@ impl Process {
     }
 }
 
-async fn check_settings(component: Component, context: &Context) -> Result<(), RuntimeError> {
-    // An API server runs the check itself, because it also needs etcd.
-    if !is_restricted(component) || component == Component::KubeApiserver {
-        return Ok(());
-    }
-    let Some(settings) = SettingsCheck::new(context)? else { return Ok(()) };
-    let check = async |recorded: RecordedSettings| {
-        Ok(recorded.check(component, &context.config, &context.child.extra_arguments, SystemTime::now())?)
-    };
-    settings
-        .until_accepted(check, &StatusProgress { registry: &context.registry, state: State::Waiting })
-        .await;
-    Ok(())
-}
-
 pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     component: A,
     config: Arc<Config>,
@@ -208,7 +189,7 @@ pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     let max_shutdown_delay = configuration.timings.max_shutdown_delay;
     let mut process =
         Process::set_up(config, settings, component.credentials(), child, max_shutdown_delay).await?;
-    if !process.bootstrap(name, &signals).await? {
+    if !process.bootstrap(&signals).await? {
         process.shut_down().await;
         return Ok(0);
     }
@@ -311,10 +292,10 @@ pub(crate) async fn run_service<S: Service>(
     settings: Settings,
     signals: Signals,
 ) -> Result<u8, RuntimeError> {
-    let (name, credentials) = (settings.component, service.credentials());
+    let credentials = service.credentials();
     let mut process =
         Process::set_up(config, settings, credentials, ChildBinary::default(), Duration::ZERO).await?;
-    if !process.bootstrap(name, &signals).await? {
+    if !process.bootstrap(&signals).await? {
         process.shut_down().await;
         return Ok(0);
     }

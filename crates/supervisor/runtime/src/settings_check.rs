@@ -4,11 +4,12 @@
 //! therefore passes the check only once, and can restart its containers while the management API is down.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use base_names::Component;
 use base_telemetry::error_chain;
-use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
-use net_health::{Problem, Reason, StatusRegistry};
+use base_wait::{CheckResult, Condition, Pace, wait_for};
+use net_health::{Problem, Reason, State, StatusRegistry};
 use supervisor_config::Config;
 use supervisor_config::process::Location;
 use supervisor_store::{RecordedSettings, RejectedChange, SettingsRecord};
@@ -17,6 +18,7 @@ use crate::context::Context;
 use crate::error::RuntimeError;
 use crate::management::Management;
 use crate::pod_events::PodEvents;
+use crate::run::StatusProgress;
 
 /// A rejection can last for days, and each check reads the management API. An API server's check may
 /// also search all of etcd.
@@ -64,21 +66,27 @@ impl SettingsCheck {
         }))
     }
 
-    /// Returns the check of a process that has no runtime directory and writes no Events.
+    /// Returns the check of a process that has no runtime directory.
     pub(crate) fn stateless(record: SettingsRecord, registry: StatusRegistry, events: PodEvents) -> Self {
         Self { record, passed: None, registry, events }
     }
 
-    /// Waits until `check` accepts the record. Must be called in a `LocalSet`.
-    pub async fn until_accepted(
-        &self,
-        check: impl AsyncFnMut(RecordedSettings) -> Result<(), NotAccepted>,
-        progress: &dyn Progress,
-    ) {
+    /// Waits until the record accepts the values that `component` receives. `arguments` are all extra
+    /// arguments of its child. Must be called in a `LocalSet`.
+    pub async fn until_accepted(&self, component: Component, config: &Config, arguments: &[String]) {
+        let check = async |recorded: RecordedSettings| {
+            Ok(recorded.check(component, config, arguments, SystemTime::now())?)
+        };
+        self.until(check).await;
+    }
+
+    /// Like [`Self::until_accepted`], with a check that needs more than the record.
+    pub async fn until(&self, check: impl AsyncFnMut(RecordedSettings) -> Result<(), NotAccepted>) {
         if self.passed.as_ref().is_some_and(|file| file.exists()) {
             return;
         }
-        Box::pin(wait_for(&mut Accepted { settings: self, check }, PACE, progress)).await;
+        let progress = StatusProgress { registry: &self.registry, state: State::Waiting };
+        Box::pin(wait_for(&mut Accepted { settings: self, check }, PACE, &progress)).await;
         self.registry.problem(CHECK, None);
         if let Some(Err(error)) = self.passed.as_ref().map(|file| base_fs::write_private(file, b"")) {
             tracing::warn!(error = error_chain(&error), "cannot save the result of the settings check");

@@ -5,7 +5,7 @@
 //! Pilothouse gets the values that it runs, and not those of the upgrade.
 
 use std::convert::Infallible;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use base_names::labels::{COMPONENT, selector};
 use base_names::{Component, ReleaseObjects};
@@ -66,13 +66,9 @@ impl SettingsOwner {
         let component = Component::CertificateAuthority;
         let progress = StatusProgress { registry, state: State::Waiting };
         wait_for(&mut &*self, PACE, &progress).await;
-        let check = async |recorded: RecordedSettings| {
-            self.publish_hosts(&recorded);
-            Ok(recorded.check(component, config, &[], SystemTime::now())?)
-        };
         let events = PodEvents::disabled(component);
         let settings = SettingsCheck::stateless(self.record.clone(), registry.clone(), events);
-        settings.until_accepted(check, &progress).await;
+        settings.until_accepted(component, config, &[]).await;
     }
 
     fn publish_hosts(&self, recorded: &RecordedSettings) {
@@ -100,6 +96,7 @@ impl SettingsOwner {
         let Some((api, objects)) = &self.release else { return Ok(()) };
         let found = pods(api, &selector(objects, &SOURCES)).await.map_err(|error| error.summary())?;
         let running = running_settings(found);
+        self.publish_hosts(&running);
         let created = self.record.try_update(|stored| stored.is_none().then_some(running)).await;
         if created.map_err(|error| error_chain(&error))? == Update::Written {
             tracing::info!(record = self.record.origin(), "created the settings record");

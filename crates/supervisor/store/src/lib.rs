@@ -19,7 +19,7 @@ use net_management_api::{Creation, ManagementApi, ManagementError, create_only, 
 
 pub use settings_record::{
     ApiServerSettings, KmsSettings, NodeSettings, NotSettings, RecordedSettings, RejectedChange,
-    SettingsRecord, check_service_subnets, cloud_cluster_name, is_restricted,
+    SettingsRecord, check_service_subnets, cloud_cluster_name,
 };
 pub use version_record::{NotAVersion, VersionRecord};
 

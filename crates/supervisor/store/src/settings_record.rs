@@ -10,7 +10,7 @@ use base_names::objects::SETTINGS_RECORD_KEY;
 use base_names::{Component, ReleaseObjects};
 
 pub use self::format::{ApiServerSettings, KmsSettings, NodeSettings, RecordedSettings, cloud_cluster_name};
-pub use self::rules::{RejectedChange, check_service_subnets, is_restricted};
+pub use self::rules::{RejectedChange, check_service_subnets};
 use crate::{Record, Store};
 
 /// The store of the settings record.

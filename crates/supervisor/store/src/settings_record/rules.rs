@@ -22,19 +22,6 @@ pub struct RejectedChange {
 
 type Checked = Result<(), RejectedChange>;
 
-/// Whether a component receives a value that the record restricts.
-#[must_use]
-pub fn is_restricted(component: Component) -> bool {
-    matches!(
-        component,
-        Component::CertificateAuthority
-            | Component::KubeApiserver
-            | Component::KubeControllerManager
-            | Component::CloudControllerManager
-            | Component::ClusterBootstrap
-    )
-}
-
 impl RecordedSettings {
     /// Checks the values that `component` receives. In a Pod, all other keys of `config` have their
     /// defaults. `arguments` are all extra arguments of the component's child.

@@ -34,7 +34,6 @@ fn rejections(record: &RecordedSettings, config: &Config) -> (Vec<&'static str>,
     let (mut components, mut text) = (Vec::new(), String::new());
     for component in Component::ALL {
         if let Err(rejection) = record.check(component, config, &config.child_arguments(component), NOW) {
-            assert!(is_restricted(component), "{component} never reads the record");
             components.push(component.name());
             text = rejection.to_string();
         }
