@@ -35,7 +35,8 @@ impl Process {
         let mut words = ["command", "args"].into_iter().flat_map(|key| strings(&container[key]));
         let (binary, subcommand) = (words.next()?.rsplit('/').next()?, words.next()?);
         let is_ours = Component::ALL.iter().any(|it| it.supervisor() == binary);
-        (is_ours && subcommand != "install").then_some(Self {
+        let takes_settings = !["install", "check-release"].contains(&subcommand);
+        (is_ours && takes_settings).then_some(Self {
             name: container["name"].as_str()?.to_owned(),
             binary: binary.to_owned(),
             subcommand: subcommand.to_owned(),
