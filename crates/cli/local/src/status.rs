@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cli_verdict::{ControlPlaneStatus, InstanceStatus};
-use net_health::{HealthClient, HealthClientError, Problem, Reason, StatusDocument};
+use cli_verdict::InstanceStatus;
+use net_health::{HealthClient, HealthClientError, StatusDocument};
 use time::OffsetDateTime;
 use tokio::task::JoinSet;
 
@@ -14,31 +14,6 @@ use crate::plan::{Instance, Plan};
 
 pub(crate) fn health_client() -> Result<HealthClient, HealthClientError> {
     HealthClient::new(crate::probes::RESPONSE_TIMEOUT)
-}
-
-/// Returns all that the verdict needs.
-pub async fn control_plane_status(
-    plan: &Plan,
-    paths: &StatePaths,
-) -> Result<ControlPlaneStatus, HealthClientError> {
-    let instances = collect_status(plan, paths).await?;
-    // Clients reach the API servers through `up`, and supervisors can outlive it.
-    let problem = match PidFile::read_running(paths, SELF) {
-        Some(up) if up.ready => None,
-        Some(_) => Some(Problem::new(Reason::RollingOut, "`pilothouse up` is still starting", "")),
-        None => Some(Problem::new(
-            Reason::APIServerUnavailable,
-            "`pilothouse up` is not running",
-            format!("run `{}`", paths.command("up")),
-        )),
-    };
-    Ok(ControlPlaneStatus {
-        replicas: instances.iter().map(|it| (it.component, 1)).collect(),
-        // The certificate authority cannot read an unreadable request either.
-        requested: crate::rotate::desired_keys(&paths.desired_keys()).unwrap_or_default(),
-        problems: problem.into_iter().collect(),
-        instances,
-    })
 }
 
 /// Requests `/statusz` from all supervisors concurrently, with a timeout of one second.
