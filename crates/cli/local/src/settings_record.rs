@@ -1,10 +1,9 @@
 //! Creates the settings record on one machine, and checks new values against it before anything starts.
 //! The processes repeat the check (ADR 70).
 
-use std::time::SystemTime;
-
 use base_names::Component;
 use supervisor_store::{RecordedSettings, RejectedChange, SettingsRecord, StoreError, cloud_cluster_name};
+use time::OffsetDateTime;
 
 use crate::manifest::Manifest;
 use crate::paths::StatePaths;
@@ -38,7 +37,7 @@ pub(crate) fn check(recorded: &RecordedSettings, values: &Values, name: &str) ->
     config.cluster_name.get_or_insert_with(|| name.to_owned());
     let mut running = Component::ALL.into_iter().filter(|component| values.replicas(*component) > 0);
     running.try_for_each(|component| {
-        recorded.check(component, &config, &config.child_arguments(component), SystemTime::now())
+        recorded.check(component, &config, &config.child_arguments(component), OffsetDateTime::now_utc())
     })
 }
 

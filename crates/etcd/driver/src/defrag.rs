@@ -10,7 +10,7 @@ use etcd_api::{Alarms, EtcdError, MemberClient, MemberStatus};
 use etcd_planner::{
     DatabaseSpace, DefragmentationAction, Defragmenter, ListedMember, MemberId, MemberSpace, SpaceView,
 };
-use net_health::ALARM_DETAIL;
+use net_health::{ALARM_DETAIL, Problem, Reason};
 use supervisor_runtime::RestartRequester;
 use tokio::time::Instant;
 
@@ -28,6 +28,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// An API server opens dozens of watch streams. A backup opens one, and can wait.
 const MIN_API_SERVER_STREAMS: u32 = 5;
+const FAILURE_CHECK: &str = "defragmentation";
 const CORRUPT_WITHOUT_MAJORITY: &str = "CORRUPT; the members' data differs and etcd found no majority. Wait until all \
     members serve, then compare them with `etcdctl endpoint hashkv --cluster`. If a majority agrees, delete the other \
     volumes. If not, keep only the correct volume and run `etcd-supervisor recover` on that member. Finally, run \
@@ -100,6 +101,7 @@ impl SpaceManager<'_> {
     fn reset(&mut self) {
         self.planner.reset();
         self.status.clear();
+        self.member.status.failure(FAILURE_CHECK, None);
         self.no_space.clear();
         self.next_check = Instant::now() + self.check_interval.unwrap_or(IDLE_INTERVAL);
     }
@@ -144,6 +146,8 @@ impl SpaceManager<'_> {
         if plan.status.is_some() || plan.action != DefragmentationAction::Compact {
             self.report(writes_stopped, plan.status.as_deref().unwrap_or_default());
         }
+        let failure = self.last_error.as_deref().filter(|_| plan.status.is_some());
+        self.member.status.failure(FAILURE_CHECK, failure.map(defragmentation_failed));
         match plan.action {
             DefragmentationAction::Nothing => {}
             DefragmentationAction::Compact => {
@@ -354,6 +358,14 @@ async fn defragment_and_log(
     };
     member.status.detail("lastDefragmentation", &summary);
     result.map(drop)
+}
+
+fn defragmentation_failed(error: &str) -> Problem {
+    Problem::new(
+        Reason::DefragmentationFailed,
+        format!("cannot defragment etcd: {error}"),
+        "check the members' disks and logs before the database reaches etcd.quota",
+    )
 }
 
 /// Instructions for a CORRUPT alarm.

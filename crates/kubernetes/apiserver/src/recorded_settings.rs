@@ -3,7 +3,7 @@
 
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use base_names::Component;
 use base_telemetry::error_chain;
@@ -12,6 +12,7 @@ use etcd_planner::recovery::stored_service_subnet;
 use ipnet::IpNet;
 use supervisor_runtime::{Context, NotAccepted, RuntimeError, SettingsCheck};
 use supervisor_store::{ApiServerSettings, RecordedSettings, Update, check_service_subnets};
+use time::OffsetDateTime;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::etcd_read::{EtcdError, EtcdQuorum};
@@ -90,7 +91,12 @@ impl RecordedApiServer {
 
     fn check_record(&self, recorded: &RecordedSettings) -> Result<(), NotAccepted> {
         let Context { config, child, .. } = &self.context;
-        Ok(recorded.check(Component::KubeApiserver, config, &child.extra_arguments, SystemTime::now())?)
+        Ok(recorded.check(
+            Component::KubeApiserver,
+            config,
+            &child.extra_arguments,
+            OffsetDateTime::now_utc(),
+        )?)
     }
 
     /// Returns the first subnet of the default `ServiceCIDR`, or `None` in a new cluster.
@@ -106,7 +112,7 @@ impl RecordedApiServer {
         let update = |stored: Option<RecordedSettings>| {
             let stored = stored.filter(|recorded| self.check_record(recorded).is_ok())?;
             let mut updated = stored.clone();
-            updated.record_api_server(self.own.clone(), SystemTime::now());
+            updated.record_api_server(self.own.clone(), OffsetDateTime::now_utc());
             (updated != stored).then_some(updated)
         };
         let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);

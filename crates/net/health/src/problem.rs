@@ -66,6 +66,8 @@ pub enum Reason {
     EtcdDataDeleted,
     /// An etcd member cannot reach its volume.
     EtcdVolumeLost,
+    /// An etcd member needs a defragmentation, and the last attempt has failed.
+    DefragmentationFailed,
     /// A Pod does not respond, and cannot be evicted.
     EvictionBlocked,
     /// A certificate or key file is not used.
@@ -162,6 +164,7 @@ impl Reason {
             | Self::ManifestFailed
             | Self::Unknown => (Effect::Degraded, OnWait::Wait),
             Self::NoLeader
+            | Self::DefragmentationFailed
             | Self::CertificateNotRenewed
             | Self::ReencryptionFailed
             | Self::BackupDamaged

@@ -4,7 +4,7 @@
 //! therefore passes the check only once, and can restart its containers while the management API is down.
 
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use base_names::Component;
 use base_telemetry::error_chain;
@@ -13,6 +13,7 @@ use net_health::{Problem, Reason, State, StatusRegistry};
 use supervisor_config::Config;
 use supervisor_config::process::Location;
 use supervisor_store::{RecordedSettings, RejectedChange, SettingsRecord};
+use time::OffsetDateTime;
 
 use crate::context::Context;
 use crate::error::RuntimeError;
@@ -75,7 +76,7 @@ impl SettingsCheck {
     /// arguments of its child. Must be called in a `LocalSet`.
     pub async fn until_accepted(&self, component: Component, config: &Config, arguments: &[String]) {
         let check = async |recorded: RecordedSettings| {
-            Ok(recorded.check(component, config, arguments, SystemTime::now())?)
+            Ok(recorded.check(component, config, arguments, OffsetDateTime::now_utc())?)
         };
         self.until(check).await;
     }

@@ -244,8 +244,10 @@ fn example_chart_grants_matching_permissions() -> Result<()> {
     let example = Rendered::of(EXAMPLE, &[], &[])?;
     let without_names = |rendered: &Rendered, component: Component| -> Result<BTreeSet<_>> {
         let permissions = permissions(rendered, component)?;
+        // The example does not set the optional `state.settingsRecord`.
         Ok(permissions
             .into_iter()
+            .filter(|permission| permission.names != [demo().settings_record()])
             .map(|permission| (permission.group, permission.resource, permission.verbs))
             .collect())
     };

@@ -4,13 +4,14 @@
 //! The chart reads the same JSON in `templates/_changes.tpl`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use supervisor_config::Config;
 use supervisor_config::values::KmsMode;
 use supervisor_flags::{flag_entries, flag_value};
+use time::OffsetDateTime;
 
 /// kube-apiserver's default for `--etcd-prefix`.
 const DEFAULT_ETCD_PREFIX: &str = "/registry";
@@ -54,7 +55,7 @@ pub struct ApiServerSettings {
     /// The issuers that were `token_issuer` less than a day ago. Each has the time at which its last
     /// tokens have been renewed, in seconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub retiring_issuers: BTreeMap<String, u64>,
+    pub retiring_issuers: BTreeMap<String, i64>,
     /// The default audiences of those tokens. A token is valid while one of them is accepted.
     pub token_audiences: Vec<String>,
     /// The KMS plugin, unless it is disabled.
@@ -133,13 +134,14 @@ impl ApiServerSettings {
 
 impl RecordedSettings {
     /// Stores the settings of an API server that has become ready.
-    pub fn record_api_server(&mut self, mut settings: ApiServerSettings, now: SystemTime) {
+    pub fn record_api_server(&mut self, mut settings: ApiServerSettings, now: OffsetDateTime) {
         // Without nodes, no Pod has a token.
         if let (Some(previous), Some(_)) = (&self.api_server, &self.nodes) {
             let retiring = &mut settings.retiring_issuers;
             retiring.clone_from(&previous.retiring_issuers);
-            retiring.insert(previous.token_issuer.clone(), unix_seconds(now + TOKEN_RENEWAL));
-            retiring.retain(|issuer, until| *issuer != settings.token_issuer && *until > unix_seconds(now));
+            retiring.insert(previous.token_issuer.clone(), (now + TOKEN_RENEWAL).unix_timestamp());
+            retiring
+                .retain(|issuer, until| *issuer != settings.token_issuer && *until > now.unix_timestamp());
         }
         self.api_server = Some(settings);
     }
@@ -162,10 +164,6 @@ impl RecordedSettings {
             join_address,
         });
     }
-}
-
-pub(super) fn unix_seconds(time: SystemTime) -> u64 {
-    time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 /// Returns the name that a cloud controller manager gives the cluster, if it has one. `arguments`

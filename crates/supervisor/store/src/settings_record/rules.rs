@@ -1,14 +1,14 @@
 //! Decides whether a process may start with its values, given the recorded ones (ADR 70). No I/O.
 
 use std::fmt::Display;
-use std::time::SystemTime;
 
 use base_names::Component;
 use ipnet::IpNet;
 use supervisor_config::Config;
 use supervisor_config::process::Location;
+use time::OffsetDateTime;
 
-use super::format::{ApiServerSettings, NodeSettings, RecordedSettings, cloud_cluster_name, unix_seconds};
+use super::format::{ApiServerSettings, NodeSettings, RecordedSettings, cloud_cluster_name};
 
 /// A change of a value that would damage the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -30,7 +30,7 @@ impl RecordedSettings {
         component: Component,
         config: &Config,
         arguments: &[String],
-        now: SystemTime,
+        now: OffsetDateTime,
     ) -> Checked {
         match component {
             Component::CertificateAuthority => {
@@ -108,7 +108,7 @@ impl RecordedSettings {
         }
     }
 
-    fn check_api_server(&self, config: &Config, arguments: &[String], now: SystemTime) -> Checked {
+    fn check_api_server(&self, config: &Config, arguments: &[String], now: OffsetDateTime) -> Checked {
         let Some(recorded) = &self.api_server else { return Ok(()) };
         let given = ApiServerSettings::of(config, arguments);
         check_storage(recorded, &given)?;
@@ -169,9 +169,9 @@ fn check_tokens(recorded: &ApiServerSettings, given: &ApiServerSettings, issuers
     Ok(())
 }
 
-fn check_retiring_issuers(recorded: &ApiServerSettings, issuers: &[String], now: SystemTime) -> Checked {
+fn check_retiring_issuers(recorded: &ApiServerSettings, issuers: &[String], now: OffsetDateTime) -> Checked {
     for (issuer, until) in &recorded.retiring_issuers {
-        let hours = until.saturating_sub(unix_seconds(now)).div_ceil(3600);
+        let hours = u64::try_from(until.saturating_sub(now.unix_timestamp())).unwrap_or(0).div_ceil(3600);
         if hours > 0 && !issuers.contains(issuer) {
             return Err(RejectedChange {
                 message: format!(

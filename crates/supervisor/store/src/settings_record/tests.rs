@@ -1,14 +1,15 @@
 //! Tests of the format and of the rules.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use supervisor_config::{Config, Document};
+use time::OffsetDateTime;
 
 use super::*;
 
-const NOW: SystemTime = SystemTime::UNIX_EPOCH;
+const NOW: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
 const IN_PODS: &str = "state: {settingsRecord: {object: demo-settings-record}}";
 
 fn config(yaml: &str) -> Config {
