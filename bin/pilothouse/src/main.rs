@@ -14,7 +14,7 @@ use cli_download::DownloadError;
 use cli_join::JoinCommand;
 use cli_local::{Daemon, Display, LogRequest, PrepareError};
 use cli_status::HostedError;
-use cli_verdict::{ControlPlaneStatus, Report, Verdict, problem_list, table};
+use cli_verdict::{ControlPlaneStatus, Report, Verdict, problem_list, table_for_terminal};
 use supervisor_runtime::block_on;
 use time::OffsetDateTime;
 
@@ -271,7 +271,15 @@ fn render_status(
     verdict: &Verdict,
 ) -> Result<String> {
     let mut text = match output {
-        Output::Table => table(status, verdict, OffsetDateTime::now_utc()),
+        Output::Table => {
+            let size = terminal_size::terminal_size_of(std::io::stdout());
+            table_for_terminal(
+                status,
+                verdict,
+                OffsetDateTime::now_utc(),
+                size.map(|(width, _)| width.0.into()),
+            )
+        }
         Output::Json => {
             serde_json::to_string_pretty(&Report { verdict, instances: &status.instances })? + "\n"
         }

@@ -27,7 +27,7 @@ The column *Change* says what a change, a removal or a rollback does to a runnin
 | one-way | Going back does not undo the change, or only one direction is allowed. |
 | fixed | The value cannot change once the cluster uses it. |
 
-Any other change is [rejected](../how-to/change-values.md#if-a-change-is-rejected), and the cluster keeps serving.
+A change that its class does not allow is [rejected](../how-to/change-values.md#if-a-change-is-rejected).
 
 | Value | Default | Description | Change |
 |---|---|---|---|

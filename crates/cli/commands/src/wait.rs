@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base_telemetry::{error_chain, print_stderr};
 use cli_status::HostedError;
-use cli_verdict::{ControlPlaneStatus, Verdict, problem_list};
+use cli_verdict::{ControlPlaneStatus, Finding, Verdict, problem_list};
 use net_health::OnWait;
 use pki_certificates::kubeconfig::admin_number;
 use time::OffsetDateTime;
@@ -62,7 +62,11 @@ impl Target {
         verdict: &Verdict,
         with_rotations: bool,
     ) -> Vec<String> {
-        let mut lines: Vec<String> = verdict.outstanding(with_rotations).map(ToString::to_string).collect();
+        let line = |finding: &Finding| match finding.problem.remedy.as_str() {
+            "" => finding.to_string(),
+            remedy => format!("{finding} (remedy: {remedy})"),
+        };
+        let mut lines: Vec<String> = verdict.outstanding(with_rotations).map(line).collect();
         let number = status.admin_number();
         // A user who cannot read the kubeconfig has no need to wait for its replacement.
         if lines.is_empty()

@@ -12,5 +12,5 @@ mod verdict;
 pub use helm_test::check_release;
 pub use release::{Answer, Observation, component_of_pod, main_container, status_port};
 pub use row::{ControlPlaneStatus, InstanceStatus};
-pub use table::{problem_list, table};
+pub use table::{problem_list, table, table_for_terminal};
 pub use verdict::{Condition, ConditionType, Finding, Health, Report, Verdict};

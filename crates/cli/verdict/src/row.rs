@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use base_names::Component;
 use net_health::{
-    AuthorityInUse, BackupStatus, CertificateStatus, LAST_CRASH_DETAIL, NodeCount, Problem, RotationStatus,
-    Signals, State, StatusDocument,
+    AuthorityInUse, BackupStatus, CertificateStatus, Effect, LAST_CRASH_DETAIL, NodeCount, Problem,
+    RotationStatus, Signals, State, StatusDocument,
 };
 use pki_certificates::{DesiredKeys, PublishedGenerations};
 use serde::Serialize;
@@ -30,6 +30,12 @@ pub struct ControlPlaneStatus {
 }
 
 impl ControlPlaneStatus {
+    /// Returns whether no instance is ready, and the source of the status knows why.
+    pub(crate) fn is_stopped(&self) -> bool {
+        let is_explained = self.problems.iter().any(|problem| problem.effect == Effect::Unavailable);
+        is_explained && !self.instances.iter().any(|instance| instance.ready)
+    }
+
     /// Returns the rows of a component.
     pub fn of(&self, component: Component) -> impl Iterator<Item = &InstanceStatus> {
         self.instances.iter().filter(move |it| it.component == component)

@@ -91,7 +91,8 @@ impl Verdict {
         for problem in problems::of_control_plane(status, now) {
             merge(&mut problems, problem, None);
         }
-        for instance in &status.instances {
+        // One remedy is enough for a control plane that was stopped.
+        for instance in status.instances.iter().filter(|_| !status.is_stopped()) {
             for problem in problems::of_instance(instance, status, now) {
                 merge(&mut problems, problem, Some(&instance.name));
             }

@@ -56,7 +56,7 @@ async fn what_data_and_nodes_depend_on_cannot_change() {
         ("--set=apiServer.serviceAccountIssuers={other}", "keep https://kubernetes.default.svc"),
         ("--set=apiServer.extraArgs={--etcd-prefix=/other}", "to /registry"),
     ] {
-        let (code, _, error) = plane.command(&["up", "--name=test", "--dry-run", &components, change]).await;
+        let (code, _, error) = plane.command(&["up", "--dry-run", &components, change]).await;
         assert!(code == 2 && error.contains(remedy), "{change}: {code}: {error}");
     }
 

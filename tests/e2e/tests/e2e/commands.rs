@@ -36,7 +36,7 @@ async fn wait_returns_only_after_a_rotation_and_names_what_is_outstanding() {
     succeeds(&["wait", "--ignore-rotations", "--timeout=30s"]).await;
     plane.stop().await;
     let (code, _, errors) = plane.command(&["wait", "--timeout=2s"]).await;
-    assert!(code == 3 && errors.contains("more: the control plane is not running"), "{errors}");
+    assert!(code == 3 && errors.contains("`pilothouse up` is not running"), "{errors}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

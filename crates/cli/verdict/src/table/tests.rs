@@ -184,3 +184,15 @@ fn durations_have_their_two_largest_units() {
         assert_eq!(rounded(time::Duration::seconds(seconds)), text);
     }
 }
+
+#[test]
+fn a_narrow_terminal_loses_columns_and_keeps_the_reason() {
+    let now = OffsetDateTime::UNIX_EPOCH;
+    let status = ControlPlaneStatus { instances: rows().to_vec(), ..ControlPlaneStatus::default() };
+    for columns in [80, 100] {
+        let text = table_for_terminal(&status, &Verdict::of(&status, now), now, Some(columns));
+        assert!(text.lines().all(|line| line.chars().count() <= columns), "{text}");
+        let heading = text.lines().find(|line| line.starts_with("NAME")).unwrap();
+        assert!(heading.find("REASON").unwrap() + MIN_REASON_WIDTH <= columns, "{text}");
+    }
+}

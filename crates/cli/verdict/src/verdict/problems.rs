@@ -38,7 +38,12 @@ pub(super) fn of_instance(
     } else if instance.state == UPDATING || is_part_of_rollout(instance, status, now) {
         problems.push(Problem::new(Reason::RollingOut, instance.explanation(), ""));
     } else {
-        let remedy = "if this lasts, read the instance's log with `pilothouse logs`";
+        // A Pod that has not started has no log.
+        let remedy = if instance.state == "Unschedulable" {
+            "add capacity, or correct the Pod's resources and scheduling settings"
+        } else {
+            "if this lasts, read the instance's log with `pilothouse logs`"
+        };
         problems.push(Problem::new(Reason::InstanceNotReady, instance.explanation(), remedy));
     }
     problems
@@ -70,7 +75,7 @@ fn unconfirmed_keys(instance: &InstanceStatus, status: &ControlPlaneStatus) -> O
 /// Returns the problems that show only when the instances are compared.
 pub(super) fn of_control_plane(status: &ControlPlaneStatus, now: OffsetDateTime) -> Vec<Problem> {
     let mut problems = status.problems.clone();
-    problems.extend(unavailable(status));
+    problems.extend(unavailable(status).filter(|_| !status.is_stopped()));
     problems.extend(etcd_members(status));
     problems.extend(konnectivity(status, now));
     problems.extend(RotationTarget::ALL.into_iter().filter_map(|target| rotation(status, target)));
@@ -86,7 +91,7 @@ pub(super) fn of_control_plane(status: &ControlPlaneStatus, now: OffsetDateTime)
 }
 
 fn unavailable(status: &ControlPlaneStatus) -> Option<Problem> {
-    let remedy = "see why its instances are missing or not ready";
+    let remedy = "repair the instances that `pilothouse status` lists as missing or not ready";
     // A member is ready only with a quorum. API servers stay ready for a while without one, or sleep.
     if status.has(Component::Etcd) && status.ready(Component::Etcd) == 0 {
         // The row of a member with an alarm is not ready, and has its own problem.
