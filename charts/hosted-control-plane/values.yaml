@@ -35,8 +35,8 @@ clusterName: ""
 # 1.37.x. Defaults to 1.37.2.
 # @schema {pattern: '^([0-9]+\.[0-9]+\.[0-9]+)?$'}
 # @change one-way. Raise it by one minor version at a time. You can go back only if you set
-#   `emulatedVersion` in the same change. The chart rejects a minor upgrade that only the default
-#   asks for.
+#   `emulatedVersion` in the same change. If the value is empty and the default is a newer minor
+#   version, `helm upgrade` fails.
 kubernetesVersion: ""
 
 # -- Version whose APIs, features and storage formats the components keep, so that you can roll back
@@ -95,7 +95,7 @@ images:
 network:
   # -- CIDRs for Service IPs: one, or one per IP family.
   # @schema {items: {type: string, pattern: '^[0-9a-fA-F.:]+/[0-9]+$'}, minItems: 1, maxItems: 2}
-  # @change one-way. You can add a second IP family. Existing entries are fixed.
+  # @change fixed. The only allowed change is to add a second IP family.
   serviceSubnets: [10.96.0.0/16]
   # -- CIDRs from which each node gets its Pod CIDR. One must have the IP family of the first
   # Service subnet. An empty list disables Pod CIDR allocation.
@@ -251,8 +251,8 @@ etcd:
     secretName: ""
   # -- Version of etcd: 3.6.x or 3.7.x. Defaults to 3.7.3.
   # @schema {like: kubernetesVersion}
-  # @change one-way. You cannot return to an older minor version. The chart rejects a minor upgrade
-  #   that only the default asks for.
+  # @change one-way. You cannot return to an older minor version. If the value is empty and the
+  #   default is a newer minor version, `helm upgrade` fails.
   version: ""
   image:
     # -- Image repository. Defaults to the component's image in the registry set under `images`.
@@ -272,7 +272,7 @@ etcd:
   storage:
     # -- Size of each member's volume.
     # @schema {pattern: '^[0-9]+(Ki|Mi|Gi|Ti|k|M|G|T)?$'}
-    # @change one-way. To raise it, follow "Expand etcd's volumes" in the chart's README.
+    # @change fixed. To expand the volumes, follow "Expand etcd's volumes" in the chart's README.
     size: 10Gi
     # -- Storage class of the volumes. Defaults to the management cluster's default class.
     # @change fixed. Restore a backup into a new release to change it.
@@ -384,11 +384,11 @@ apiServer:
   service:
     # -- Type of the Service that exposes the API servers: ClusterIP, NodePort or LoadBalancer.
     # @schema {enum: [ClusterIP, NodePort, LoadBalancer]}
-    # @change conditional. Must still serve each address that a node uses.
+    # @change conditional. Rejected if a node would lose the API address that it uses.
     type: ClusterIP
     # -- Port of the Service and of its load balancer.
     # @schema {minimum: 1, maximum: 65535}
-    # @change conditional. Must still serve each address that a node uses.
+    # @change conditional. Rejected if a node would lose the API address that it uses.
     port: 6443
     # -- Additional labels for the Service.
     # @schema {open: string}
@@ -418,7 +418,7 @@ apiServer:
     # -- Node port of the Service. Required for type NodePort. For type LoadBalancer, 0 lets
     # Kubernetes choose a port.
     # @schema {minimum: 0, maximum: 65535}
-    # @change conditional. Must still serve each address that a node uses.
+    # @change conditional. Rejected if a node would lose the API address that it uses.
     nodePort: 0
     # -- External traffic policy of the Service: Cluster or Local. Local preserves client IPs.
     # Defaults to the Kubernetes default.
@@ -434,7 +434,7 @@ apiServer:
   #   type: string,
   #   pattern: '^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)(:[0-9]{1,5})?$',
   #   maxLength: 259}}
-  # @change conditional. Must still serve each address that a node uses.
+  # @change conditional. Rejected if a node would lose the API address that it uses.
   externalAddresses: []
   # -- IPs or host names that become the endpoints of the hosted cluster's `kubernetes` Service, each
   # with an optional `:port` that defaults to the Service's node port or port. They must lead to the
@@ -448,7 +448,7 @@ apiServer:
   # Expose the host names in `externalAddresses` through a Gateway. See docs/how-to/expose-the-api.md.
   tlsRoute:
     # -- Create Gateway API TLSRoutes for the API servers and for konnectivity.
-    # @change conditional. Must still serve each address that a node uses.
+    # @change conditional. Rejected if a node would lose the API address that it uses.
     enabled: false
     # -- Gateways with a TLS listener in Passthrough mode, in the format of a route's `parentRefs`.
     # @schema {items: {type: object, required: [name]}}
@@ -465,7 +465,7 @@ apiServer:
   # Expose the host names in `externalAddresses` through an Ingress controller that passes TLS through.
   ingress:
     # -- Create Ingresses for the API servers and for konnectivity.
-    # @change conditional. Must still serve each address that a node uses.
+    # @change conditional. Rejected if a node would lose the API address that it uses.
     enabled: false
     # -- Ingress class. Defaults to the management cluster's default class.
     # @change safe
@@ -491,14 +491,14 @@ apiServer:
   #   type: string,
   #   pattern: '^([0-9a-fA-F:]+|(\*\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?\.)?[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)*)$',
   #   maxLength: 253}}
-  # @change conditional. Must still serve each address that a node uses.
+  # @change conditional. Rejected if a node would lose the API address that it uses.
   certSANs: []
   # -- Accepted issuers of ServiceAccount tokens. New tokens use the first issuer. Its discovery
   # document names `<issuer>/openid/v1/jwks` as `jwks_uri`, unless `extraArgs` has
   # `--service-account-jwks-uri`.
   # @schema {items: {type: string, pattern: '^[^,]+$'}, minItems: 1, uniqueItems: true}
-  # @change conditional. Must keep the issuer that was first. To replace it, put the new issuer
-  #   first, and remove the old one a day later.
+  # @change conditional. Keep the current first issuer in the list. To replace it, put the new
+  #   issuer first, and remove the old one 25 hours later.
   serviceAccountIssuers: [https://kubernetes.default.svc]
   # -- Let anyone read `/.well-known/openid-configuration` and `/openid/v1/jwks`, so that external
   # systems can verify ServiceAccount tokens. Both documents hold only public data.
@@ -1206,26 +1206,22 @@ backup:
 restore:
   # -- Location of the backups, in the format of `backup.url`. Setting it turns the restore on. A
   # release that already has keys rejects it. A directory must be mounted in `etcd.pod`.
-  # @change one-way. Can be removed after the release has its data. It cannot be added or changed
-  #   then.
+  # @change one-way. Once the release has data, you can only remove this value.
   url: ""
   # -- Secret with the age identity that decrypts the backup, under the key `identity`. Delete it
   # after the restore.
   # @change safe
   identitySecret: ""
   # -- Time to restore, such as `2026-12-24T18:30:00Z`. Defaults to the latest state.
-  # @change one-way. Can be removed after the release has its data. It cannot be added or changed
-  #   then.
+  # @change one-way. Once the release has data, you can only remove this value.
   time: ""
   # -- etcd revision to restore instead of a time. Every resourceVersion is a revision.
   # @schema {minimum: 0, maximum: 9007199254740991}
-  # @change one-way. Can be removed after the release has its data. It cannot be added or changed
-  #   then.
+  # @change one-way. Once the release has data, you can only remove this value.
   revision: 0
   # -- Cluster name or timeline ID from `pilothouse backup list`. Required if several clusters write
   # to the same location.
-  # @change one-way. Can be removed after the release has its data. It cannot be added or changed
-  #   then.
+  # @change one-way. Once the release has data, you can only remove this value.
   cluster: ""
   # -- ID of the newest timeline. Required to restore an earlier timeline, which drops all later
   # changes. The message of the rejected restore names the ID.
@@ -1254,13 +1250,11 @@ import:
   # `front-proxy-ca.crt`, `front-proxy-ca.key` and `sa.key` are used if they exist. Ignored during a
   # restore.
   # @schema {like: restore.credentialsSecret}
-  # @change one-way. Can be removed after the release has its data. It cannot be added or changed
-  #   then.
+  # @change one-way. Once the release has data, you can only remove this value.
   secretName: ""
   # -- Wait for an etcd snapshot from `etcd-supervisor recover` instead of starting empty. The
   # Secret must then have `sa.key`.
-  # @change one-way. Can be removed after the release has its data. It cannot be added or changed
-  #   then.
+  # @change one-way. Once the release has data, you can only remove this value.
   awaitSnapshot: false
   # -- Names of the old cluster's settings that the import may change, such as `network.podSubnets`.
   # Any other change rejects the snapshot. `pilothouse import-values` prints values that keep them.

@@ -25,12 +25,16 @@ pub(super) fn annotated() -> Result<Annotated> {
     Annotated::parse(&read(&folder().join("values.yaml"))?)
 }
 
-pub(super) fn generated() -> Result<[Generated; 3]> {
+pub(super) fn generated() -> Result<[Generated; 4]> {
     let annotated = annotated()?;
     let schema = serde_json::to_string_pretty(&schema::schema(&annotated)?)? + "\n";
     Ok([
         Generated { path: folder().join("values.schema.json"), content: schema },
         Generated { path: folder().join("reserved-flags.json"), content: reserved_flags()? },
+        Generated {
+            path: checkout::root().join("crates/supervisor/config/chart-defaults.json"),
+            content: serde_json::to_string_pretty(&annotated.values)? + "\n",
+        },
         Generated {
             path: checkout::root().join("docs/reference/values.md"),
             content: table::page(&annotated)?,

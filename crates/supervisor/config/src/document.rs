@@ -5,7 +5,9 @@ use serde_json::{Map, Value};
 
 use crate::error::{ConfigError, ensure};
 
-const CHART_VALUES: &str = include_str!("../../../../charts/hosted-control-plane/values.yaml");
+/// The chart's values.yaml without its comments, which would add 45 kB to every binary.
+/// `cargo xtask chart generate` writes the file.
+const CHART_VALUES: &str = include_str!("../chart-defaults.json");
 const PROCESS_VALUES: &str = include_str!("../process.yaml");
 const PRIVATE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
 
