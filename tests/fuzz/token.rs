@@ -5,7 +5,7 @@
 #![no_main]
 #![allow(clippy::unwrap_used, missing_docs, reason = "a panic is how a fuzz target reports a defect")]
 
-#[path = "../../crates/pki/authn/src/service_account"]
+#[path = "../../crates/pki/authority/src/authn/service_account"]
 #[allow(
     dead_code,
     unreachable_pub,

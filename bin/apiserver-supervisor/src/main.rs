@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use base_names::Component;
-use kubernetes_apiserver::Mode;
+use kubernetes::apiserver::Mode;
 use supervisor_runtime::{NoExtraCommand, supervisor_main};
 
 const ABOUT: &str =

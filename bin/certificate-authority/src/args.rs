@@ -9,8 +9,8 @@ use pki_authority::{
     ServerSettings, TokenVerification,
 };
 use pki_certificates::{DesiredKeys, NamingSettings};
-use supervisor_config::process::Location;
-use supervisor_config::{Config, ConfigError, ensure, parse, required};
+use supervisor_runtime::config::process::Location;
+use supervisor_runtime::config::{Config, ConfigError, ensure, parse, required};
 use supervisor_runtime::{RuntimeError, instance_name, management_access};
 
 /// The first line of `--help`.

@@ -11,10 +11,10 @@ use anyhow::Context as _;
 use args::{ABOUT, Extra, Inspect, Output};
 use base_names::{Component, ReleaseObjects};
 use base_process::Signals;
-use kubernetes_eviction::Monitor;
-use net_health::{HealthServer, State, StatusRegistry};
+use kubernetes::eviction::Monitor;
+use net::health::{HealthServer, State, StatusRegistry};
 use pki_authority::{ServerSettings, inspect, serve};
-use supervisor_config::{Config, ValueArguments};
+use supervisor_runtime::config::{Config, ValueArguments};
 use supervisor_runtime::{
     ExtraCommand, FatalError, SettingsOwner, load_config, management_access, process_main,
 };

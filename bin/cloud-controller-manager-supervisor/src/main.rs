@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use base_names::Component;
-use kubernetes_controllers::ControllerConfiguration;
+use kubernetes::controllers::ControllerConfiguration;
 use supervisor_runtime::{NoExtraCommand, supervisor_main};
 
 const ABOUT: &str = "Supervises a cloud-controller-manager: waits for the API server, renews its certificates and releases its leader Lease on exit";

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Subcommand;
-use net_health::HealthClient;
-use net_management_api::ManagementAccess;
+use net::health::HealthClient;
+use net::management_api::ManagementAccess;
 use supervisor_runtime::{ExtraCommand, FatalError};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,7 +31,7 @@ impl ExtraCommand for Command {
         let Self::CheckRelease { release, timeout, credentials } = self;
         let api = ManagementAccess { url: None, credentials }.connect()?;
         let health = HealthClient::new(REQUEST_TIMEOUT)?;
-        let result = cli_verdict::check_release(&api, &health, &release, timeout).await;
+        let result = verdict::check_release(&api, &health, &release, timeout).await;
         let (Ok(text) | Err(text)) = &result;
         std::io::stdout().write_all(text.as_bytes())?;
         Ok(u8::from(result.is_err()))

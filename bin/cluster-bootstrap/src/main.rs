@@ -6,7 +6,7 @@ mod args;
 use std::process::ExitCode;
 
 use base_names::Component;
-use kubernetes_bootstrap::ClusterBootstrap;
+use kubernetes::bootstrap::ClusterBootstrap;
 use supervisor_runtime::service_main;
 
 const ABOUT: &str = "Reconciles the RBAC objects, endpoints and add-ons that a hosted cluster needs, and re-encrypts its Secrets after a key rotation";

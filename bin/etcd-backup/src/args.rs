@@ -3,11 +3,11 @@
 use std::io::Write as _;
 use std::path::PathBuf;
 
-use backup_restore::RestoreCommand;
-use backup_service::control::{self, Request};
+use backup::restore::RestoreCommand;
+use backup::service::control::{self, Request};
 use base_names::Component;
 use clap::{Args, Subcommand};
-use supervisor_config::ValueArguments;
+use supervisor_runtime::config::ValueArguments;
 use supervisor_runtime::{ExtraCommand, FatalError, load_config};
 
 #[derive(Debug, Subcommand)]

@@ -10,5 +10,5 @@ use base_names::Component;
 const ABOUT: &str = "Backs up etcd continuously to object storage, and downloads backups for a restore";
 
 fn main() -> ExitCode {
-    supervisor_runtime::service_main::<backup_service::Settings, args::Command>(Component::EtcdBackup, ABOUT)
+    supervisor_runtime::service_main::<backup::service::Settings, args::Command>(Component::EtcdBackup, ABOUT)
 }

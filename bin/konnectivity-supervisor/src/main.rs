@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use base_names::Component;
-use kubernetes_konnectivity::KonnectivityConfiguration;
+use kubernetes::konnectivity::KonnectivityConfiguration;
 use supervisor_runtime::{NoExtraCommand, supervisor_main};
 
 const ABOUT: &str = "Supervises the konnectivity server: renews its certificates, counts its agents and drains it on shutdown";

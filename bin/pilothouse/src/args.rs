@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use backup_store::{StoreConfig, StoreUrl};
+use backup::store::{StoreConfig, StoreUrl};
 use base_telemetry::Unquoted;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
-use cli_local::NodeRequest;
+use cli::local::NodeRequest;
 use pki_certificates::RotationTarget;
 
 use self::selection::{
@@ -375,7 +375,7 @@ pub(crate) struct DrillArguments {
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
     /// Restore the state at this time, such as 2026-12-24T18:30:00Z [default: the latest state]
-    #[arg(long, value_name = "TIME", value_parser = backup_restore::parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = backup::restore::parse_time)]
     time: Option<time::OffsetDateTime>,
     /// Restore the state at this etcd revision
     #[arg(long, value_name = "NUMBER", conflicts_with = "time")]
@@ -399,18 +399,18 @@ pub(crate) struct DrillArguments {
 }
 
 impl DrillArguments {
-    pub(crate) fn drill(self) -> Result<cli_local::Drill> {
+    pub(crate) fn drill(self) -> Result<cli::local::Drill> {
         let (components, download) = match self.components {
             Some(directory) => (std::path::absolute(directory)?, None),
             None => self.download.download().map(|download| (download.directory(), Some(download)))?,
         };
         let supervisors = self.supervisors.or_else(own_directory);
-        Ok(cli_local::Drill {
-            source: backup_restore::Source {
+        Ok(cli::local::Drill {
+            source: backup::restore::Source {
                 store: self.store.config().context("set --store-url")?,
                 identity_file: self.identity,
                 cluster: self.cluster,
-                target: backup_restore::target(self.time, self.revision),
+                target: backup::restore::target(self.time, self.revision),
                 ignored_timeline: None,
             },
             kms_name: self.kms_name,
@@ -454,7 +454,7 @@ pub(crate) struct DownArguments {
 
 fn kubeconfig_ttl(text: &str) -> Result<Duration> {
     let duration = humantime::parse_duration(text)?;
-    anyhow::ensure!(duration >= cli_access::MIN_TTL, "Kubernetes signs certificates for at least 10m");
+    anyhow::ensure!(duration >= cli::access::MIN_TTL, "Kubernetes signs certificates for at least 10m");
     Ok(duration)
 }
 

@@ -8,13 +8,13 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result};
 use base_process::{InstalledSignals, Signals};
 use clap::CommandFactory as _;
-use cli_backup::Request;
-use cli_commands::{CommandError, Summary, Target};
-use cli_download::DownloadError;
-use cli_join::JoinCommand;
-use cli_local::{Daemon, Display, LogRequest, PrepareError};
-use cli_status::HostedError;
-use cli_verdict::{ControlPlaneStatus, Report, Verdict, problem_list, table_for_terminal};
+use cli::backup::Request;
+use cli::commands::{CommandError, Summary, Target};
+use cli::download::DownloadError;
+use cli::join::JoinCommand;
+use cli::local::{Daemon, Display, LogRequest, PrepareError};
+use cli::status::HostedError;
+use verdict::{ControlPlaneStatus, Report, Verdict, problem_list, table_for_terminal};
 use supervisor_runtime::block_on;
 use time::OffsetDateTime;
 
@@ -37,7 +37,7 @@ fn main() -> ExitCode {
     // This comes first so that a signal that arrives during argument parsing is not lost.
     let installed = InstalledSignals::install();
     let action = CommandLine::read().action;
-    net_tls::install_provider();
+    net::tls::install_provider();
     let outcome = installed.map_err(Into::into).and_then(|installed| {
         block_on(installed, async move |signals| Box::pin(run(action, &signals)).await)
     });
@@ -56,7 +56,7 @@ fn main() -> ExitCode {
 async fn run(action: Action, signals: &Signals) -> Result<u8> {
     match action {
         Action::Up(arguments) if arguments.dry_run => {
-            print_line(cli_local::dry_run(&arguments.request()?).await?.trim_end())
+            print_line(cli::local::dry_run(&arguments.request()?).await?.trim_end())
         }
         Action::Up(arguments) if arguments.detach && arguments.background.is_none() => {
             up_detached(*arguments, signals).await
@@ -78,13 +78,13 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         Action::Fence(hosted) => {
             let access = hosted.access().context("set --release")?;
             let fence = async {
-                print_line(cli_backup::fence(&access, base_telemetry::print_stderr).await?.trim_end())
+                print_line(cli::backup::fence(&access, base_telemetry::print_stderr).await?.trim_end())
             };
             let hint = "the API may be down; run `fence` again, or `unfence` to abort".to_owned();
             interruptible(signals, fence, Some(hint)).await
         }
         Action::Unfence(hosted) => {
-            cli_backup::unfence(&hosted.access().context("set --release")?).await?;
+            cli::backup::unfence(&hosted.access().context("set --release")?).await?;
             print_line("Removed the fence. Follow the start with `pilothouse status`.")
         }
         Action::Logs(LogsArguments { target, follow, tail, plane }) => {
@@ -99,7 +99,7 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         Action::NodeCredentials(arguments) => {
             let (paths, request) = (arguments.selection.paths()?, arguments.request());
             let issue = async {
-                cli_local::node_credentials(&paths, &arguments.selection.name, &request).await?;
+                cli::local::node_credentials(&paths, &arguments.selection.name, &request).await?;
                 Ok(SUCCESS)
             };
             interruptible(signals, issue, None).await
@@ -111,13 +111,13 @@ async fn run(action: Action, signals: &Signals) -> Result<u8> {
         }
         Action::ImportValues { file } => {
             let list = base_fs::read_limited(&file, MAX_CONFIG_MAPS_BYTES)?;
-            print_line(backup_import::values_file(&String::from_utf8_lossy(&list))?.trim_end())
+            print_line(etcd_import::values_file(&String::from_utf8_lossy(&list))?.trim_end())
         }
         Action::Down(arguments) => {
             let paths = arguments.selection.paths()?;
             let down = async {
                 let mut display = Display::on_stdout();
-                cli_local::down(&paths, &arguments.selection.name, arguments.purge, &mut display).await?;
+                cli::local::down(&paths, &arguments.selection.name, arguments.purge, &mut display).await?;
                 Ok(SUCCESS)
             };
             let command = paths.command(if arguments.purge { "down --purge" } else { "down" });
@@ -169,18 +169,18 @@ fn interrupted(signal: base_process::Signal) -> u8 {
 async fn up(arguments: UpArguments, signals: &Signals) -> Result<u8> {
     let mut display = if arguments.background.is_some() { Display::quiet() } else { Display::on_stdout() };
     let prepared = tokio::select! {
-        prepared = cli_local::prepare(arguments.request()?, &mut display) => prepared?,
+        prepared = cli::local::prepare(arguments.request()?, &mut display) => prepared?,
         // No process has started yet.
         _ = signals.stop_requested() => return Ok(SUCCESS),
     };
-    cli_local::up(prepared, signals, &mut display).await?;
+    cli::local::up(prepared, signals, &mut display).await?;
     Ok(SUCCESS)
 }
 
 async fn up_detached(arguments: UpArguments, signals: &Signals) -> Result<u8> {
     let timeout = arguments.timeout;
     let request = arguments.request()?;
-    let validate = async { Ok(cli_local::validate_and_download(&request).await.map(|()| SUCCESS)?) };
+    let validate = async { Ok(cli::local::validate_and_download(&request).await.map(|()| SUCCESS)?) };
     let code = interruptible(signals, validate, None).await?;
     if code != SUCCESS {
         return Ok(code);
@@ -194,7 +194,7 @@ async fn up_detached(arguments: UpArguments, signals: &Signals) -> Result<u8> {
         timeout,
     };
     let start = async {
-        cli_local::start_in_background(&daemon, &mut Display::on_stdout()).await?;
+        cli::local::start_in_background(&daemon, &mut Display::on_stdout()).await?;
         Ok(SUCCESS)
     };
     let down = daemon.paths.command("down");
@@ -249,11 +249,11 @@ async fn status(StatusArguments { output, watch, plane }: StatusArguments, signa
 
 async fn list(ListArguments { all_namespaces, output, management }: ListArguments) -> Result<u8> {
     let is_optional = !all_namespaces && management.is_default();
-    let mut summaries = cli_commands::list_local().await;
+    let mut summaries = cli::commands::list_local().await;
     let hosted =
-        cli_commands::list_hosted(&management.access(), all_namespaces).await.map(|it| summaries.extend(it));
+        cli::commands::list_hosted(&management.access(), all_namespaces).await.map(|it| summaries.extend(it));
     let text = match output {
-        Output::Table => cli_commands::list_table(&summaries),
+        Output::Table => cli::commands::list_table(&summaries),
         Output::Json => serde_json::to_string_pretty(&summaries)? + "\n",
     };
     print(text.as_bytes())?;
@@ -332,7 +332,7 @@ async fn diagnose(DiagnoseArguments { file, plane }: DiagnoseArguments) -> Resul
 async fn backup(command: BackupCommand, signals: &Signals) -> Result<u8> {
     match command {
         BackupCommand::List { output, store, plane } => match store.config() {
-            Some(store) => respond(signals, cli_backup::list(&store, output == Output::Json)).await,
+            Some(store) => respond(signals, cli::backup::list(&store, output == Output::Json)).await,
             None => {
                 respond(signals, plane.target()?.ask_backup(Request::List { json: output == Output::Json }))
                     .await
@@ -340,7 +340,7 @@ async fn backup(command: BackupCommand, signals: &Signals) -> Result<u8> {
         },
         BackupCommand::Verify { identity, cluster, store, plane } => match store.config().zip(identity) {
             Some((store, identity)) => {
-                respond(signals, cli_backup::verify(&store, &identity, cluster.as_deref())).await
+                respond(signals, cli::backup::verify(&store, &identity, cluster.as_deref())).await
             }
             None => respond(signals, plane.target()?.ask_backup(Request::Verify)).await,
         },
@@ -355,7 +355,7 @@ async fn backup(command: BackupCommand, signals: &Signals) -> Result<u8> {
 
 fn respond<E: Into<anyhow::Error>>(
     signals: &Signals,
-    response: impl Future<Output = Result<cli_backup::Response, E>>,
+    response: impl Future<Output = Result<cli::backup::Response, E>>,
 ) -> impl Future<Output = Result<u8>> {
     let work = async { response.await.map_err(Into::into).and_then(|it| print_result(&it.text, it.success)) };
     interruptible(signals, work, None)
@@ -369,7 +369,7 @@ async fn join_command(JoinArguments { ttl, refresh, plane }: JoinArguments) -> R
     let target = plane.target()?;
     if let Target::Local(paths, name) = &target {
         anyhow::ensure!(
-            cli_local::read_manifest(paths, name)?.settings.advertised().is_some(),
+            cli::local::read_manifest(paths, name)?.settings.advertised().is_some(),
             "nodes cannot reach a control plane on 127.0.0.1; run `{}`, then `{} --advertise-address IP`",
             paths.command("down"),
             paths.command("up"),

@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use assert_cmd::Command;
-use cli_local::{Manifest, PortBlock, StateDirectory, StatePaths};
-use supervisor_config::Document;
+use cli::local::{Manifest, PortBlock, StateDirectory, StatePaths};
+use supervisor_runtime::config::Document;
 use tempfile::TempDir;
 
 fn pilothouse(arguments: &[&str]) -> Command {

@@ -8,8 +8,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use base_process::{ProcessIdentity, Signal};
-use cli_local::{Manifest, PidFile, Plan, PortBlock, SELF, StateDirectory, StatePaths};
-use supervisor_config::Document;
+use cli::local::{Manifest, PidFile, Plan, PortBlock, SELF, StateDirectory, StatePaths};
+use supervisor_runtime::config::Document;
 use tempfile::TempDir;
 use tokio::time::Instant;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use base_names::Component;
 use base_process::{Child, Output, Signal, Spawn};
-use net_tls::TlsFiles;
+use net::tls::TlsFiles;
 use test_harness::{ControlPlane, Instance};
 use tokio::time::Instant;
 
@@ -109,7 +109,7 @@ impl Bare {
 
     /// Returns the seconds from `started` until both leader leases are held.
     pub(crate) async fn until_leases_held(&self, started: Instant) -> Result<f64> {
-        let client = net_tls::kubernetes_client(self.server(), None, &self.superuser())?;
+        let client = net::tls::kubernetes_client(self.server(), None, &self.superuser())?;
         until_leases_held(started, &client).await
     }
 

@@ -87,7 +87,7 @@ enum Command {
 #[tokio::main(flavor = "multi_thread", worker_threads = 1)]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    net_tls::install_provider();
+    net::tls::install_provider();
     let page = match &arguments.command {
         Command::Start(options) => start::run(options).await?,
         Command::Hosted(options) => hosted::run(options).await?,

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use base_names::Component;
 use serde_json::Value;
-use supervisor_config::{Document, ValueArguments};
+use supervisor_runtime::config::{Document, ValueArguments};
 
 use crate::rendered::{Rendered, containers, strings};
 

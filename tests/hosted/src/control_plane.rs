@@ -6,7 +6,7 @@ use std::time::Duration;
 use base_names::{Component, ports};
 use base_process::ProcessHandle;
 use management_cluster::{ContainerProcess, ManagementCluster};
-use net_health::{HealthClient, Reason, StatusDocument};
+use net::health::{HealthClient, Reason, StatusDocument};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use test_harness::{eventually, open_process};
@@ -185,7 +185,7 @@ impl HostedControlPlane<'_> {
     /// Fetches a Pod's `/statusz`.
     pub async fn document(&self, pod: &PodView) -> Result<StatusDocument, String> {
         let endpoint = endpoint(pod, ports::HEALTH)?;
-        net_tls::install_provider();
+        net::tls::install_provider();
         let request = async move { HealthClient::new(REQUEST_TIMEOUT)?.status(&endpoint).await };
         NetworkNamespace::try_enter(self.cluster, node_of(pod))?
             .run(request)
@@ -327,7 +327,7 @@ fn endpoint(pod: &PodView, port: u16) -> Result<String, String> {
 
 /// Returns the body of a successful response, or a description of the failure.
 async fn http_get(url: String) -> Result<String, String> {
-    net_tls::install_provider();
+    net::tls::install_provider();
     let request = async {
         let client =
             reqwest::Client::builder().tls_certs_only([]).no_proxy().timeout(REQUEST_TIMEOUT).build()?;

@@ -34,7 +34,7 @@ pub struct StatusRow {
     pub node: Option<String>,
     /// The facts on which other processes act.
     #[serde(default)]
-    pub signals: net_health::Signals,
+    pub signals: net::health::Signals,
     /// Component-specific details.
     #[serde(default)]
     pub details: BTreeMap<String, String>,

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ListParams};
-use net_tls::etcd_client;
+use net::tls::etcd_client;
 use test_harness::client;
 
 use crate::members::credentials;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use base_process::Spawn;
-use net_tls::{TlsFiles, etcd_client};
+use net::tls::{TlsFiles, etcd_client};
 use test_harness::{Instance, component};
 
 /// The client URL of each member, by name.

@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result};
 use super::annotated::Annotated;
 use super::table;
 
-const KEYS: &str = include_str!("../../../crates/supervisor/config/process.yaml");
+const KEYS: &str = include_str!("../../../crates/supervisor/runtime/src/config/process.yaml");
 
 const HEADER: &str = r#"# Configuration of the binaries
 

@@ -32,7 +32,7 @@ pub(super) fn generated() -> Result<[Generated; 4]> {
         Generated { path: folder().join("values.schema.json"), content: schema },
         Generated { path: folder().join("reserved-flags.json"), content: reserved_flags()? },
         Generated {
-            path: checkout::root().join("crates/supervisor/config/chart-defaults.json"),
+            path: checkout::root().join("crates/supervisor/runtime/src/config/chart-defaults.json"),
             content: serde_json::to_string_pretty(&annotated.values)? + "\n",
         },
         Generated {

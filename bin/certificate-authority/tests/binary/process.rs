@@ -9,10 +9,10 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use base_names::Component;
-use net_health::{ReloadBehavior, StatusRegistry};
+use net::health::{ReloadBehavior, StatusRegistry};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use pki_authn::{Caller, enroll};
+use pki_authority::authn::{Caller, enroll};
 use pki_certificates::{AuthorityClient, CertificateRenewer, Profile, RenewerConfig, SharedKeySet};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
@@ -33,7 +33,7 @@ struct Running {
 
 impl Fixture {
     fn new() -> Self {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let fixture = Self { root: tempfile::tempdir().unwrap() };
         base_fs::create_private_directory(&fixture.path("callers")).unwrap();
         fixture

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
-use cli_commands::Target;
-use cli_download::{Download, Mirror, Release};
-use cli_local::{ClusterName, DEFAULT_NAME, StatePaths, shell_quote};
-use cli_status::{Access, ObjectName};
+use cli::commands::Target;
+use cli::download::{Download, Mirror, Release};
+use cli::local::{ClusterName, DEFAULT_NAME, StatePaths, shell_quote};
+use cli::status::{Access, ObjectName};
 
 const NAME_VARIABLE: &str = "PILOTHOUSE_NAME";
 
@@ -37,7 +37,7 @@ impl Selection {
             return Ok(StatePaths::new(absolute).with_flags(flags));
         }
         let root =
-            cli_local::state_root().context("neither XDG_STATE_HOME nor HOME is set; use --state-dir")?;
+            cli::local::state_root().context("neither XDG_STATE_HOME nor HOME is set; use --state-dir")?;
         Ok(StatePaths::new(root.join(self.name.as_str())).with_flags(name))
     }
 }
@@ -128,7 +128,7 @@ impl DownloadArguments {
         Ok(Download {
             release,
             mirror: self.mirror,
-            cache: cli_download::cache_directory()?,
+            cache: cli::download::cache_directory()?,
             report: base_telemetry::print_stderr,
         })
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use cli_local::{ADVERTISED, PrepareError, UpRequest};
+use cli::local::{ADVERTISED, PrepareError, UpRequest};
 use serde_json::Value;
-use supervisor_config::{Document, ValueArguments};
+use supervisor_runtime::config::{Document, ValueArguments};
 
 use super::selection::{DownloadArguments, Selection, own_directory, positive_duration};
 

@@ -8,7 +8,7 @@ use etcd_client::{
 };
 use etcd_planner::recovery::Position;
 use etcd_planner::{ClusterId, ListedMember, MemberId, Quorum};
-use net_tls::{TlsFiles, etcd_client_without_timeout};
+use net::tls::{TlsFiles, etcd_client_without_timeout};
 
 use crate::error::EtcdError;
 

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use net_tls::TlsError;
+use net::tls::TlsError;
 
 /// A failed request to an etcd member. Each message is a complete line that includes the cause.
 #[derive(Debug, thiserror::Error)]

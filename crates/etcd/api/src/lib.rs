@@ -1,6 +1,8 @@
 //! Client for etcd's membership, status and maintenance APIs. It returns the observation types of
 //! `etcd-planner`. Every request has a timeout, and retries are left to the caller.
 
+pub mod staging;
+
 mod client;
 mod data;
 mod error;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use base_names::Component;
-use net_health::ReloadBehavior::{NeedsRestart, OwnClient, Reloads};
+use net::health::ReloadBehavior::{NeedsRestart, OwnClient, Reloads};
 use pki_certificates::{Authority, Profile};
-use supervisor_config::process::{Location, Replica};
-use supervisor_config::{Config, ConfigError, ensure, required};
-use supervisor_lifecycle::{CleanExits, Configuration};
+use supervisor_runtime::config::process::{Location, Replica};
+use supervisor_runtime::config::{Config, ConfigError, ensure, required};
+use supervisor_runtime::lifecycle::{CleanExits, Configuration};
 use supervisor_runtime::{Context, Credentials, RuntimeError};
 
 use crate::cluster::{KnownMember, MemberSource, StatefulSetMembers};

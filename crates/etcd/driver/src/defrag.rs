@@ -10,7 +10,7 @@ use etcd_api::{Alarms, EtcdError, MemberClient, MemberStatus};
 use etcd_planner::{
     DatabaseSpace, DefragmentationAction, Defragmenter, ListedMember, MemberId, MemberSpace, SpaceView,
 };
-use net_health::{ALARM_DETAIL, Problem, Reason};
+use net::health::{ALARM_DETAIL, Problem, Reason};
 use supervisor_runtime::RestartRequester;
 use tokio::time::Instant;
 

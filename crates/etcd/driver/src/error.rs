@@ -1,7 +1,7 @@
 //! The error of a startup or recovery step.
 
 use etcd_api::EtcdError;
-use net_management_api::ManagementError;
+use net::management_api::ManagementError;
 
 use crate::record::RecordError;
 use crate::volume::VolumeError;

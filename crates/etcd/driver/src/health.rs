@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use etcd_api::EtcdError;
 pub(crate) use monitor::monitor;
-use supervisor_lifecycle::Health;
+use supervisor_runtime::lifecycle::Health;
 
 use crate::child::Child;
 use crate::member::Member;

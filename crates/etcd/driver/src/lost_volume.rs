@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use etcd_planner::{PeerIntent, Placement, VolumeEvidence, VolumeVerdict};
-use net_health::{Problem, Reason};
-use net_management_api::{Followed, ManagementApi, ManagementError, delete_claim, evict, find, follow};
+use net::health::{Problem, Reason};
+use net::management_api::{Followed, ManagementApi, ManagementError, delete_claim, evict, find, follow};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

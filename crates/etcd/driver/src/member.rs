@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use base_telemetry::error_chain;
 use etcd_api::RejoinLock;
-use net_health::{HealthClient, StatusRegistry};
+use net::health::{HealthClient, StatusRegistry};
 use pki_certificates::{Authority, Profile};
-use supervisor_config::Config;
+use supervisor_runtime::config::Config;
 use supervisor_runtime::{Context, RuntimeError};
 
 use crate::cluster::{Addresses, DesiredMembers, KnownMember, LocalEtcd, PeerStatusPublisher, Peers};

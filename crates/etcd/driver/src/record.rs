@@ -8,13 +8,13 @@ use std::time::Duration;
 use base_names::objects::CLUSTER_RECORD_KEY;
 use base_names::{Component, ReleaseObjects};
 use base_wait::Backoff;
-use net_management_api::ManagementApi;
+use net::management_api::ManagementApi;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use supervisor_store::{Record, Store, Update};
+use supervisor_runtime::store::{Record, Store, Update};
 
-pub use net_management_api::Creation;
-pub use supervisor_store::StoreError as RecordError;
+pub use net::management_api::Creation;
+pub use supervisor_runtime::store::StoreError as RecordError;
 
 /// The format that this version writes.
 pub const FORMAT_VERSION: u32 = 1;

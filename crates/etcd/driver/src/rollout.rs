@@ -11,8 +11,8 @@ use etcd_planner::{
     EvictionReason, EvictionTarget, ListedMember, PeerIntent, PodState, RolloutMember, RolloutPlanner,
     RolloutView,
 };
-use net_health::{Problem, Reason};
-use net_management_api::{Evicted, evict, follow};
+use net::health::{Problem, Reason};
+use net::management_api::{Evicted, evict, follow};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

@@ -7,10 +7,10 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
-use backup_staging::SnapshotHash;
+use etcd_api::staging::SnapshotHash;
 use base_telemetry::{error_chain, print_stderr};
 use etcd_api::{EtcdError, MemberClient};
-use net_tls::TlsError;
+use net::tls::TlsError;
 use pki_certificates::{Authority, Profile};
 use supervisor_runtime::Paths;
 use tokio::io::AsyncWriteExt as _;
@@ -141,7 +141,7 @@ mod tests {
 
     #[tokio::test]
     async fn missing_certificates_error_names_the_path_and_the_flag() {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let endpoint = "https://127.0.0.1:2379".to_owned();
         let command = SnapshotCommand { runtime_directory: "/nonexistent".into(), endpoint };
         let Err(error) = command.client().await else { panic!("the certificates do not exist") };

@@ -1,6 +1,6 @@
 //! Details and problems in `/statusz` that last only as long as the task that reports them.
 
-use net_health::{Problem, StatusRegistry};
+use net::health::{Problem, StatusRegistry};
 
 /// Clears the problem of a check when dropped.
 pub(crate) struct ProblemGuard {
@@ -50,7 +50,7 @@ impl StatusLine {
             return;
         }
         self.registry.detail(self.key, text);
-        if self.key == net_health::ALARM_DETAIL {
+        if self.key == net::health::ALARM_DETAIL {
             self.registry.signal(|it| it.rejects_writes = !text.is_empty());
         }
         if !text.is_empty() && self.is_warning {

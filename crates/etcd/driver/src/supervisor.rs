@@ -8,9 +8,9 @@ use base_names::Component;
 use base_names::environment::NO_PROXY;
 use base_process::ChildExit;
 use base_wait::{Progress, Silent};
-use supervisor_config::Config;
-use supervisor_lifecycle::{ChildCommand, Health, PrepareError, Supervised};
-use supervisor_probes::preflight::{UpstreamBinary, wait_for_port};
+use supervisor_runtime::config::Config;
+use supervisor_runtime::lifecycle::{ChildCommand, Health, PrepareError, Supervised};
+use supervisor_runtime::probes::preflight::{UpstreamBinary, wait_for_port};
 use supervisor_runtime::{Context, Credentials, RuntimeError, SupervisedComponent};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -49,7 +49,7 @@ impl SupervisedComponent for EtcdConfiguration {
         CREDENTIALS
     }
 
-    fn policy(&self) -> supervisor_lifecycle::Configuration {
+    fn policy(&self) -> supervisor_runtime::lifecycle::Configuration {
         Self::lifecycle()
     }
 

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::ConfigMap;
-use net_management_api::{ManagementApi, find};
+use net::management_api::{ManagementApi, find};
 use pki_age::{AgeError, Identity, KeyBundle, Recipient};
 use pki_certificates::{BackupKeys, PublishedGenerations, sha256_hex};
 use serde::{Deserialize, Serialize};

@@ -4,6 +4,8 @@
 //! publishes trust bundles. The only CA key that it serves is the cluster-signing set, which
 //! kube-controller-manager needs. Start with [`serve`].
 
+pub mod authn;
+
 mod backup;
 mod csr;
 mod directory_store;
@@ -35,7 +37,7 @@ pub use in_cluster::import::KeySource;
 pub use keys::{AuthorityKeys, Origin};
 pub use lifetimes::Lifetimes;
 pub use listener::ServeError;
-pub use pki_authn::TokenVerification;
+pub use crate::authn::TokenVerification;
 pub use rotation::{PlannedInstance, RotationSettings};
 pub use server::{serve, serve_on};
 pub use service::SigningService;

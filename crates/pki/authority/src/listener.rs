@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use net_health::{HealthClientError, State, StatusRegistry};
-use net_http::Limits;
-use net_management_api::ManagementError;
-use pki_authn::Authenticator;
+use net::health::{HealthClientError, State, StatusRegistry};
+use net::http::Limits;
+use net::management_api::ManagementError;
+use crate::authn::Authenticator;
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -63,7 +63,7 @@ pub(crate) async fn sign<I: Authenticator + 'static>(
     stop: CancellationToken,
 ) {
     let handler = move |request| service.clone().handle(request);
-    let serving = net_http::serve(listener, Some(cert.source()), Limits::default(), handler, stop);
+    let serving = net::http::serve(listener, Some(cert.source()), Limits::default(), handler, stop);
     registry.enter(State::Running, &serving_reason(address));
     let renewing = async {
         loop {

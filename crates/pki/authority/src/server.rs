@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use net_health::StatusRegistry;
-use pki_authn::EmbeddedCallers;
+use net::health::StatusRegistry;
+use crate::authn::EmbeddedCallers;
 use pki_certificates::SubjectAltName;
 use time::OffsetDateTime;
 use tokio::net::TcpListener;

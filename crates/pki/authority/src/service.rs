@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use base_names::Component;
 use http::{HeaderValue, Method, StatusCode, header};
-use net_http::{Request, Response, respond};
-use pki_authn::{Authenticator, AuthnError, Caller, RateLimit};
+use net::http::{Request, Response, respond};
+use crate::authn::{Authenticator, AuthnError, Caller, RateLimit};
 use pki_certificates::{
     BACKUP_KEYS_PATH, ErrorResponse, KNOWN_GENERATION, Profile, SharedKeySet, TRUST_VERSION_PATH,
     TRUST_VERSION_WAIT, may_request_certificate, may_request_keys,

@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use net_health::{AuthorityInUse, CertificateStatus, StatusRegistry};
-use net_http::TlsSource;
+use net::health::{AuthorityInUse, CertificateStatus, StatusRegistry};
+use net::http::TlsSource;
 use pki_certificates::{CertificateInfo, Profile, Requester, SubjectAltName, renew_at};
 use rcgen::KeyPair;
 use time::OffsetDateTime;
@@ -41,7 +41,7 @@ pub enum ServingCertificateError {
     Parse(#[from] pki_certificates::ParseError),
     /// The TLS library rejected the certificate.
     #[error("the certificate-authority's own serving certificate cannot be used")]
-    Tls(#[from] net_tls::TlsError),
+    Tls(#[from] net::tls::TlsError),
 }
 
 struct Issued {
@@ -140,7 +140,7 @@ fn fresh(
     let issued = ca.issue(PROFILE, &preview.contents, &key, now)?;
     let info = CertificateInfo::parse(issued.certificate.as_bytes(), None, None)?;
     let configuration =
-        net_tls::server_configuration(issued.certificate.as_bytes(), key.serialize_pem().as_bytes())?;
+        net::tls::server_configuration(issued.certificate.as_bytes(), key.serialize_pem().as_bytes())?;
     let status = CertificateStatus {
         profile: PROFILE.name().to_owned(),
         not_before: issued.not_before,

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use base_names::ReleaseObjects;
-use net_management_api::ManagementAccess;
-use pki_authn::TokenVerification;
+use net::management_api::ManagementAccess;
+use crate::authn::TokenVerification;
 use pki_certificates::{NamingSettings, SubjectAltName};
 use tokio::sync::watch;
 

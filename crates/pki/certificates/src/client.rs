@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use base_fs::{FileError, read_limited, read_mounted_secret};
-use net_tls::TlsError;
+use net::tls::TlsError;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
@@ -217,7 +217,7 @@ impl AuthorityClient {
         {
             return Ok(client.clone());
         }
-        let client = net_tls::http_client(&self.cluster_bundle, None, REQUEST_TIMEOUT)?;
+        let client = net::tls::http_client(&self.cluster_bundle, None, REQUEST_TIMEOUT)?;
         *cached = Some((bundle, client.clone()));
         Ok(client)
     }

@@ -105,7 +105,7 @@ impl fmt::Display for Profile {
 
 #[cfg(test)]
 mod tests {
-    use net_health::ReloadBehavior;
+    use net::health::ReloadBehavior;
     use std::time::Duration;
 
     use super::*;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use base_fs::FileError;
 use base_wait::{Backoff, CheckResult, Condition, Pace, Progress, wait_for};
-use net_health::{ReloadBehavior, StatusRegistry};
+use net::health::{ReloadBehavior, StatusRegistry};
 use time::OffsetDateTime;
 use tokio::sync::mpsc;
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use net_health::ReloadBehavior;
+use net::health::ReloadBehavior;
 use serde::{Deserialize, Serialize};
 
 use crate::UnknownName;

@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_wait::Progress;
-use net_health::StatusRegistry;
+use net::health::StatusRegistry;
 use pki_certificates::Usage;
-use supervisor_lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
+use crate::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 
 use crate::Credentials;
 use crate::loaded::Loaded;

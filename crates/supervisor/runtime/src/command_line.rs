@@ -10,8 +10,8 @@ use base_names::Component;
 use base_process::{InstalledSignals, Signals};
 use base_telemetry::error_chain;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use supervisor_config::{Config, ConfigError, ValueArguments};
-use supervisor_lifecycle::{EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED};
+use crate::config::{Config, ConfigError, ValueArguments};
+use crate::lifecycle::{EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED};
 use tokio::task::LocalSet;
 
 use crate::component::{Service, SupervisedComponent};
@@ -179,7 +179,7 @@ pub fn process_main<R: Args, C: ExtraCommand, S, E: From<RuntimeError> + Into<Fa
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
-    net_tls::install_provider();
+    net::tls::install_provider();
     let result: Result<u8, FatalError> = match action {
         Action::Install { directory } => base_fs::install_running_binary(&directory, component.supervisor())
             .map(|_path| 0)

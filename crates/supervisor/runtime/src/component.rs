@@ -1,8 +1,8 @@
 //! What a component provides to the runtime.
 
 use base_names::Component;
-use supervisor_config::Config;
-use supervisor_lifecycle::Supervised;
+use crate::config::Config;
+use crate::lifecycle::Supervised;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::{Context, Credentials};
@@ -26,7 +26,7 @@ pub trait SupervisedComponent: Sized {
     }
 
     /// Returns the default timeouts and the exit statuses that count as clean.
-    fn policy(&self) -> supervisor_lifecycle::Configuration;
+    fn policy(&self) -> crate::lifecycle::Configuration;
 
     /// Creates the lifecycle hooks. The certificates may not exist yet.
     fn supervised(self, context: Context) -> Result<Self::Supervised, RuntimeError>;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base_names::files;
-use net_health::{ReloadBehavior, StatusRegistry};
-use net_tls::TlsFiles;
+use net::health::{ReloadBehavior, StatusRegistry};
+use net::tls::TlsFiles;
 use pki_certificates::{
     Authority, AuthorityClient, Changed, Profile, RequiredKeys, RuntimeDirectory, SharedKeySet,
 };
-use supervisor_config::Config;
-use supervisor_lifecycle::RestartReason;
+use crate::config::Config;
+use crate::lifecycle::RestartReason;
 use tokio::sync::mpsc;
 
 use crate::management::Management;

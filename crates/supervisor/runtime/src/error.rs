@@ -17,16 +17,16 @@ pub enum RuntimeError {
     },
     /// A key is unknown, missing or invalid.
     #[error(transparent)]
-    Config(#[from] supervisor_config::ConfigError),
+    Config(#[from] crate::config::ConfigError),
     /// Logging cannot be set up.
     #[error(transparent)]
     Telemetry(#[from] base_telemetry::TelemetryError),
     /// The health address cannot be bound.
     #[error(transparent)]
-    Health(#[from] net_health::BindError),
+    Health(#[from] net::health::BindError),
     /// The client for other replicas' health endpoints cannot be created.
     #[error(transparent)]
-    HealthClient(#[from] net_health::HealthClientError),
+    HealthClient(#[from] net::health::HealthClientError),
     /// The runtime directory cannot be written.
     #[error(transparent)]
     File(#[from] base_fs::FileError),
@@ -35,7 +35,7 @@ pub enum RuntimeError {
     Certificates(#[from] pki_certificates::RenewerError),
     /// A setting needs the management cluster, and no client can be created.
     #[error(transparent)]
-    Management(#[from] net_management_api::ManagementError),
+    Management(#[from] net::management_api::ManagementError),
     /// Signal handlers could not be installed.
     #[error(transparent)]
     Signals(#[from] base_process::SignalError),

@@ -9,8 +9,8 @@ use std::time::Duration;
 use base_names::labels::FENCE;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use k8s_openapi::api::core::v1::ConfigMap;
-use net_health::{State, StatusRegistry};
-use net_management_api::{ManagementApi, find};
+use net::health::{State, StatusRegistry};
+use net::management_api::{ManagementApi, find};
 
 use crate::{Context, RuntimeError};
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use base_fs::{FileError, read_limited, write_private, write_public};
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition};
-use net_health::{CertificateStatus, ReloadBehavior, StatusRegistry};
+use net::health::{CertificateStatus, ReloadBehavior, StatusRegistry};
 use pki_certificates::provided::validity;
 use pki_certificates::{
     Authority, Change, Changed, Outbox, RuntimeDirectory, SharedKeys, bundle_fingerprints,

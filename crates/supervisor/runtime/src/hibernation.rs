@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use base_names::Component;
-use net_health::{HealthClient, State, StatusDocument, StatusRegistry};
+use net::health::{HealthClient, State, StatusDocument, StatusRegistry};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
@@ -172,7 +172,7 @@ async fn wake(responses: &Responses) {
     for (address, document) in responses {
         let port = document.as_ref().and_then(|it| it.signals.wake_port);
         let Some(address) = port.map(|port| SocketAddr::new(address.ip(), port)) else { continue };
-        if !matches!(timeout(REQUEST_TIMEOUT, net_proxy::wake(address)).await, Ok(Ok(()))) {
+        if !matches!(timeout(REQUEST_TIMEOUT, net::proxy::wake(address)).await, Ok(Ok(()))) {
             tracing::warn!(%address, "cannot wake the API server; check the NetworkPolicies");
         }
     }

@@ -4,6 +4,11 @@
 //! A binary implements [`SupervisedComponent`] or [`Service`] and calls [`supervisor_main`] or
 //! [`service_main`].
 
+pub mod config;
+pub mod lifecycle;
+pub mod probes;
+pub mod store;
+
 mod child;
 mod command_line;
 mod component;

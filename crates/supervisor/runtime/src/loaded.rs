@@ -6,7 +6,7 @@ mod keys;
 
 use std::time::Duration;
 
-use net_health::StatusRegistry;
+use net::health::StatusRegistry;
 use pki_certificates::Authority;
 
 use self::authorities::LoadedAuthorities;

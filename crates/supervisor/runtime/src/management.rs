@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use net_management_api::{ManagementAccess, ManagementApi};
+use net::management_api::{ManagementAccess, ManagementApi};
 
 use crate::RuntimeError;
 

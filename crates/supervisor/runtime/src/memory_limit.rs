@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base_names::environment::GOMEMLIMIT;
-use net_health::StatusRegistry;
+use net::health::StatusRegistry;
 
 /// Share of the container's limit that becomes Go's soft limit. The rest is for the supervisor,
 /// stacks outside Go's heap, and kernel memory.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base_names::Component;
 use base_wait::Backoff;
-use net_management_api::{PodReference, create_warning_event};
+use net::management_api::{PodReference, create_warning_event};
 use tokio::time::Instant;
 
 use crate::management::Management;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
-use supervisor_config::HostPort;
+use crate::config::HostPort;
 
 const DNS_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -14,9 +14,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_wait::Progress;
-use net_health::{HealthClient, RESTART_DETAIL, State, StatusDocument, StatusRegistry};
+use net::health::{HealthClient, RESTART_DETAIL, State, StatusDocument, StatusRegistry};
 use pki_certificates::{Change, acquire_restart_lock};
-use supervisor_lifecycle::{RestartReason, Supervised};
+use crate::lifecycle::{RestartReason, Supervised};
 use tokio::sync::mpsc;
 
 use crate::Paths;
@@ -274,9 +274,9 @@ mod tests {
 
     use base_fs::FileLock;
     use base_process::ChildExit;
-    use net_health::ReloadBehavior;
+    use net::health::ReloadBehavior;
     use pki_certificates::{Authority, Changed, FileRestartLock};
-    use supervisor_lifecycle::{ChildCommand, Health, PrepareError};
+    use crate::lifecycle::{ChildCommand, Health, PrepareError};
 
     use super::*;
 
@@ -389,7 +389,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_without_known_replicas_waits_for_a_fixed_delay() {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let registry = StatusRegistry::new("scheduler-0", base_names::Component::KubeScheduler, "1");
         let restarter = restarter(directory.path(), directory.path().join("lock"), &registry);
@@ -410,7 +410,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_status_shows_why_a_restart_is_pending() {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let lock_file = directory.path().join("lock");
         let registry = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
@@ -452,7 +452,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_restart_is_pending_until_every_change_is_loaded() {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let registry = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");
         let mut restarter = restarter(directory.path(), directory.path().join("lock"), &registry);
@@ -490,7 +490,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_child_that_hibernates_during_the_last_check_needs_no_restart() {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let lock_file = directory.path().join("lock");
         let registry = StatusRegistry::new("scheduler-0", base_names::Component::KubeScheduler, "1");
@@ -518,7 +518,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_change_without_a_running_child_needs_no_lock_and_no_restart() {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let lock_file = directory.path().join("lock");
         let registry = StatusRegistry::new("etcd-0", base_names::Component::Etcd, "1");

@@ -9,15 +9,15 @@ use std::time::Duration;
 use base_names::Component;
 use base_process::Signals;
 use base_wait::{Pace, Progress, wait_for};
-use net_health::{HealthClient, HealthServer, Problem, State, StatusRegistry};
-use net_management_api::PodReference;
+use net::health::{HealthClient, HealthServer, Problem, State, StatusRegistry};
+use net::management_api::PodReference;
 use pki_certificates::{
     Authority, AuthorityClient, CertificateRenewer, Change, Changed, FileRestartLock, RenewerConfig,
     RuntimeDirectory,
 };
-use supervisor_config::Config;
-use supervisor_config::process::Location;
-use supervisor_lifecycle::{Configuration, RestartReason};
+use crate::config::Config;
+use crate::config::process::Location;
+use crate::lifecycle::{Configuration, RestartReason};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -195,7 +195,7 @@ pub(crate) async fn run_supervisor<A: SupervisedComponent>(
     }
     let code = supervise(component, &mut process, name, configuration, &signals).await;
     let stays = process.context.events.is_enabled()
-        && matches!(code, Ok(supervisor_lifecycle::EXIT_CODE_CONFIG) | Err(_));
+        && matches!(code, Ok(crate::lifecycle::EXIT_CODE_CONFIG) | Err(_));
     let stop_requested = stays && linger_with_error(&process.context, code.as_ref().err(), &signals).await;
     process.shut_down().await;
     if stop_requested { Ok(0) } else { code }
@@ -245,7 +245,7 @@ async fn supervise<A: SupervisedComponent>(
         health: HealthClient::new(Duration::from_secs(1))?,
     };
     let run =
-        supervisor_lifecycle::run(&supervised, configuration, &process.context.registry, signals, restarts);
+        crate::lifecycle::run(&supervised, configuration, &process.context.registry, signals, restarts);
     tokio::select! {
         report = run => Ok(report.code),
         never = renew(process.renewer.as_ref(), &mut process.files, changes) => match never {},

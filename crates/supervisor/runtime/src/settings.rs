@@ -1,10 +1,10 @@
 //! Derives the settings that all supervisors and services share from the configuration.
 
 use base_names::{Component, is_dns_label, ports};
-use net_management_api::ManagementAccess;
-use supervisor_config::process::{Location, Replica};
-use supervisor_config::{Config, ensure, required};
-use supervisor_lifecycle::Configuration;
+use net::management_api::ManagementAccess;
+use crate::config::process::{Location, Replica};
+use crate::config::{Config, ensure, required};
+use crate::lifecycle::Configuration;
 
 use crate::context::Credentials;
 use crate::error::RuntimeError;

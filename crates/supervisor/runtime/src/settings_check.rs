@@ -9,10 +9,10 @@ use std::time::Duration;
 use base_names::Component;
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, wait_for};
-use net_health::{Problem, Reason, State, StatusRegistry};
-use supervisor_config::Config;
-use supervisor_config::process::Location;
-use supervisor_store::{RecordedSettings, RejectedChange, SettingsRecord};
+use net::health::{Problem, Reason, State, StatusRegistry};
+use crate::config::Config;
+use crate::config::process::Location;
+use crate::store::{RecordedSettings, RejectedChange, SettingsRecord};
 use time::OffsetDateTime;
 
 use crate::context::Context;

@@ -12,11 +12,11 @@ use base_names::{Component, ReleaseObjects};
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, jitter, wait_for};
 use k8s_openapi::api::core::v1::Pod;
-use net_health::{State, StatusRegistry};
-use net_management_api::{ManagementApi, pods};
+use net::health::{State, StatusRegistry};
+use net::management_api::{ManagementApi, pods};
 use pki_certificates::SubjectAltName;
-use supervisor_config::{Config, ContainerArguments, HostPort};
-use supervisor_store::{RecordedSettings, SettingsRecord, Update, cloud_cluster_name};
+use crate::config::{Config, ContainerArguments, HostPort};
+use crate::store::{RecordedSettings, SettingsRecord, Update, cloud_cluster_name};
 use tokio::sync::watch;
 
 use crate::error::RuntimeError;

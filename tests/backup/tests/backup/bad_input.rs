@@ -1,6 +1,6 @@
 //! Wrong credentials, a missing bucket and damaged objects give clear errors, and lose nothing.
 
-use backup_store::{PlanError, SealedSegment, Target};
+use backup::store::{PlanError, SealedSegment, Target};
 use test_harness::{Backups, SMALLEST, StoreServer, eventually};
 use time::{Duration, OffsetDateTime};
 

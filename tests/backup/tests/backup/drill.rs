@@ -64,7 +64,7 @@ async fn a_drill_decrypts_every_secret_and_changes_nothing() {
     let written = create_secret(&admin, "default", "in-the-log").await;
     let (timeline, intact) = flush(&source).await;
     assert!(intact >= written);
-    backups.catalog().await.plan(Some(&timeline), backup_store::Target::Revision(intact)).unwrap();
+    backups.catalog().await.plan(Some(&timeline), backup::store::Target::Revision(intact)).unwrap();
 
     let (mut etcd, key) = (source.etcd().await, "/registry/secrets/default/in-the-log");
     let mut flipped = etcd.get(key, None).await.unwrap().kvs()[0].value().to_vec();

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use backup_store::Target;
+use backup::store::Target;
 use etcd_client::{Client, DeleteOptions, PutOptions, Txn, TxnOp};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup_store::{PlanError, Target};
+use backup::store::{PlanError, Target};
 use etcd_client::Client;
 use rand::Rng as _;
 use test_harness::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use backup_store::{BaseName, Plan, Target};
+use backup::store::{BaseName, Plan, Target};
 use etcd_client::{Client, GetOptions};
 use test_harness::{Backups, PlainEtcd};
 

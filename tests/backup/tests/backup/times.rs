@@ -1,6 +1,6 @@
 //! Restores by time: during sleep, while the backup is behind, with a wrong clock, and a second time.
 
-use backup_store::{Target, rfc3339};
+use backup::store::{Target, rfc3339};
 use test_harness::{Backups, ControlPlane, Frozen, ProcessClock, SMALLEST, eventually, open_process};
 use time::{Duration, OffsetDateTime};
 

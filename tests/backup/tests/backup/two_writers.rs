@@ -1,7 +1,7 @@
 //! Two etcd-backup processes write to one timeline, as they do during a rollout. They use no lock and
 //! no conditional write (ADR 42).
 
-use backup_store::Target;
+use backup::store::Target;
 use base_process::{Signal, Spawn};
 use test_harness::{Backups, Frozen, SMALLEST, eventually, free_port};
 

@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, ListParams, PostParams};
-use net_tls::TlsFiles;
+use net::tls::TlsFiles;
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::Instant;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::future::join_all;
-use net_health::HealthClient;
+use net::health::HealthClient;
 use test_harness::{ControlPlane, Instance};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

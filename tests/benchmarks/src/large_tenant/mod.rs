@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use net_tls::TlsFiles;
+use net::tls::TlsFiles;
 use test_harness::ControlPlane;
 
 use self::cluster::Cluster;

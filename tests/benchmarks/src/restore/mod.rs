@@ -112,7 +112,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
     let mut etcd = source.etcd().await;
     let keys = count(&mut etcd).await?;
     save_snapshot(&mut etcd, &snapshot).await?;
-    let base = backups.catalog().await.plan(None, backup_store::Target::Latest)?;
+    let base = backups.catalog().await.plan(None, backup::store::Target::Latest)?;
     let logged = base.segments.last().map_or(0, |it| it.name.last - base.base.name.start);
     ensure!(
         logged as usize >= arguments.revisions,

@@ -37,7 +37,7 @@ pub(crate) async fn until_ready(started: Instant, servers: &[String], authority:
     loop {
         if http.is_none() && authority.exists() {
             // The file is written atomically, so it is complete once it exists.
-            http = Some(net_tls::http_client(authority, None, Duration::from_secs(2))?);
+            http = Some(net::tls::http_client(authority, None, Duration::from_secs(2))?);
         }
         if let Some(http) = &http {
             for server in servers {

@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use base_names::{Component, ReleaseObjects};
 use chart_tests::{Process, Rendered, container, read_chart_file, strings};
 use serde_json::{Value, json};
-use supervisor_config::{Config, Document};
+use supervisor_runtime::config::{Config, Document};
 
 use crate::{CHART, EVERY_MUTABLE_VALUE, EVERYTHING, NAMED, RESTORE};
 

@@ -6,7 +6,7 @@ use anyhow::{Result, bail, ensure};
 use chart_tests::{Process, Rendered, dry_run, read_chart_file};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use supervisor_config::Document;
+use supervisor_runtime::config::Document;
 use tempfile::NamedTempFile;
 
 use crate::{CHART, EVERYTHING, RESTORE};

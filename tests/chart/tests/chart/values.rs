@@ -7,7 +7,7 @@ use anyhow::Result;
 use chart_tests::{Process, Rendered, read_chart_file};
 use pki_certificates::Profile;
 use serde_json::{Map, Value, json};
-use supervisor_config::Document;
+use supervisor_runtime::config::Document;
 
 use crate::{CHART, EVERY_MUTABLE_VALUE};
 

@@ -11,7 +11,7 @@ use k8s_openapi::api::certificates::v1::{CertificateSigningRequest, CertificateS
 use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
 use kube::Client;
 use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
-use net_tls::TlsFiles;
+use net::tls::TlsFiles;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use pki_certificates::{CertificateInfo, bundle_certificates};
@@ -119,7 +119,7 @@ async fn rotating_all_cas_locks_out_no_client() {
     assert_only_the_new_ca_is_used(&plane).await;
     // Service account tokens do not depend on the CAs.
     let bundle = plane.state_directory().join("trust/cluster.crt");
-    let http = net_tls::http_client(&bundle, None, Duration::from_secs(5)).unwrap();
+    let http = net::tls::http_client(&bundle, None, Duration::from_secs(5)).unwrap();
     let url = format!("{}/api", saved.server);
     let answer = http.get(url).bearer_auth(token).send().await.unwrap().status();
     assert!(answer == 200 || answer == 403, "a token from before the rotation: {answer}");
@@ -257,7 +257,7 @@ impl OldCertificates {
         } else {
             format!("{}/api/v1/namespaces", self.server)
         };
-        let http = net_tls::http_client(&files.authority, Some(files), Duration::from_secs(5)).unwrap();
+        let http = net::tls::http_client(&files.authority, Some(files), Duration::from_secs(5)).unwrap();
         let answer = http.get(url).send().await.map_err(|error| format!("{error:?}"))?;
         if answer.status() == 200 { Ok(String::new()) } else { Err(answer.status().to_string()) }
     }

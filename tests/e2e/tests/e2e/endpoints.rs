@@ -101,7 +101,7 @@ async fn assert_endpoints(
 
 /// A client for `server` that verifies the certificate against `name`, or else against the address.
 async fn client_at(plane: &ControlPlane, server: &str, name: Option<&str>) -> Client {
-    net_tls::install_provider();
+    net::tls::install_provider();
     let kubeconfig = Kubeconfig::read_from(plane.kubeconfig()).unwrap();
     let options = KubeConfigOptions::default();
     let mut configuration = Config::from_custom_kubeconfig(kubeconfig, &options).await.unwrap();

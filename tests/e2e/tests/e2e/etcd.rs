@@ -42,7 +42,7 @@ async fn api_servers_fail_over_from_a_frozen_member_within_seconds() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_servers_outlive_a_frozen_majority() {
-    net_tls::install_provider();
+    net::tls::install_provider();
     let plane = ControlPlane::ready(&[]).await;
     let before = plane.status().await.unwrap();
     let etcds: Vec<Pid> = before

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use net_tls::TlsFiles;
+use net::tls::TlsFiles;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use test_harness::{ControlPlane, Instance, eventually, rounds};
@@ -94,7 +94,7 @@ pub(crate) async fn connect(plane: &ControlPlane, member: &Instance) -> etcd_cli
         key: runtime.join("certificates/etcd-member-client/tls.key"),
     };
     let url = member.child_flag("advertise-client-urls").unwrap();
-    net_tls::etcd_client_without_timeout(&[url], &files).await.unwrap()
+    net::tls::etcd_client_without_timeout(&[url], &files).await.unwrap()
 }
 
 fn leads(instance: &Instance) -> bool {

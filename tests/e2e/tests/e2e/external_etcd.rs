@@ -6,7 +6,7 @@ use base_process::{Child, Output, Signal, Spawn};
 use etcd_client::{Client, DeleteOptions, GetOptions, Permission};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ListParams, VersionMatch};
-use net_tls::TlsFiles;
+use net::tls::TlsFiles;
 use tempfile::TempDir;
 use test_harness::{
     ControlPlane, SMALLEST, TestCa, client, component, create_secret, eventually, free_port, has_secret,
@@ -26,7 +26,7 @@ struct Etcd {
 
 impl Etcd {
     async fn start(ca: &TestCa) -> Self {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let (directory, port) = (TempDir::new().unwrap(), free_port());
         for name in ["server", "root", "a", "ab"] {
             ca.issue(name, &["localhost"]).mount(&directory.path().join(name));
@@ -62,7 +62,7 @@ impl Etcd {
     async fn client(&self, user: &str) -> Client {
         let [authority, certificate, key] =
             ["ca.crt", "tls.crt", "tls.key"].map(|it| self.directory.path().join(user).join(it));
-        net_tls::etcd_client(std::slice::from_ref(&self.url), &TlsFiles { authority, certificate, key })
+        net::tls::etcd_client(std::slice::from_ref(&self.url), &TlsFiles { authority, certificate, key })
             .await
             .unwrap()
     }

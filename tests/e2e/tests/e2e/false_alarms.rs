@@ -6,7 +6,7 @@ use std::time::Duration;
 use k8s_openapi::api::flowcontrol::v1::{FlowSchema, PriorityLevelConfiguration};
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
 use kube::api::{Api, Patch, PatchParams, PostParams};
-use net_health::HealthClient;
+use net::health::HealthClient;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
@@ -22,14 +22,14 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 const LEAVES_WITHIN: Duration = Duration::from_millis(2500);
 
 fn health() -> HealthClient {
-    net_tls::install_provider();
+    net::tls::install_provider();
     HealthClient::new(Duration::from_secs(5)).unwrap()
 }
 
 /// The status of an anonymous /readyz request, or `None` if there is no response within 3 s.
 async fn anonymous_readyz(plane: &ControlPlane) -> Option<u16> {
     let trust = plane.state_directory().join("trust/cluster.crt");
-    let client = net_tls::http_client(&trust, None, Duration::from_secs(3)).unwrap();
+    let client = net::tls::http_client(&trust, None, Duration::from_secs(3)).unwrap();
     let response = client.get(format!("https://127.0.0.1:{}/readyz", plane.port())).send().await;
     response.ok().map(|response| response.status().as_u16())
 }
@@ -132,7 +132,7 @@ async fn stay_in_service(what: &str, servers: &[Instance; 2], overload: impl Fut
             let reasons = both.each_ref().map(|it| &it.not_ready_reason);
             assert!(both.iter().any(|it| it.ready), "{what}: the Service is empty: {reasons:?}");
             samples += 1;
-            slow += usize::from(!both.iter().any(net_health::StatusDocument::is_responsive));
+            slow += usize::from(!both.iter().any(net::health::StatusDocument::is_responsive));
             sleep(SAMPLE_INTERVAL).await;
         }
     };

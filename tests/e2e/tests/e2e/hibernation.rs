@@ -177,16 +177,16 @@ async fn until_asleep(plane: &ControlPlane) -> Vec<Instance> {
 }
 
 async fn wake_timeouts(plane: &ControlPlane) -> u32 {
-    net_tls::install_provider();
+    net::tls::install_provider();
     let endpoint = plane.instance(API_SERVER).await.endpoint;
-    net_health::HealthClient::new(TIMEOUT).unwrap().status(&endpoint).await.unwrap().wake_timeouts
+    net::health::HealthClient::new(TIMEOUT).unwrap().status(&endpoint).await.unwrap().wake_timeouts
 }
 
 /// Asserts that `holds` for every sleeper, under TCP health checks and `pilothouse status`, for one
 /// whole period between two renewals of an API server's certificate.
 async fn through_a_renewal(plane: &ControlPlane, holds: impl Fn(&Instance) -> bool) {
     let endpoint = plane.instance(API_SERVER).await.endpoint;
-    let supervisor = net_health::HealthClient::new(Duration::from_secs(5)).unwrap();
+    let supervisor = net::health::HealthClient::new(Duration::from_secs(5)).unwrap();
     let mut seen = std::collections::BTreeSet::new();
     eventually("two renewals", TIMEOUT, async || {
         drop(TcpStream::connect(("127.0.0.1", plane.port())).await.unwrap());

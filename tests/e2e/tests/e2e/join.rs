@@ -14,7 +14,7 @@ use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Node, PodTemplateSpec, Secret, Service};
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt as _};
-use net_health::Reason;
+use net::health::Reason;
 use serde_json::json;
 use test_harness::{
     ControlPlane, SMALLEST, Verdict, client, components, eventually, older_components, reexec_in_namespaces,

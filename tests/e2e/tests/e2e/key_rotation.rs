@@ -233,7 +233,7 @@ impl Servers {
             *url = format!("https://127.0.0.1:{}/api", server.child_flag("secure-port").unwrap());
         }
         let bundle = plane.state_directory().join("trust/cluster.crt");
-        let http = net_tls::http_client(&bundle, None, Duration::from_secs(5)).unwrap();
+        let http = net::tls::http_client(&bundle, None, Duration::from_secs(5)).unwrap();
         Self { urls, http }
     }
 

@@ -24,9 +24,9 @@ async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
     let own =
         fs::read_to_string(plane.state_directory().join("instances/kube-scheduler-0/caller-token")).unwrap();
     let ask = async |path: &str, token: &str| {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let trust = plane.state_directory().join("trust/internal.crt");
-        let client = net_tls::http_client(&trust, None, Duration::from_secs(10)).unwrap();
+        let client = net::tls::http_client(&trust, None, Duration::from_secs(10)).unwrap();
         let answer = client.get(format!("{authority}{path}")).bearer_auth(token.trim()).send().await.unwrap();
         (answer.status().as_u16(), answer.text().await.unwrap())
     };

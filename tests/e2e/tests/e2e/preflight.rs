@@ -11,8 +11,8 @@ use supervisor_flags::{
     KubernetesVersion, LeaderElectedFlags, RequestHeader, SchedulerFlags, ServiceAccountFiles,
     TlsServerFiles, kube_apiserver, kube_controller_manager, kube_scheduler,
 };
-use supervisor_lifecycle::PrepareError;
-use supervisor_probes::preflight::{BinaryError, UpstreamBinary, VersionOutput};
+use supervisor_runtime::lifecycle::PrepareError;
+use supervisor_runtime::probes::preflight::{BinaryError, UpstreamBinary, VersionOutput};
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 

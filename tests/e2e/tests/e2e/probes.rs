@@ -30,7 +30,7 @@ struct Probes {
 
 impl Probes {
     fn of(instance: &Instance) -> Self {
-        net_tls::install_provider();
+        net::tls::install_provider();
         // Like kubelet, use a new connection for each probe.
         let client = reqwest::Client::builder().pool_max_idle_per_host(0).timeout(Duration::from_secs(10));
         Self { client: client.build().unwrap(), endpoint: instance.endpoint.clone() }

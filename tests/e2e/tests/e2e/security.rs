@@ -100,10 +100,10 @@ async fn a_dead_webhook_does_not_lock_out_the_operator() {
 /// A tenant can have the cluster CA sign any name, so that CA must not vouch for the authority.
 async fn only_the_internal_ca_verifies_the_authority(plane: &ControlPlane) {
     let url = authority_url(plane);
-    net_tls::install_provider();
+    net::tls::install_provider();
     for (bundle, verifies) in [("internal.crt", true), ("cluster.crt", false)] {
         let bundle = plane.state_directory().join("trust").join(bundle);
-        let response = net_tls::http_client(&bundle, None, TIMEOUT).unwrap().get(&url).send().await;
+        let response = net::tls::http_client(&bundle, None, TIMEOUT).unwrap().get(&url).send().await;
         assert_eq!(response.is_ok(), verifies, "{}: {response:?}", bundle.display());
     }
 }

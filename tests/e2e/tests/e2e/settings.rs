@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base_process::{Child, Signal, Spawn};
 use base64::Engine as _;
-use net_health::Reason;
+use net::health::Reason;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_harness::{ControlPlane, SMALLEST, Verdict, component, eventually};
@@ -37,7 +37,7 @@ fn try_kubectl(plane: &ControlPlane, line: &str) -> Result<String, String> {
 /// Sends a GET request without a client certificate.
 async fn get(plane: &ControlPlane, path: &str, token: Option<&str>) -> Result<Value, String> {
     let bundle = plane.state_directory().join("instances/kube-apiserver-0/runtime/trust/cluster.crt");
-    let client = net_tls::http_client(&bundle, None, TIMEOUT).unwrap();
+    let client = net::tls::http_client(&bundle, None, TIMEOUT).unwrap();
     let request = client.get(format!("https://127.0.0.1:{}{path}", plane.port()));
     let request = token.iter().fold(request, reqwest::RequestBuilder::bearer_auth);
     let response = request.send().await.map_err(|error| error.to_string())?;
@@ -86,7 +86,7 @@ fn webhook() -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn authorizers_variables_ranges_and_issuers_are_applied_as_given() {
-    net_tls::install_provider();
+    net::tls::install_provider();
     let mut kubeconfig = tempfile::NamedTempFile::new().unwrap();
     write!(kubeconfig, "{}", webhook()).unwrap();
     let file = format!("--authorization-webhook-config-file={}", kubeconfig.path().display());
@@ -211,7 +211,7 @@ async fn assert_stored(plane: &ControlPlane, resource: &str, prefix: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
-    net_tls::install_provider();
+    net::tls::install_provider();
     let classes = "--set=apiServer.encryption.resources={priorityclasses.scheduling.k8s.io}";
     let arguments = [
         "--set=apiServer.encryption.resources={priorityclasses.scheduling.k8s.io,configmaps,absent.example.com}",

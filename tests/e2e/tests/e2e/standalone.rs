@@ -4,8 +4,8 @@ mod machine;
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
-use net_health::{State, StatusDocument};
-use net_tls::TlsFiles;
+use net::health::{State, StatusDocument};
+use net::tls::TlsFiles;
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 use test_harness::{TestCa, TlsSecret, create_namespace, eventually, repository_root, shell};
 
@@ -25,7 +25,7 @@ async fn etcd_client(machine: &Machine) -> etcd_client::Client {
     let [authority, certificate, key] =
         ["ca.crt", "tls.crt", "tls.key"].map(|it| machine.path("tls/server").join(it));
     let files = TlsFiles { authority, certificate, key };
-    net_tls::etcd_client(&["https://etcd:2379".to_owned()], &files).await.unwrap()
+    net::tls::etcd_client(&["https://etcd:2379".to_owned()], &files).await.unwrap()
 }
 
 fn rejects(status: &StatusDocument, text: &str) -> bool {

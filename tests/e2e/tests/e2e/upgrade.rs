@@ -11,7 +11,7 @@ use std::time::Duration;
 use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
-use net_health::Reason;
+use net::health::Reason;
 use test_harness::{
     ControlPlane, SMALLEST, Verdict, client, components, create_namespace, eventually, older_components,
 };

@@ -8,8 +8,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use etcd_client::{Client, GetOptions};
-use net_health::{HealthClient, StatusDocument};
-use net_tls::{TlsFiles, etcd_client};
+use net::health::{HealthClient, StatusDocument};
+use net::tls::{TlsFiles, etcd_client};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
@@ -59,7 +59,7 @@ impl Member {
 impl Cluster {
     /// Assigns names, ports and certificates. Starts nothing.
     pub(crate) fn new(size: usize, settings: &[&str]) -> Self {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let pki = Pki::new();
         pki.publish(&directory.path().join("trust"));

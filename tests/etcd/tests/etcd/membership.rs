@@ -107,7 +107,7 @@ async fn members_are_replaced_one_at_a_time_when_all_data_directories_are_delete
     for member in 0..3 {
         std::fs::remove_dir_all(cluster.volume(member).join("member-data")).unwrap();
     }
-    let replaced = |it: &net_health::StatusDocument| {
+    let replaced = |it: &net::health::StatusDocument| {
         it.ready && it.details.get("memberId").is_some_and(|id| !before.contains(id))
     };
     cluster
@@ -170,7 +170,7 @@ async fn lost_majority_is_reported_and_nothing_is_bootstrapped() {
     cluster
         .until("both members to wait again", seconds(20), |all| {
             all.len() == 3
-                && all.iter().filter(|it| it.pid.is_none() && it.state == net_health::State::Waiting).count()
+                && all.iter().filter(|it| it.pid.is_none() && it.state == net::health::State::Waiting).count()
                     == 2
         })
         .await;

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
 use etcd_client::GetOptions;
-use net_health::StatusDocument;
+use net::health::StatusDocument;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use test_harness::{eventually, fill_etcd, memory_mib};

@@ -57,7 +57,7 @@ async fn two_of_three_lost() -> (Cluster, BTreeMap<String, i64>) {
     cluster
         .until("two members to suggest the recover command", seconds(30), |all| {
             let reported = "`etcd-supervisor recover --lost etcd-0 --lost etcd-1` on etcd-2";
-            let waits = |it: &&net_health::StatusDocument| {
+            let waits = |it: &&net::health::StatusDocument| {
                 it.last_observation.as_ref().is_some_and(|seen| seen.contains(reported))
             };
             all.iter().filter(waits).count() == 2
@@ -305,7 +305,7 @@ async fn frozen_members_that_return_abandon_their_quorum_and_join() {
     }
     let started = tokio::time::Instant::now();
     // They are ready immediately, but as members of the old cluster.
-    let cluster_of = |it: &net_health::StatusDocument| it.details.get("clusterId").cloned();
+    let cluster_of = |it: &net::health::StatusDocument| it.details.get("clusterId").cloned();
     cluster
         .until("one cluster", RECOVERY_TIMEOUT, |all| {
             let new = cluster_of(&all[0]).filter(|id| *id != old);
@@ -344,7 +344,7 @@ async fn second_survivor_of_five_joins_the_recovered_cluster() {
     }
     cluster
         .until("three members to suggest the recover command", seconds(30), |all| {
-            let waits = |it: &&net_health::StatusDocument| {
+            let waits = |it: &&net::health::StatusDocument| {
                 it.last_observation.as_ref().is_some_and(|seen| seen.contains("etcd-supervisor recover"))
             };
             all.iter().filter(waits).count() == 3
@@ -379,7 +379,7 @@ async fn damaged_majority_is_discarded_by_name() {
     }
     cluster
         .until("two members with data to crash", seconds(30), |all| {
-            let crashes = |it: &&net_health::StatusDocument| {
+            let crashes = |it: &&net::health::StatusDocument| {
                 it.restarts > 0 && it.peer.as_ref().is_some_and(|peer| peer["hasData"] == true)
             };
             all.iter().filter(crashes).count() == 2

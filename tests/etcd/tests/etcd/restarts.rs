@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use net_health::{State, StatusDocument};
+use net::health::{State, StatusDocument};
 
 use crate::harness::{Cluster, Writer};
 

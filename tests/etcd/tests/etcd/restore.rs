@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use backup_staging::{Change, Staging};
+use etcd_api::staging::{Change, Staging};
 use etcd_client::GetOptions;
 use rand::RngExt as _;
 
@@ -29,7 +29,7 @@ fn random_changes() -> Vec<Change> {
 async fn restored(size: usize, snapshot: &[u8], changes: &[Change]) -> Cluster {
     let mut cluster = Cluster::new(size, &["restore.required=true"]);
     cluster.start_all();
-    let waits = |it: &net_health::StatusDocument| it.reason.contains("a restore");
+    let waits = |it: &net::health::StatusDocument| it.reason.contains("a restore");
     cluster.until("all members wait", TIMEOUT, |all| all.len() == size && all.iter().all(waits)).await;
     assert!(!cluster.record().exists(), "no empty cluster was created");
     let staging = Staging::on_volume(&cluster.volume(0));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base_process::{ChildExit, Spawn};
 use hosted_tests::WORKER_TIMEOUT;
-use net_health::HealthClient;
+use net::health::HealthClient;
 use serde_json::json;
 use test_harness::{TestCa, binary, component, eventually};
 
@@ -55,7 +55,7 @@ fn write_bundle(directory: &Path) {
 #[tokio::test]
 async fn an_out_of_memory_kill_ends_the_supervisor_too_and_the_next_one_recovers() {
     assert!(Path::new(ROOT).join("cgroup.controllers").exists(), "this test needs cgroup v2");
-    net_tls::install_provider();
+    net::tls::install_provider();
     let (bundle, parent) = (tempfile::tempdir().unwrap(), Path::new(ROOT).join("pilothouse-runc"));
     write_bundle(bundle.path());
     let runc = Spawn::new("/usr/bin/env")

@@ -8,7 +8,7 @@ use hosted_tests::{
     HostedControlPlane, NetworkNamespace, Status, Tenant, TestNodes, create_secrets, kubernetes_version,
     node_of, read_secrets, rotation_value, until_rotated, with_release_on, with_workers,
 };
-use net_health::State;
+use net::health::State;
 use pki_certificates::RotationTarget;
 use test_harness::{eventually, with_slow_polling};
 use tokio::net::TcpStream;

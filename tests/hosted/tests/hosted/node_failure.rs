@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
-use net_health::Reason;
+use net::health::Reason;
 use test_harness::{eventually, with_slow_polling};
 
 const TIMEOUT: Duration = Duration::from_secs(360);

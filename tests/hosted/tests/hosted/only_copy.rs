@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base_names::Component::Etcd;
 use hosted_tests::{HostedControlPlane, Release, TestNodes, create_secrets, read_secrets, with_release_on};
-use net_health::Reason;
+use net::health::Reason;
 use test_harness::eventually;
 
 const TIMEOUT: Duration = Duration::from_secs(300);

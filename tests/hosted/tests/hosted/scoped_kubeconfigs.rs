@@ -3,7 +3,7 @@
 use hosted_tests::gateway::SmallCluster;
 use hosted_tests::{Status, Tenant, TestNodes, WORKER_TIMEOUT};
 use k8s_openapi::api::core::v1::Secret;
-use net_health::Reason;
+use net::health::Reason;
 use tempfile::TempDir;
 use test_harness::{eventually, with_slow_polling};
 

@@ -11,7 +11,7 @@ use hosted_tests::{
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use management_cluster::{ComponentVersions, ManagementCluster};
-use net_health::{HealthClient, StatusDocument};
+use net::health::{HealthClient, StatusDocument};
 use serde_json::json;
 use test_harness::{TestCa, TlsSecret, components, eventually, repository_root, with_slow_polling};
 use test_load::Settings;

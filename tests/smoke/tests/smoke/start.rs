@@ -87,7 +87,7 @@ pub(crate) async fn start() -> ControlPlane {
 /// Anonymous authentication is enabled for four paths only, and RBAC still applies to those.
 async fn anonymous_clients_reach_only_health_endpoints(plane: &ControlPlane, instances: &[Instance]) {
     let bundle = plane.state_directory().join(files::TRUST).join(files::CLUSTER_BUNDLE);
-    let anonymous = net_tls::http_client(&bundle, None, Duration::from_secs(10)).unwrap();
+    let anonymous = net::tls::http_client(&bundle, None, Duration::from_secs(10)).unwrap();
     for server in instances.iter().filter(|instance| instance.component == "kube-apiserver") {
         let port = server.child_flag("secure-port").unwrap();
         for (path, code) in [

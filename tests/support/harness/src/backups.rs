@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use backup_store::{Catalog, Store, StoreConfig, Target, Timeline};
-use net_health::BackupStatus;
+use backup::store::{Catalog, Store, StoreConfig, Target, Timeline};
+use net::health::BackupStatus;
 use pki_age::{Identity, KeyBundle};
 use tempfile::TempDir;
 
@@ -33,7 +33,7 @@ impl Backups {
     /// Uses a store with the credentials of a [`StoreServer`].
     #[must_use]
     pub fn at(url: String) -> Self {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let backups =
             Self { directory: TempDir::with_prefix("pilothouse-backups-").expect("a directory"), url };
         base_fs::write_private(&backups.identity_file(), Identity::generate_text().as_bytes())
@@ -164,12 +164,12 @@ impl ControlPlane {
             pki_certificates::RuntimeDirectory::new(state.join("instances/kube-apiserver-0/runtime"));
         let leaf = runtime.certificate(pki_certificates::Profile::ApiserverEtcdClient);
         let authority = state.join("trust/etcd.crt");
-        let files = net_tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };
+        let files = net::tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };
         let instances = self.status().await.expect("the status");
         let members = instances.iter().filter(|instance| instance.component == "etcd");
         let url = |member: &crate::Instance| member.child_flag("advertise-client-urls").expect("a URL");
         let endpoints: Vec<String> = members.map(url).collect();
-        net_tls::etcd_client_without_timeout(&endpoints, &files).await.expect("an etcd client")
+        net::tls::etcd_client_without_timeout(&endpoints, &files).await.expect("an etcd client")
     }
 }
 

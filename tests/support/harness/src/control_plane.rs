@@ -61,7 +61,7 @@ pub struct Instance {
     pub data_directory: Option<PathBuf>,
     /// The facts on which other processes act.
     #[serde(default)]
-    pub signals: net_health::Signals,
+    pub signals: net::health::Signals,
     /// Component-specific status fields.
     #[serde(default)]
     pub details: BTreeMap<String, String>,
@@ -70,7 +70,7 @@ pub struct Instance {
     pub rotations: Vec<Rotation>,
     /// The state of the backup. Only etcd-backup reports it.
     #[serde(default)]
-    pub backup: Option<net_health::BackupStatus>,
+    pub backup: Option<net::health::BackupStatus>,
 }
 
 /// The progress of a key or CA rotation, as the certificate-authority reports it.

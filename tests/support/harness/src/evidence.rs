@@ -19,7 +19,7 @@ pub struct OldCredentials(Config);
 impl OldCredentials {
     /// Reads a kubeconfig with embedded certificates.
     pub async fn read(kubeconfig: &Path) -> Self {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let kubeconfig = Kubeconfig::read_from(kubeconfig).expect("the kubeconfig is readable");
         let options = kube::config::KubeConfigOptions::default();
         Self(Config::from_custom_kubeconfig(kubeconfig, &options).await.expect("the kubeconfig is usable"))

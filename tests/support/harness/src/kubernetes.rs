@@ -14,7 +14,7 @@ pub async fn client(kubeconfig: &Path) -> Client {
 }
 
 async fn configuration(kubeconfig: &Path) -> Config {
-    net_tls::install_provider();
+    net::tls::install_provider();
     let kubeconfig = Kubeconfig::read_from(kubeconfig).expect("the kubeconfig is readable");
     let mut configuration = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
         .await

@@ -61,7 +61,7 @@ pub use leftovers::{assert_no_processes_left, processes_of};
 pub use listener::Listener;
 pub use minio::Minio;
 pub use namespaces::{reexec_in_namespaces, shell};
-pub use net_health::BackupStatus;
+pub use net::health::BackupStatus;
 pub use nobody::Nobody;
 pub use packets::nft_drop_rule;
 pub use permissions::{Permission, kubeconfig_permission, metrics_client_permission, permissions_of};

@@ -71,7 +71,7 @@ impl Listener {
     /// The served certificate, after verifying its CA, validity period and address.
     async fn presented(&self) -> Result<Vec<u8>, String> {
         // No client certificate is needed: the server sends its own before it checks the client's.
-        let configuration = net_tls::client_configuration(&self.bundle, None)
+        let configuration = net::tls::client_configuration(&self.bundle, None)
             .map_err(|error| base_telemetry::error_chain(&error))?;
         let connector = TlsConnector::from(Arc::new(configuration));
         let stream = TcpStream::connect(self.address).await.map_err(|error| error.to_string())?;

@@ -37,7 +37,7 @@ impl StoreServer {
 
     /// Starts the selected server. The default is MinIO.
     pub async fn start() -> Self {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let mut server = Self(match std::env::var("PILOTHOUSE_TEST_STORE").as_deref() {
             Err(_) | Ok("minio") => return Self(Server::Minio(Minio::start().await)),
             Ok("seaweedfs") => {

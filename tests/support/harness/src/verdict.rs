@@ -1,6 +1,6 @@
 //! Parses the verdict in `pilothouse status -o json`.
 
-use net_health::{Problem, Reason};
+use net::health::{Problem, Reason};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -24,7 +24,7 @@ impl Verdict {
     /// Returns whether the control plane is available, and degraded by this problem.
     #[must_use]
     pub fn is_degraded_by(&self, reason: Reason, text: &str) -> bool {
-        let degrades = |problem: &Problem| problem.effect == net_health::Effect::Degraded;
+        let degrades = |problem: &Problem| problem.effect == net::health::Effect::Degraded;
         self.health == "Degraded" && self.find(reason, text).is_some_and(degrades)
     }
 }

@@ -15,7 +15,7 @@ const INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
     let action = CommandLine::parse().action;
-    net_tls::install_provider();
+    net::tls::install_provider();
     let outcome = match action {
         Action::Init { specification } => {
             management_cluster::run_init(&specification).map(|()| ExitCode::SUCCESS)

@@ -166,7 +166,7 @@ impl Node {
                 KUBELET,
                 vec![
                     format!("--config={}", file("kubelet.json")),
-                    format!("--kubeconfig={}", credential(cli_local::node_files::KUBELET_KUBECONFIG)),
+                    format!("--kubeconfig={}", credential(cli::local::node_files::KUBELET_KUBECONFIG)),
                     format!("--hostname-override={}", self.machine.name),
                     format!("--node-ip={}", self.number.address()),
                     // One zone per node, for topology spread constraints.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cli_local::node_files;
+use cli::local::node_files;
 use serde_json::{Value, json};
 
 use crate::images::SANDBOX_IMAGE;

@@ -15,8 +15,8 @@ use base_process::{InstalledSignals, Signal, Signals};
 use base_wait::{Progress, Silent};
 use clap::Parser;
 use misbehaving_child::{SupervisorArguments, probe, until_exists};
-use net_health::StatusRegistry;
-use supervisor_lifecycle::{
+use net::health::StatusRegistry;
+use supervisor_runtime::lifecycle::{
     ChildCommand, ChildExit, CleanExits, Configuration, Health, PrepareError, RestartReason, Supervised,
     Timings,
 };
@@ -76,7 +76,7 @@ async fn supervise(command_line: CommandLine, signals: &Signals) -> Result<ExitC
     configuration.termination_message.clone_from(&arguments.termination_message);
     let needed = Cell::new(arguments.restarts_during_delay);
     let component = TestComponent { arguments: &arguments, child: &child, needed };
-    let run = supervisor_lifecycle::run(&component, configuration, &registry, signals, restarts);
+    let run = supervisor_runtime::lifecycle::run(&component, configuration, &registry, signals, restarts);
     let code = match &arguments.dropped_by {
         None => run.await.code,
         Some(path) => tokio::select! {

@@ -30,7 +30,7 @@ import (
 type examples map[string]any
 
 // values returns the chart's values that have an upstream format. A unit test in
-// crates/supervisor/config compares their keys with values.schema.json.
+// crates/supervisor/runtime/src/config compares their keys with values.schema.json.
 func values() examples {
 	all := examples{
 		"apiServer.audit.rules":             []audit.PolicyRule{},

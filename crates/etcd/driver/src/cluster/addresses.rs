@@ -41,7 +41,7 @@ pub(crate) fn listen_url(address: SocketAddr) -> String {
 
 /// The URL at which the supervisor reaches `address`.
 pub(crate) fn local_url(address: SocketAddr) -> String {
-    format!("https://{}", supervisor_probes::preflight::local_address(address.ip(), address.port()))
+    format!("https://{}", supervisor_runtime::probes::preflight::local_address(address.ip(), address.port()))
 }
 
 fn port_of(url: &str) -> Result<u16, RuntimeError> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base_names::ports;
 use etcd_planner::{DesiredMember, ListedMember};
-use net_management_api::{ManagementApi, ManagementError, find};
+use net::management_api::{ManagementApi, ManagementError, find};
 use serde::{Deserialize, Serialize};
 use supervisor_runtime::RuntimeError;
 use tokio::task::JoinSet;
@@ -395,8 +395,8 @@ mod tests {
 
     use etcd_planner::MemberId;
     use http::StatusCode;
-    use net_http::{Limits, Request, respond, serve};
-    use net_management_api::ManagementAccess;
+    use net::http::{Limits, Request, respond, serve};
+    use net::management_api::ManagementAccess;
     use proptest::prelude::*;
     use serde_json::json;
     use tokio::net::TcpListener;
@@ -453,7 +453,7 @@ mod tests {
     /// Runs `test` against a fake API that responds with `codes` in order and then repeats the
     /// last.
     async fn with_fake_api(codes: &'static [u16], test: impl AsyncFnOnce(DesiredMembers)) {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let credentials = tempfile::tempdir().unwrap();
         for (file, content) in [("namespace", "tenants"), ("token", "t"), ("ca.crt", "")] {

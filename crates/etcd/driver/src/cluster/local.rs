@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{ListedMember, MemberId};
-use net_tls::{CachedClient, TlsFiles, http_client};
+use net::tls::{CachedClient, TlsFiles, http_client};
 use serde::Deserialize;
 
 use super::addresses::{Addresses, local_url};

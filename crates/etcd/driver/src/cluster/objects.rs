@@ -7,7 +7,7 @@ use std::path::Path;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::NamespaceResourceScope;
 use serde::{Deserialize, Serialize};
-use supervisor_config::{Bytes, ContainerArguments};
+use supervisor_runtime::config::{Bytes, ContainerArguments};
 
 /// The fields of a `StatefulSet` that the supervisor reads.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

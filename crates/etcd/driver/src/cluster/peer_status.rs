@@ -6,7 +6,7 @@
 
 use std::cell::Cell;
 
-use net_health::{Problem, Reason, StatusDocument, StatusRegistry};
+use net::health::{Problem, Reason, StatusDocument, StatusRegistry};
 use serde::{Deserialize, Serialize};
 
 const VERSION: u32 = 1;

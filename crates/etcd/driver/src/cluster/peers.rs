@@ -8,8 +8,8 @@ use std::time::Duration;
 use etcd_api::{MemberClient, MemberStatus};
 use etcd_planner::recovery::OtherMember;
 use etcd_planner::{LiveView, MemberId, PeerIntent, PeerState, PeerView, PeerVolume, Quorum};
-use net_health::{HealthClient, State, StatusDocument};
-use net_tls::TlsFiles;
+use net::health::{HealthClient, State, StatusDocument};
+use net::tls::TlsFiles;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
@@ -248,7 +248,7 @@ fn peer_state(name: String, document: Option<&StatusDocument>) -> PeerState {
 mod tests {
     use base_names::Component;
     use etcd_planner::{LocalState, ShutdownDecision, plan_shutdown};
-    use net_health::StatusRegistry;
+    use net::health::StatusRegistry;
 
     use super::*;
 

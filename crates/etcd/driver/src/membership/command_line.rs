@@ -5,7 +5,7 @@ use std::time::Duration;
 use etcd_planner::Step;
 use pki_certificates::{Authority, Profile};
 use supervisor_flags::{EtcdFlags, InitialClusterState, TlsServerFiles};
-use supervisor_lifecycle::PrepareError;
+use supervisor_runtime::lifecycle::PrepareError;
 use supervisor_runtime::Context;
 
 use crate::cluster::listen_url;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use base_telemetry::error_chain;
 use etcd_api::{EtcdError, MemberClient, MemberStatus};
 use etcd_planner::{ClusterView, Identity, LearnerAction, LearnerMonitor, ListedMember};
-use net_health::{Problem, Reason};
+use net::health::{Problem, Reason};
 use supervisor_flags::Release;
 use tokio::time::{Instant, timeout};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::{ListedMember, MemberId, Removal, SurplusMember, SurplusView, plan_removal};
-use net_management_api::find;
+use net::management_api::find;
 
 use crate::cluster::objects::Pod;
 use crate::cluster::{KnownMember, StatefulSetMembers, count_voters};

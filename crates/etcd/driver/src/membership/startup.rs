@@ -9,7 +9,7 @@ use etcd_api::{LockAttempt, MemberClient, RejoinLock};
 use etcd_planner::{
     Data, Identity, Observation, QuarantineReason, Record, RecordEntry, Step, needs_disk_space, next_step,
 };
-use supervisor_lifecycle::PrepareError;
+use supervisor_runtime::lifecycle::PrepareError;
 use tokio::time::Instant;
 
 use super::command_line::Start;

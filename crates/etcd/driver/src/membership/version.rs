@@ -4,7 +4,7 @@
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use etcd_api::MemberStatus;
-use net_health::Problem;
+use net::health::Problem;
 use supervisor_flags::Release;
 use supervisor_flags::skew::{self, SkewCheck};
 use supervisor_runtime::PodEvents;

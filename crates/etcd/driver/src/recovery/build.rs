@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::SystemTime;
 
-use backup_staging::{Change, timed};
+use etcd_api::staging::{Change, timed};
 use etcd_api::{EtcdError, MemberClient};
 use etcd_planner::recovery::{
     KmsPlugin, Position, RecoverySource, UnreadableSecrets, first_revision, service_subnet_rejection,

@@ -292,6 +292,6 @@ mod tests {
         assert_eq!(json!(files.recovery_request().unwrap()), request);
         assert_eq!(json!(files.recovery_checkpoint().unwrap()), checkpoint);
         assert_eq!(json!(files.recovery_response().unwrap()), response);
-        assert_eq!(json!(backup_staging::Summary::deserialize(&summary).unwrap()), summary);
+        assert_eq!(json!(etcd_api::staging::Summary::deserialize(&summary).unwrap()), summary);
     }
 }

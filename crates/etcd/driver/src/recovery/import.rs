@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use backup_import::{CONFIG_MAPS, Rejection, check_snapshot};
+use etcd_import::{CONFIG_MAPS, Rejection, check_snapshot};
 use etcd_api::{EtcdError, MemberClient};
 use pki_certificates::Authority;
 

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use backup_staging::{Staging, Summary};
+use etcd_api::staging::{Staging, Summary};
 use base_names::files;
 use etcd_planner::recovery::{RecoveryRequest, RecoverySource};
 use pki_certificates::PublishedGenerations;

@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use base_names::{Component, ReleaseObjects, ports};
 use k8s_openapi::api::core::v1::Service;
-use net_management_api::load_balancer;
+use net::management_api::load_balancer;
 use pki_certificates::SubjectAltName;
 use tokio::time::Instant;
 

@@ -9,8 +9,8 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
-use net_health::{AuthorityInUse, StatusRegistry};
-use net_management_api::{create_only, find, replace};
+use net::health::{AuthorityInUse, StatusRegistry};
+use net::management_api::{create_only, find, replace};
 use pki_certificates::identities::client_user;
 use pki_certificates::kubeconfig::{CredentialPaths, Server, render_embedded, render_with_files};
 use pki_certificates::{

@@ -11,7 +11,7 @@ use base_names::{Component, restore};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::ObjectMeta;
-use net_management_api::{create_only, find};
+use net::management_api::{create_only, find};
 use pki_certificates::{Authority, sha256_hex};
 use time::OffsetDateTime;
 

@@ -16,8 +16,8 @@ use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::ObjectMeta;
-use net_health::{AuthorityInUse, StatusRegistry};
-use net_management_api::{create_only, find, pods, replace};
+use net::health::{AuthorityInUse, StatusRegistry};
+use net::management_api::{create_only, find, pods, replace};
 use pki_certificates::identities::ADMINISTRATOR_USER;
 use pki_certificates::kubeconfig::admin_number;
 use pki_certificates::{

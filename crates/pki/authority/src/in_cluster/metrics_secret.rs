@@ -8,7 +8,7 @@ use base_names::labels::recommended;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::ObjectMeta;
-use net_management_api::{create_only, find, replace};
+use net::management_api::{create_only, find, replace};
 use pki_certificates::identities::{METRICS_USER, MONITORING_GROUP};
 use pki_certificates::{
     Authority, CertificateInfo, Expected, Observed, Profile, RenewalDecision, Requester, evaluate,

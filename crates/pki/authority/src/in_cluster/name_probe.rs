@@ -81,7 +81,7 @@ mod tests {
 
     /// Starts a server whose certificate has `names`. Returns its address and its CA's bundle.
     async fn server(names: &[&str]) -> (SocketAddr, String) {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let (authority_key, key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
         let mut parameters = CertificateParams::default();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -90,7 +90,7 @@ mod tests {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let cert = CertificateParams::new(names).unwrap().signed_by(&key, &issuer).unwrap();
         let configuration =
-            net_tls::server_configuration(cert.pem().as_bytes(), key.serialize_pem().as_bytes()).unwrap();
+            net::tls::server_configuration(cert.pem().as_bytes(), key.serialize_pem().as_bytes()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let acceptor = TlsAcceptor::from(Arc::new(configuration));

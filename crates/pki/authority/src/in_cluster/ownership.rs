@@ -10,7 +10,7 @@ use std::time::Duration;
 use base_names::ReleaseObjects;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use net_management_api::{ManagementApi, find};
+use net::management_api::{ManagementApi, find};
 use tokio::time::Instant;
 
 use super::reconcile::ReconcileError;

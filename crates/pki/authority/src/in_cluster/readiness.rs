@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use net_health::{Problem, Reason, StatusRegistry};
+use net::health::{Problem, Reason, StatusRegistry};
 
 /// The latest result of each task.
 #[derive(Debug)]

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use base_wait::{Backoff, jitter};
-use net_management_api::{Followed, ManagementApi, ManagementError, Object, follow};
+use net::management_api::{Followed, ManagementApi, ManagementError, Object, follow};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use base_names::ReleaseObjects;
-use net_health::HealthClient;
-use net_management_api::ManagementApi;
+use net::health::HealthClient;
+use net::management_api::ManagementApi;
 use pki_certificates::PublishedGenerations;
 use tokio::sync::Notify;
 

@@ -12,7 +12,7 @@ use base_names::{Component, labels, ports};
 use base_wait::Backoff;
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use net_management_api::{find, pods, replace};
+use net::management_api::{find, pods, replace};
 use pki_certificates::{DesiredKeys, PublishedGenerations, RotationTarget};
 use time::OffsetDateTime;
 use tokio::sync::Notify;
@@ -287,7 +287,7 @@ fn address_of(pod: &Pod) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use net_health::StatusRegistry;
+    use net::health::StatusRegistry;
     use serde_json::{Value, json};
 
     use super::*;

@@ -1,6 +1,6 @@
 //! The errors of the key Secrets, with their remedies.
 
-use net_management_api::ManagementError;
+use net::management_api::ManagementError;
 
 use crate::GenerateError;
 

@@ -12,7 +12,7 @@ use base_wait::jitter;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::Resource;
-use net_management_api::{Object, find, replace};
+use net::management_api::{Object, find, replace};
 use tokio::sync::{Notify, watch};
 
 use super::reconcile::{RESYNC_INTERVAL, ReconcileError, Reconciled, Triggers, reconcile_forever};

@@ -10,7 +10,7 @@ use base_names::labels::recommended;
 use base_names::{Component, ReleaseObjects, files};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::ObjectMeta;
-use net_management_api::{Creation, ManagementApi, ManagementError, create_only, find, replace};
+use net::management_api::{Creation, ManagementApi, ManagementError, create_only, find, replace};
 use pki_certificates::{PublishedGenerations, bundle_certificates};
 use time::OffsetDateTime;
 use tokio::time::Instant;

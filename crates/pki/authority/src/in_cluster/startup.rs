@@ -3,9 +3,9 @@
 
 use base_wait::{CheckResult, Condition, Progress};
 use k8s_openapi::api::core::v1::Service;
-use net_health::{State, StatusRegistry};
-use net_management_api::{ManagementApi, find};
-use pki_authn::ServiceAccountCallers;
+use net::health::{State, StatusRegistry};
+use net::management_api::{ManagementApi, find};
+use crate::authn::ServiceAccountCallers;
 use pki_certificates::SubjectAltName;
 use time::OffsetDateTime;
 

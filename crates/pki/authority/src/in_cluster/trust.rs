@@ -6,7 +6,7 @@ use base_names::labels::recommended;
 use base_names::{Component, files};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::ObjectMeta;
-use net_management_api::{create_only, find, replace};
+use net::management_api::{create_only, find, replace};
 use pki_certificates::{Authority, PublishedGenerations};
 
 use super::reconcile::{ReconcileError, Reconciled};

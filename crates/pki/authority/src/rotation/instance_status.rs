@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base_names::Component;
-use net_health::{AuthorityInUse, StatusDocument};
+use net::health::{AuthorityInUse, StatusDocument};
 use pki_certificates::{Authority, PublishedGenerations, SharedKeySet};
 
 use super::nodes::Nodes;
@@ -176,7 +176,7 @@ fn check_in_use(in_use: &AuthorityInUse, present: &SigningAuthority) -> Result<(
 mod tests {
     use std::collections::BTreeMap;
 
-    use net_health::StatusRegistry;
+    use net::health::StatusRegistry;
     use time::macros::datetime;
 
     use super::*;
@@ -243,7 +243,7 @@ mod tests {
 
         let nodes_with = |count, version| {
             let (new_authority, names) = (both[1].clone(), String::new());
-            let report = net_health::NodesOnOldAuthority { new_authority, count, names };
+            let report = net::health::NodesOnOldAuthority { new_authority, count, names };
             registry.signal(|it| (it.nodes_on_old_authority, it.version) = (Some(report), version));
             let document = Some(registry.document());
             let status = InstanceStatus::new("kcm-0".into(), Component::ClusterBootstrap, document);

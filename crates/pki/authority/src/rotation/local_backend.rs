@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base_fs::{read_limited, write_public};
 use base_names::{Component, files};
-use net_health::{AuthorityInUse, HealthClient, HealthClientError, StatusRegistry};
+use net::health::{AuthorityInUse, HealthClient, HealthClientError, StatusRegistry};
 use pki_certificates::{
     Authority, CertificateInfo, DesiredKeys, PublishedGenerations, RotationTarget,
     fingerprints_without_parents,
@@ -143,7 +143,7 @@ impl RotationBackend for LocalBackend {
 
 #[cfg(test)]
 mod tests {
-    use net_health::HealthServer;
+    use net::health::HealthServer;
     use pki_certificates::SharedKeySet;
     use time::macros::datetime;
     use tokio_util::sync::CancellationToken;
@@ -153,7 +153,7 @@ mod tests {
 
     #[tokio::test]
     async fn stored_stages_survive_a_restart_and_edits_are_detected() {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let (root, now) = (tempfile::tempdir().unwrap(), datetime!(2026-11-22 12:00 UTC));
         let state = root.path().join("authority");
         let backend =
@@ -187,7 +187,7 @@ mod tests {
 
     #[tokio::test]
     async fn another_process_on_the_same_port_cannot_confirm_a_stage() {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let server = HealthServer::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let (endpoint, stop) = (format!("http://{}", server.address()), CancellationToken::new());
         let registry = StatusRegistry::new("kube-apiserver-1", Component::KubeApiserver, "0");
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn desired_keys_are_read_from_the_file_if_it_exists() {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let root = tempfile::tempdir().unwrap();
         let file = root.path().join("wanted-keys.json");
         let backend =

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base_names::Component;
-use net_health::StatusRegistry;
-use pki_authn::{Caller, enroll};
+use net::health::StatusRegistry;
+use pki_authority::authn::{Caller, enroll};
 use pki_authority::{Lifetimes, RotationSettings, ServerSettings, serve_on};
 use pki_certificates::{AuthorityClient, DesiredKeys, NamingSettings};
 use time::OffsetDateTime;
@@ -23,7 +23,7 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     pub(crate) fn new() -> Self {
-        net_tls::install_provider();
+        net::tls::install_provider();
         Self { root: tempfile::tempdir().unwrap() }
     }
 
@@ -106,7 +106,7 @@ impl Fixture {
     }
 
     pub(crate) fn http(&self) -> reqwest::Client {
-        net_tls::http_client(&self.trust().join("internal.crt"), None, Duration::from_secs(5)).unwrap()
+        net::tls::http_client(&self.trust().join("internal.crt"), None, Duration::from_secs(5)).unwrap()
     }
 
     /// Starts the server on the current `LocalSet`. Clients can connect as soon as this returns.

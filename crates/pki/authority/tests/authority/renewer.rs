@@ -9,8 +9,8 @@ use std::time::Duration;
 use crate::fixture::{DAY, Fixture, on_one_thread, read, within};
 use base_names::{Component, files};
 use base_wait::{Progress, Silent};
-use net_health::{ReloadBehavior, StatusRegistry};
-use pki_authn::EmbeddedCallers;
+use net::health::{ReloadBehavior, StatusRegistry};
+use pki_authority::authn::EmbeddedCallers;
 use pki_authority::{AuthorityKeys, Signer, SigningService, publish_bundles};
 use pki_certificates::{
     Authority, BACKDATED, CertificateRenewer, Change, Changed, Observed, Profile, PublishedGenerations,
@@ -358,7 +358,7 @@ async fn replicas_sign_by(fixture: &Fixture, clocks: &[fn() -> OffsetDateTime]) 
     let listener = TcpListener::bind(settings.listen_address).await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let connections = Rc::new(RefCell::new(Vec::new()));
-    let handler = move |request: net_http::Request| {
+    let handler = move |request: net::http::Request| {
         let mut known = connections.borrow_mut();
         if !known.contains(&request.peer) {
             known.push(request.peer);
@@ -366,8 +366,8 @@ async fn replicas_sign_by(fixture: &Fixture, clocks: &[fn() -> OffsetDateTime]) 
         let number = known.iter().position(|peer| *peer == request.peer).unwrap();
         replicas[number.min(replicas.len() - 1)].clone().handle(request)
     };
-    let limits = net_http::Limits::default();
-    tokio::task::spawn_local(net_http::serve(listener, None, limits, handler, CancellationToken::new()));
+    let limits = net::http::Limits::default();
+    tokio::task::spawn_local(net::http::serve(listener, None, limits, handler, CancellationToken::new()));
     url
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use net_health::ReloadBehavior;
+use net::health::ReloadBehavior;
 use serde::{Deserialize, Serialize};
 
 use crate::Authority;

@@ -1,6 +1,6 @@
 //! Delivers changes without blocking the renewer and without losing a restart.
 
-use net_health::ReloadBehavior;
+use net::health::ReloadBehavior;
 use tokio::sync::mpsc;
 
 use crate::{Authority, Profile, SharedKeySet};

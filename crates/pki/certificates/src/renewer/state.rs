@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base_wait::Backoff;
-use net_health::{CertificateStatus, ReloadBehavior};
+use net::health::{CertificateStatus, ReloadBehavior};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 

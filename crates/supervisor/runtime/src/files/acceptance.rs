@@ -113,7 +113,7 @@ fn issuer(input: &FileInput, chain: &str, current: &Current) -> Result<(), Probl
     require(new.is_some() || (old.is_none() && !input.must_be_trusted), Problem::Untrusted)?;
     if input.must_be_trusted && input.requirements.usages.contains(&Usage::Server) {
         // Otherwise the supervisor's probes would fail, and it would kill a working child.
-        net_tls::verify_server(chain.as_bytes(), current.bundle.as_bytes(), current.now.into())
+        net::tls::verify_server(chain.as_bytes(), current.bundle.as_bytes(), current.now.into())
             .map_err(|error| Problem::Tls(base_telemetry::error_chain(&error)))?;
     }
     require(old.is_none() || old == new || current.bundle_is_loaded, Problem::TooEarly)

@@ -7,7 +7,7 @@ use base_names::Component;
 use base_names::files::{LEAF_CERTIFICATE, LEAF_KEY};
 use pki_certificates::provided::Requirements;
 use pki_certificates::{Changed, Profile, SharedKeySet, SubjectAltName, Usage, identities};
-use supervisor_config::{Config, ConfigError, HostPort, ensure};
+use crate::config::{Config, ConfigError, HostPort, ensure};
 
 use crate::context::Credentials;
 

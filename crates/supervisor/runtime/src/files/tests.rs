@@ -1,13 +1,13 @@
 //! Tests of the file source without a child. The e2e module `standalone` has real ones.
 
 use base_names::Component;
-use net_health::AuthorityInUse;
-use net_health::ReloadBehavior::{NeedsRestart, Reloads};
+use net::health::AuthorityInUse;
+use net::health::ReloadBehavior::{NeedsRestart, Reloads};
 use pki_certificates::provided::{token_public_key, trust_anchor};
 use pki_certificates::{Profile, RequiredKeys, SharedKeySet};
 use proptest::prelude::*;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-use supervisor_config::{Config, ConfigError, ValueArguments};
+use crate::config::{Config, ConfigError, ValueArguments};
 
 use super::*;
 

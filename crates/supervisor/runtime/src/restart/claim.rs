@@ -3,7 +3,7 @@
 //! A replica publishes its claim before it reads the others, so of two replicas that can reach each
 //! other, at least one sees the conflict. The replica with the lower name then keeps its claim.
 
-use net_health::{HealthClient, StatusRegistry};
+use net::health::{HealthClient, StatusRegistry};
 use pki_certificates::LockError;
 use tokio::task::JoinSet;
 
@@ -42,14 +42,14 @@ mod tests {
     use std::time::Duration;
 
     use base_names::Component;
-    use net_health::HealthServer;
+    use net::health::HealthServer;
     use tokio_util::sync::CancellationToken;
 
     use super::*;
 
     #[tokio::test(flavor = "local")]
     async fn simultaneous_claims_succeed_one_at_a_time() {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let registries = ["a", "b", "c"].map(|name| StatusRegistry::new(name, Component::Etcd, "1"));
         let mut urls = Vec::new();
         for registry in &registries {

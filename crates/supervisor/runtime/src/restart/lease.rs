@@ -12,7 +12,7 @@ use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ObjectMeta;
-use net_management_api::{Creation, ManagementApi, ManagementError, create_only, find, replace};
+use net::management_api::{Creation, ManagementApi, ManagementError, create_only, find, replace};
 use pki_certificates::{LockError, RestartLock};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;

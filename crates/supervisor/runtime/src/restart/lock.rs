@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use net_health::StatusRegistry;
+use net::health::StatusRegistry;
 use pki_certificates::{FileRestartLock, LockError, RestartLock};
 
 use super::claim::ClaimLock;

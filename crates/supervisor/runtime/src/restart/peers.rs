@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use net_health::{HealthClient, StatusDocument};
+use net::health::{HealthClient, StatusDocument};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -131,7 +131,7 @@ async fn resolve(service: &ReplicaService, own: &[IpAddr]) -> Option<Vec<String>
 #[cfg(test)]
 mod tests {
     use base_names::Component;
-    use net_health::{AuthorityInUse, StatusRegistry};
+    use net::health::{AuthorityInUse, StatusRegistry};
 
     use super::*;
 
@@ -141,7 +141,7 @@ mod tests {
     }
 
     fn monitor(replicas: Replicas) -> PeerMonitor {
-        net_tls::install_provider();
+        net::tls::install_provider();
         PeerMonitor::new(replicas, HealthClient::new(Duration::from_secs(1)).unwrap())
     }
 

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use net_health::{ReloadBehavior, StatusDocument};
+use net::health::{ReloadBehavior, StatusDocument};
 use pki_certificates::{Authority, Change, Changed, RuntimeDirectory};
 use tokio::time::Instant;
 
@@ -82,7 +82,7 @@ fn describe(what: Changed) -> String {
 #[cfg(test)]
 mod tests {
     use base_names::Component;
-    use net_health::{AuthorityInUse, StatusRegistry};
+    use net::health::{AuthorityInUse, StatusRegistry};
     use pki_certificates::{Profile, SharedKeySet, SharedKeys};
 
     use super::*;

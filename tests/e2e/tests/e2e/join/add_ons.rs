@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, ListParams};
-use net_health::Reason;
+use net::health::Reason;
 use serde_json::{Value, json};
 use test_harness::{ControlPlane, SMALLEST, client, eventually};
 

@@ -1,6 +1,6 @@
 //! cluster-bootstrap does all its jobs in little memory, whatever a node or a tenant stores.
 
-use net_health::Reason;
+use net::health::Reason;
 use serde_json::{Map, Value, json};
 use test_harness::{ControlPlane, SMALLEST, client, memory_mib};
 

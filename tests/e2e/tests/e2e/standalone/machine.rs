@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use base_process::{Child, Output, Signal, Spawn};
-use net_health::{HealthClient, StatusDocument};
+use net::health::{HealthClient, StatusDocument};
 use serde_json::json;
 use test_harness::{TlsSecret, binary, components, eventually, free_port, reexec_in_namespaces, shell};
 
@@ -18,7 +18,7 @@ impl Machine {
     /// Returns `None` in the outer process, after the test has passed in its namespaces.
     pub(super) async fn new() -> Option<Self> {
         reexec_in_namespaces(&["--net", "--mount"], 4 * TIMEOUT).await.then_some(())?;
-        net_tls::install_provider();
+        net::tls::install_provider();
         let machine = Self(tempfile::tempdir().unwrap());
         let names = "etcd api-0 api-1 api.example.com db-0.db.shop.svc db-1.db.shop.svc db-2.db.shop.svc";
         shell(&format!(

@@ -16,8 +16,8 @@ use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::Client;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::core::NamespaceResourceScope;
-use net_management_api::{ManagementAccess, ManagementApi};
-use pki_authn::Caller;
+use net::management_api::{ManagementAccess, ManagementApi};
+use pki_authority::authn::Caller;
 use pki_certificates::PublishedGenerations;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -83,7 +83,7 @@ impl Management {
             instance: pod.to_owned(),
             names: names.iter().map(|name| name.parse().unwrap()).collect(),
         };
-        pki_authn::enroll(
+        pki_authority::authn::enroll(
             &self.plane.state_directory().join("callers"),
             &caller,
             &self.home(pod).join("caller-token"),

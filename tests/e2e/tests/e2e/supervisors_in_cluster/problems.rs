@@ -6,7 +6,7 @@ use k8s_openapi::api::admissionregistration::v1::ValidatingWebhookConfiguration;
 use k8s_openapi::api::core::v1::{Pod as PodObject, Secret};
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
-use net_health::{Effect, OnWait, Problem, Reason};
+use net::health::{Effect, OnWait, Problem, Reason};
 use serde_json::json;
 use test_harness::{binary, eventually};
 

@@ -14,7 +14,7 @@ use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use kube::Client;
 use kube::api::{Api, PostParams};
 use management_cluster::ManagementCluster;
-use net_http::{Limits, Request, respond};
+use net::http::{Limits, Request, respond};
 use rcgen::CertificateParams;
 use serde_json::{Value, json};
 use test_harness::eventually;
@@ -49,7 +49,7 @@ impl IdentityProvider {
         let serving_key = rcgen::KeyPair::generate().unwrap();
         let certificate = CertificateParams::new([address]).unwrap().self_signed(&serving_key).unwrap().pem();
         let configuration =
-            net_tls::server_configuration(certificate.as_bytes(), serving_key.serialize_pem().as_bytes());
+            net::tls::server_configuration(certificate.as_bytes(), serving_key.serialize_pem().as_bytes());
         let configuration = Arc::new(configuration.unwrap());
         let key = new_key();
         let (discovery, keys) = documents(&url, &key);
@@ -72,8 +72,8 @@ impl IdentityProvider {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async {
                 let listener = tokio::net::TcpListener::from_std(listener).unwrap();
-                let tls: net_http::TlsSource = Rc::new(move || Arc::clone(&configuration));
-                net_http::serve(listener, Some(tls), Limits::default(), response, stopped).await;
+                let tls: net::http::TlsSource = Rc::new(move || Arc::clone(&configuration));
+                net::http::serve(listener, Some(tls), Limits::default(), response, stopped).await;
             });
         });
         Self { url, authority: certificate, key, network, _stops: stop.drop_guard() }

@@ -56,7 +56,7 @@ impl Registry {
             .allow_any_thread()
             .start()
             .unwrap();
-        let client = net_tls::http_client(&directory.path().join("tls.crt"), None, TIMEOUT).unwrap();
+        let client = net::tls::http_client(&directory.path().join("tls.crt"), None, TIMEOUT).unwrap();
         let anonymous = eventually("the registry responds", TIMEOUT, async || {
             client.get(format!("https://{address}/v2/")).send().await
         })

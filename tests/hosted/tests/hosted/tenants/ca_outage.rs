@@ -11,7 +11,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Service;
 use kube::api::{Patch, PatchParams};
 use management_cluster::ManagementCluster;
-use net_health::{CertificateStatus, State, StatusDocument};
+use net::health::{CertificateStatus, State, StatusDocument};
 use pki_certificates::CertificateInfo;
 use serde_json::json;
 use test_harness::eventually;

@@ -7,7 +7,7 @@ use base_process::{ChildExit, Spawn, capture};
 use futures_util::future::try_join_all;
 use hosted_tests::samples::{PORT, Samples};
 use hosted_tests::{Status, TestNodes, WORKER_TIMEOUT, Workers, with_workers};
-use net_health::{NodeOutage, Reason};
+use net::health::{NodeOutage, Reason};
 use test_harness::{binary, eventually};
 use tokio::time::{Instant, interval};
 

@@ -83,7 +83,7 @@ async fn through_port_forward(workers: &Workers<'_>, pod: &str) -> String {
     let port = free_port();
     let forward = background_kubectl(workers, &["port-forward", pod, &format!("{port}:{PORT}")]);
     let _running = forward.output(Output::Discard).start().unwrap();
-    net_tls::install_provider();
+    net::tls::install_provider();
     let client = reqwest::Client::builder().tls_certs_only([]).no_proxy().build().unwrap();
     eventually("the forwarded port responds", WORKER_TIMEOUT, async || {
         client.get(format!("http://127.0.0.1:{port}/hostname")).send().await?.text().await

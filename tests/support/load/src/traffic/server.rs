@@ -53,7 +53,7 @@ pub(crate) struct Server {
 impl Server {
     /// `addresses` (`HOST:PORT`) replace the kubeconfig's address, but not its TLS server name.
     pub(crate) async fn from_kubeconfig(path: &Path, addresses: &[String]) -> Result<Self, ServerError> {
-        net_tls::install_provider();
+        net::tls::install_provider();
         let credentials = Credentials::read(path)
             .await
             .map_err(|source| ServerError::Kubeconfig { path: path.to_owned(), source })?;

@@ -11,7 +11,7 @@
 mod harness;
 
 use base_process::{ChildExit, Signal};
-use net_health::State;
+use net::health::State;
 use nix::sys::signal::kill;
 use nix::unistd::{Pid, geteuid};
 

@@ -1,7 +1,7 @@
 //! Late readiness, hung children, probe timeouts, and a child that survives SIGKILL.
 
 use base_process::{ChildExit, Signal};
-use net_health::State;
+use net::health::State;
 use nix::sys::{ptrace, wait};
 use nix::unistd::Pid;
 

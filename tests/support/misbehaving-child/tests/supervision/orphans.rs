@@ -1,7 +1,7 @@
 //! Orphans do not outlive the child that started them.
 
 use base_process::{ChildExit, ProcessIdentity, Signal};
-use net_health::State;
+use net::health::State;
 
 use crate::harness::{Run, Supervised, until_gone};
 

@@ -1,7 +1,7 @@
 //! Restarts in place, after a crash and on request.
 
 use base_process::{ChildExit, Signal};
-use net_health::State;
+use net::health::State;
 
 use crate::harness::{Run, touch, until_gone};
 

@@ -8,9 +8,9 @@ use base_names::ReleaseObjects;
 use futures_util::FutureExt as _;
 use http::{Method, StatusCode};
 use k8s_openapi::api::core::v1::Secret;
-use net_health::{HealthClient, StatusRegistry};
-use net_http::{Limits, Request, Response, respond, serve};
-use net_management_api::ManagementAccess;
+use net::health::{HealthClient, StatusRegistry};
+use net::http::{Limits, Request, Response, respond, serve};
+use net::management_api::ManagementAccess;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
@@ -53,7 +53,7 @@ fn answer(stored: &Stored, request: &Request) -> Response {
 }
 
 async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
-    net_tls::install_provider();
+    net::tls::install_provider();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let credentials = tempfile::tempdir().unwrap();
     for (file, content) in [("namespace", "tenants"), ("token", "t"), ("ca.crt", "")] {
@@ -65,7 +65,7 @@ async fn with_fake_api(test: impl AsyncFnOnce(Rc<Release>, Stored)) {
     };
     let (api, objects) = (arguments.connect().unwrap(), ReleaseObjects::of("demo"));
     let generations = KeySetId::ALL.iter().map(|id| (id.published_name(), 1)).collect();
-    net_tls::install_provider();
+    net::tls::install_provider();
     let release = Release {
         health: HealthClient::new(Duration::from_secs(1)).unwrap(),
         creator: "uid".to_owned(),

@@ -4,7 +4,7 @@
 use std::cell::Cell;
 
 use base_names::Component;
-use net_health::AuthorityInUse;
+use net::health::AuthorityInUse;
 use time::macros::datetime;
 use tokio::time::timeout;
 

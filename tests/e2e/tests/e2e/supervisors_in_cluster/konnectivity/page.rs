@@ -19,7 +19,7 @@ impl Pages {
     pub(super) fn new(host: &str) -> Self {
         let made = rcgen::generate_simple_self_signed([host.to_owned()]).unwrap();
         let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
-        let configuration = net_tls::server_configuration(certificate.as_bytes(), key.as_bytes()).unwrap();
+        let configuration = net::tls::server_configuration(certificate.as_bytes(), key.as_bytes()).unwrap();
         Self { certificate, acceptor: Arc::new(configuration).into() }
     }
 

@@ -1,0 +1,320 @@
+//! Downloads and decrypts a backup onto the volume of an etcd member.
+//!
+//! [`Restore::plan`] selects the objects and opens the key bundles. [`Restore::download`] stages the
+//! data, from which the etcd supervisor builds the cluster. The CA keys stay encrypted.
+
+mod download;
+mod init_container;
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use crate::store::{
+    ANCESTOR_PREFIX, BundleName, Catalog, Change, Plan, PlanError, Point, Resolved, Store, StoreConfig,
+    StoreError, Target, Timeline, rfc3339,
+};
+use base_fs::FileError;
+use pki_age::{AgeError, Identity, KeyBundle};
+use supervisor_runtime::config::{Config, ConfigError, parse, required};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+pub use crate::restore::init_container::RestoreCommand;
+
+/// An identity file with many post-quantum keys and their comments is still far smaller.
+const MAX_IDENTITY_BYTES: u64 = 256 * 1024;
+
+/// What to restore.
+#[derive(Debug, Clone)]
+pub struct Source {
+    /// The store with the backups.
+    pub store: StoreConfig,
+    /// The file with the operator's age identities.
+    pub identity_file: PathBuf,
+    /// A cluster name or timeline ID. Required if the store holds several clusters.
+    pub cluster: Option<String>,
+    /// The state to restore.
+    pub target: Target,
+    /// The ID of the newest timeline, if the restore may drop its work.
+    pub ignored_timeline: Option<String>,
+}
+
+impl Source {
+    /// Returns the restore that the section `restore` describes, if it has a URL.
+    pub fn read(Config { restore, .. }: &Config) -> Result<Option<Self>, ConfigError> {
+        let Some(url) = &restore.url else { return Ok(None) };
+        Ok(Some(Self {
+            store: StoreConfig {
+                url: parse("restore.url", url)?,
+                credentials: restore.credentials_directory.clone(),
+                ca_file: restore.ca_file.clone(),
+            },
+            identity_file: required(
+                restore.identity_file.clone(),
+                "restore.identityFile",
+                "the file with the age identity",
+            )?,
+            cluster: restore.cluster.clone(),
+            target: target(restore.parsed_time()?, Some(restore.revision).filter(|it| *it != 0)),
+            ignored_timeline: restore.ignore_timeline.clone(),
+        }))
+    }
+}
+
+/// A backup cannot be restored.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// The store is unavailable, or an object is missing or damaged.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The store of the new control plane's own backups may hold later work.
+    #[error(
+        "cannot check the backup location for later work; make it readable, or restore without backup.url \
+         and add that afterward"
+    )]
+    BackupStore(#[source] StoreError),
+    /// The store does not hold the target.
+    #[error(transparent)]
+    Plan(#[from] PlanError),
+    /// The identity cannot be read, or the volume cannot be written.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The file holds no identity.
+    #[error("cannot use {}", path.display())]
+    Identity {
+        /// The identity file.
+        path: PathBuf,
+        /// The cause.
+        source: AgeError,
+    },
+    /// The timeline lacks its keys.
+    #[error("timeline {0} lacks an intact key bundle for this restore; select another one")]
+    NoBundle(String),
+    /// No identity in the file is a recipient of a key bundle that the restore needs.
+    #[error(
+        "the backup is not encrypted to this age identity; use an identity whose public key was a backup \
+         recipient, and if the recipients have changed, put the old and the new identity in one file (key \
+         bundle {object})"
+    )]
+    WrongIdentity {
+        /// The path of the bundle in the store.
+        object: String,
+    },
+    /// The bundle is damaged.
+    #[error("cannot open the key bundle {object}")]
+    Bundle {
+        /// The path of the bundle in the store.
+        object: String,
+        /// The cause.
+        source: AgeError,
+    },
+}
+
+/// A planned restore. `Display` describes the state that it restores.
+pub struct Restore {
+    store: Store,
+    source: Source,
+    catalog: Catalog,
+    plan: Plan,
+    /// The paths of the objects that turned out to be unreadable.
+    lost: Vec<String>,
+    state: Resolved,
+    highest_revision: i64,
+    data_identity: Identity,
+    /// The operator's identity.
+    pub identity: Identity,
+    /// The encrypted keys of the timeline's newest intact bundle.
+    pub newest_keys: Vec<u8>,
+    /// The encrypted keys of the bundle at the restored state.
+    pub target_keys: Vec<u8>,
+    /// The lowest admin kubeconfig number that undoes no revocation.
+    pub admin_kubeconfig: u64,
+}
+
+impl Restore {
+    /// The restored state.
+    #[must_use]
+    pub fn point(&self) -> Point {
+        self.state.point
+    }
+
+    /// Whether an object was unreadable, so that others had to replace it.
+    #[must_use]
+    pub fn has_fallen_back(&self) -> bool {
+        !self.lost.is_empty()
+    }
+
+    /// The ID of the timeline that holds the restored state.
+    #[must_use]
+    pub fn timeline(&self) -> &str {
+        &self.plan.timeline.id
+    }
+
+    /// Finds the target in the store and opens its key bundles. Writes nothing.
+    pub async fn plan(source: &Source) -> Result<Self, RestoreError> {
+        let path = &source.identity_file;
+        let text = base_fs::read_mounted_secret(path, MAX_IDENTITY_BYTES)?;
+        let identity: Identity = String::from_utf8_lossy(&text)
+            .parse()
+            .map_err(|source| RestoreError::Identity { path: path.clone(), source })?;
+        Self::plan_in(Store::open(&source.store)?, identity, source).await
+    }
+
+    /// Like [`Self::plan`], with the store and the identity of `source` already opened.
+    pub async fn plan_in(store: Store, identity: Identity, source: &Source) -> Result<Self, RestoreError> {
+        let catalog = store.catalog().await?;
+        let (mut plan, mut lost) = (catalog.plan(source.cluster.as_deref(), source.target)?, Vec::new());
+        let (state, data_identity, [newest_keys, target_keys]) = loop {
+            match open(&store, &plan, &identity).await {
+                Ok(opened) => break opened,
+                Err(error) => plan = without_lost(&store, &plan, &mut lost, error).await?,
+            }
+        };
+        // A fallback during the download must restore the same state.
+        let plan = plan.timeline.plan(Target::Revision(state.point.revision))?;
+        Ok(Self {
+            highest_revision: catalog.highest_revision(),
+            admin_kubeconfig: plan.timeline.admin_kubeconfig(),
+            source: source.clone(),
+            store,
+            catalog,
+            plan,
+            lost,
+            state,
+            data_identity,
+            identity,
+            newest_keys,
+            target_keys,
+        })
+    }
+
+    /// Checks that this restore drops no later work of its source or of the control plane `name`, and
+    /// keeps their revocations. `backup` is the store to which that control plane backs up.
+    pub async fn check_destination(
+        &mut self,
+        name: &str,
+        backup: Option<&StoreConfig>,
+    ) -> Result<(), RestoreError> {
+        let mut other = Catalog::default();
+        if let Some(backup) = backup.filter(|it| it.url != self.source.store.url) {
+            other =
+                async { Store::open(backup)?.catalog().await }.await.map_err(RestoreError::BackupStore)?;
+        }
+        let (selected, source) = (&self.plan.timeline, &self.source);
+        let current =
+            [self.catalog.newest(&selected.info.cluster), self.catalog.newest(name), other.newest(name)];
+        selected.check_replaces(
+            current.into_iter().flatten(),
+            source.cluster.as_deref(),
+            source.ignored_timeline.as_deref(),
+        )?;
+        let all = self.catalog.timelines.iter().chain(&other.timelines);
+        let related = all.filter(|it| it.info.cluster == name || it.info.cluster == selected.info.cluster);
+        self.admin_kubeconfig = related.map(Timeline::admin_kubeconfig).fold(self.admin_kubeconfig, u64::max);
+        self.highest_revision = self.highest_revision.max(other.highest_revision());
+        Ok(())
+    }
+
+    /// Stages the data on `volume`, which is the `instance.dataDirectory` of an etcd supervisor. After an
+    /// error or an interruption, nothing is staged.
+    ///
+    /// If an object is unreadable, other objects restore the same state where they can.
+    pub async fn download(&mut self, volume: &Path) -> Result<(), RestoreError> {
+        while let Err(error) = self.stage(volume).await {
+            self.plan = without_lost(&self.store, &self.plan, &mut self.lost, error).await?;
+        }
+        Ok(())
+    }
+
+    /// The etcd key that lets the new cluster's retention delete the restored timeline.
+    fn ancestor(&self) -> Change {
+        let key = format!("{ANCESTOR_PREFIX}{}", self.timeline()).into();
+        Change { key, value: Some(self.point().to_string().into()), lease: None }
+    }
+}
+
+/// Returns the state of `plan`, the data identity, the newest keys and the keys at that state.
+async fn open(
+    store: &Store,
+    plan: &Plan,
+    identity: &Identity,
+) -> Result<(Resolved, Identity, [Vec<u8>; 2]), RestoreError> {
+    let timeline = &plan.timeline;
+    let open = async |name: Option<&BundleName>| {
+        let name = name.ok_or_else(|| RestoreError::NoBundle(timeline.id.clone()))?;
+        let failed = |source| {
+            let object = format!("{}/{}", timeline.id, name.path());
+            match source {
+                AgeError::WrongIdentity => RestoreError::WrongIdentity { object },
+                source => RestoreError::Bundle { object, source },
+            }
+        };
+        let bundle = KeyBundle::open(&store.read_bundle(&timeline.id, name).await?, identity);
+        let bundle = bundle.map_err(failed)?;
+        Ok::<_, RestoreError>((bundle.data_identity.parse::<Identity>().map_err(failed)?, bundle.keys))
+    };
+    let (data_identity, newest_keys) = open(timeline.bundles.last()).await?;
+    let state = store.resolve(plan, &data_identity).await?;
+    state.check(plan.target)?;
+    let (_, target_keys) = open(timeline.bundle_at(state.point.revision)).await?;
+    Ok((state, data_identity, [newest_keys, target_keys]))
+}
+
+/// Plans the same target without the object that `error` names. Returns `error` if that is impossible.
+async fn without_lost(
+    store: &Store,
+    plan: &Plan,
+    lost: &mut Vec<String>,
+    error: RestoreError,
+) -> Result<Plan, RestoreError> {
+    let RestoreError::Store(cause) = &error else { return Err(error) };
+    let Some(path) = cause.unreadable_path().filter(|path| !lost.iter().any(|known| known == path)) else {
+        return Err(error);
+    };
+    lost.push(path.to_owned());
+    // A running etcd-backup may have replaced the object since the first listing.
+    let mut timeline = store.timeline(plan.timeline.info.clone()).await?;
+    for path in lost.iter() {
+        timeline.add_damaged(path);
+    }
+    let Ok(plan) = timeline.plan(plan.target) else { return Err(error) };
+    tracing::warn!(object = path, "cannot read an object; restoring the same state from others");
+    Ok(plan)
+}
+
+impl fmt::Display for Restore {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} of timeline {}", self.point(), self.timeline())?;
+        if self.state.is_late() {
+            let since = rfc3339(self.state.current_at);
+            write!(formatter, " (the backup was behind, so changes after {since} may be missing)")?;
+        }
+        if self.plan.timeline.newest_bundle().is_none() {
+            formatter.write_str(" (the newest key bundle is damaged, so the CAs may be outdated)")?;
+        }
+        if self.has_fallen_back() {
+            write!(
+                formatter,
+                " (nothing is lost, but other objects had to replace the unreadable {})",
+                self.lost.join(", ")
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the target for the flags that select a time or a revision.
+#[must_use]
+pub fn target(time: Option<OffsetDateTime>, revision: Option<i64>) -> Target {
+    time.map(Target::Time).or(revision.map(Target::Revision)).unwrap_or(Target::Latest)
+}
+
+/// A text is not an RFC 3339 time.
+#[derive(Debug, thiserror::Error)]
+#[error("expected a time with a zone, such as 2026-12-24T18:30:00Z")]
+pub struct InvalidTime;
+
+/// Parses an RFC 3339 time for a flag.
+pub fn parse_time(text: &str) -> Result<OffsetDateTime, InvalidTime> {
+    OffsetDateTime::parse(text, &Rfc3339).map_err(|_| InvalidTime)
+}

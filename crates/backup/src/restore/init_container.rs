@@ -1,0 +1,142 @@
+//! `etcd-backup restore`, which runs as an init container of the etcd Pods.
+//!
+//! It stages the backup on the volume of the first member, and then passes the encrypted keys to the
+//! certificate authority through a ConfigMap. It retries until it succeeds, and reports why it waits
+//! in that ConfigMap.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use etcd_api::staging::Staging;
+use crate::store::StoreConfig;
+use base_names::{ReleaseObjects, restore};
+use base_telemetry::error_chain;
+use base_wait::Backoff;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::ConfigMap;
+use net::management_api::{ManagementAccess, ManagementApi, ManagementError, find, replace};
+use supervisor_runtime::config::{Config, required};
+use supervisor_runtime::{RuntimeError, instance_name, management_access};
+
+use crate::restore::{Restore, RestoreError, Source};
+
+/// The validated settings of `etcd-backup restore`.
+#[derive(Debug)]
+pub struct RestoreCommand {
+    release: String,
+    pod_name: String,
+    data_directory: PathBuf,
+    /// The certificate authority accepts only keys with the same description.
+    request: String,
+    source: Source,
+    /// This release's own store, which is checked for a later timeline.
+    backup: Option<StoreConfig>,
+    management: ManagementAccess,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum AttemptError {
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+    #[error(transparent)]
+    Api(#[from] ManagementError),
+    #[error("ConfigMap {0} does not exist; the chart creates it")]
+    NoConfigMap(String),
+}
+
+impl RestoreCommand {
+    /// Reads the sections `restore`, `backup`, `instance` and `management`.
+    pub fn new(config: &Config) -> Result<Self, RuntimeError> {
+        let restore = Source::read(config)?.zip(config.restore.request());
+        let (source, request) = required(restore, "restore.url", "the location of the backups")?;
+        Ok(Self {
+            release: required(
+                config.management.release.clone(),
+                "management.release",
+                "the name of the release",
+            )?,
+            pod_name: instance_name(config)?,
+            data_directory: config.instance.data_directory.clone(),
+            request,
+            source,
+            backup: StoreConfig::for_backup(config)?,
+            management: management_access(config),
+        })
+    }
+
+    /// Returns once the backup is staged or no restore is needed. Fails only outside a Pod.
+    pub async fn execute(self) -> Result<(), ManagementError> {
+        let objects = ReleaseObjects::of(&self.release);
+        // A member with data must be able to start while the management API is down.
+        if self.pod_name != objects.etcd_member(0)
+            || self.data_directory.join(restore::MEMBER_DATABASE).exists()
+        {
+            tracing::info!("this member has data or joins another member; nothing to restore");
+            return Ok(());
+        }
+        let api = self.management.connect()?;
+        let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10));
+        while let Err(error) = Box::pin(self.attempt(&api, &objects)).await {
+            let reason = error_chain(&error);
+            tracing::error!(error = reason, "cannot restore the backup; will retry");
+            // If this fails too, the log has the reason.
+            let _reported = self.report(&api, &objects, &reason, BTreeMap::new()).await;
+            tokio::time::sleep(backoff.next_delay()).await;
+        }
+        Ok(())
+    }
+
+    async fn attempt(&self, api: &ManagementApi, objects: &ReleaseObjects) -> Result<(), AttemptError> {
+        if find::<ConfigMap>(api, &objects.cluster_record()).await?.is_some() {
+            tracing::info!("the etcd cluster already exists; nothing to restore");
+            return Ok(());
+        }
+        let earlier = find::<ConfigMap>(api, &objects.restore()).await?.unwrap_or_default();
+        if earlier.data.is_some_and(|data| data.get(restore::REQUEST) == Some(&self.request))
+            && earlier.binary_data.is_some_and(|keys| keys.contains_key(restore::TARGET_KEYS))
+            && Staging::on_volume(&self.data_directory).snapshot().exists()
+        {
+            tracing::info!("the backup is already staged");
+            return Ok(());
+        }
+        let mut planned = Restore::plan(&self.source).await?;
+        planned
+            .check_destination(&format!("{}.{}", api.namespace(), self.release), self.backup.as_ref())
+            .await?;
+        tracing::info!(state = %planned, "downloading the backup");
+        self.report(api, objects, &format!("downloading {planned}"), BTreeMap::new()).await?;
+        planned.download(&self.data_directory).await?;
+        let status = format!("downloaded {planned}");
+        let keys = [
+            (restore::NEWEST_KEYS, planned.newest_keys),
+            (restore::TARGET_KEYS, planned.target_keys),
+            (restore::ADMIN_KUBECONFIG, planned.admin_kubeconfig.to_string().into_bytes()),
+        ];
+        self.report(
+            api,
+            objects,
+            &status,
+            keys.map(|(name, keys)| (name.to_owned(), ByteString(keys))).into(),
+        )
+        .await?;
+        tracing::info!("staged the backup");
+        Ok(())
+    }
+
+    /// Replaces the content of the restore ConfigMap.
+    async fn report(
+        &self,
+        api: &ManagementApi,
+        objects: &ReleaseObjects,
+        status: &str,
+        keys: BTreeMap<String, ByteString>,
+    ) -> Result<(), AttemptError> {
+        let name = objects.restore();
+        let found = find::<ConfigMap>(api, &name).await?.ok_or(AttemptError::NoConfigMap(name))?;
+        let text = [(restore::REQUEST, self.request.as_str()), (restore::STATUS, status)];
+        let data = Some(text.map(|(key, value)| (key.to_owned(), value.to_owned())).into());
+        replace(api, &ConfigMap { data, binary_data: Some(keys), ..found }).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,37 @@
+//! The etcd-backup service: stores snapshots of etcd, a log of all changes and the key bundles.
+//!
+//! A session writes one timeline. Its tasks run on one thread and share the state in `session`:
+//!
+//! | Module | Task |
+//! |---|---|
+//! | `follow` | Watches etcd and fills the `log` |
+//! | `upload` | Stores the `log` in segments |
+//! | `keys` | Stores each key bundle, then lets rotations continue |
+//! | `bases` | Takes snapshots |
+//! | `maintenance` | Runs `verify`, applies retention, merges small segments and checks the `clock` |
+
+mod bases;
+mod clock;
+pub mod control;
+mod environment;
+mod error;
+mod etcd;
+mod follow;
+mod keys;
+mod log;
+mod maintenance;
+mod open;
+mod process;
+mod report;
+mod revocation;
+mod schedule;
+mod state;
+mod session;
+#[cfg(test)]
+mod simulation;
+mod tasks;
+mod upload;
+mod verify;
+mod witness;
+
+pub use state::Settings;

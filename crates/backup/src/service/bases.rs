@@ -1,0 +1,94 @@
+//! Takes a snapshot of etcd whenever one is due.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use crate::store::{Base, BaseContext, BaseName, BundleName, Point, whole_milliseconds};
+use base_wait::Backoff;
+use futures_util::TryStreamExt as _;
+
+use crate::service::error::Error;
+use crate::service::schedule::base_is_due;
+use crate::service::state::{Service, Task, signed};
+use crate::service::session::Session;
+
+/// A failed attempt can cost a transfer of the whole database.
+const LONGEST_RETRY: Duration = Duration::from_secs(60);
+/// The precision of the base interval while etcd has no writes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The log is normally less than a second behind a snapshot.
+const LOG_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(crate) async fn take_bases(service: &Service, session: &Session) -> Infallible {
+    let interval = service.settings.base_interval;
+    let mut backoff = Backoff::new(Duration::from_secs(1), LONGEST_RETRY);
+    let mut timeline = session.timeline.subscribe();
+    loop {
+        let due = || {
+            let (timeline, log) = (session.timeline.borrow(), session.log.borrow());
+            // A base is useless without its keys.
+            let can_start = timeline.newest_bundle().is_some();
+            base_is_due(&timeline, log.passed(), signed(interval), service.time().time).filter(|_| can_start)
+        };
+        session.until_log(|log| log.watch().is_some()).await;
+        timeline.mark_unchanged();
+        if let Some(reason) = due() {
+            service.record(Task::Base, Box::pin(take_base(service, session, reason)).await.map(drop));
+            tokio::time::sleep(backoff.next_delay()).await;
+        } else {
+            service.succeeded(Task::Base);
+            backoff.reset();
+            let _either = tokio::time::timeout(CHECK_INTERVAL.min(interval), timeline.changed()).await;
+        }
+    }
+}
+
+/// Streams a snapshot to the store, and reads it back.
+pub(crate) async fn take_base(service: &Service, session: &Session, reason: &str) -> Result<Base, Error> {
+    let _exclusive = session.bases.lock().await;
+    let _checked_below =
+        tokio::time::timeout(LOG_TIMEOUT, session.until_log(|log| log.watch().is_some())).await;
+    let watch = session.log.borrow().watch().ok_or(Error::Interrupted)?;
+    // After a linearizable read, the member has applied at least this revision.
+    let member = session.connect(&*service.environment).await?;
+    let name = BaseName { start: member.revision(), began: whole_milliseconds(service.time().time) };
+    let mut writer = service.store()?.write_base(&session.id, name, &service.identity).await?;
+    tracing::info!(reason, revision = name.start, "taking a base");
+    let (version, mut chunks) = member.snapshot().await?;
+    let mut chunk = chunks.try_next().await?;
+    // The first chunk fixes the snapshot, so it has at most this revision.
+    let (before, revision, after) = (service.time(), member.current_revision().await?, service.time());
+    let point = Point { revision, time: whole_milliseconds(after.time) };
+    tokio::time::timeout(LOG_TIMEOUT, store_log(session, watch, revision))
+        .await
+        .map_err(|_| Error::LogBehind(LOG_TIMEOUT))??;
+    while let Some(bytes) = chunk {
+        writer.write(&bytes).await?;
+        tokio::task::yield_now().await;
+        chunk = chunks.try_next().await?;
+    }
+    let context = BaseContext {
+        not_after: Some(whole_milliseconds(after.latest)),
+        current_at: Some(whole_milliseconds(before.earliest)),
+        key_bundle: session.timeline.borrow().bundle_at(revision).map(BundleName::path),
+    };
+    let base = writer.finish(point, &version, context).await?;
+    // The snapshot and its manifest.
+    service.uploaded();
+    service.uploaded();
+    let (size, stored_size) = (base.manifest.size, base.manifest.stored_size);
+    tracing::info!(revision = point.revision, size, stored_size, "base stored and verified");
+    session.change_timeline(|timeline| timeline.add_base(base.clone()));
+    Ok(base)
+}
+
+/// Waits until the log is stored up to `revision`. It must come from the `watch` that was open before
+/// the snapshot, because a later one could have another history than the snapshot.
+async fn store_log(session: &Session, watch: u64, revision: i64) -> Result<(), Error> {
+    session.until_log(|log| log.watch() != Some(watch) || log.has_received(revision)).await;
+    if session.log.borrow().watch() != Some(watch) {
+        return Err(Error::Interrupted);
+    }
+    crate::service::upload::drain(session).await;
+    Ok(())
+}

@@ -1,0 +1,166 @@
+//! Commands for a running etcd-backup, over a Unix socket in its private runtime directory.
+//!
+//! The service has the store's credentials and the data identity, so the caller needs neither.
+
+use std::convert::Infallible;
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::store::{Listing, Target};
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{UnixListener, UnixStream};
+
+use crate::service::error::Error;
+use crate::service::state::Service;
+use crate::service::session::Session;
+
+const SOCKET: &str = "control.sock";
+/// A client sends its request at once.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The log normally reaches a new base before the base is complete.
+const LOG_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A command for the service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// Describe all timelines in the store.
+    List {
+        /// Whether to respond with JSON.
+        json: bool,
+    },
+    /// Read every object of the current timeline.
+    Verify,
+    /// Take a base, and wait until it can be restored.
+    Create,
+    /// Store etcd's current revision, and respond with the Helm values that restore it.
+    Flush,
+}
+
+/// The result of a command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Response {
+    /// Whether the command succeeded.
+    pub success: bool,
+    /// The output or the error, ending with a line break.
+    pub text: String,
+}
+
+/// The service did not respond.
+#[derive(Debug, thiserror::Error)]
+#[error("no response from etcd-backup at {}; check `pilothouse status`", path.display())]
+pub struct Unreachable {
+    path: PathBuf,
+    source: io::Error,
+}
+
+/// Sends a command to the service with this runtime directory, and waits for the result.
+pub async fn send(runtime_directory: &Path, request: Request) -> Result<Response, Unreachable> {
+    let exchange = async {
+        let directory = File::open(runtime_directory)?;
+        let mut stream = UnixStream::connect(socket_path(&directory)).await?;
+        stream.write_all(&serde_json::to_vec(&request)?).await?;
+        stream.shutdown().await?;
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await?;
+        Ok(serde_json::from_slice(&response)?)
+    };
+    exchange.await.map_err(|source| Unreachable { path: runtime_directory.join(SOCKET), source })
+}
+
+/// The path of a socket is limited to 108 bytes, and a state directory can be anywhere.
+fn socket_path(directory: &File) -> String {
+    format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd())
+}
+
+pub(crate) fn listen(runtime_directory: &Path) -> io::Result<UnixListener> {
+    base_fs::remove_file(&runtime_directory.join(SOCKET)).map_err(io::Error::other)?;
+    UnixListener::bind(socket_path(&File::open(runtime_directory)?))
+}
+
+/// Executes one command at a time.
+pub(crate) async fn serve(service: &Service, listener: &UnixListener) -> Infallible {
+    loop {
+        let exchange = async {
+            let (mut stream, mut request) = (listener.accept().await?.0, Vec::new());
+            tokio::time::timeout(REQUEST_TIMEOUT, (&mut stream).take(1024).read_to_end(&mut request))
+                .await??;
+            let response = respond(service, serde_json::from_slice(&request)?).await;
+            stream.write_all(&serde_json::to_vec(&response)?).await
+        };
+        if let Err(error) = exchange.await {
+            tracing::info!(%error, "cannot respond to a command");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+async fn respond(service: &Service, request: Request) -> Response {
+    let session = service.session.borrow().clone().filter(|it| !it.timeline.borrow().bundles.is_empty());
+    let result = match (request, session) {
+        (Request::List { json }, _) => list(service, json).await,
+        (Request::Verify, Some(session)) => {
+            let verify = session.ended.run_until_cancelled(crate::service::verify::verify_all(service, &session));
+            verify.await.unwrap_or(Err(Error::Diverged))
+        }
+        (Request::Create, Some(session)) => {
+            session.ended.run_until_cancelled(create(service, &session)).await.unwrap_or(Err(Error::Diverged))
+        }
+        (Request::Flush, Some(session)) => session
+            .ended
+            .run_until_cancelled(Box::pin(flush(service, &session)))
+            .await
+            .unwrap_or(Err(Error::Diverged)),
+        (_, None) => {
+            let why = service.failure().unwrap_or_else(|| "it is starting".to_owned());
+            Ok((format!("The backup is not running: {why}\n"), false))
+        }
+    };
+    let (text, success) = result.unwrap_or_else(|error| (base_telemetry::error_chain(&error) + "\n", false));
+    Response { success, text }
+}
+
+async fn flush(service: &Service, session: &Session) -> Result<(String, bool), Error> {
+    // The read is linearizable, so the revision covers every acknowledged write.
+    let revision = session.connect(&*service.environment).await?.revision();
+    let target = Target::Revision(revision);
+    let store = async {
+        crate::service::keys::flush(service).await;
+        while !session.log.borrow().has_received(revision) || session.timeline.borrow().plan(target).is_err()
+        {
+            crate::service::upload::flush(service, session).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    if tokio::time::timeout(LOG_TIMEOUT, store).await.is_err() {
+        let why = service.failure().unwrap_or_else(|| "the backup is catching up".to_owned());
+        return Ok((format!("{target} was not stored within {LOG_TIMEOUT:?}: {why}\n"), false));
+    }
+    // A restore sees the store, which may have lost objects that this process has written.
+    let catalog = service.store()?.catalog().await?;
+    if let Some(newer) = catalog.newest(&service.settings.cluster).filter(|it| it.id != session.id) {
+        let why = "which a restore would prefer; delete it if it is left from an aborted move";
+        return Ok((format!("the store has a newer timeline {}, {why}\n", newer.id), false));
+    }
+    Ok(match catalog.plan(Some(&session.id), target) {
+        Ok(_) => (format!("restore:\n  cluster: {:?}\n  revision: {revision}\n", session.id), true),
+        Err(error) => (format!("{error}; run `pilothouse backup create`\n"), false),
+    })
+}
+
+async fn list(service: &Service, json: bool) -> Result<(String, bool), Error> {
+    Ok((Listing::from(&service.store()?.catalog().await?).render(json), true))
+}
+
+async fn create(service: &Service, session: &Session) -> Result<(String, bool), Error> {
+    // A base is useless without its keys.
+    crate::service::verify::Verifier::new(service, session)?.refresh(|_, _| ()).await?;
+    let base = Box::pin(crate::service::bases::take_base(service, session, "requested")).await?;
+    let mut timeline = session.timeline.subscribe();
+    let restorable = timeline.wait_for(|timeline| timeline.reach(&base).is_some());
+    drop(tokio::time::timeout(LOG_TIMEOUT, restorable).await.map_err(|_| Error::LogBehind(LOG_TIMEOUT))?);
+    Ok((format!("Stored and verified a base at {} in {}.\n", base.manifest.point, session.id), true))
+}

@@ -1,0 +1,66 @@
+//! What the service needs from outside. The simulation replaces all of it with fakes.
+
+use std::collections::BTreeSet;
+
+use async_trait::async_trait;
+use crate::store::{Change, Store, StoreError};
+use bytes::Bytes;
+use futures_util::stream::LocalBoxStream;
+use pki_certificates::{BackupKeys, PublishedGenerations};
+use time::OffsetDateTime;
+
+use crate::service::error::Error;
+
+/// The responses to a streaming request.
+pub(crate) type Responses<'a, T> = LocalBoxStream<'a, Result<T, Error>>;
+
+#[async_trait(?Send)]
+pub(crate) trait Environment {
+    /// The time by the node's clock, which may be wrong.
+    fn wall_clock(&self) -> OffsetDateTime;
+    /// Reads the credentials and creates a client.
+    fn open_store(&self) -> Result<Store, StoreError>;
+    /// Connects to an etcd member that has a quorum.
+    async fn connect(&self) -> Result<Box<dyn Member>, Error>;
+    /// The generations of the keys that the certificate-authority has published.
+    fn published(&self) -> PublishedGenerations;
+    /// Requests the current key bundle.
+    async fn backup_keys(&self) -> Result<BackupKeys, Error>;
+    /// Lets the next request reach another replica of the certificate-authority.
+    fn reconnect_authority(&self);
+}
+
+/// A connection to one etcd member.
+#[async_trait(?Send)]
+pub(crate) trait Member {
+    fn cluster_id(&self) -> u64;
+    /// The cluster's revision when the connection was made.
+    fn revision(&self) -> i64;
+    /// Returns the cluster's revision from a linearizable read.
+    async fn current_revision(&self) -> Result<i64, Error>;
+    /// Returns the keys that begin with `prefix`, without the prefix.
+    async fn names(&self, prefix: &str) -> Result<BTreeSet<String>, Error>;
+    /// Watches all keys, beginning with the revision `first`.
+    async fn watch(&self, first: i64) -> Result<Responses<'_, Watched>, Error>;
+    /// Returns etcd's version and the chunks of a snapshot.
+    async fn snapshot(&self) -> Result<(String, Responses<'_, Bytes>), Error>;
+    /// An error that names this member.
+    fn error(&self, action: &'static str, reason: &str) -> Error;
+}
+
+/// One response of a watch.
+pub(crate) enum Watched {
+    /// Complete revisions, oldest first.
+    Transactions(Vec<Transaction>),
+    /// etcd no longer has the revisions before this one, and has canceled the watch.
+    Compacted(i64),
+}
+
+/// The changes of one revision.
+#[derive(Debug, Clone)]
+pub(crate) struct Transaction {
+    pub(crate) revision: i64,
+    pub(crate) changes: Vec<Change>,
+    /// False if the changes only renew Leases.
+    pub(crate) is_urgent: bool,
+}

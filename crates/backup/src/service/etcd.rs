@@ -1,0 +1,197 @@
+//! A connection to one etcd member.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use crate::store::{Change, Lease};
+use bytes::Bytes;
+use etcd_client::{Client, EventType, GetOptions, KeyValue, ResponseHeader, WatchOptions, WatchStream};
+use futures_util::{StreamExt as _, stream};
+use net::tls::TlsFiles;
+
+use crate::service::environment::{Member, Responses, Transaction, Watched};
+use crate::service::error::Error;
+use crate::service::log::is_heartbeat;
+
+/// Longer than an election, which delays linearizable reads.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// etcd splits watch responses at its request size, which is 1.5 MiB unless an operator raises it.
+const MAX_RESPONSE_SIZE: usize = 256 << 20;
+/// etcd sends 32 KiB per message, so only a hung disk or network takes this long.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+/// The lifetime in seconds of a lease that expired before it was looked up. The log has its
+/// deletes, so this matters only for a target just before them.
+const EXPIRED_LEASE_TTL: i64 = 60;
+/// An API server uses each lease for at most a minute, so few are in use at a time.
+const CACHED_LEASES: usize = 1024;
+
+pub(crate) struct Connection {
+    client: Client,
+    endpoint: String,
+    id: u64,
+    cluster_id: u64,
+    revision: i64,
+}
+
+impl Connection {
+    /// Connects, and checks that the member has a quorum.
+    pub(crate) async fn connect(endpoint: &str, files: &TlsFiles) -> Result<Self, Error> {
+        let endpoint = endpoint.to_owned();
+        let client = net::tls::etcd_client_without_timeout(std::slice::from_ref(&endpoint), files).await?;
+        let member = Self { client, endpoint, id: 0, cluster_id: 0, revision: 0 };
+        let header = member.read().await?;
+        Ok(Self {
+            id: header.member_id(),
+            cluster_id: header.cluster_id(),
+            revision: header.revision(),
+            ..member
+        })
+    }
+
+    async fn read(&self) -> Result<ResponseHeader, Error> {
+        let (mut client, options) = (self.client.kv_client(), GetOptions::new().with_count_only());
+        let mut response = self.request("read from etcd", client.get("health", Some(options))).await?;
+        response.take_header().ok_or_else(|| self.error("read from etcd", "the response has no header"))
+    }
+
+    async fn request<T>(
+        &self,
+        action: &'static str,
+        response: impl Future<Output = Result<T, etcd_client::Error>>,
+    ) -> Result<T, Error> {
+        self.request_within(REQUEST_TIMEOUT, action, response).await
+    }
+
+    async fn request_within<T>(
+        &self,
+        timeout: Duration,
+        action: &'static str,
+        response: impl Future<Output = Result<T, etcd_client::Error>>,
+    ) -> Result<T, Error> {
+        match tokio::time::timeout(timeout, response).await {
+            Ok(Ok(response)) => Ok(response),
+            Ok(Err(etcd_client::Error::GRpcStatus(status))) => Err(self.error(action, status.message())),
+            Ok(Err(error)) => Err(self.error(action, &error.to_string())),
+            Err(_elapsed) => Err(self.error(action, &format!("no response within {timeout:?}"))),
+        }
+    }
+}
+
+#[async_trait(?Send)]
+impl Member for Connection {
+    fn cluster_id(&self) -> u64 {
+        self.cluster_id
+    }
+
+    fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    /// Fails if a Service has moved the connection to another member.
+    async fn current_revision(&self) -> Result<i64, Error> {
+        let header = self.read().await?;
+        if (header.member_id(), header.cluster_id()) == (self.id, self.cluster_id) {
+            Ok(header.revision())
+        } else {
+            Err(self.error("read from etcd", "another member responded"))
+        }
+    }
+
+    async fn names(&self, prefix: &str) -> Result<BTreeSet<String>, Error> {
+        let (mut client, options) =
+            (self.client.kv_client(), GetOptions::new().with_prefix().with_keys_only());
+        let response = self.request("read from etcd", client.get(prefix, Some(options))).await?;
+        Ok(response
+            .kvs()
+            .iter()
+            .filter_map(|it| Some(it.key_str().ok()?.strip_prefix(prefix)?.to_owned()))
+            .collect())
+    }
+
+    async fn watch(&self, first: i64) -> Result<Responses<'_, Watched>, Error> {
+        // Without fragments, a watch that catches up gets 1000 revisions of any size in one response.
+        let options = WatchOptions::new().with_all_keys().with_start_revision(first).with_fragment();
+        let mut client = self.client.watch_client().max_decoding_message_size(MAX_RESPONSE_SIZE);
+        let stream = self.request("watch etcd", client.watch("", Some(options))).await?;
+        let watch = Watch { member: self, stream, leases: HashMap::new(), incomplete: None };
+        Ok(stream::try_unfold(watch, |mut watch| async { Ok(watch.next().await?.map(|it| (it, watch))) })
+            .boxed_local())
+    }
+
+    async fn snapshot(&self) -> Result<(String, Responses<'_, Bytes>), Error> {
+        const ACTION: &str = "take a snapshot";
+        let mut client = self.client.maintenance_client();
+        let version = self.request(ACTION, client.status()).await?.version().to_owned();
+        let chunks = self.request_within(CHUNK_TIMEOUT, ACTION, client.snapshot()).await?;
+        let chunks = stream::try_unfold(chunks, move |mut chunks| async move {
+            let chunk = self.request_within(CHUNK_TIMEOUT, ACTION, chunks.message()).await?;
+            Ok(chunk.map(|chunk| (Bytes::from(chunk.0.blob), chunks)))
+        });
+        Ok((version, chunks.boxed_local()))
+    }
+
+    fn error(&self, action: &'static str, reason: &str) -> Error {
+        Error::Etcd { action, endpoint: self.endpoint.clone(), reason: reason.to_owned() }
+    }
+}
+
+/// Groups the events of a watch by revision.
+struct Watch<'a> {
+    member: &'a Connection,
+    stream: WatchStream,
+    /// The granted lifetime of each recently used lease.
+    leases: HashMap<i64, i64>,
+    /// The last revision of a fragment, which the next response may continue.
+    incomplete: Option<Transaction>,
+}
+
+impl Watch<'_> {
+    async fn next(&mut self) -> Result<Option<Watched>, Error> {
+        let member = self.member;
+        let response = member.request_within(Duration::MAX, "watch etcd", self.stream.message()).await?;
+        let Some(response) = response else { return Ok(None) };
+        if response.compact_revision() > 0 {
+            return Ok(Some(Watched::Compacted(response.compact_revision())));
+        }
+        if response.canceled() {
+            return Err(member.error("watch etcd", response.cancel_reason()));
+        }
+        let mut transactions = Vec::from_iter(self.incomplete.take());
+        // The header has etcd's newest revision, not the one that the watch has reached.
+        for event in response.events() {
+            let pair = event.kv().ok_or_else(|| member.error("watch etcd", "an event has no key"))?;
+            let revision = pair.mod_revision();
+            let same = transactions.pop_if(|last| last.revision == revision);
+            let mut transaction =
+                same.unwrap_or(Transaction { revision, changes: Vec::new(), is_urgent: false });
+            // A delete has the version 0.
+            transaction.is_urgent |= !is_heartbeat(pair.key(), pair.version());
+            transaction.changes.push(change(member, event.event_type(), pair, &mut self.leases).await?);
+            transactions.push(transaction);
+        }
+        self.incomplete = transactions.pop_if(|_| response.0.fragment);
+        Ok(Some(Watched::Transactions(transactions)))
+    }
+}
+
+/// Converts an event. An event names its lease, but not the lease's lifetime.
+async fn change(
+    member: &Connection,
+    kind: EventType,
+    pair: &KeyValue,
+    leases: &mut HashMap<i64, i64>,
+) -> Result<Change, Error> {
+    let value = (kind == EventType::Put).then(|| Bytes::copy_from_slice(pair.value()));
+    let id = pair.lease();
+    if id != 0 && !leases.contains_key(&id) {
+        let mut client = member.client.lease_client();
+        let granted = member.request("look up a lease", client.time_to_live(id, None)).await?.granted_ttl();
+        if leases.len() >= CACHED_LEASES {
+            leases.clear();
+        }
+        leases.insert(id, if granted > 0 { granted } else { EXPIRED_LEASE_TTL });
+    }
+    let lease = leases.get(&id).map(|ttl| Lease { id, ttl: *ttl });
+    Ok(Change { key: Bytes::copy_from_slice(pair.key()), value, lease })
+}

@@ -1,0 +1,156 @@
+//! Watches all keys of etcd and adds each revision to the log.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use crate::store::Revision;
+use futures_util::TryStreamExt as _;
+use tokio::time::Instant;
+
+use crate::service::environment::{Member, Transaction, Watched};
+use crate::service::error::Error;
+use crate::service::log::Log;
+use crate::service::state::{Service, Task};
+use crate::service::session::Session;
+
+/// How often the watch is compared with a linearizable read. A member without a quorum keeps a
+/// watch open, and a stopping member waits for it. API servers wait only 3 s for that member (ADR 18).
+const READ_INTERVAL: Duration = Duration::from_secs(2);
+/// A watch that is behind and delivers nothing for this long is replaced.
+const STALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// Compressed bytes that may wait in memory while the store is away. After that, etcd's own history
+/// holds the changes for another 5 to 10 minutes.
+const MAX_BACKLOG: usize = 16 << 20;
+
+/// Returns when etcd no longer has the history of the session's timeline.
+pub(crate) async fn follow(service: &Service, session: &Session) {
+    let mut backoff = base_wait::Pace::DEFAULT.backoff();
+    loop {
+        session.until_log(|log| log.backlog() < MAX_BACKLOG).await;
+        let began = Instant::now();
+        let result = Box::pin(follow_member(service, session)).await;
+        session.change_log(Log::disconnected);
+        if began.elapsed() > READ_INTERVAL {
+            backoff.reset();
+        }
+        match result {
+            Ok(()) => {}
+            Err(Error::Diverged) => return,
+            Err(error) => {
+                service.failed(Task::Watch, &error);
+                tokio::time::sleep(backoff.next_delay()).await;
+            }
+        }
+    }
+}
+
+/// Returns `Ok` if the backlog is full.
+async fn follow_member(service: &Service, session: &Session) -> Result<(), Error> {
+    let connected = service.now();
+    let member = session.connect(&*service.environment).await?;
+    session.change_log(|log| log.etcd_has(member.revision(), connected));
+    let follower = Follower { service, session, member: &*member, position: Cell::new(0) };
+    tokio::select! {
+        result = follower.follow() => result,
+        result = follower.compare_with_reads() => result,
+    }
+}
+
+struct Follower<'a> {
+    service: &'a Service,
+    session: &'a Session,
+    member: &'a dyn Member,
+    /// The revision before the one that the watch delivers next.
+    position: Cell<i64>,
+}
+
+impl Follower<'_> {
+    /// The watch first repeats the end of the log, which shows whether etcd has the same history.
+    async fn follow(&self) -> Result<(), Error> {
+        let mut compacted = Some(0);
+        while let Some(oldest) = compacted {
+            let start = self.session.log.borrow().witness().start(oldest);
+            self.position.set(match start {
+                Some(start) => start - 1,
+                None => self.restart_log().await?,
+            });
+            compacted = self.watch().await?;
+        }
+        Ok(())
+    }
+
+    /// Leaves a gap, so that no restore combines earlier objects with later ones.
+    async fn restart_log(&self) -> Result<i64, Error> {
+        let to = self.member.current_revision().await?;
+        match self.session.log.borrow().received() {
+            // There is no revision to leave out.
+            Some(after) if after >= to => return Err(Error::Diverged),
+            Some(after) => {
+                tracing::warn!(
+                    after,
+                    to,
+                    "cannot continue the log from etcd's history; the backup has a gap"
+                );
+            }
+            None => {}
+        }
+        self.session.change_log(|log| log.restart_at(to, &self.service.identity))?;
+        // Wakes the tasks that depend on what can be restored.
+        self.session.change_timeline(|_| ());
+        Ok(to)
+    }
+
+    async fn compare_with_reads(&self) -> Result<(), Error> {
+        let mut progress = (0, Instant::now());
+        loop {
+            tokio::time::sleep(READ_INTERVAL).await;
+            let sent = self.service.now();
+            let revision = self.member.current_revision().await?;
+            self.session.change_log(|log| log.etcd_has(revision, sent));
+            let position = self.position.get();
+            if position != progress.0 || position >= revision {
+                progress = (position, Instant::now());
+            } else if progress.1.elapsed() > STALL_TIMEOUT {
+                return Err(self.member.error("watch etcd", "the watch has stalled"));
+            }
+        }
+    }
+
+    /// Returns etcd's oldest revision if it lacks the next one, or `None` if the backlog is full.
+    async fn watch(&self) -> Result<Option<i64>, Error> {
+        let mut responses = self.member.watch(self.position.get() + 1).await?;
+        while let Some(response) = responses.try_next().await? {
+            let transactions = match response {
+                Watched::Transactions(transactions) => transactions,
+                Watched::Compacted(oldest) => return Ok(Some(oldest)),
+            };
+            self.service.succeeded(Task::Watch);
+            for transaction in transactions {
+                if transaction.revision != self.position.replace(transaction.revision) + 1 {
+                    return Ok(Some(transaction.revision));
+                }
+                self.session.change_log(|log| self.receive(log, transaction))?;
+            }
+            if self.session.log.borrow().backlog() >= MAX_BACKLOG {
+                return Ok(None);
+            }
+            // A long catch-up must not starve the uploads and the health endpoints.
+            tokio::task::yield_now().await;
+        }
+        Err(self.member.error("watch etcd", "the member closed the watch"))
+    }
+
+    fn receive(&self, log: &mut Log, transaction: Transaction) -> Result<(), Error> {
+        let Transaction { revision: number, changes, is_urgent } = transaction;
+        if Some(number) > log.received() {
+            let (now, not_before) = (self.service.time(), self.service.earliest_time_at(log.complete_at()));
+            let revision = Revision { number, time: now.time, not_before, not_after: now.latest, changes };
+            log.push(&revision, is_urgent, self.service.now(), &self.service.identity)?;
+        } else if !log.witness().matches(number, &changes) {
+            return Err(Error::Diverged);
+        } else if Some(number) == log.received() {
+            log.confirm();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,133 @@
+//! Stores each key bundle, and only then confirms its generations.
+//!
+//! A rotation waits for that confirmation, so no key is used before it is backed up. A revocation
+//! of the admin kubeconfigs takes effect without it, and is only reported as incomplete.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use crate::store::{BundleName, whole_milliseconds};
+use base64::Engine as _;
+use pki_certificates::PublishedGenerations;
+use tokio::time::Instant;
+
+use crate::service::error::Error;
+use crate::service::revocation::Revocation;
+use crate::service::state::{Service, Task, signed};
+use crate::service::session::Session;
+
+/// How often the published generations are read from the local volume, as in every supervisor.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the certificate-authority is polled for changes without a generation: the version
+/// record and the recipients.
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// How often a shutdown checks whether a revocation has been stored.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Reads the published generations, named as in a bundle, and records the admin kubeconfig number.
+fn read_published(service: &Service) -> BTreeMap<String, u64> {
+    let published = service.environment.published();
+    let mut generations = published.key_sets;
+    if let Some(number) = published.admin_kubeconfig {
+        service.revocation.set(Revocation { published: number, ..service.revocation.get() });
+        generations.insert(PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), number);
+    }
+    generations
+}
+
+/// Waits until the running tasks have stored the published admin kubeconfig number.
+pub(crate) async fn flush(service: &Service) {
+    read_published(service);
+    if service.revocation.get().is_pending() {
+        tracing::info!("delaying shutdown to store the revocation of the admin kubeconfigs");
+    }
+    while service.revocation.get().is_pending() {
+        tokio::time::sleep(FLUSH_INTERVAL).await;
+    }
+}
+
+pub(crate) async fn store_bundles(service: &Service, session: &Session) -> Infallible {
+    let published = || read_published(service);
+    loop {
+        let seen =
+            service.retry(Task::Keys, async || store_bundle(service, session, published()).await).await;
+        let next_poll = Instant::now() + POLL_INTERVAL;
+        while Instant::now() < next_poll
+            && published() == seen
+            && session.timeline.borrow().newest_bundle().is_some()
+        {
+            base_wait::next_tick(CHECK_INTERVAL).await;
+        }
+    }
+}
+
+/// Stores the current bundle unless the timeline ends with it. Returns `published`.
+async fn store_bundle(
+    service: &Service,
+    session: &Session,
+    published: BTreeMap<String, u64>,
+) -> Result<BTreeMap<String, u64>, Error> {
+    let keys = service.environment.backup_keys().await?;
+    // A restore takes CAs and revocations from the newest bundle, so an older one must not follow it.
+    if published.iter().any(|(set, known)| keys.generations.get(set).is_some_and(|offered| offered < known)) {
+        service.environment.reconnect_authority();
+        return Err(Error::InvalidKeys("keys that are older than the published ones"));
+    }
+    if keys.identity.parse::<pki_age::Identity>()?.recipient() != service.identity.recipient() {
+        return Err(Error::InvalidKeys("another data identity; delete this Pod to begin a new timeline"));
+    }
+    // A daily copy keeps the bundle as young as the newest base, so that no expiry rule takes it first.
+    let (now, interval) = (whole_milliseconds(service.time().time), signed(service.settings.base_interval));
+    if session
+        .timeline
+        .borrow()
+        .newest_bundle()
+        .is_none_or(|it| it.id != keys.bundle_id || now - it.time >= interval)
+    {
+        let bundle = base64::engine::general_purpose::STANDARD.decode(&keys.bundle).ok();
+        let bundle = bundle.filter(|_| keys.bundle_id.bytes().all(|byte| byte.is_ascii_hexdigit()));
+        let bundle = bytes::Bytes::from(bundle.ok_or(Error::InvalidKeys("a malformed key bundle"))?);
+        let revision = session.connect(&*service.environment).await?.revision();
+        let admin_kubeconfig =
+            keys.generations.get(PublishedGenerations::ADMIN_KUBECONFIG).map_or(1, |it| *it.max(&1));
+        let name = BundleName {
+            revision,
+            time: now,
+            id: keys.bundle_id,
+            sha256: BundleName::checksum(&bundle),
+            admin_kubeconfig,
+        };
+        let name = session.timeline.borrow().place_bundle(name);
+        service.store()?.write_bundle(&session.id, &name, bundle).await?;
+        // Both copies.
+        service.uploaded();
+        service.uploaded();
+        tracing::info!(revision = name.revision, id = name.id, "key bundle stored");
+        session.change_timeline(|timeline| timeline.add_bundle(name));
+    }
+    for (set, generation) in &keys.generations {
+        service.registry.key_generation(set, *generation);
+    }
+    if let Some(&stored) = keys.generations.get(PublishedGenerations::ADMIN_KUBECONFIG) {
+        service.revocation.set(Revocation { stored, ..service.revocation.get() });
+    }
+    Ok(published)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_confirmed_revocation_is_reported_as_stored() {
+        let status = |published, stored| Revocation { published, stored }.status();
+        assert_eq!([status(1, 0), status(1, 1)], [None, None]);
+        for stored in 0..3 {
+            assert_eq!(status(3, stored).unwrap(), "waiting to store admin kubeconfig number 3");
+        }
+        for published in [2, 3] {
+            assert_eq!(status(published, 3).unwrap(), "admin kubeconfig number 3 is stored");
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! The changes that were received but not stored, and how old they are. No I/O.
+
+use std::collections::VecDeque;
+
+use crate::store::{Revision, SealedSegment, SegmentBuilder};
+use pki_age::{AgeError, Identity};
+use time::Duration;
+
+use crate::service::clock::Moment;
+use crate::service::witness::Witness;
+
+/// How long renewals of Leases may wait. An idle control plane renews some every second, and
+/// storing each batch would cost over a million uploads a month.
+const HEARTBEAT_DELAY: Duration = Duration::seconds(60);
+/// The keys that Kubernetes rewrites to show that a process is alive.
+const HEARTBEAT_PREFIXES: [&[u8]; 3] =
+    [b"/registry/leases/", b"/registry/masterleases/", b"/registry/peerserverleases/"];
+
+/// Whether a put only renews a Lease. `version` counts the writes since the key was created.
+pub(crate) fn is_heartbeat(key: &[u8], version: i64) -> bool {
+    version > 1 && HEARTBEAT_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// When the oldest changes of a segment happened.
+#[derive(Debug, Clone, Copy)]
+struct Oldest {
+    any: Moment,
+    /// The oldest change that is not a heartbeat.
+    urgent: Option<Moment>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Log {
+    /// The last revision that was received. `None` if there is no log to continue.
+    received: Option<i64>,
+    witness: Witness,
+    /// The last revision that was stored or skipped. The store must be able to restore it.
+    passed: i64,
+    /// Whether a watch is open that is known to continue this log.
+    is_following: bool,
+    /// The number of such watches so far.
+    watches: u64,
+    /// Revisions up to this one are stored without a delay.
+    flush_to: i64,
+    open: SegmentBuilder,
+    open_oldest: Option<Oldest>,
+    sealed: VecDeque<(SealedSegment, Oldest)>,
+    /// Every change before this moment has been received.
+    complete_at: Moment,
+    is_behind: bool,
+    /// Revisions that etcd had at a moment and that have not been received yet, oldest first.
+    expected: VecDeque<(i64, Moment)>,
+}
+
+impl Log {
+    /// Continues after the stored revision `last`, which was the newest at `complete_at`.
+    pub(crate) fn new(last: Option<i64>, witness: Witness, complete_at: Moment) -> Self {
+        Self {
+            received: last,
+            witness,
+            passed: last.unwrap_or_default(),
+            is_following: false,
+            watches: 0,
+            flush_to: 0,
+            open: SegmentBuilder::default(),
+            open_oldest: None,
+            sealed: VecDeque::new(),
+            complete_at,
+            is_behind: true,
+            expected: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn received(&self) -> Option<i64> {
+        self.received
+    }
+
+    pub(crate) fn witness(&self) -> &Witness {
+        &self.witness
+    }
+
+    pub(crate) fn passed(&self) -> i64 {
+        self.passed
+    }
+
+    /// Every change before this moment has been received.
+    pub(crate) fn complete_at(&self) -> Moment {
+        self.complete_at
+    }
+
+    /// Identifies the watch that continues the log. While it stays the same, so does etcd's history.
+    pub(crate) fn watch(&self) -> Option<u64> {
+        self.is_following.then_some(self.watches)
+    }
+
+    /// Whether the log has etcd's current history up to `revision`.
+    pub(crate) fn has_received(&self, revision: i64) -> bool {
+        self.is_following && self.received >= Some(revision)
+    }
+
+    /// Records that a new watch continues the log.
+    pub(crate) fn confirm(&mut self) {
+        (self.is_following, self.watches) = (true, self.watches + 1);
+        self.check_expected();
+    }
+
+    /// Adds the revision after the last one.
+    pub(crate) fn push(
+        &mut self,
+        revision: &Revision,
+        is_urgent: bool,
+        now: Moment,
+        identity: &Identity,
+    ) -> Result<(), AgeError> {
+        // A change that arrives late may have happened at any time since the log was complete.
+        let happened = if self.is_behind { self.complete_at } else { now };
+        let oldest = self.open_oldest.get_or_insert(Oldest { any: happened, urgent: None });
+        if is_urgent {
+            oldest.urgent.get_or_insert(happened);
+        }
+        self.open.push(revision);
+        self.witness.push(revision.number, &revision.changes);
+        self.received = Some(revision.number);
+        self.check_expected();
+        if self.open.is_full() { self.seal(identity) } else { Ok(()) }
+    }
+
+    /// Skips to `revision`, because there is no log yet or it cannot be continued.
+    pub(crate) fn restart_at(&mut self, revision: i64, identity: &Identity) -> Result<(), AgeError> {
+        self.seal(identity)?;
+        (self.received, self.passed, self.witness) = (Some(revision), revision, Witness::default());
+        self.confirm();
+        Ok(())
+    }
+
+    /// Records that a linearizable read, sent at `sent`, returned `revision`.
+    pub(crate) fn etcd_has(&mut self, revision: i64, sent: Moment) {
+        // An earlier read is still ahead of the watch.
+        self.is_behind |= !self.expected.is_empty();
+        self.expected.push_back((revision, sent));
+        self.check_expected();
+    }
+
+    pub(crate) fn disconnected(&mut self) {
+        (self.is_behind, self.is_following) = (true, false);
+        self.expected.clear();
+    }
+
+    fn check_expected(&mut self) {
+        while self.is_following
+            && let Some((_, sent)) = self.expected.pop_front_if(|(it, _)| Some(*it) <= self.received)
+        {
+            self.complete_at = sent;
+            self.is_behind &= !self.expected.is_empty();
+        }
+    }
+
+    pub(crate) fn flush_to(&mut self, revision: i64) {
+        self.flush_to = self.flush_to.max(revision);
+    }
+
+    /// When the next segment must be uploaded. `None` if everything is stored.
+    pub(crate) fn due(&self, max_delay: Duration) -> Option<Moment> {
+        if let Some((_, oldest)) = self.sealed.front() {
+            return Some(oldest.any);
+        }
+        let (oldest, name) = self.open_oldest.zip(self.open.name())?;
+        if name.first <= self.flush_to {
+            return Some(oldest.any);
+        }
+        let latest = oldest.any + HEARTBEAT_DELAY.max(max_delay);
+        Some(oldest.urgent.map_or(latest, |urgent| latest.min(urgent + max_delay)))
+    }
+
+    /// Returns the same segment until [`Self::stored`] is called.
+    pub(crate) fn next_segment(&mut self, identity: &Identity) -> Result<Option<SealedSegment>, AgeError> {
+        if self.sealed.is_empty() {
+            self.seal(identity)?;
+        }
+        Ok(self.sealed.front().map(|(segment, _)| segment.clone()))
+    }
+
+    pub(crate) fn stored(&mut self) {
+        if let Some((segment, _)) = self.sealed.pop_front() {
+            self.passed = self.passed.max(segment.name.last);
+        }
+    }
+
+    fn seal(&mut self, identity: &Identity) -> Result<(), AgeError> {
+        let sealed = self.open.seal(identity)?;
+        self.sealed.extend(sealed.zip(self.open_oldest.take()));
+        Ok(())
+    }
+
+    /// Whether nothing up to `revision` waits for an upload.
+    pub(crate) fn has_uploaded(&self, revision: i64) -> bool {
+        self.sealed
+            .front()
+            .map(|(segment, _)| segment.name)
+            .or(self.open.name())
+            .is_none_or(|it| it.first > revision)
+    }
+
+    /// The bytes of the compressed segments that wait for an upload.
+    pub(crate) fn backlog(&self) -> usize {
+        self.sealed.iter().map(|(segment, _)| segment.content.len()).sum()
+    }
+
+    /// The age of the oldest change that may be missing from the store, excluding heartbeats.
+    pub(crate) fn rpo(&self, now: Moment) -> Duration {
+        let waiting = self.sealed.iter().map(|(_, oldest)| oldest).chain(&self.open_oldest);
+        let unseen = self.is_behind.then_some(self.complete_at);
+        waiting.filter_map(|oldest| oldest.urgent).chain(unseen).min().map_or(Duration::ZERO, |it| now - it)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::LazyLock;
+
+    use crate::store::Change;
+    use proptest::prelude::*;
+    use time::OffsetDateTime;
+
+    use super::*;
+
+    static IDENTITY: LazyLock<Identity> = LazyLock::new(|| Identity::generate_text().parse().unwrap());
+    const DELAY: Duration = Duration::seconds(2);
+
+    fn push(log: &mut Log, is_urgent: bool, now: Moment) {
+        let changes = vec![Change { key: "key".into(), value: None, lease: None }];
+        let number = log.received().unwrap() + 1;
+        let time = OffsetDateTime::UNIX_EPOCH;
+        let revision = Revision { number, time, not_before: time, not_after: time, changes };
+        log.push(&revision, is_urgent, now, &IDENTITY).unwrap();
+    }
+
+    #[test]
+    fn heartbeats_wait_a_minute_unless_another_change_follows() {
+        assert!(is_heartbeat(b"/registry/leases/kube-system/kube-scheduler", 2));
+        assert!(!is_heartbeat(b"/registry/leases/default/new", 1) && !is_heartbeat(b"/registry/pods/a/b", 2));
+        let (second, mut log) = (Duration::seconds, Log::new(Some(1), Witness::default(), Duration::ZERO));
+        log.confirm();
+        log.etcd_has(1, second(0));
+        push(&mut log, false, second(1));
+        assert_eq!((log.due(DELAY), log.rpo(second(9))), (Some(second(61)), second(0)));
+        push(&mut log, true, second(10));
+        assert_eq!((log.due(DELAY), log.rpo(second(11))), (Some(second(12)), second(1)));
+        log.flush_to(2);
+        assert_eq!(log.due(DELAY), Some(second(1)));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        /// One step takes a second. etcd is read every other step, or the connection counts as lost.
+        #[test]
+        fn segments_are_consecutive_and_the_rpo_hides_no_old_change(
+            steps in prop::collection::vec((0..3usize, 0..4usize, any::<bool>(), 0..8u8), 0..40),
+        ) {
+            let mut log = Log::new(Some(0), Witness::default(), Duration::ZERO);
+            let (mut written, mut stored) = (Vec::new(), 0);
+            for (now, (writes, deliveries, is_connected, upload)) in (0..).map(Duration::seconds).zip(steps) {
+                written.extend(std::iter::repeat_n(now, writes));
+                let newest = i64::try_from(written.len()).unwrap();
+                if now.whole_seconds() % 2 == 0 {
+                    log.confirm();
+                    if is_connected { log.etcd_has(newest, now) } else { log.disconnected() }
+                }
+                for _ in 0..deliveries {
+                    if log.received() < Some(newest) {
+                        push(&mut log, true, now);
+                    }
+                }
+                // One upload in three fails.
+                if upload < 3 && let Some(segment) = log.next_segment(&IDENTITY).unwrap() {
+                    prop_assert_eq!(segment.name.first, stored + 1);
+                    if upload > 0 {
+                        log.stored();
+                        stored = segment.name.last;
+                    }
+                }
+                prop_assert_eq!(log.has_uploaded(newest), log.received() == Some(stored));
+                if let Some(oldest) = written.get(stored as usize) {
+                    // A slow watch is noticed by the second read after the change.
+                    prop_assert!(log.rpo(now) >= now - *oldest - Duration::seconds(4));
+                }
+            }
+        }
+    }
+}

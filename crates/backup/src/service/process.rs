@@ -1,0 +1,206 @@
+//! Starts the service, and connects it to etcd, the store and the certificate-authority.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use crate::store::{Store, StoreConfig, StoreError};
+use base_names::{Component, is_dns_label};
+use base_telemetry::error_chain;
+use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use k8s_openapi::api::core::v1::ConfigMap;
+use net::health::ReloadBehavior::OwnClient;
+use net::health::State;
+use net::management_api::ManagementApi;
+use pki_age::Identity;
+use pki_certificates::{
+    Authority, AuthorityClient, BackupKeys, Profile, PublishedGenerations, RuntimeDirectory,
+};
+use sha2::{Digest as _, Sha256};
+use supervisor_runtime::config::process::Location;
+use supervisor_runtime::config::{Config, ensure, required};
+use supervisor_runtime::{Context, Credentials, Fence, RuntimeError};
+use time::OffsetDateTime;
+use tokio_util::sync::CancellationToken;
+
+use crate::service::environment::{Environment, Member};
+use crate::service::error::Error;
+use crate::service::etcd::Connection;
+use crate::service::state::{Service, Settings};
+use crate::service::{control, tasks};
+
+/// The file in the runtime directory that holds the owner and the data identity.
+const SOURCE_FILE: &str = "backup-source.json";
+
+impl supervisor_runtime::Service for Settings {
+    fn new(config: &Config) -> Result<Self, RuntimeError> {
+        let (backup, cluster) = (&config.backup, config.cluster_name.clone().unwrap_or_default());
+        let is_valid = cluster.len() <= 128 && cluster.split('.').all(is_dns_label);
+        ensure(is_valid, "clusterName", "use 1 to 128 lowercase letters, digits, hyphens and dots")?;
+        // A backup includes the CA keys.
+        config.url_of(Component::CertificateAuthority)?;
+        let etcd_endpoints = config.peer(Component::Etcd).urls();
+        ensure(!etcd_endpoints.is_empty(), "peers.etcd.url", "missing; set it to https://HOST:PORT")?;
+        Ok(Self {
+            store: required(StoreConfig::for_backup(config)?, "backup.url", "the location of the backups")?,
+            cluster,
+            etcd_endpoints,
+            owner_config_map: config.state.cluster_record.as_ref().and_then(Location::object),
+            retention: backup.retention.0,
+            base_interval: backup.base_interval.0,
+            verify_interval: backup.verify_interval.0,
+            max_upload_delay: backup.max_upload_delay.0,
+        })
+    }
+
+    fn credentials(&self) -> Credentials {
+        Credentials {
+            certificates: &[(Profile::EtcdBackupClient, OwnClient)],
+            shared_keys: &[],
+            bundles: &[(Authority::Etcd, OwnClient)],
+        }
+    }
+
+    async fn serve(self, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
+        if let Some(record) = &self.owner_config_map
+            && stop.run_until_cancelled(Fence::new(&context, record)?.until_open()).await.is_none()
+        {
+            return Ok(());
+        }
+        Box::pin(run(self, context, stop)).await
+    }
+}
+
+/// Backs up etcd until `stop` is canceled, then stores the last changes.
+async fn run(settings: Settings, context: Context, stop: CancellationToken) -> Result<(), RuntimeError> {
+    let owner = match &settings.owner_config_map {
+        Some(name) => Some((context.management.api()?, name.clone())),
+        None => None,
+    };
+    let listener = control::listen(context.paths.runtime_directory()).map_err(RuntimeError::Process)?;
+    let authority =
+        required(context.authority.clone(), "peers.certificate-authority.url", "https://HOST:PORT")?;
+    let mut source = Source { context: &context, authority: &authority, owner };
+    // Longer than both requests, so that the cached result gets its turn.
+    let (pace, waiting) = (Pace { probe_timeout: Duration::from_secs(15), ..Pace::EAGER }, Waiting(&context));
+    let source = wait_for(&mut source, pace, &waiting);
+    let Some((identity, owner)) = stop.run_until_cancelled(source).await else { return Ok(()) };
+    let registry = context.registry.clone();
+    let process = Process { settings: settings.clone(), context, authority, endpoint: Cell::default() };
+    let service = Service::new(settings, Box::new(process), registry, identity, owner);
+    tokio::select! {
+        () = Box::pin(tasks::run(&service, &stop)) => Ok(()),
+        never = Box::pin(control::serve(&service, &listener)) => match never {},
+    }
+}
+
+struct Process {
+    settings: Settings,
+    context: Context,
+    authority: Arc<AuthorityClient>,
+    /// The index of the endpoint that is tried first.
+    endpoint: Cell<usize>,
+}
+
+#[async_trait(?Send)]
+impl Environment for Process {
+    fn wall_clock(&self) -> OffsetDateTime {
+        OffsetDateTime::now_utc()
+    }
+
+    fn open_store(&self) -> Result<Store, StoreError> {
+        Store::open(&self.settings.store)
+    }
+
+    async fn connect(&self) -> Result<Box<dyn Member>, Error> {
+        let files = self.context.paths.tls_files(Profile::EtcdBackupClient, Authority::Etcd);
+        let endpoints = &self.settings.etcd_endpoints;
+        let (first, mut tried) = (self.endpoint.get(), 0);
+        loop {
+            let index = (first + tried) % endpoints.len();
+            let member = Box::pin(Connection::connect(&endpoints[index], &files)).await;
+            tried += 1;
+            if member.is_ok() || tried == endpoints.len() {
+                self.endpoint.set(index);
+                return Ok(Box::new(member?));
+            }
+        }
+    }
+
+    fn published(&self) -> PublishedGenerations {
+        RuntimeDirectory::published_generations(&self.context.published)
+    }
+
+    async fn backup_keys(&self) -> Result<BackupKeys, Error> {
+        Ok(self.authority.backup_keys().await?)
+    }
+
+    fn reconnect_authority(&self) {
+        self.authority.reconnect();
+    }
+}
+
+/// The data identity, and the number that tells this control plane from copies of its volumes.
+struct Source<'a> {
+    context: &'a Context,
+    authority: &'a AuthorityClient,
+    owner: Option<(ManagementApi, String)>,
+}
+
+impl Source<'_> {
+    async fn fetch(&self) -> Result<(String, String), Error> {
+        let identity = self.authority.backup_keys().await?.identity;
+        let owner = if let Some((api, name)) = &self.owner {
+            let found = net::management_api::find::<ConfigMap>(api, name).await?;
+            found.and_then(|it| it.metadata.uid).ok_or_else(|| Error::NoOwner(name.clone()))?
+        } else {
+            let host = nix::unistd::gethostname().unwrap_or_default();
+            format!("{}:{}", host.display(), self.context.paths.runtime_directory().display())
+        };
+        Ok((identity, owner))
+    }
+
+    /// Falls back to the last result, so that a container can restart during an outage of the
+    /// certificate-authority or the management API.
+    async fn load(&self) -> Result<(Identity, u64), Error> {
+        let path = self.context.paths.runtime_directory().join(SOURCE_FILE);
+        let (identity, owner) = match self.fetch().await {
+            Ok(fetched) => {
+                base_fs::write_private(&path, &serde_json::to_vec(&fetched).unwrap_or_default())?;
+                fetched
+            }
+            Err(error) => {
+                let cached = base_fs::read_private(&path, 64 * 1024).ok();
+                cached.and_then(|json| serde_json::from_slice(&json).ok()).ok_or(error)?
+            }
+        };
+        let identity: Identity = identity.parse()?;
+        // Objects for another identity cannot be read, so they must be in another timeline.
+        let hash = Sha256::digest(format!("{owner}\n{}", identity.recipient()));
+        Ok((identity, hash.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))))
+    }
+}
+
+impl Condition for Source<'_> {
+    type Output = (Identity, u64);
+
+    fn awaits(&self) -> String {
+        "the key that encrypts backups".to_owned()
+    }
+
+    async fn check(&mut self) -> CheckResult<Self::Output> {
+        self.load().await.map_or_else(|error| CheckResult::NotYet(error_chain(&error)), CheckResult::Met)
+    }
+}
+
+struct Waiting<'a>(&'a Context);
+
+impl Progress for Waiting<'_> {
+    fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
+        self.0.registry.enter(State::Waiting, awaits);
+        if let Some(seen) = last_seen {
+            self.0.registry.observed(seen);
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Publishes the state of the backup on `/statusz`, in the metrics and as readiness.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use crate::store::rfc3339;
+use net::health::{BackupStatus, State};
+use time::OffsetDateTime;
+use tokio_util::sync::CancellationToken;
+
+use crate::service::revocation::Revocation;
+use crate::service::schedule::base_is_missing;
+use crate::service::state::{Service, signed};
+use crate::service::session::{Coverage, Session};
+
+/// Half of the age at which a readiness result expires.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The instance is not ready while its RPO exceeds the upload delay by more than this. Shorter
+/// delays are normal during an etcd election or a restart.
+const TOLERATED_LAG: Duration = Duration::from_secs(60);
+
+pub(crate) async fn report(service: &Service, stop: &CancellationToken) -> Infallible {
+    let registry = &service.registry;
+    let (mut complete_at, mut is_running) = (service.now(), false);
+    loop {
+        let session = service.session.borrow().clone();
+        let mut status = if let Some(session) = &session {
+            let status = status_of(service, session);
+            complete_at = service.now() - time::Duration::seconds_f64(status.rpo_seconds);
+            status
+        } else {
+            BackupStatus { rpo_seconds: (service.now() - complete_at).as_seconds_f64(), ..Default::default() }
+        };
+        status.rpo_seconds = (status.rpo_seconds * 1000.0).round() / 1000.0;
+        status.uploads = service.uploads.get();
+        status.failure = service.failure();
+        if stop.is_cancelled() {
+            // The runtime has set the state.
+        } else if status.latest.is_none() {
+            is_running = false;
+            registry.enter(
+                State::Waiting,
+                if session.is_some() { "the first base" } else { "the store and etcd" },
+            );
+            status.failure.as_ref().inspect(|failure| registry.observed(failure));
+        } else {
+            if !std::mem::replace(&mut is_running, true) {
+                registry.enter(State::Running, "the backup can be restored");
+            }
+            let summary = summary(&status, service.revocation.get());
+            let limit = signed(service.settings.max_upload_delay) + TOLERATED_LAG;
+            registry.reason(&summary);
+            registry.readiness(if status.rpo_seconds > limit.as_seconds_f64() {
+                Err(summary)
+            } else {
+                Ok(())
+            });
+        }
+        registry.backup(status);
+        base_wait::next_tick(INTERVAL).await;
+    }
+}
+
+fn status_of(service: &Service, session: &Session) -> BackupStatus {
+    let (timeline, log, verified) =
+        (session.timeline.borrow(), session.log.borrow(), session.verified.borrow());
+    let mut cached = session.coverage.borrow_mut();
+    let Coverage { ranges, is_cut_off } = cached.get_or_insert_with(|| Coverage {
+        ranges: timeline.ranges(),
+        is_cut_off: base_is_missing(&timeline, log.passed()).is_some(),
+    });
+    let (latest, now) = (ranges.last().map(|range| range.to), service.now());
+    let mut rpo = log.rpo(now);
+    // A stored change counts only if it can be restored.
+    if *is_cut_off {
+        let age = service.time().latest - latest.map_or(timeline.info.created, |point| point.time);
+        rpo = rpo.max(age).max(now - session.restorable_at.get());
+    } else {
+        session.restorable_at.set(now - rpo);
+    }
+    let gaps = (ranges.len() + usize::from(*is_cut_off)).saturating_sub(1);
+    BackupStatus {
+        timeline: Some(session.id.clone()),
+        rpo_seconds: rpo.as_seconds_f64(),
+        earliest: ranges.first().map(|range| range.from.time),
+        latest: latest.map(|point| point.time),
+        latest_revision: latest.map(|point| point.revision.unsigned_abs()),
+        gaps: gaps as u32,
+        last_base: timeline.bases.last().map(|base| base.manifest.point.time),
+        last_verification: verified.at,
+        verification_failure: verified.failure.clone().map(|(damage, _)| damage),
+        damaged_objects: timeline.damaged.len() as u32,
+        ..Default::default()
+    }
+}
+
+/// The reason that `pilothouse status` shows.
+fn summary(status: &BackupStatus, revocation: Revocation) -> String {
+    let time = |time: Option<OffsetDateTime>| {
+        time.map_or_else(|| "never".to_owned(), |time| rfc3339(time.replace_nanosecond(0).unwrap_or(time)))
+    };
+    let gaps = match status.gaps {
+        0 => String::new(),
+        1 => " with 1 gap".to_owned(),
+        gaps => format!(" with {gaps} gaps"),
+    };
+    let (earliest, latest) = (time(status.earliest), time(status.latest));
+    let verified = match &status.verification_failure {
+        Some(damage) => format!("verification failed: {damage}"),
+        None => format!("verified {}", time(status.last_verification)),
+    };
+    let rpo = status.rpo_seconds;
+    let parts = [format!("RPO {rpo:.0}s"), format!("restorable {earliest} to {latest}{gaps}"), verified];
+    let damaged =
+        (status.damaged_objects > 0).then(|| format!("damaged objects: {}", status.damaged_objects));
+    parts
+        .into_iter()
+        .chain(damaged)
+        .chain(revocation.status())
+        .chain(status.failure.clone())
+        .collect::<Vec<_>>()
+        .join("; ")
+}

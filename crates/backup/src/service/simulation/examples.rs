@@ -1,0 +1,98 @@
+//! Fixed histories for what the random ones cannot show: that the service reports and cleans up.
+
+use crate::store::Timeline;
+use net::health::BackupStatus;
+
+use super::fake_store::Fault;
+use super::steps::EIGHT_DAYS;
+use super::steps::Step::{self, Check, Crash, Disaster, Idle, Lose, RollBack, Skew, Start, Store, Work};
+
+/// Returns the status and the timelines after `steps`.
+fn after(steps: &[Step]) -> (BackupStatus, Vec<Timeline>) {
+    let (findings, result) = super::simulate(0, &[&[Work(10)], steps].concat(), async |world| {
+        let status = world.writers[0].registry.document().backup.unwrap();
+        (status, world.cluster.store.copy().catalog().await.unwrap().timelines)
+    });
+    assert!(findings.violations.is_empty(), "{findings:#?}");
+    result
+}
+
+#[test]
+fn every_missing_permission_is_reported_and_stops_only_what_needs_it() {
+    for (fault, stores, merges) in [
+        (Fault::DenyDelete, true, true),
+        (Fault::AppendOnly, true, true),
+        (Fault::DenyMultipart, true, true),
+        (Fault::DenyList, true, true),
+        (Fault::DenyRead, true, false),
+        (Fault::DenyWrite, false, false),
+    ] {
+        let (status, timelines) = after(&[Store(Some(fault)), Idle(100), Work(60), Idle(150), Check]);
+        assert!(status.failure.is_some_and(|it| it.contains("access was denied")), "{fault:?}");
+        assert_eq!(status.rpo_seconds < 1.0, stores, "{fault:?}");
+        let segments = timelines[0].chain(11).len();
+        assert_eq!((1..6).contains(&segments), merges, "{fault:?}: {segments}");
+    }
+}
+
+#[test]
+fn a_lost_response_does_not_block_a_store_that_denies_overwrites() {
+    let (status, _) =
+        after(&[Store(Some(Fault::LoseResponses)), Work(9), Store(Some(Fault::AppendOnly)), Idle(20)]);
+    assert!(status.rpo_seconds < 1.0, "{status:?}");
+}
+
+#[test]
+fn a_lost_base_is_reported() {
+    let (status, _) = after(&[Idle(280), Work(3), Lose(".json"), Idle(42)]);
+    assert!(status.verification_failure.is_some_and(|it| it.contains("have disappeared")));
+}
+
+#[test]
+fn a_wrong_clock_is_reported_and_expires_nothing() {
+    for skew in [Skew(EIGHT_DAYS, 0), Skew(0, EIGHT_DAYS), Skew(EIGHT_DAYS, EIGHT_DAYS), Skew(-EIGHT_DAYS, 0)]
+    {
+        let (status, _) = after(&[Check, Idle(250), skew, Work(9), Idle(150), Check]);
+        assert!(status.failure.is_some_and(|it| it.contains("synchronize")), "{skew:?}");
+    }
+    let (_, timelines) =
+        after(&[Idle(250), Crash, Skew(EIGHT_DAYS, EIGHT_DAYS), Start, Idle(14), Skew(0, 0), Idle(90)]);
+    assert!(timelines[0].ranges()[0].from.revision < 10, "a start with two wrong clocks");
+}
+
+#[test]
+fn earlier_timelines_expire_with_the_retention_period() {
+    let steps = [RollBack(3, 0), Work(20), Disaster(None), Work(20), Disaster(None), Work(9), Check];
+    assert_eq!(after(&[&steps[..], &[Idle(400), Check]].concat()).1.len(), 4);
+    assert_eq!(after(&[&steps[..], &[Idle(700), Check]].concat()).1.len(), 1);
+}
+
+#[test]
+fn an_unreadable_base_blocks_neither_a_restore_nor_retention() {
+    let steps = [Idle(180), Work(20), Step::BadDisk, Check, Idle(45)];
+    assert!(after(&steps).0.verification_failure.is_some_and(|it| it.contains("input/output error")));
+    let (status, timelines) = after(&[&steps[..], &[Idle(1000)]].concat());
+    assert!(status.failure.is_none() && timelines[0].bases.len() <= 4, "{status:?}");
+}
+
+#[test]
+fn a_long_sleep_adds_no_timeline_and_few_bases() {
+    assert_eq!(after(&[Idle(1500), Crash, Start, Idle(20)]).1.len(), 1);
+    let future = [Crash, Skew(EIGHT_DAYS, EIGHT_DAYS), Start, Idle(20), Crash, Skew(0, 0), Start, Idle(150)];
+    assert_eq!(after(&future).1[0].bases.len(), 2);
+}
+
+#[test]
+fn a_timeline_in_a_newer_format_is_reported_and_left_untouched() {
+    super::simulate(0, &[Work(10), Idle(250), Crash, Start], async |world| {
+        // The new process has not run yet.
+        let store = &world.cluster.store;
+        let before = store.paths().await;
+        let manifest = before.iter().find(|path| path.extension() == Some("json")).unwrap();
+        store.replace(manifest, r#"{"format": 2}"#).await;
+        tokio::time::sleep(std::time::Duration::from_secs(2000)).await;
+        assert_eq!(store.paths().await, before);
+        let status = format!("{:?}", world.writers[0].registry.document());
+        assert!(status.contains("use a newer version"), "{status}");
+    });
+}

@@ -1,0 +1,185 @@
+//! The settings and the state that outlast a session.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::store::{Store, StoreConfig, StoreError};
+use base_telemetry::error_chain;
+use base_wait::Backoff;
+use net::health::StatusRegistry;
+use pki_age::Identity;
+use time::OffsetDateTime;
+use tokio::time::Instant;
+
+use crate::service::clock::{Clock, Moment, Reading};
+use crate::service::environment::Environment;
+use crate::service::error::Error;
+use crate::service::revocation::Revocation;
+use crate::service::session::Session;
+
+/// With jitter, the store is tried again at most 4 s after it has returned.
+const LONGEST_RETRY: Duration = Duration::from_secs(2);
+/// An ongoing failure is logged again after this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The settings of the service.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// Where backups go.
+    pub store: StoreConfig,
+    /// The control plane's name in the store. It has no `_` and no `/`.
+    pub cluster: String,
+    /// etcd's client URLs. At least one.
+    pub etcd_endpoints: Vec<String>,
+    /// The ConfigMap whose UID identifies this control plane. Without it, the host name and the
+    /// runtime directory do.
+    pub owner_config_map: Option<String>,
+    /// How far back every state stays restorable.
+    pub retention: Duration,
+    /// The longest time between two bases.
+    pub base_interval: Duration,
+    /// The time between two rounds of verification and retention.
+    pub verify_interval: Duration,
+    /// How long a change waits for others before it is uploaded.
+    pub max_upload_delay: Duration,
+}
+
+/// The activities that can fail, most important first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Task {
+    Open,
+    Upload,
+    Keys,
+    Watch,
+    Base,
+    Verification,
+    Merge,
+    Retention,
+    Clock,
+}
+
+pub(crate) struct Service {
+    pub(crate) settings: Settings,
+    pub(crate) environment: Box<dyn Environment>,
+    pub(crate) registry: StatusRegistry,
+    pub(crate) identity: Identity,
+    pub(crate) owner: u64,
+    pub(crate) session: RefCell<Option<Rc<Session>>>,
+    pub(crate) uploads: Cell<u64>,
+    pub(crate) revocation: Cell<Revocation>,
+    /// The current failure of each task, and when it was last logged.
+    pub(crate) failures: RefCell<BTreeMap<Task, (String, Instant)>>,
+    store: RefCell<Option<Store>>,
+    pub(crate) clock: RefCell<Clock>,
+    started: Instant,
+}
+
+impl Service {
+    pub(crate) fn new(
+        settings: Settings,
+        environment: Box<dyn Environment>,
+        registry: StatusRegistry,
+        identity: Identity,
+        owner: u64,
+    ) -> Self {
+        Self {
+            settings,
+            environment,
+            registry,
+            identity,
+            owner,
+            session: RefCell::default(),
+            uploads: Cell::default(),
+            revocation: Cell::default(),
+            failures: RefCell::default(),
+            store: RefCell::default(),
+            clock: RefCell::default(),
+            started: Instant::now(),
+        }
+    }
+
+    pub(crate) fn now(&self) -> Moment {
+        signed(self.started.elapsed())
+    }
+
+    pub(crate) fn time(&self) -> Reading {
+        self.clock.borrow_mut().read(self.environment.wall_clock(), self.now())
+    }
+
+    /// The earliest time that it can have been at a past `moment`.
+    pub(crate) fn earliest_time_at(&self, moment: Moment) -> OffsetDateTime {
+        self.time().earliest - (self.now() - moment)
+    }
+
+    pub(crate) async fn read_store_clock(&self) -> Result<(), Error> {
+        let sent = self.now();
+        let time = self.store()?.clock(rand::random()).await?;
+        self.clock.borrow_mut().store_had(time, sent, self.now());
+        Ok(())
+    }
+
+    pub(crate) fn store(&self) -> Result<Store, StoreError> {
+        let mut cached = self.store.borrow_mut();
+        match &*cached {
+            Some(store) => Ok(store.clone()),
+            None => Ok(cached.insert(self.environment.open_store()?).clone()),
+        }
+    }
+
+    pub(crate) fn uploaded(&self) {
+        self.uploads.set(self.uploads.get() + 1);
+    }
+
+    /// Repeats `attempt` until it succeeds, and reports its failures.
+    pub(crate) async fn retry<T>(&self, task: Task, mut attempt: impl AsyncFnMut() -> Result<T, Error>) -> T {
+        let mut backoff = Backoff::new(Duration::from_millis(200), LONGEST_RETRY);
+        loop {
+            match attempt().await {
+                Ok(result) => {
+                    self.succeeded(task);
+                    return result;
+                }
+                Err(error) => self.failed(task, &error),
+            }
+            tokio::time::sleep(backoff.next_delay()).await;
+        }
+    }
+
+    /// Reports the result of one attempt, and returns whether it succeeded.
+    pub(crate) fn record(&self, task: Task, result: Result<(), Error>) -> bool {
+        result.map(|()| self.succeeded(task)).map_err(|error| self.failed(task, &error)).is_ok()
+    }
+
+    pub(crate) fn failed(&self, task: Task, error: &Error) {
+        if matches!(error, Error::Store(_)) {
+            // The next attempt reads the credentials again, which may have been replaced.
+            self.store.take();
+        }
+        let (error, mut failures) = (error_chain(error), self.failures.borrow_mut());
+        let logged = failures.get(&task).map(|(_, at)| *at).filter(|at| at.elapsed() < LOG_INTERVAL);
+        if logged.is_none() {
+            tracing::warn!(?task, error, "backup task failed; retrying");
+        }
+        failures.insert(task, (error, logged.unwrap_or_else(Instant::now)));
+    }
+
+    pub(crate) fn succeeded(&self, task: Task) {
+        if self.failures.borrow_mut().remove(&task).is_some() {
+            tracing::info!(?task, "backup task recovered");
+        }
+    }
+
+    /// The most important current failure. A wrong clock is added, because it can cause the others.
+    pub(crate) fn failure(&self) -> Option<String> {
+        let failures = self.failures.borrow();
+        let shown = failures.range(..Task::Clock).take(1).chain(failures.get_key_value(&Task::Clock));
+        shown.map(|(_, (error, _))| error.clone()).reduce(|first, clock| format!("{first}; {clock}"))
+    }
+}
+
+/// Converts a duration. Sums of results cannot overflow.
+pub(crate) fn signed(duration: Duration) -> time::Duration {
+    time::Duration::ZERO + duration.min(Duration::from_secs(u32::MAX.into()))
+}

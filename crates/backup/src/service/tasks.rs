@@ -1,0 +1,78 @@
+//! Runs the tasks of one session after the other, and stores the last changes at shutdown.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use base_names::timings::BACKUP_FLUSH_TIMEOUT;
+use tokio_util::sync::CancellationToken;
+
+use crate::service::state::{Service, Task};
+use crate::service::{bases, follow, keys, maintenance, open, report, upload};
+
+pub(crate) async fn run(service: &Service, stop: &CancellationToken) {
+    let shut_down = async {
+        stop.cancelled().await;
+        flush(service).await;
+    };
+    tokio::select! {
+        () = shut_down => {}
+        never = Box::pin(run_sessions(service)) => match never {},
+        never = report::report(service, stop) => match never {},
+    }
+}
+
+async fn run_sessions(service: &Service) -> std::convert::Infallible {
+    let mut diverged = None;
+    loop {
+        let open = async || open::open(service, diverged.as_deref()).await;
+        let session = Rc::new(service.retry(Task::Open, open).await);
+        service.session.replace(Some(Rc::clone(&session)));
+        let write = async {
+            tokio::select! {
+                () = follow::follow(service, &session) => {}
+                never = keys::store_bundles(service, &session) => match never {},
+                never = bases::take_bases(service, &session) => match never {},
+                never = maintenance::check_clocks(service) => match never {},
+                never = maintenance::maintain(service, &session) => match never {},
+            }
+            session.ended.cancel();
+            tracing::warn!(
+                timeline = session.id,
+                "etcd may have been restored or rolled back; beginning a new timeline"
+            );
+            // These changes exist nowhere else now, and a new timeline needs the store too.
+            upload::drain(&session).await;
+        };
+        tokio::select! {
+            () = write => {}
+            never = upload::upload(service, &session) => match never {},
+        }
+        service.session.take();
+        service.failures.take();
+        diverged = Some(session.id.clone());
+    }
+}
+
+/// Gives the running tasks time to store the last changes and a pending revocation.
+async fn flush(service: &Service) {
+    let changes = async {
+        let Some(session) = service.session.borrow().clone() else { return };
+        upload::flush(service, &session).await;
+        // It holds no data, so it must not delay the shutdown for long.
+        drop(tokio::time::timeout(Duration::from_secs(1), upload::checkpoint(service, &session)).await);
+    };
+    let (changes, revocation) = tokio::join!(
+        tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, changes),
+        tokio::time::timeout(BACKUP_FLUSH_TIMEOUT, keys::flush(service))
+    );
+    if changes.is_err() {
+        tracing::warn!("the last changes are not stored; the next start reads them from etcd again");
+    }
+    if revocation.is_err() {
+        tracing::warn!(
+            error = service.failure(),
+            "the backup may lack the revocation of the admin kubeconfigs until the next start; if you \
+             restore it before that, revoke them again"
+        );
+    }
+}

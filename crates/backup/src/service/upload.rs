@@ -1,0 +1,81 @@
+//! Stores the log, one segment after the other.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use crate::store::{Checkpoint, whole_milliseconds};
+
+use crate::service::error::Error;
+use crate::service::log::Log;
+use crate::service::state::{Service, Task};
+use crate::service::session::Session;
+
+/// The part of the shutdown in which etcd-backup waits for etcd.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a quiet cluster gets a checkpoint. An idle one stores a segment as often.
+const CHECKPOINT_INTERVAL: time::Duration = time::Duration::MINUTE;
+
+pub(crate) async fn upload(service: &Service, session: &Session) -> Infallible {
+    let max_delay = crate::service::state::signed(service.settings.max_upload_delay);
+    let mut uploaded = service.now();
+    loop {
+        let due = session.log.borrow().due(max_delay);
+        match due.map(|due| due - service.now()) {
+            Some(wait) if wait <= time::Duration::ZERO => {
+                service.retry(Task::Upload, async || upload_next(service, session).await).await;
+                uploaded = service.now();
+            }
+            None if session.log.borrow().complete_at() - uploaded >= CHECKPOINT_INTERVAL => {
+                service.record(Task::Upload, checkpoint(service, session).await);
+                uploaded = service.now();
+            }
+            wait => {
+                let wait = wait.map_or(Duration::MAX, time::Duration::unsigned_abs);
+                let _either = tokio::time::timeout(wait, session.log_changed.notified()).await;
+            }
+        }
+    }
+}
+
+async fn upload_next(service: &Service, session: &Session) -> Result<(), Error> {
+    let Some(sealed) = session.change_log(|log| log.next_segment(&service.identity))? else { return Ok(()) };
+    let segment = service.store()?.write_segment(&session.id, &sealed).await?;
+    service.uploaded();
+    session.change_timeline(|timeline| timeline.add_segment(segment));
+    session.change_log(Log::stored);
+    Ok(())
+}
+
+/// Records until when the last stored revision was etcd's current one.
+pub(crate) async fn checkpoint(service: &Service, session: &Session) -> Result<(), Error> {
+    let checkpoint = {
+        let log = session.log.borrow();
+        let Some(revision) = log.received().filter(|it| log.watch().is_some() && log.has_uploaded(*it))
+        else {
+            return Ok(());
+        };
+        Checkpoint { revision, time: whole_milliseconds(service.earliest_time_at(log.complete_at())) }
+    };
+    service.store()?.write_checkpoint(&session.id, checkpoint).await?;
+    service.uploaded();
+    session.change_timeline(|timeline| timeline.add_checkpoint(checkpoint));
+    Ok(())
+}
+
+/// Waits until the running tasks have stored everything that etcd has now.
+pub(crate) async fn flush(service: &Service, session: &Session) {
+    let catch_up = async {
+        if let Ok(member) = session.connect(&*service.environment).await {
+            session.until_log(|log| log.has_received(member.revision())).await;
+        }
+    };
+    let _in_time = tokio::time::timeout(CATCH_UP_TIMEOUT, catch_up).await;
+    drain(session).await;
+}
+
+/// Waits until everything that was received before the call is stored.
+pub(crate) async fn drain(session: &Session) {
+    let received = session.log.borrow().received().unwrap_or_default();
+    session.change_log(|log| log.flush_to(received));
+    session.until_log(|log| log.has_uploaded(received)).await;
+}

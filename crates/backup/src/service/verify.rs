@@ -1,0 +1,230 @@
+//! Compares the store with what the service has written, and marks what is lost or damaged.
+
+use std::collections::HashSet;
+use std::hash::{DefaultHasher, Hasher as _};
+
+use crate::store::{Base, BundleName, Segment, Store, StoreError, Timeline, retention};
+use time::OffsetDateTime;
+
+use crate::service::error::Error;
+use crate::service::state::{Service, signed};
+use crate::service::session::Session;
+
+/// Every object is read again within this many rounds, which is a day by default.
+const ROUNDS_PER_CYCLE: u64 = 24;
+/// A round ends after this many findings, which bounds its memory and its log lines.
+const MAX_FINDINGS: usize = 100;
+
+/// Reads every object of the timeline, and excludes the damaged ones. Returns the report and
+/// whether all objects are intact.
+pub(crate) async fn verify_all(service: &Service, session: &Session) -> Result<(String, bool), Error> {
+    let mut verifier = Verifier::new(service, session)?;
+    verifier.refresh(|_, _| ()).await?;
+    let mut report = verifier.found.clone();
+    let _exclusive = session.deletions.lock().await;
+    let timeline = session.timeline.borrow().clone();
+    let verification = verifier.store.verify(&timeline, &service.identity).await?;
+    for (path, error) in &verification.failures {
+        verifier.is_intact(path, Err(error.clone())).await?;
+    }
+    report.push(verification.to_string());
+    Ok((report.join("\n"), verifier.finish() && verification.is_intact()))
+}
+
+/// Reads objects back, and reports each failure at once.
+pub(crate) struct Verifier<'a> {
+    pub(crate) service: &'a Service,
+    pub(crate) session: &'a Session,
+    pub(crate) store: Store,
+    found: Vec<String>,
+    /// Whether a failed read counts as damage of the object.
+    skips_unreadable: bool,
+}
+
+impl<'a> Verifier<'a> {
+    pub(crate) fn new(service: &'a Service, session: &'a Session) -> Result<Self, Error> {
+        Ok(Self { service, session, store: service.store()?, found: Vec::new(), skips_unreadable: false })
+    }
+
+    /// Reads the objects that were modified from `since` on, and this round's share of the others.
+    pub(crate) async fn round(
+        mut self,
+        number: u64,
+        since: OffsetDateTime,
+        skips_unreadable: bool,
+    ) -> Result<(), Error> {
+        self.skips_unreadable = skips_unreadable;
+        let mut modified = HashSet::new();
+        self.refresh(|path, time| modified.extend((time >= since).then(|| hash(path)))).await?;
+        let is_due = |path: String| {
+            let hash = hash(&path);
+            hash % ROUNDS_PER_CYCLE == number % ROUNDS_PER_CYCLE || modified.contains(&hash)
+        };
+        let (bases, segments): (Vec<_>, Vec<_>) = {
+            let timeline = self.session.timeline.borrow();
+            let bases = timeline.bases.iter().filter(|it| is_due(it.name.data_path()));
+            (
+                bases.cloned().collect(),
+                timeline.segments.iter().filter(|it| is_due(it.name.path())).copied().collect(),
+            )
+        };
+        // The latest state matters most.
+        for base in bases.iter().rev() {
+            self.base_is_intact(base).await?;
+        }
+        for segment in segments.iter().rev() {
+            if !self.segment_is_intact(segment).await? && self.is_exhausted() {
+                break;
+            }
+        }
+        self.finish();
+        Ok(())
+    }
+
+    /// Lists the timeline, and reads its key bundles. Repairs a bundle that has one intact copy.
+    pub(crate) async fn refresh(&mut self, visit: impl FnMut(&str, OffsetDateTime)) -> Result<(), Error> {
+        let _exclusive = (self.session.bases.lock().await, self.session.deletions.lock().await);
+        self.list(visit).await?;
+        let (id, bundles) = (&self.session.id, self.session.timeline.borrow().bundles.clone());
+        for name in &bundles {
+            match self.store.verify_bundle(id, name).await {
+                Ok(Some(error)) => {
+                    let path = error.lost_path().unwrap_or_default();
+                    let repair =
+                        format!("{path} was missing or damaged, and is replaced from its other copy");
+                    // A crash between the two writes leaves no second copy, and is no fault of the store.
+                    if matches!(error, StoreError::Missing { .. }) && path != name.path() {
+                        tracing::warn!("{repair}");
+                    } else {
+                        self.report(repair);
+                    }
+                    self.store.write_bundle(id, name, self.store.read_bundle(id, name).await?.into()).await?;
+                }
+                Ok(None) => {}
+                Err(error) if error.lost_path().is_some() => self.exclude(&name.path(), &error).await?,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces what the session knows with what the store has.
+    async fn list(&mut self, visit: impl FnMut(&str, OffsetDateTime)) -> Result<(), Error> {
+        let (info, logged, checkpoint) = {
+            let before = self.session.timeline.borrow();
+            (before.info.clone(), before.last_logged(), before.checkpoints.last().copied())
+        };
+        let mut listed = self.store.scan(info, visit).await?;
+        let cutoff = self.service.time().latest.saturating_sub(signed(self.service.settings.retention));
+        let mut has_loss = false;
+        self.session.change_timeline(|known| {
+            // Uploads go on during the listing, which may or may not show them.
+            for segment in known.segments.iter().filter(|it| it.name.last > logged) {
+                listed.add_segment(*segment);
+            }
+            for later in known.checkpoints.iter().filter(|it| Some(**it) > checkpoint) {
+                listed.add_checkpoint(*later);
+            }
+            // A second writer may have deleted what has expired.
+            let oldest = retention::oldest_needed(known, cutoff);
+            // A bundle that is not listed stays until a read has marked it as lost.
+            for name in needed_bundles(known, oldest) {
+                if !listed.damaged.iter().any(|(path, _)| *path == name.path()) {
+                    listed.add_bundle(name);
+                }
+            }
+            has_loss = is_lost(known, &listed, oldest);
+            *known = listed;
+        });
+        if has_loss {
+            let advice = "check its lifecycle rules and `pilothouse backup list`";
+            self.report(format!("objects have disappeared from the store or have changed; {advice}"));
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn base_is_intact(&mut self, base: &Base) -> Result<bool, Error> {
+        let read = self.store.verify_base(&self.session.id, base, &self.service.identity).await;
+        self.is_intact(&base.name.data_path(), read).await
+    }
+
+    pub(crate) async fn segment_is_intact(&mut self, segment: &Segment) -> Result<bool, Error> {
+        let read = self.store.read_segment(&self.session.id, segment.name, &self.service.identity).await;
+        self.is_intact(&segment.name.path(), read.map(drop)).await
+    }
+
+    /// A missing object is an error. The next listing shows whether a second writer has replaced it.
+    pub(crate) async fn is_intact(
+        &mut self,
+        path: &str,
+        read: Result<(), StoreError>,
+    ) -> Result<bool, Error> {
+        match read {
+            Ok(()) => return Ok(true),
+            Err(error @ StoreError::Damaged { .. }) => self.exclude(path, &error).await?,
+            // It gets no marker, because it may become readable again.
+            Err(error @ StoreError::Request { .. }) if self.skips_unreadable => {
+                self.report(error.to_string());
+                self.session.change_timeline(|timeline| timeline.add_damaged(path));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(false)
+    }
+
+    /// Marks an object, so that listings show the gap and a new base closes it.
+    async fn exclude(&mut self, path: &str, error: &StoreError) -> Result<(), Error> {
+        self.report(error.to_string());
+        self.session.change_timeline(|timeline| timeline.add_damaged(path));
+        Ok(self.store.mark_damaged(&self.session.id, path, error).await?)
+    }
+
+    /// Whether so much is damaged that the rest should wait for the next round.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.found.len() >= MAX_FINDINGS
+    }
+
+    fn report(&mut self, damage: String) {
+        tracing::error!(damage, "verification failed");
+        if self.found.is_empty() {
+            self.session.verified.borrow_mut().failure = Some((damage.clone(), self.service.now()));
+        }
+        self.found.push(damage);
+    }
+
+    /// Records a verification that found nothing, and returns whether this was one.
+    fn finish(self) -> bool {
+        if self.found.is_empty() {
+            let mut verified = self.session.verified.borrow_mut();
+            verified.at = Some(self.service.time().time);
+            // A retry must not clear a failure before its alert can fire.
+            let shown_for = signed(self.service.settings.verify_interval);
+            verified.failure.take_if(|(_, at)| self.service.now() - *at >= shown_for);
+        }
+        self.found.is_empty()
+    }
+}
+
+fn hash(path: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(path.as_bytes());
+    hasher.finish()
+}
+
+/// The intact and the damaged key bundles of the states from the base `oldest` on.
+fn needed_bundles(known: &Timeline, oldest: Option<&Base>) -> impl Iterator<Item = BundleName> {
+    let first = oldest.and_then(|base| known.bundle_at(base.name.start));
+    known.bundles.iter().cloned().chain(known.damaged_bundles()).filter(move |it| Some(it) >= first)
+}
+
+/// Whether `listed` lacks a base or a state that `known` has, from the base `oldest` on.
+fn is_lost(known: &Timeline, listed: &Timeline, oldest: Option<&Base>) -> bool {
+    let (first, ranges) = (oldest.map_or(0, |base| base.manifest.point.revision), listed.ranges());
+    let is_listed = |from: i64, to| ranges.iter().any(|it| it.from.revision <= from && to <= it.to.revision);
+    known.bases.iter().any(|it| Some(it.name) >= oldest.map(|it| it.name) && !listed.bases.contains(it))
+        || known
+            .ranges()
+            .iter()
+            .any(|it| it.to.revision >= first && !is_listed(it.from.revision.max(first), it.to.revision))
+        || listed.damaged.iter().any(|it| it.1 >= first && !known.damaged.contains(it))
+}

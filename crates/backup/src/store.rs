@@ -1,0 +1,43 @@
+//! The format of backups, and access to the object store that holds them.
+//!
+//! A backup of one etcd cluster is a [`Timeline`]: snapshots (bases), a log of all changes in
+//! segments, and key bundles. `docs/reference/backup-format.md` describes the objects.
+//!
+//! To restore, read the [`Catalog`], turn a [`Target`] into a [`Plan`], stream its base with
+//! [`Store::read_base`], and apply the changes from [`Store::fold`].
+
+mod base;
+mod catalog;
+mod connect;
+mod error;
+mod fold;
+#[cfg(test)]
+mod format_tests;
+mod http_client;
+mod layout;
+mod listing;
+mod plan;
+mod resolve;
+pub mod retention;
+mod scan;
+mod segment;
+mod server_certificate;
+mod objects;
+mod store_url;
+#[cfg(test)]
+mod tests;
+
+pub use base::{BaseReader, BaseWriter};
+pub use catalog::{Base, BaseContext, BaseManifest, Catalog, Gap, Point, Range, Segment, Timeline};
+pub use connect::StoreConfig;
+pub use error::StoreError;
+pub use fold::Fold;
+pub use layout::{
+    ANCESTOR_PREFIX, BaseName, BundleName, Checkpoint, SegmentName, TimelineInfo, rfc3339, whole_milliseconds,
+};
+pub use listing::Listing;
+pub use plan::{Plan, PlanError, Target};
+pub use resolve::Resolved;
+pub use segment::{Change, Lease, MAX_SEGMENT_SIZE, Revision, SealedSegment, SegmentBuilder};
+pub use objects::{Store, Verification};
+pub use store_url::{InvalidStoreUrl, StoreUrl};

@@ -1,0 +1,420 @@
+//! What a store holds, and which periods can be restored from it. No I/O.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+
+use crate::store::layout::{BaseName, BundleName, Checkpoint, ObjectName, SegmentName, TimelineInfo, rfc3339};
+
+/// All timelines under the prefix of a store.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Catalog {
+    /// The timelines, oldest first.
+    pub timelines: Vec<Timeline>,
+}
+
+/// The backup of one etcd cluster. Within a timeline, a revision always has the same content.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Timeline {
+    /// The name of the folder.
+    pub id: String,
+    /// What that name says.
+    pub info: TimelineInfo,
+    /// The complete bases, oldest first.
+    pub bases: Vec<Base>,
+    /// The segments, ordered by name. They may overlap.
+    pub segments: Vec<Segment>,
+    /// The key bundles, oldest first.
+    pub bundles: Vec<BundleName>,
+    /// The checkpoints, oldest first.
+    pub checkpoints: Vec<Checkpoint>,
+    /// Snapshots without a manifest. They are being written, or their writer was interrupted.
+    pub unfinished: Vec<BaseName>,
+    /// The paths of objects that cannot be used, with the highest revision in their names.
+    pub damaged: Vec<(String, i64)>,
+}
+
+/// A snapshot of etcd that was read back without an error after it was written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Base {
+    /// The name of its two objects.
+    pub name: BaseName,
+    /// The content of its manifest.
+    pub manifest: BaseManifest,
+}
+
+/// The description of a snapshot. Writing it completes a base.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BaseManifest {
+    /// The version of the store format, [`Self::FORMAT`].
+    pub format: u32,
+    /// etcd's revision and the time just after the snapshot began. A snapshot does not tell its own
+    /// revision, which lies between [`BaseName::start`] and this one.
+    #[serde(flatten)]
+    pub point: Point,
+    /// The version of the etcd member, such as `3.7.3`.
+    pub etcd_version: String,
+    /// The size of the snapshot in bytes, including its hash.
+    pub size: u64,
+    /// The size of the object in bytes.
+    pub stored_size: u64,
+    /// The hash with which the snapshot ends, in hexadecimal.
+    pub sha256: String,
+    /// What else the writer knew.
+    #[serde(flatten)]
+    pub context: BaseContext,
+}
+
+/// The optional fields of a manifest.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BaseContext {
+    /// The latest time at which the snapshot can have begun, if any of the clocks was right.
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub not_after: Option<OffsetDateTime>,
+    /// The last time at which etcd is known to have had nothing after the manifest's revision.
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub current_at: Option<OffsetDateTime>,
+    /// The path of the key bundle that was in use, so that a listing shows its loss.
+    pub key_bundle: Option<String>,
+}
+
+impl BaseManifest {
+    /// The format that this version reads and writes.
+    pub const FORMAT: u32 = 1;
+
+    /// The content of the object, with a checksum. Unlike other objects, a manifest is not encrypted.
+    pub(crate) fn to_json(&self) -> serde_json::Result<Vec<u8>> {
+        let mut fields = serde_json::to_value(self)?;
+        fields[CHECKSUM] = checksum(&mut fields).into();
+        serde_json::to_vec_pretty(&fields)
+    }
+
+    /// Returns `None` if the manifest is damaged. The error is the number of a newer format.
+    pub(crate) fn parse(json: &[u8], name: BaseName) -> Result<Option<Self>, u64> {
+        // The checksum comes first, because a flipped bit can raise the number.
+        let Some(fields) = intact_fields(json) else { return Ok(None) };
+        if let Some(newer) = fields["format"].as_u64().filter(|it| *it > Self::FORMAT.into()) {
+            return Err(newer);
+        }
+        let manifest = serde_json::from_value::<Self>(fields).ok();
+        Ok(manifest.filter(|it| it.format == Self::FORMAT && it.point.revision >= name.start))
+    }
+
+    /// The latest time at which the snapshot can have begun.
+    #[must_use]
+    pub fn not_after(&self) -> OffsetDateTime {
+        self.context.not_after.unwrap_or(self.point.time)
+    }
+}
+
+const CHECKSUM: &str = "checksum";
+
+fn intact_fields(json: &[u8]) -> Option<serde_json::Value> {
+    let mut fields: serde_json::Value = serde_json::from_slice(json).ok()?;
+    let stored = fields.as_object_mut()?.remove(CHECKSUM);
+    stored.is_none_or(|it| it == checksum(&mut fields)).then_some(fields)
+}
+
+/// The SHA-256 of the fields as compact JSON with sorted keys.
+fn checksum(fields: &mut serde_json::Value) -> String {
+    fields.sort_all_objects();
+    BundleName::checksum(fields.to_string().as_bytes())
+}
+
+/// A stored part of the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Segment {
+    /// The name of the object.
+    pub name: SegmentName,
+    /// The size of the object in bytes.
+    pub size: u64,
+}
+
+/// A state of etcd.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Point {
+    /// The revision.
+    pub revision: i64,
+    /// When etcd-backup saw the revision.
+    #[serde(with = "time::serde::rfc3339")]
+    pub time: OffsetDateTime,
+}
+
+impl std::fmt::Display for Point {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{} (revision {})", rfc3339(self.time), self.revision)
+    }
+}
+
+/// A period in which every revision can be restored, including both ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Range {
+    /// The first state.
+    pub from: Point,
+    /// The last state.
+    pub to: Point,
+}
+
+/// A period in which no revision can be restored, excluding both ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Gap {
+    /// The last restorable state before the gap.
+    pub after: Point,
+    /// The first restorable state after the gap.
+    pub before: Point,
+}
+
+impl Catalog {
+    /// The highest revision that any timeline mentions, or 0.
+    #[must_use]
+    pub fn highest_revision(&self) -> i64 {
+        self.timelines.iter().map(Timeline::highest_revision).max().unwrap_or_default()
+    }
+}
+
+impl Timeline {
+    /// Returns a timeline without objects.
+    #[must_use]
+    pub fn new(info: TimelineInfo) -> Self {
+        Self {
+            id: info.to_string(),
+            info,
+            bases: Vec::new(),
+            segments: Vec::new(),
+            bundles: Vec::new(),
+            checkpoints: Vec::new(),
+            unfinished: Vec::new(),
+            damaged: Vec::new(),
+        }
+    }
+
+    /// Adds a segment unless it is known.
+    pub fn add_segment(&mut self, segment: Segment) {
+        if let Err(place) = self.segments.binary_search_by_key(&segment.name, |known| known.name) {
+            self.segments.insert(place, segment);
+        }
+    }
+
+    /// Adds a base unless it is known.
+    pub fn add_base(&mut self, base: Base) {
+        if let Err(place) = self.bases.binary_search_by_key(&base.name, |known| known.name) {
+            self.bases.insert(place, base);
+        }
+    }
+
+    /// Adds a checkpoint unless it is known.
+    pub fn add_checkpoint(&mut self, checkpoint: Checkpoint) {
+        if let Err(place) = self.checkpoints.binary_search(&checkpoint) {
+            self.checkpoints.insert(place, checkpoint);
+        }
+    }
+
+    /// Adds a key bundle unless it is known.
+    pub fn add_bundle(&mut self, bundle: BundleName) {
+        if let Err(place) = self.bundles.binary_search(&bundle) {
+            self.bundles.insert(place, bundle);
+        }
+    }
+
+    /// Excludes the object at `path` from restores. Either object of a base excludes the base.
+    pub fn add_damaged(&mut self, path: &str) {
+        let Some(name) = ObjectName::parse(path) else { return };
+        match &name {
+            ObjectName::BaseData(base) | ObjectName::BaseManifest(base) => {
+                self.bases.retain(|known| known.name != *base);
+                self.unfinished.retain(|known| known != base);
+            }
+            ObjectName::Segment(segment) => self.segments.retain(|known| known.name != *segment),
+            ObjectName::Bundle(bundle) => self.bundles.retain(|known| known != bundle),
+            ObjectName::Checkpoint(_) => return,
+        }
+        if !self.damaged.iter().any(|(known, _)| known == path) {
+            self.damaged.push((path.to_owned(), name.revision()));
+        }
+    }
+
+    /// Removes the objects at `paths`.
+    pub fn remove(&mut self, paths: &[String]) {
+        let paths: BTreeSet<_> = paths.iter().collect();
+        self.bases.retain(|base| !paths.contains(&base.name.manifest_path()));
+        self.segments.retain(|segment| !paths.contains(&segment.name.path()));
+        self.bundles.retain(|name| !paths.contains(&name.path()));
+        self.checkpoints.retain(|name| !paths.contains(&name.path()));
+        self.unfinished.retain(|name| !paths.contains(&name.data_path()));
+        self.damaged.retain(|(path, _)| !paths.contains(path));
+    }
+
+    /// The bundle with the CAs and signing keys that the cluster used last, unless it is damaged.
+    #[must_use]
+    pub fn newest_bundle(&self) -> Option<&BundleName> {
+        self.bundle_at(i64::MAX)
+    }
+
+    /// The bundle whose encryption keys and version record fit the data at `revision`.
+    ///
+    /// `None` if that bundle is damaged, because an earlier one may lack the keys.
+    #[must_use]
+    pub fn bundle_at(&self, revision: i64) -> Option<&BundleName> {
+        let found = self.bundles.iter().rfind(|bundle| bundle.revision <= revision)?;
+        self.damaged_bundles()
+            .all(|it| it < *found || it.revision > revision || it.id == found.id)
+            .then_some(found)
+    }
+
+    /// The highest admin kubeconfig number of any key bundle, or 1.
+    #[must_use]
+    pub fn admin_kubeconfig(&self) -> u64 {
+        self.damaged_bundles()
+            .chain(self.bundles.iter().cloned())
+            .map(|it| it.admin_kubeconfig)
+            .fold(1, u64::max)
+    }
+
+    /// Adjusts the name of a new bundle so that it sorts last even if the clock went back. A copy of
+    /// the last bundle gets that bundle's revision, so that it replaces a damaged one.
+    #[must_use]
+    pub fn place_bundle(&self, mut name: BundleName) -> BundleName {
+        if let Some(last) = self.damaged_bundles().chain(self.bundles.last().cloned()).max() {
+            name.time = name.time.max(last.time + time::Duration::MILLISECOND);
+            name.revision = if name.id == last.id { last.revision } else { name.revision.max(last.revision) };
+        }
+        name
+    }
+
+    /// The key bundles of which no copy is intact.
+    pub fn damaged_bundles(&self) -> impl Iterator<Item = BundleName> {
+        self.damaged.iter().filter_map(|(path, _)| match ObjectName::parse(path)? {
+            ObjectName::Bundle(name) => Some(name),
+            _ => None,
+        })
+    }
+
+    /// The first revision from `revision` on that has no usable key bundle.
+    #[must_use]
+    pub fn first_without_keys(&self, revision: i64) -> Option<i64> {
+        let later = self.damaged_bundles().map(|it| it.revision).filter(|it| *it > revision);
+        later.chain([revision]).filter(|it| self.bundle_at(*it).is_none()).min()
+    }
+
+    /// The last revision of the log, even if it cannot be restored, or 0.
+    #[must_use]
+    pub fn last_logged(&self) -> i64 {
+        let damaged = self.damaged.iter().filter(|(path, _)| path.starts_with("log/")).map(|it| it.1);
+        let others = damaged.chain(self.checkpoints.last().map(|it| it.revision));
+        self.segments.iter().map(|segment| segment.name.last).chain(others).max().unwrap_or_default()
+    }
+
+    /// The last time at which etcd-backup is known to have followed etcd.
+    #[must_use]
+    pub fn last_active(&self) -> Option<OffsetDateTime> {
+        let bases = self.bases.iter().map(|base| base.manifest.point.time);
+        bases
+            .chain(self.segments.iter().map(|it| it.name.until))
+            .chain(self.checkpoints.iter().map(|it| it.time))
+            .max()
+    }
+
+    /// The time of the last checkpoint at `revision`.
+    pub(crate) fn checkpoint_at(&self, revision: i64) -> Option<OffsetDateTime> {
+        self.checkpoints.iter().rfind(|it| it.revision == revision).map(|it| it.time)
+    }
+
+    /// False if the timeline has at most key bundles, as after a control plane that ran for seconds.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        self.last_active().is_some() || !self.damaged.is_empty()
+    }
+
+    /// Returns each segment that no other one contains, with the segments that it contains.
+    pub fn covers(&self) -> impl Iterator<Item = (Segment, Vec<Segment>)> {
+        let mut rest = self.segments.as_slice();
+        std::iter::from_fn(move || {
+            let first = rest.first()?.name.first;
+            let (same_start, later) = rest.split_at(rest.partition_point(|it| it.name.first == first));
+            let (cover, shorter) = same_start.split_last()?;
+            let inside = later.iter().take_while(|it| it.name.last <= cover.name.last).count();
+            rest = &later[inside..];
+            Some((*cover, [shorter, &later[..inside]].concat()))
+        })
+    }
+
+    /// The highest revision that etcd is known to have reached, or 0.
+    #[must_use]
+    pub fn highest_revision(&self) -> i64 {
+        let bases = self.bases.iter().map(|base| base.manifest.point.revision);
+        let others = bases
+            .chain(self.bundles.iter().map(|bundle| bundle.revision))
+            .chain(self.unfinished.iter().map(|name| name.start))
+            .chain(self.damaged.iter().map(|(_, revision)| *revision));
+        others.fold(self.last_logged(), i64::max)
+    }
+
+    /// The fewest segments that hold the revisions after `revision`, up to the first missing one.
+    #[must_use]
+    pub fn chain(&self, mut revision: i64) -> Vec<Segment> {
+        let (mut chain, mut rest) = (Vec::new(), self.segments.as_slice());
+        loop {
+            let (reachable, later) = rest.split_at(rest.partition_point(|it| it.name.first <= revision + 1));
+            match reachable.iter().max_by_key(|it| (it.name.last, Reverse(it.name))) {
+                Some(best) if best.name.last > revision => {
+                    chain.push(*best);
+                    (revision, rest) = (best.name.last, later);
+                }
+                _ => return chain,
+            }
+        }
+    }
+
+    /// The period that can be restored from `base`. `None` until the log reaches the base's point,
+    /// and if the base has no key bundle.
+    #[must_use]
+    pub fn reach(&self, base: &Base) -> Option<Range> {
+        let from = base.manifest.point;
+        let end = self.first_without_keys(from.revision).unwrap_or(i64::MAX);
+        if end == from.revision {
+            return None;
+        }
+        let last = self.chain(base.name.start).iter().map(|segment| segment.name).rfind(|it| it.last < end);
+        let mut to = match last {
+            Some(last) if last.last > from.revision => {
+                Point { revision: last.last, time: last.until.max(from.time) }
+            }
+            _ if last.map_or(base.name.start, |last| last.last) == from.revision => from,
+            _ => return None,
+        };
+        to.time = self.checkpoint_at(to.revision).map_or(to.time, |time| time.max(to.time));
+        Some(Range { from, to })
+    }
+
+    /// The restorable periods, oldest first. A gap lies between each two.
+    #[must_use]
+    pub fn ranges(&self) -> Vec<Range> {
+        let mut reaches: Vec<Range> = Vec::new();
+        for base in &self.bases {
+            // A base inside the previous reach has the same end. Skipping it keeps this linear.
+            let revision = base.manifest.point.revision;
+            if !reaches.last().is_some_and(|it| (it.from.revision..it.to.revision).contains(&revision)) {
+                reaches.extend(self.reach(base));
+            }
+        }
+        reaches.sort_by_key(|range| range.from);
+        let mut ranges: Vec<Range> = Vec::new();
+        for reach in reaches {
+            match ranges.last_mut() {
+                Some(last) if reach.from.revision <= last.to.revision + 1 => last.to = last.to.max(reach.to),
+                _ => ranges.push(reach),
+            }
+        }
+        ranges
+    }
+
+    /// The periods between the ranges.
+    #[must_use]
+    pub fn gaps(&self) -> Vec<Gap> {
+        self.ranges().windows(2).map(|pair| Gap { after: pair[0].to, before: pair[1].from }).collect()
+    }
+}

@@ -1,0 +1,164 @@
+//! Creates the client of a store from its URL and credentials.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base_telemetry::error_chain;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::local::LocalFileSystem;
+use object_store::prefix::PrefixStore;
+use object_store::{ObjectStore, RetryConfig};
+use supervisor_runtime::config::{Config, ConfigError, parse};
+use url::Url;
+
+use crate::store::StoreUrl;
+use crate::store::http_client::Client;
+use crate::store::store_url::{Location, Provider};
+
+/// Largest credential, in bytes. A Google service account key has about 2 KiB.
+const MAX_CREDENTIAL_SIZE: u64 = 64 * 1024;
+
+/// How to reach a store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoreConfig {
+    /// The location.
+    pub url: StoreUrl,
+    /// A directory with one file per credential, such as a mounted Secret. The files have the names
+    /// of the provider's environment variables and take precedence over those variables.
+    pub credentials: Option<PathBuf>,
+    /// PEM certificates to trust in addition to the public CAs.
+    pub ca_file: Option<PathBuf>,
+}
+
+impl StoreConfig {
+    /// Returns the store of the section `backup`, if it has one.
+    pub fn for_backup(Config { backup, .. }: &Config) -> Result<Option<Self>, ConfigError> {
+        let url = backup.url.as_ref().map(|it| parse("backup.url", it)).transpose()?;
+        Ok(url.map(|url| Self {
+            url,
+            credentials: backup.credentials_directory.clone(),
+            ca_file: backup.ca_file.clone(),
+        }))
+    }
+}
+
+/// Reads the credentials and creates a client. Sends no request.
+pub(crate) fn connect(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, String> {
+    let (provider, bucket, prefix, options) = match &config.url.location {
+        Location::Directory(path) if !path.is_dir() => {
+            return Err("the directory does not exist; create it or correct the path".to_owned());
+        }
+        Location::Directory(path) => {
+            let directory = LocalFileSystem::new_with_prefix(path).map_err(|error| error.to_string())?;
+            return Ok(Arc::new(directory.with_fsync(true)));
+        }
+        Location::Bucket { provider, bucket, prefix, options } => (provider, bucket, prefix, options),
+    };
+    let mut settings = config.credentials.as_deref().map(read_credentials).transpose()?.unwrap_or_default();
+    for (name, value) in options {
+        // `AWS_ENDPOINT_URL_S3` would otherwise take precedence over the URL.
+        let name = if *provider == Provider::S3 && name == "endpoint" { "aws_endpoint_url_s3" } else { name };
+        settings.push((name.to_owned(), value.clone()));
+    }
+    let client = Client::new(config.ca_file.as_deref())?;
+    // Few retries, so that a failure is soon visible. Callers repeat whole operations.
+    let retry = RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(60), ..Default::default() };
+    // The three builders have the same methods but no common trait.
+    macro_rules! configure {
+        ($builder:expr) => {{
+            let mut builder = $builder.with_http_connector(client).with_retry(retry);
+            for (name, value) in settings {
+                let key = name.to_ascii_lowercase().parse().map_err(|_| {
+                    format!("{name} is not a credential of this provider; rename or remove it")
+                })?;
+                builder = builder.with_config(key, value);
+            }
+            builder
+        }};
+    }
+    // The bucket is set last, because a Secret may name another one.
+    match provider {
+        Provider::S3 => {
+            prefixed(with_s3_bucket(configure!(AmazonS3Builder::from_env()), bucket)?.build(), prefix)
+        }
+        Provider::Google => prefixed(
+            configure!(GoogleCloudStorageBuilder::from_env()).with_bucket_name(bucket).build(),
+            prefix,
+        ),
+        Provider::Azure => prefixed(
+            configure!(MicrosoftAzureBuilder::from_env()).with_container_name(bucket).build(),
+            prefix,
+        ),
+    }
+}
+
+fn prefixed(
+    store: object_store::Result<impl ObjectStore>,
+    prefix: &str,
+) -> Result<Arc<dyn ObjectStore>, String> {
+    Ok(Arc::new(PrefixStore::new(store.map_err(|error| error.to_string())?, prefix)))
+}
+
+/// For virtual-hosted requests, `object_store` expects the bucket in the endpoint's host name.
+fn with_s3_bucket(builder: AmazonS3Builder, bucket: &str) -> Result<AmazonS3Builder, String> {
+    let builder = builder.with_bucket_name(bucket);
+    let setting = |key| builder.get_config_value(&key);
+    let is_virtual = setting(AmazonS3ConfigKey::VirtualHostedStyleRequest)
+        .is_some_and(|it| matches!(it.to_ascii_lowercase().as_str(), "true" | "1" | "on" | "yes" | "y"));
+    let endpoint = setting(AmazonS3ConfigKey::S3Endpoint).or_else(|| setting(AmazonS3ConfigKey::Endpoint));
+    let Some(endpoint) = endpoint.filter(|_| is_virtual) else { return Ok(builder) };
+    let endpoint = virtual_host(&endpoint, bucket).ok_or(
+        "virtual_hosted_style_request needs an endpoint with a DNS name; use one, or remove the option",
+    )?;
+    Ok(builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint))
+}
+
+fn virtual_host(endpoint: &str, bucket: &str) -> Option<String> {
+    let (mut url, label) = (Url::parse(endpoint).ok()?, format!("{bucket}."));
+    let domain = url.domain()?;
+    let host = [&label, domain.strip_prefix(&label).unwrap_or(domain)].concat();
+    url.set_host(Some(&host)).ok()?;
+    Some(url.as_str().trim_end_matches('/').to_owned())
+}
+
+/// Returns the name and content of each file.
+fn read_credentials(directory: &Path) -> Result<Vec<(String, String)>, String> {
+    let unreadable = |error| format!("cannot read the credentials in {}: {error}", directory.display());
+    let mut credentials = Vec::new();
+    for entry in std::fs::read_dir(directory).map_err(unreadable)? {
+        let entry = entry.map_err(unreadable)?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        // The kubelet keeps the versions of a Secret in hidden directories.
+        if name.starts_with('.') {
+            continue;
+        }
+        let content =
+            base_fs::read_limited(&entry.path(), MAX_CREDENTIAL_SIZE).map_err(|error| error_chain(&error))?;
+        let value = String::from_utf8_lossy(&content).trim().to_owned();
+        // All credentials but Google's JSON key are sent in HTTP headers.
+        if value.is_empty() || !(value.starts_with('{') || value.chars().all(|it| it.is_ascii_graphic())) {
+            return Err(format!("{} must contain one line without spaces", entry.path().display()));
+        }
+        credentials.push((name, value));
+    }
+    if credentials.is_empty() {
+        return Err(format!("{} contains no credentials", directory.display()));
+    }
+    Ok(credentials)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_virtual_host_names_the_bucket_once() {
+        for endpoint in ["https://s3.test:9000/", "https://backups.s3.test:9000"] {
+            assert_eq!(virtual_host(endpoint, "backups").unwrap(), "https://backups.s3.test:9000");
+        }
+        assert_eq!(virtual_host("http://127.0.0.1:9000", "backups"), None);
+    }
+}

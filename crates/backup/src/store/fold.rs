@@ -1,0 +1,70 @@
+//! Reduces the log of a plan to the last change of each key.
+//!
+//! The log is read newest first, so the first change of a key is the one that counts. Memory
+//! grows with the number of changed keys, not with their values.
+
+use std::collections::HashSet;
+
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use pki_age::Identity;
+use sha2::{Digest as _, Sha256};
+
+use crate::store::{Change, Plan, Point, Revision, Store, StoreError};
+
+/// Segments that are downloaded at once. The newest part of a log has many small ones, and each
+/// costs a round trip. Full segments take about 2 MiB of memory each.
+const PREFETCH: usize = 16;
+
+/// The changes that turn the base of a plan into its target. Each key appears once.
+pub struct Fold {
+    segments: BoxStream<'static, Result<Vec<Revision>, StoreError>>,
+    plan: Plan,
+    /// Revisions above this one are folded or excluded. `None` until the target is found.
+    next: Option<i64>,
+    /// The first half of the SHA-256 of each key that was returned.
+    seen: HashSet<[u8; 16]>,
+}
+
+impl Fold {
+    /// Returns the next changes, or `None` at the end. They can be applied in any order.
+    pub async fn next(&mut self) -> Result<Option<Vec<Change>>, StoreError> {
+        while let Some(revisions) = self.segments.try_next().await? {
+            let mut changes = Vec::new();
+            for revision in revisions.into_iter().rev() {
+                let is_next = match self.next {
+                    Some(next) => revision.number == next,
+                    None => self.plan.includes(Point { revision: revision.number, time: revision.time }),
+                };
+                if is_next && revision.number > self.plan.base.name.start {
+                    self.next = Some(revision.number - 1);
+                    changes.extend(revision.changes.into_iter().rev().filter(|it| self.is_first(&it.key)));
+                }
+            }
+            if !changes.is_empty() {
+                return Ok(Some(changes));
+            }
+        }
+        Ok(None)
+    }
+
+    fn is_first(&mut self, key: &[u8]) -> bool {
+        let mut hash = [0; 16];
+        hash.copy_from_slice(&Sha256::digest(key)[..16]);
+        self.seen.insert(hash)
+    }
+}
+
+impl Store {
+    /// Streams the changes of `plan`. `identity` is the data identity from a key bundle.
+    #[must_use]
+    pub fn fold(&self, plan: &Plan, identity: &Identity) -> Fold {
+        let (store, timeline, identity) = (self.clone(), plan.timeline.id.clone(), identity.clone());
+        let read = move |segment: crate::store::Segment| {
+            let (store, timeline, identity) = (store.clone(), timeline.clone(), identity.clone());
+            async move { store.read_segment(&timeline, segment.name, &identity).await }
+        };
+        let segments = stream::iter(plan.segments.clone().into_iter().rev()).map(read).buffered(PREFETCH);
+        Fold { segments: segments.boxed(), plan: plan.clone(), next: None, seen: HashSet::new() }
+    }
+}

@@ -1,0 +1,105 @@
+//! The HTTP client that `object_store` uses. Images have no system roots, so it brings its own.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base_telemetry::error_chain;
+use http_body_util::BodyExt as _;
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody,
+    HttpService,
+};
+use rustls::ClientConfig;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+
+use crate::store::server_certificate::Verifier;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest time without a byte of the response. It includes sending a part of 5 MiB. A download
+/// as a whole has no timeout, because a base can have any size.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Clone)]
+pub(crate) struct Client(reqwest::Client);
+
+impl Client {
+    /// Trusts Mozilla's roots and the certificates in `ca_file`. Honors `HTTPS_PROXY` and `NO_PROXY`.
+    pub(crate) fn new(ca_file: Option<&Path>) -> Result<Self, String> {
+        let mut certificates = Vec::new();
+        if let Some(path) = ca_file {
+            certificates = CertificateDer::pem_file_iter(path)
+                .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+                .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+            if certificates.is_empty() {
+                return Err(format!("{} contains no PEM certificate", path.display()));
+            }
+        }
+        let tls = ClientConfig::builder()
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Verifier::new(certificates)?))
+            .with_no_client_auth();
+        let builder = reqwest::Client::builder()
+            .tls_backend_preconfigured(tls)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(READ_TIMEOUT);
+        builder.build().map(Self).map_err(|error| error_chain(&error))
+    }
+}
+
+impl HttpConnector for Client {
+    fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for Client {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (parts, body) = request.into_parts();
+        let request = self.0.request(parts.method, parts.uri.to_string()).headers(parts.headers);
+        let response = request.body(reqwest::Body::wrap(body)).send().await.map_err(classify)?;
+        let response =
+            http::Response::from(response).map(|body| HttpResponseBody::new(body.map_err(classify)));
+        let is_listing =
+            parts.uri.query().is_some_and(|query| query.split('&').any(|it| it == "list-type=2"));
+        if is_listing && response.status().is_success() {
+            check_listing(response).await
+        } else {
+            Ok(response)
+        }
+    }
+}
+
+/// `object_store` takes any XML document for an empty listing. A server that does not find the
+/// bucket in the host name responds with the list of its buckets, which must not mean "no backup".
+async fn check_listing(response: HttpResponse) -> Result<HttpResponse, HttpError> {
+    let (parts, body) = response.into_parts();
+    let body = body.bytes().await?;
+    // Some servers name the root element after the operation.
+    let text = String::from_utf8_lossy(&body);
+    if ["ListBucket", "ListObjects"].iter().any(|root| text.contains(root)) {
+        return Ok(HttpResponse::from_parts(parts, body.into()));
+    }
+    let reason = "the response does not list the objects of a bucket; correct the endpoint, or remove \
+                  virtual_hosted_style_request";
+    Err(HttpError::new_boxed(HttpErrorKind::Decode, reason.into()))
+}
+
+/// The kind decides whether `object_store` repeats the request.
+fn classify(error: reqwest::Error) -> HttpError {
+    let kind = if error.is_connect() {
+        HttpErrorKind::Connect
+    } else if error.is_timeout() {
+        HttpErrorKind::Timeout
+    } else if error.is_builder() {
+        HttpErrorKind::Unknown
+    } else {
+        // Repeating is safe, because the content of a name never changes.
+        HttpErrorKind::Request
+    };
+    // The query of a URL can hold an Azure SAS token.
+    HttpError::new_boxed(kind, error_chain(&error.without_url()).into())
+}

@@ -1,0 +1,304 @@
+//! Reads, writes and deletes the objects of timelines.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use object_store::path::Path;
+use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt as _};
+use pki_age::Identity;
+use time::OffsetDateTime;
+
+use crate::store::layout::DAMAGED;
+use crate::store::{
+    BundleName, Catalog, Checkpoint, Listing, Revision, SealedSegment, Segment, SegmentName, StoreConfig,
+    StoreError, StoreUrl, Target, Timeline,
+};
+
+/// The folder next to the timelines in which [`Store::clock`] writes.
+const CLOCK_FOLDER: &str = "clock";
+
+/// A client of a store. Cheap to clone.
+#[derive(Clone)]
+pub struct Store {
+    pub(crate) url: StoreUrl,
+    pub(crate) objects: Arc<dyn ObjectStore>,
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The client's own `Debug` may print credentials.
+        formatter.debug_struct("Store").field("url", &self.url).finish_non_exhaustive()
+    }
+}
+
+/// The result of reading all objects of a timeline.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Verification {
+    /// The timeline, with the unreadable objects in [`Timeline::damaged`].
+    pub timeline: Timeline,
+    /// The number of objects that were intact.
+    pub intact: usize,
+    /// The path and the error of each object that was found unreadable.
+    pub failures: Vec<(String, StoreError)>,
+}
+
+impl Verification {
+    /// Whether no object is damaged, and the latest state can be restored.
+    #[must_use]
+    pub fn is_intact(&self) -> bool {
+        self.timeline.damaged.is_empty() && self.timeline.plan(Target::Latest).is_ok()
+    }
+}
+
+impl fmt::Display for Verification {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (_, error) in &self.failures {
+            writeln!(formatter, "{error}")?;
+        }
+        let catalog = Catalog { timelines: vec![self.timeline.clone()] };
+        let (intact, damaged) = (self.intact, self.timeline.damaged.len());
+        writeln!(
+            formatter,
+            "{}Verified:   {intact} objects intact, {damaged} damaged",
+            Listing::from(&catalog)
+        )
+    }
+}
+
+impl Store {
+    /// Reads the credentials and creates a client. Sends no request.
+    ///
+    /// The process must have installed its TLS provider. Open the store again to load new
+    /// credentials.
+    pub fn open(config: &StoreConfig) -> Result<Self, StoreError> {
+        let url = config.url.clone();
+        match crate::store::connect::connect(config) {
+            Ok(objects) => Ok(Self { url, objects }),
+            Err(reason) => Err(StoreError::Open { url: url.to_string(), reason }),
+        }
+    }
+
+    /// Uses an existing client. `url` names the store in messages.
+    #[must_use]
+    pub fn with_client(url: StoreUrl, objects: Arc<dyn ObjectStore>) -> Self {
+        Self { url, objects }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn in_memory() -> Self {
+        Self { url: "memory".parse().unwrap(), objects: Arc::new(object_store::memory::InMemory::new()) }
+    }
+
+    /// Returns the time by the store's clock, which may be rounded down to a second.
+    ///
+    /// Writes an empty object and deletes it again. `unique` keeps its name apart from others.
+    pub async fn clock(&self, unique: u64) -> Result<OffsetDateTime, StoreError> {
+        let name = format!("{unique:016x}");
+        self.put(CLOCK_FOLDER, &name, Bytes::new()).await?;
+        let found = self.objects.head(&location(CLOCK_FOLDER, &name)).await;
+        let found = found.map_err(|error| self.failed("read", CLOCK_FOLDER, &name, &error));
+        // Retention reports a store that denies deletes.
+        drop(self.delete(CLOCK_FOLDER, &[name]).await);
+        Ok(SystemTime::from(found?.last_modified).into())
+    }
+
+    /// Returns a key bundle as the certificate authority encrypted it, from either intact copy.
+    pub async fn read_bundle(&self, timeline: &str, name: &BundleName) -> Result<Vec<u8>, StoreError> {
+        let [first, spare] = name.copies();
+        match self.read_copy(timeline, name, &first).await {
+            Err(error) => self
+                .read_copy(timeline, name, &spare)
+                .await
+                .map_err(|it| if it.lost_path().is_some() { error } else { it }),
+            read => read,
+        }
+    }
+
+    async fn read_copy(&self, timeline: &str, name: &BundleName, path: &str) -> Result<Vec<u8>, StoreError> {
+        let bundle = self.read(timeline, path).await?;
+        if BundleName::checksum(&bundle) != name.sha256 {
+            let reason = "its SHA-256 differs from the one in its name".to_owned();
+            return Err(StoreError::Damaged { object: self.object(timeline, path), reason });
+        }
+        Ok(bundle)
+    }
+
+    /// Reads both copies of a key bundle. If only one is intact, returns the error of the other.
+    pub async fn verify_bundle(
+        &self,
+        timeline: &str,
+        name: &BundleName,
+    ) -> Result<Option<StoreError>, StoreError> {
+        for path in name.copies() {
+            match self.read_copy(timeline, name, &path).await {
+                Err(error) if error.lost_path().is_some() => {
+                    return self.read_bundle(timeline, name).await.map(|_| Some(error));
+                }
+                read => drop(read?),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Stores each copy of a key bundle that is not intact, and reads it back.
+    pub async fn write_bundle(
+        &self,
+        timeline: &str,
+        name: &BundleName,
+        bundle: Bytes,
+    ) -> Result<(), StoreError> {
+        for path in name.copies() {
+            // Some stores lose an object if a client leaves while it overwrites the object.
+            if self.read_copy(timeline, name, &path).await.is_ok() {
+                continue;
+            }
+            self.put(timeline, &path, bundle.clone()).await?;
+            let read = self.read_copy(timeline, name, &path).await;
+            if matches!(read, Err(StoreError::Damaged { .. })) {
+                // If the bucket forbids deletes, the next verification reports the object.
+                drop(self.delete(timeline, &[path]).await);
+            }
+            read?;
+        }
+        Ok(())
+    }
+
+    /// Stores a checkpoint.
+    pub async fn write_checkpoint(&self, timeline: &str, checkpoint: Checkpoint) -> Result<(), StoreError> {
+        self.put(timeline, &checkpoint.path(), Bytes::new()).await
+    }
+
+    /// Returns the revisions of a segment, oldest first.
+    pub async fn read_segment(
+        &self,
+        timeline: &str,
+        name: SegmentName,
+        identity: &Identity,
+    ) -> Result<Vec<Revision>, StoreError> {
+        let content = self.read(timeline, &name.path()).await?;
+        crate::store::segment::open(name, &content, identity, &self.object(timeline, &name.path()))
+    }
+
+    /// Stores a segment.
+    pub async fn write_segment(
+        &self,
+        timeline: &str,
+        segment: &SealedSegment,
+    ) -> Result<Segment, StoreError> {
+        self.put(timeline, &segment.name.path(), segment.content.clone()).await?;
+        Ok(Segment { name: segment.name, size: segment.content.len() as u64 })
+    }
+
+    /// Excludes the object at `path` from all later catalogs. The object itself is kept.
+    pub async fn mark_damaged(
+        &self,
+        timeline: &str,
+        path: &str,
+        error: &StoreError,
+    ) -> Result<(), StoreError> {
+        self.put(timeline, &format!("{path}{DAMAGED}"), format!("{error}\n").into()).await
+    }
+
+    /// Deletes objects one after the other, and stops at the first failure.
+    pub async fn delete(&self, timeline: &str, paths: &[String]) -> Result<(), StoreError> {
+        for path in paths {
+            match self.objects.delete(&location(timeline, path)).await {
+                Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
+                Err(error) => return Err(self.failed("delete", timeline, path, &error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads every object of `timeline`. Fails if the store does not respond, or for a newer format.
+    pub async fn verify(&self, timeline: &Timeline, identity: &Identity) -> Result<Verification, StoreError> {
+        let id = timeline.id.as_str();
+        let bases = stream::iter(&timeline.bases)
+            .then(|base| async move { (base.name.data_path(), self.verify_base(id, base, identity).await) });
+        let segments = stream::iter(&timeline.segments).map(|segment| async move {
+            (segment.name.path(), self.read_segment(id, segment.name, identity).await.map(drop))
+        });
+        let bundles = stream::iter(&timeline.bundles)
+            .then(|name| async move { (name.path(), self.read_bundle(id, name).await.map(drop)) });
+        let mut results = std::pin::pin!(bundles.chain(bases).chain(segments.buffered(4)));
+        let mut verification = Verification { timeline: timeline.clone(), intact: 0, failures: Vec::new() };
+        // A running etcd-backup deletes these segments at any time.
+        let merged: BTreeSet<_> =
+            timeline.covers().flat_map(|(_, covered)| covered).map(|it| it.name.path()).collect();
+        let mut deleted = Vec::new();
+        while let Some((path, result)) = results.next().await {
+            match result {
+                Ok(()) => verification.intact += 1,
+                Err(StoreError::Missing { .. }) if merged.contains(&path) => deleted.push(path),
+                Err(error @ (StoreError::Damaged { .. } | StoreError::Missing { .. })) => {
+                    verification.timeline.add_damaged(&path);
+                    verification.failures.push((path, error));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        verification.timeline.remove(&deleted);
+        Ok(verification)
+    }
+
+    pub(crate) async fn put(&self, timeline: &str, path: &str, content: Bytes) -> Result<(), StoreError> {
+        let written = self.objects.put(&location(timeline, path), content.clone().into()).await;
+        match written.map_err(|error| self.failed("write", timeline, path, &error)) {
+            // After a lost response, a store that denies overwrites would reject every retry.
+            Err(error)
+                if error.is_denied() && self.read(timeline, path).await.is_ok_and(|it| it == content) =>
+            {
+                Ok(())
+            }
+            written => written.map(drop),
+        }
+    }
+
+    pub(crate) async fn put_multipart(
+        &self,
+        timeline: &str,
+        path: &str,
+    ) -> Result<Box<dyn MultipartUpload>, StoreError> {
+        let started = self.objects.put_multipart(&location(timeline, path)).await;
+        started.map_err(|error| self.failed("write", timeline, path, &error))
+    }
+
+    pub(crate) async fn get(
+        &self,
+        timeline: &str,
+        path: &str,
+    ) -> Result<BoxStream<'static, Result<Bytes, StoreError>>, StoreError> {
+        let object = self.object(timeline, path);
+        let failed = move |error| StoreError::request("read", object.clone(), &error);
+        let response = self.objects.get(&location(timeline, path)).await.map_err(&failed)?;
+        Ok(response.into_stream().map_err(failed).boxed())
+    }
+
+    pub(crate) async fn read(&self, timeline: &str, path: &str) -> Result<Vec<u8>, StoreError> {
+        let chunks: Vec<_> = self.get(timeline, path).await?.try_collect().await?;
+        Ok(chunks.concat())
+    }
+
+    pub(crate) fn object(&self, timeline: &str, path: &str) -> String {
+        self.url.object(&format!("{timeline}/{path}"))
+    }
+
+    pub(crate) fn failed(
+        &self,
+        action: &'static str,
+        timeline: &str,
+        path: &str,
+        error: &object_store::Error,
+    ) -> StoreError {
+        StoreError::request(action, self.object(timeline, path), error)
+    }
+}
+
+fn location(timeline: &str, path: &str) -> Path {
+    Path::from(format!("{timeline}/{path}"))
+}

@@ -1,0 +1,267 @@
+//! Chooses the base and the segments that restore a target. No I/O.
+
+use std::fmt;
+
+use time::OffsetDateTime;
+
+use crate::store::catalog::{Base, Catalog, Gap, Point, Segment, Timeline};
+use crate::store::layout::rfc3339;
+
+/// The state to restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Target {
+    /// The last stored revision.
+    Latest,
+    /// The state at this time. See [`crate::store::Resolved::check`] for the precision.
+    Time(OffsetDateTime),
+    /// Exactly this revision.
+    Revision(i64),
+}
+
+impl Target {
+    /// Whether the target is earlier than `point`.
+    fn is_before(self, point: Point) -> bool {
+        match self {
+            Self::Latest => false,
+            Self::Time(time) => time < point.time,
+            Self::Revision(revision) => revision < point.revision,
+        }
+    }
+
+    /// Whether the target is later than `point`.
+    fn is_after(self, point: Point) -> bool {
+        match self {
+            Self::Latest => false,
+            Self::Time(time) => time > point.time,
+            Self::Revision(revision) => revision > point.revision,
+        }
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Latest => formatter.write_str("the latest state"),
+            Self::Time(time) => formatter.write_str(&rfc3339(*time)),
+            Self::Revision(revision) => write!(formatter, "revision {revision}"),
+        }
+    }
+}
+
+/// The objects that restore a target.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Plan {
+    /// The timeline that holds them.
+    pub timeline: Timeline,
+    /// The newest base that is not after the target.
+    pub base: Base,
+    /// The log from the base to the target, oldest first. The last segment may go beyond it.
+    pub segments: Vec<Segment>,
+    /// The target.
+    pub target: Target,
+}
+
+impl Plan {
+    /// Whether the state at the target contains the revision at `point`.
+    pub(crate) fn includes(&self, point: Point) -> bool {
+        point.revision <= self.base.manifest.point.revision || !self.target.is_before(point)
+    }
+}
+
+/// The target cannot be restored.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the fields")]
+pub enum PlanError {
+    /// The store holds no backup.
+    #[error("the store holds no backup; check the bucket and the prefix")]
+    Empty,
+    /// No timeline has the given name.
+    #[error("the store has no cluster or timeline named {given}; it has: {known}")]
+    UnknownSource { given: String, known: String },
+    /// Several clusters write to the prefix, and none was selected.
+    #[error("the store holds backups of several clusters; select one of: {known}")]
+    Ambiguous { known: String },
+    /// The timelines of one name are not a single history.
+    #[error("several histories of this cluster could be meant; give one timeline as the cluster: {known}")]
+    AmbiguousTimeline { known: String },
+    /// etcd-backup received the changes around the target late.
+    #[error(
+        "the state at {target} is unknown, because the backup was behind; revision {revision} is an \
+         earlier state, so restore that revision or choose another time"
+    )]
+    Behind { target: Target, revision: i64 },
+    /// The times around the target are unreliable.
+    #[error(
+        "the state at {target} is unknown, because the clocks of the node and the store disagreed; \
+         choose another time, or give a revision (revision {revision} is near, but may be later)"
+    )]
+    WrongClock { target: Target, revision: i64 },
+    /// The restore would drop the work of another timeline.
+    #[error(
+        "this restore reads timeline {selected}, and would drop all work in timeline {other}. To get the latest \
+         state, give no time, revision or timeline, and restore from the current backup. To drop that \
+         work, set restore.ignoreTimeline={other}"
+    )]
+    DropsWork { selected: String, other: String },
+    /// The timeline has no base that can be restored.
+    #[error(
+        "timeline {timeline} has no usable base with a key bundle; recover its objects, \
+         or look for another timeline with \
+         `pilothouse backup list`"
+    )]
+    NoBase { timeline: String },
+    /// The target is before the first base.
+    #[error("{target} is before the first base; the earliest restorable state is {earliest}")]
+    BeforeStart { target: Target, earliest: Point },
+    /// The target is inside a gap.
+    #[error("{target} is inside a gap; the nearest restorable states are {} and {}", gap.after, gap.before)]
+    InGap { target: Target, gap: Gap },
+    /// The target is later than everything that can be restored.
+    #[error("{target} is after the end of the backup; the latest restorable state is {latest}")]
+    AfterEnd { target: Target, latest: Point },
+    /// The latest state was requested, but objects before it are missing or damaged.
+    #[error(
+        "the backup goes on to revision {known}, but objects after {latest} are missing or damaged; \
+         to accept the loss, restore to revision {}",
+        latest.revision
+    )]
+    Incomplete { latest: Point, known: i64 },
+}
+
+impl Catalog {
+    /// The timelines of one cluster, oldest first. `source` is a cluster name or a timeline ID.
+    pub fn select(&self, source: Option<&str>) -> Result<Vec<&Timeline>, PlanError> {
+        let all = self.timelines.iter().filter(|timeline| timeline.has_data());
+        let mut clusters: Vec<_> = all.clone().map(|timeline| timeline.info.cluster.as_str()).collect();
+        clusters.sort_unstable();
+        clusters.dedup();
+        let known = clusters.join(", ");
+        let selected: Vec<_> =
+            all.filter(|it| source.is_none_or(|name| name == it.id || name == it.info.cluster)).collect();
+        match source {
+            _ if clusters.is_empty() => Err(PlanError::Empty),
+            None if clusters.len() > 1 => Err(PlanError::Ambiguous { known }),
+            Some(given) if selected.is_empty() => {
+                Err(PlanError::UnknownSource { given: given.to_owned(), known })
+            }
+            _ => Ok(selected),
+        }
+    }
+
+    /// Plans the restore of `target` from the newest selected timeline that holds it.
+    ///
+    /// [`Target::Latest`] considers only the newest timeline, so that it never returns to an
+    /// abandoned history unnoticed. The plan is rejected if an older timeline could be meant.
+    pub fn plan(&self, source: Option<&str>, target: Target) -> Result<Plan, PlanError> {
+        let mut error = PlanError::Empty;
+        let mut is_final = false;
+        let mut older = self.select(source)?;
+        while let Some(timeline) = older.pop() {
+            match timeline.plan(target) {
+                Ok(_) if older.iter().any(|it| it.competes_with(timeline, target)) => {
+                    let known: Vec<_> = self.select(source)?.into_iter().map(Timeline::describe).collect();
+                    return Err(PlanError::AmbiguousTimeline { known: known.join("; ") });
+                }
+                Err(found) if target != Target::Latest => {
+                    // Report the error of the timeline that was running at the target.
+                    if !is_final {
+                        is_final = !matches!(found, PlanError::BeforeStart { .. } | PlanError::NoBase { .. });
+                        error = found;
+                    }
+                }
+                planned => return planned,
+            }
+        }
+        Err(error)
+    }
+
+    /// The newest timeline with data of the control plane `cluster`.
+    #[must_use]
+    pub fn newest(&self, cluster: &str) -> Option<&Timeline> {
+        self.timelines.iter().rfind(|it| it.info.cluster == cluster && it.has_data())
+    }
+}
+
+impl Timeline {
+    /// Rejects a restore of this timeline that would drop the work in one of the `current` timelines.
+    /// `source` is the cluster name or timeline ID that the operator gave.
+    ///
+    /// `ignored` must name the newest of them. The restore begins a newer one, so a setting that
+    /// stays in the values does not apply to the next restore.
+    pub fn check_replaces<'a>(
+        &self,
+        current: impl IntoIterator<Item = &'a Self>,
+        source: Option<&str>,
+        ignored: Option<&str>,
+    ) -> Result<(), PlanError> {
+        // Settings that name this timeline were written after it began, as for a move back.
+        let has_ended = |it: &Self| {
+            source == Some(&self.id) && it.last_active().max(Some(it.info.created)) < Some(self.info.created)
+        };
+        match current
+            .into_iter()
+            .filter(|it| it.id != self.id && !has_ended(it))
+            .max_by_key(|it| it.info.created)
+        {
+            Some(other) if Some(other.id.as_str()) != ignored => Err(PlanError::DropsWork {
+                selected: self.id.clone(),
+                other: other.id.escape_debug().to_string(),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether `target` could mean this timeline although a `newer` one holds it.
+    ///
+    /// A restore begins after its source has ended, and at a higher revision. A drill under the same
+    /// name begins earlier, and an empty reinstallation begins at revision 1.
+    fn competes_with(&self, newer: &Self, target: Target) -> bool {
+        if matches!(target, Target::Revision(_)) {
+            return self.plan(target).is_ok();
+        }
+        self.last_active() > Some(newer.info.created) || self.highest_revision() > newer.highest_revision()
+    }
+
+    fn describe(&self) -> String {
+        let end = self.ranges().pop().map_or("not restorable".to_owned(), |it| format!("ends {}", it.to));
+        format!("{}, created {}, {end}", self.id.escape_debug(), rfc3339(self.info.created))
+    }
+
+    /// Plans the restore of `target` from this timeline.
+    pub fn plan(&self, target: Target) -> Result<Plan, PlanError> {
+        let no_base = || PlanError::NoBase { timeline: self.id.clone() };
+        let ranges = self.ranges();
+        let earliest = ranges.first().ok_or_else(no_base)?.from;
+        let latest = ranges.last().ok_or_else(no_base)?.to;
+        if target.is_before(earliest) {
+            return Err(PlanError::BeforeStart { target, earliest });
+        }
+        if target.is_after(latest) {
+            return Err(PlanError::AfterEnd { target, latest });
+        }
+        if let Some(gap) =
+            self.gaps().into_iter().find(|it| target.is_after(it.after) && target.is_before(it.before))
+        {
+            return Err(PlanError::InGap { target, gap });
+        }
+        // The log is uploaded in batches, so a bundle or an unfinished base may be ahead of it. A
+        // complete or damaged object that begins after the last restorable state means a loss.
+        let bases = self.bases.iter().map(|base| base.name.start);
+        let known = bases.chain(self.damaged.iter().map(|it| it.1)).fold(self.last_logged(), i64::max);
+        if target == Target::Latest && known > latest.revision {
+            return Err(PlanError::Incomplete { latest, known });
+        }
+        let fits = |base: &&Base| !target.is_before(base.manifest.point) && self.reach(base).is_some();
+        let base = self.bases.iter().rfind(fits).ok_or_else(no_base)?;
+        let mut plan = Plan { timeline: self.clone(), base: base.clone(), segments: Vec::new(), target };
+        let mut next = base.name.start + 1;
+        for segment in self.chain(base.name.start) {
+            if !plan.includes(Point { revision: next, time: segment.name.from }) {
+                break;
+            }
+            next = segment.name.last + 1;
+            plan.segments.push(segment);
+        }
+        Ok(plan)
+    }
+}

@@ -1,0 +1,196 @@
+//! Builds timelines from the listing of a store, in bounded memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+use futures_util::TryStreamExt as _;
+use object_store::path::Path;
+use time::OffsetDateTime;
+
+use crate::store::layout::{DAMAGED, ObjectName};
+use crate::store::{Base, BaseManifest, BaseName, Catalog, Segment, Store, StoreError, Timeline, TimelineInfo};
+
+/// The most replaced segments or checkpoints that a timeline holds. A store that denies deletes
+/// gains up to 43,200 a day, and a round of maintenance replaces 1,800.
+pub(crate) const MAX_REPLACED: usize = 10_000;
+
+impl Store {
+    /// Lists all timelines with their objects. Needs no key.
+    ///
+    /// A manifest to which access is denied counts as damaged, unless no manifest can be read. One
+    /// archived timeline therefore does not block the others. A newer format does, because it may
+    /// hide the latest state, the highest revision or a revocation.
+    pub async fn catalog(&self) -> Result<Catalog, StoreError> {
+        let (mut timelines, mut denied) = (Vec::new(), None);
+        for info in self.timelines().await? {
+            let (timeline, error) = self.list(info, &mut |_, _| ()).await?;
+            denied = denied.or(error);
+            timelines.extend(Some(timeline).filter(|it| it.has_data() || !it.bundles.is_empty()));
+        }
+        denied
+            .filter(|_| timelines.iter().all(|it| it.bases.is_empty()))
+            .map_or(Ok(Catalog { timelines }), Err)
+    }
+
+    /// Lists the timelines, oldest first. Other folders and objects are ignored.
+    pub async fn timelines(&self) -> Result<Vec<TimelineInfo>, StoreError> {
+        let listed = self.objects.list_with_delimiter(None).await;
+        let folders = listed.map_err(|error| StoreError::request("list", self.url.object(""), &error))?;
+        let mut timelines: Vec<_> = folders
+            .common_prefixes
+            .iter()
+            .filter_map(|folder| TimelineInfo::parse(folder.as_ref()))
+            .collect();
+        timelines.sort_by_key(|info| info.created);
+        Ok(timelines)
+    }
+
+    /// Lists the objects of one timeline, and reads its manifests.
+    pub async fn timeline(&self, info: TimelineInfo) -> Result<Timeline, StoreError> {
+        self.scan(info, |_, _| ()).await
+    }
+
+    /// Like [`Self::timeline`]. Also passes the path of each object to `visit`, with its
+    /// modification time by the store's clock.
+    pub async fn scan(
+        &self,
+        info: TimelineInfo,
+        mut visit: impl FnMut(&str, OffsetDateTime),
+    ) -> Result<Timeline, StoreError> {
+        let (timeline, denied) = self.list(info, &mut visit).await?;
+        denied.map_or(Ok(timeline), Err)
+    }
+
+    /// Also returns the error of a manifest to which access was denied.
+    async fn list(
+        &self,
+        info: TimelineInfo,
+        visit: &mut impl FnMut(&str, OffsetDateTime),
+    ) -> Result<(Timeline, Option<StoreError>), StoreError> {
+        let mut names = self.names(&info, BTreeSet::new(), visit).await?;
+        if names.has_dropped && !names.damaged.is_empty() {
+            // A dropped segment may be the only intact copy of a damaged one.
+            names = self.names(&info, names.damaged, visit).await?;
+        }
+        let Names { mut timeline, mut snapshots, manifests, mut damaged, .. } = names;
+        let mut denied = None;
+        for name in manifests {
+            let json = match self.read(&timeline.id, &name.manifest_path()).await {
+                // Retention has deleted the base since the listing.
+                Err(StoreError::Missing { .. }) => continue,
+                Err(error) if error.is_denied() => {
+                    denied = Some(error);
+                    Vec::new()
+                }
+                read => read?,
+            };
+            let newer =
+                |found| StoreError::Newer { object: self.object(&timeline.id, &name.manifest_path()), found };
+            match (BaseManifest::parse(&json, name).map_err(newer)?, snapshots.remove(&name)) {
+                (None, _) => drop(damaged.insert(name.manifest_path())),
+                (Some(manifest), size) if size == Some(manifest.stored_size) => {
+                    timeline.add_base(Base { name, manifest });
+                }
+                _ => drop(damaged.insert(name.data_path())),
+            }
+        }
+        timeline.unfinished = snapshots.into_keys().collect();
+        damaged.extend(lost_bundles(&timeline));
+        for path in damaged {
+            timeline.add_damaged(&path);
+        }
+        Ok((timeline, denied))
+    }
+
+    async fn names(
+        &self,
+        info: &TimelineInfo,
+        damaged: BTreeSet<String>,
+        visit: &mut impl FnMut(&str, OffsetDateTime),
+    ) -> Result<Names, StoreError> {
+        let (id, folder) = (info.to_string(), format!("{info}/"));
+        let timeline = Timeline::new(info.clone());
+        let mut names = Names {
+            timeline,
+            snapshots: BTreeMap::new(),
+            manifests: Vec::new(),
+            damaged,
+            has_dropped: false,
+        };
+        // Servers differ in the order of a listing.
+        let (mut listing, mut count) = (self.objects.list(Some(&Path::from(id.as_str()))), 0);
+        while let Some(object) = listing.try_next().await.map_err(|it| self.failed("list", &id, "", &it))? {
+            let path = object.location.as_ref().strip_prefix(&folder).unwrap_or_default();
+            visit(path, SystemTime::from(object.last_modified).into());
+            names.add(path, object.size);
+            count += 1;
+            if count % MAX_REPLACED == 0 {
+                names.sort_and_trim();
+            }
+        }
+        names.sort_and_trim();
+        Ok(names)
+    }
+}
+
+/// The objects of a timeline, before its manifests are read.
+struct Names {
+    timeline: Timeline,
+    /// The size of each snapshot.
+    snapshots: BTreeMap<BaseName, u64>,
+    manifests: Vec<BaseName>,
+    damaged: BTreeSet<String>,
+    /// Whether replaced segments were left out.
+    has_dropped: bool,
+}
+
+impl Names {
+    fn add(&mut self, path: &str, size: u64) {
+        match ObjectName::parse(path) {
+            Some(ObjectName::BaseData(name)) => drop(self.snapshots.insert(name, size)),
+            Some(ObjectName::BaseManifest(name)) => self.manifests.push(name),
+            Some(ObjectName::Segment(_)) if self.damaged.contains(path) => {}
+            Some(ObjectName::Segment(name)) => self.timeline.segments.push(Segment { name, size }),
+            Some(ObjectName::Bundle(name)) => self.timeline.add_bundle(name),
+            Some(ObjectName::Checkpoint(name)) => self.timeline.checkpoints.push(name),
+            None => self.damaged.extend(path.strip_suffix(DAMAGED).map(str::to_owned)),
+        }
+    }
+
+    fn sort_and_trim(&mut self) {
+        let timeline = &mut self.timeline;
+        timeline.segments.sort_unstable();
+        let mut dropped: Vec<_> = timeline.covers().flat_map(|(_, covered)| covered).collect();
+        // The newest ones stay, because their replacement may not have been read back yet.
+        dropped.truncate(dropped.len().saturating_sub(MAX_REPLACED));
+        timeline.segments.retain(|segment| dropped.binary_search(segment).is_err());
+        self.has_dropped |= !dropped.is_empty();
+
+        timeline.checkpoints.sort_unstable();
+        let mut replaced = 0;
+        timeline.checkpoints.dedup_by(|later, earlier| {
+            replaced += usize::from(later.revision == earlier.revision);
+            let is_dropped = later.revision == earlier.revision && replaced > MAX_REPLACED;
+            if is_dropped {
+                *earlier = *later;
+            }
+            is_dropped
+        });
+    }
+}
+
+/// The paths of the key bundles that a base names, and that neither exist nor were replaced.
+fn lost_bundles(timeline: &Timeline) -> Vec<String> {
+    let is_lost = |path: &String| match ObjectName::parse(path) {
+        Some(ObjectName::Bundle(name)) => {
+            timeline.bundle_at(name.revision).is_none_or(|it| it.id != name.id && *it < name)
+        }
+        _ => false,
+    };
+    timeline
+        .bases
+        .iter()
+        .filter_map(|base| base.manifest.context.key_bundle.clone())
+        .filter(is_lost)
+        .collect()
+}

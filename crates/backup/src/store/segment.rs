@@ -1,0 +1,202 @@
+//! The content of a log segment: consecutive revisions, each with all its changes. No I/O.
+
+use std::io::{Read as _, Write as _};
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use pki_age::{AgeError, Identity};
+use time::OffsetDateTime;
+
+use crate::store::error::StoreError;
+use crate::store::layout::{SegmentName, from_milliseconds, milliseconds, whole_milliseconds};
+
+/// The size in bytes, before compression, at which a segment is closed. It bounds the memory of
+/// writers and readers. A revision is never split, so a segment can be larger by one revision.
+pub const MAX_SEGMENT_SIZE: usize = 2 << 20;
+/// zstd's fastest regular level, which needs about 1 MiB of memory.
+pub(crate) const COMPRESSION_LEVEL: i32 = 1;
+
+const MAGIC: &[u8] = b"PHLOG002";
+/// The first format, which did not record when a revision can have been written.
+const MAGIC_WITHOUT_BOUNDS: &[u8] = b"PHLOG001";
+const DELETE: u8 = 0;
+const PUT: u8 = 1;
+const PUT_WITH_LEASE: u8 = 2;
+
+/// The changes of one etcd transaction.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Revision {
+    /// The revision.
+    pub number: i64,
+    /// When etcd-backup received it. etcd does not record times.
+    pub time: OffsetDateTime,
+    /// The earliest time at which it can have been written: that of the last read without it.
+    pub not_before: OffsetDateTime,
+    /// The latest time at which it can have been written. Differs from `time` only while the clocks
+    /// of the node and the store disagree.
+    pub not_after: OffsetDateTime,
+    /// The changes, in etcd's order.
+    pub changes: Vec<Change>,
+}
+
+/// A put or a delete of one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    /// The key.
+    pub key: Bytes,
+    /// The new value, or `None` for a delete.
+    pub value: Option<Bytes>,
+    /// The lease to which a put attaches the key.
+    pub lease: Option<Lease>,
+}
+
+/// An etcd lease, which deletes its keys when it expires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Lease {
+    /// The ID in the source cluster.
+    pub id: i64,
+    /// The lifetime in seconds with which the lease was granted.
+    pub ttl: i64,
+}
+
+/// A compressed and encrypted segment.
+#[derive(Debug, Clone)]
+pub struct SealedSegment {
+    /// The name that fits the content.
+    pub name: SegmentName,
+    /// The content of the object.
+    pub content: Bytes,
+}
+
+/// Collects consecutive revisions.
+#[derive(Debug, Default)]
+pub struct SegmentBuilder {
+    name: Option<SegmentName>,
+    encoded: Vec<u8>,
+}
+
+impl SegmentBuilder {
+    /// The name that the segment would have now. `None` while it is empty.
+    #[must_use]
+    pub fn name(&self) -> Option<SegmentName> {
+        self.name
+    }
+
+    /// Whether the segment has reached [`MAX_SEGMENT_SIZE`].
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.encoded.len() >= MAX_SEGMENT_SIZE
+    }
+
+    /// Appends the revision that follows the last one. Its time is raised to that of the last one.
+    pub fn push(&mut self, revision: &Revision) {
+        let (number, time) = (revision.number, whole_milliseconds(revision.time));
+        let name =
+            self.name.get_or_insert(SegmentName { first: number, last: number, from: time, until: time });
+        (name.last, name.until) = (number, name.until.max(time));
+        let out = &mut self.encoded;
+        out.put_i64(number);
+        for time in [name.until, revision.not_before, revision.not_after] {
+            out.put_i64(milliseconds(time));
+        }
+        out.put_u32(revision.changes.len() as u32);
+        for change in &revision.changes {
+            put_bytes(out, &change.key);
+            let Some(value) = &change.value else {
+                out.put_u8(DELETE);
+                continue;
+            };
+            out.put_u8(if change.lease.is_some() { PUT_WITH_LEASE } else { PUT });
+            put_bytes(out, value);
+            if let Some(lease) = change.lease {
+                out.put_i64(lease.id);
+                out.put_i64(lease.ttl);
+            }
+        }
+    }
+
+    /// Compresses and encrypts the revisions, and empties the builder. `None` if it was empty.
+    pub fn seal(&mut self, identity: &Identity) -> Result<Option<SealedSegment>, AgeError> {
+        let Some(name) = self.name else { return Ok(None) };
+        let encrypted = pki_age::encrypting(std::slice::from_ref(identity.recipient()), Vec::new())?;
+        let mut compressed = zstd::Encoder::new(encrypted, COMPRESSION_LEVEL)?;
+        compressed.set_pledged_src_size(Some((MAGIC.len() + self.encoded.len()) as u64))?;
+        compressed.write_all(MAGIC)?;
+        compressed.write_all(&self.encoded)?;
+        let content = compressed.finish()?.finish()?.into_boxed_slice().into();
+        *self = Self::default();
+        Ok(Some(SealedSegment { name, content }))
+    }
+}
+
+fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.put_u32(bytes.len() as u32);
+    out.put_slice(bytes);
+}
+
+/// Decrypts and parses a segment, and checks that it has the content that `name` promises.
+/// `object` names the segment in errors.
+pub(crate) fn open(
+    name: SegmentName,
+    content: &[u8],
+    identity: &Identity,
+    object: &str,
+) -> Result<Vec<Revision>, StoreError> {
+    let damaged = |reason: String| StoreError::Damaged { object: object.to_owned(), reason };
+    let decrypted = identity.decrypting(content).map_err(|error| damaged(error.to_string()))?;
+    let mut plain = Vec::new();
+    zstd::Decoder::new(decrypted)
+        .and_then(|mut decoder| decoder.read_to_end(&mut plain))
+        .map_err(|error| damaged(AgeError::Corrupt(error.to_string()).to_string()))?;
+    if let Some(found) = format_of(&plain).filter(|it| Some(*it) > format_of(MAGIC)) {
+        return Err(StoreError::Newer { object: object.to_owned(), found });
+    }
+    let revisions =
+        parse(plain.into()).ok_or_else(|| damaged("the content is not a log segment".to_owned()))?;
+    let times = revisions.first().zip(revisions.last()).map(|(first, last)| (first.time, last.time));
+    if !revisions.iter().map(|it| it.number).eq(name.first..=name.last)
+        || times != Some((name.from, name.until))
+    {
+        return Err(damaged("the content belongs to another name".to_owned()));
+    }
+    Ok(revisions)
+}
+
+fn format_of(plain: &[u8]) -> Option<u64> {
+    str::from_utf8(plain.strip_prefix(b"PHLOG")?.get(..3)?).ok()?.parse().ok()
+}
+
+fn parse(mut input: Bytes) -> Option<Vec<Revision>> {
+    let has_bounds = input.starts_with(MAGIC);
+    (has_bounds || input.starts_with(MAGIC_WITHOUT_BOUNDS)).then(|| input.advance(MAGIC.len()))?;
+    let mut revisions = Vec::new();
+    while !input.is_empty() {
+        let number = input.try_get_i64().ok()?;
+        let mut next_time = || from_milliseconds(input.try_get_i64().ok()?);
+        let time = next_time()?;
+        let (not_before, not_after) =
+            if has_bounds { (next_time()?, next_time()?) } else { (OffsetDateTime::UNIX_EPOCH, time) };
+        let changes =
+            (0..input.try_get_u32().ok()?).map(|_| parse_change(&mut input)).collect::<Option<_>>()?;
+        revisions.push(Revision { number, time, not_before, not_after, changes });
+    }
+    Some(revisions)
+}
+
+fn parse_change(input: &mut Bytes) -> Option<Change> {
+    let key = parse_bytes(input)?;
+    let (value, lease) = match input.try_get_u8().ok()? {
+        DELETE => (None, None),
+        PUT => (Some(parse_bytes(input)?), None),
+        PUT_WITH_LEASE => (
+            Some(parse_bytes(input)?),
+            Some(Lease { id: input.try_get_i64().ok()?, ttl: input.try_get_i64().ok()? }),
+        ),
+        _ => return None,
+    };
+    Some(Change { key, value, lease })
+}
+
+fn parse_bytes(input: &mut Bytes) -> Option<Bytes> {
+    let length = input.try_get_u32().ok()? as usize;
+    (length <= input.len()).then(|| input.split_to(length))
+}

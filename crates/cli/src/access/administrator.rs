@@ -1,0 +1,162 @@
+//! Reads an admin kubeconfig and builds a client from it.
+
+use std::time::Duration;
+
+use base_names::objects::KUBECONFIG_KEY;
+use base_names::{Component, ReleaseObjects, ports};
+use crate::status::{Access, describe_kube_error};
+use k8s_openapi::api::core::v1::Secret;
+use kube::config::{AuthInfo, Config, Kubeconfig};
+use kube::{Api, Client};
+use pki_certificates::kubeconfig::embedded_certificates;
+use pki_certificates::{CertificateInfo, bundle_certificates};
+
+use crate::access::error::{AccessError, request};
+use crate::access::port_forward::PortForward;
+
+/// The text of an admin kubeconfig. It contains a private key.
+pub struct AdminKubeconfig {
+    /// The file or Secret, for messages.
+    pub origin: String,
+    /// The YAML document.
+    pub text: String,
+}
+
+/// A client of the hosted cluster with the credentials of the admin kubeconfig.
+pub struct Administrator {
+    pub(crate) client: Client,
+    pub(crate) identity: Identity,
+    /// The timeout of each request.
+    pub(crate) timeout: Duration,
+    _forward: Option<PortForward>,
+}
+
+/// The parts of an admin kubeconfig that Pilothouse writes.
+///
+/// Everything else is ignored. An `exec` entry in an edited Secret would otherwise run a program on
+/// the operator's machine.
+pub(crate) struct Identity {
+    pub(crate) cluster_name: String,
+    pub(crate) server: String,
+    /// The PEM trust bundle of the API server.
+    pub(crate) bundle: Vec<u8>,
+    /// The group in the client certificate.
+    pub(crate) group: String,
+    credentials: AuthInfo,
+}
+
+impl AdminKubeconfig {
+    /// Reads the kubeconfig Secret of a release.
+    pub async fn of_release(access: &Access) -> Result<Self, AccessError> {
+        let management = access.connect().await?;
+        let name = ReleaseObjects::of(access.release.as_str()).kubeconfig();
+        let origin = format!("Secret {}/{name}", management.namespace);
+        let secrets: Api<Secret> = Api::namespaced(management.client, &management.namespace);
+        let secret = request(&format!("read {origin}"), access.timeout, secrets.get(&name)).await?;
+        match secret.data.and_then(|mut data| String::from_utf8(data.remove(KUBECONFIG_KEY)?.0).ok()) {
+            Some(text) => Ok(Self { origin, text }),
+            None => Err(AccessError::Kubeconfig { origin, reason: "it has no key `value`" }),
+        }
+    }
+
+    pub(crate) fn identity(&self) -> Result<Identity, AccessError> {
+        let invalid = |reason| AccessError::Kubeconfig { origin: self.origin.clone(), reason };
+        // The parser's message is dropped, because it may quote the private key.
+        let parsed = Kubeconfig::from_yaml(&self.text).map_err(|_| invalid("it cannot be parsed"))?;
+        let named = parsed.clusters.into_iter().next().ok_or_else(|| invalid("it has no cluster"))?;
+        let server = named.cluster.and_then(|it| it.server).ok_or_else(|| invalid("it has no server"))?;
+        let user = parsed.auth_infos.into_iter().find_map(|named| named.auth_info).unwrap_or_default();
+        let embedded = embedded_certificates(&self.text);
+        let group = embedded
+            .clients
+            .first()
+            .and_then(|certificate| {
+                CertificateInfo::parse(certificate, None, None).ok()?.contents.organization
+            })
+            .ok_or_else(|| invalid("it has no client certificate with a group"))?;
+        let bundle = embedded.authorities.into_iter().next().ok_or_else(|| invalid("it has no CA"))?;
+        let credentials = AuthInfo {
+            client_certificate_data: user.client_certificate_data,
+            client_key_data: user.client_key_data,
+            ..AuthInfo::default()
+        };
+        Ok(Identity { cluster_name: named.name, server, bundle, group, credentials })
+    }
+}
+
+impl Administrator {
+    /// Connects to the server in the kubeconfig. `timeout` applies to each request.
+    pub fn direct(kubeconfig: &AdminKubeconfig, timeout: Duration) -> Result<Self, AccessError> {
+        Self::new(kubeconfig.identity()?, timeout, None)
+    }
+
+    /// Connects to a release through the management cluster, like `kubectl port-forward`. This also
+    /// works if the server in its kubeconfig is reachable only inside that cluster.
+    pub async fn of_release(access: &Access) -> Result<Self, AccessError> {
+        let identity = AdminKubeconfig::of_release(access).await?.identity()?;
+        Self::new(
+            identity,
+            access.timeout,
+            Some(PortForward::to(access, Component::KubeApiserver, ports::KUBE_APISERVER).await?),
+        )
+    }
+
+    /// The client. It stops working when this value is dropped.
+    #[must_use]
+    pub fn client(&self) -> Client {
+        self.client.clone()
+    }
+
+    /// The URL of the API in the kubeconfigs that are issued.
+    #[must_use]
+    pub fn server(&self) -> &str {
+        &self.identity.server
+    }
+
+    /// Changes [`Self::server`]. The client keeps its connection.
+    pub fn set_server(&mut self, url: String) {
+        self.identity.server = url;
+    }
+
+    fn new(identity: Identity, timeout: Duration, forward: Option<PortForward>) -> Result<Self, AccessError> {
+        // Every API server certificate includes 127.0.0.1.
+        let server =
+            forward.as_ref().map_or_else(|| identity.server.clone(), |it| format!("https://{}", it.address));
+        let failed =
+            |cause: String| AccessError::Request { action: format!("create a client for {server}"), cause };
+        let mut configuration =
+            Config::new(server.parse::<http::Uri>().map_err(|it| failed(it.to_string()))?);
+        configuration.root_cert =
+            Some(bundle_certificates(&identity.bundle).map_err(|it| failed(it.to_string()))?);
+        configuration.auth_info = identity.credentials.clone();
+        let client = Client::try_from(configuration).map_err(|error| failed(describe_kube_error(&error)))?;
+        Ok(Self { client: net::tls::limit_responses(client), identity, timeout, _forward: forward })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pki_certificates::kubeconfig::render_embedded;
+    use rcgen::{CertificateParams, DnType, KeyPair};
+
+    use super::*;
+
+    #[test]
+    fn only_the_embedded_certificate_and_key_are_used_as_credentials() {
+        let (key, mut parameters) = (KeyPair::generate().unwrap(), CertificateParams::default());
+        parameters.distinguished_name.push(DnType::OrganizationName, "admins:2");
+        let (pem, key) = (parameters.self_signed(&key).unwrap().pem(), key.serialize_pem());
+        let text =
+            render_embedded("demo", "https://a", "user", pem.as_bytes(), pem.as_bytes(), key.as_bytes());
+        let key_line = text.lines().find(|line| line.contains("client-key-data")).unwrap();
+        let indent = &key_line[..key_line.find("client").unwrap()];
+        let edited = text.replace(key_line, &format!("{key_line}\n{indent}exec: {{command: program}}"));
+        assert!(
+            Kubeconfig::from_yaml(&edited).unwrap().auth_infos[0].auth_info.as_ref().unwrap().exec.is_some()
+        );
+
+        let identity = AdminKubeconfig { origin: String::new(), text: edited }.identity().unwrap();
+        assert_eq!((identity.group.as_str(), identity.server.as_str()), ("admins:2", "https://a"));
+        assert!(identity.credentials.exec.is_none() && identity.credentials.client_key_data.is_some());
+    }
+}

@@ -1,0 +1,78 @@
+//! Issues an emergency kubeconfig, which depends on no object in the hosted cluster (ADR 48).
+//!
+//! The private key is generated here, and the certificate authority signs the certificate.
+
+use base_names::{Component, ReleaseObjects, ports};
+use crate::status::Access;
+use k8s_openapi::api::authentication::v1::TokenRequest;
+use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
+use kube::Api;
+use kube::api::PostParams;
+use pki_certificates::identities::EMERGENCY_USER;
+use pki_certificates::kubeconfig::render_embedded;
+use pki_certificates::{Authority, AuthorityClient, Profile};
+use serde_json::json;
+use time::OffsetDateTime;
+
+use crate::access::AdminKubeconfig;
+use crate::access::error::{AccessError, request};
+use crate::access::port_forward::PortForward;
+
+/// The shortest lifetime that Kubernetes accepts for a token.
+const TOKEN_SECONDS: u32 = 600;
+
+impl AdminKubeconfig {
+    /// Returns an emergency kubeconfig for the same server, and the time at which it expires.
+    pub async fn emergency(
+        &self,
+        authority: &AuthorityClient,
+    ) -> Result<(String, OffsetDateTime), AccessError> {
+        let to = self.identity()?;
+        let issued = authority.issue(Profile::EmergencyAdministrator).await?;
+        let (certificate, key) = (issued.certificate_pem.as_bytes(), issued.key_pem.as_bytes());
+        let text =
+            render_embedded(&to.cluster_name, &to.server, EMERGENCY_USER, &to.bundle, certificate, key);
+        Ok((text, issued.not_after))
+    }
+
+    /// Like [`Self::emergency`], through a forwarded port to the certificate authority of a release.
+    /// Authenticates with a token of that Pod, which no other server accepts.
+    pub async fn emergency_of_release(access: &Access) -> Result<(String, OffsetDateTime), AccessError> {
+        let stored = Self::of_release(access).await?;
+        let component = Component::CertificateAuthority;
+        let forward = PortForward::to(access, component, ports::CERTIFICATE_AUTHORITY).await?;
+        let management = access.connect().await?;
+        let (objects, namespace) = (ReleaseObjects::of(access.release.as_str()), &management.namespace);
+
+        let config_maps: Api<ConfigMap> = Api::namespaced(management.client.clone(), namespace);
+        let action = format!("read ConfigMap {namespace}/{}", objects.trust());
+        let trust = request(&action, access.timeout, config_maps.get(&objects.trust())).await?;
+        let bundle_name = Authority::Internal.bundle();
+        let Some(bundle) = trust.data.and_then(|mut data| data.remove(bundle_name)) else {
+            return Err(AccessError::Request { action, cause: format!("it has no key {bundle_name}") });
+        };
+
+        let accounts: Api<ServiceAccount> = Api::namespaced(management.client.clone(), namespace);
+        let (account, parameters) = (objects.component(component), PostParams::default());
+        let body = json!({ "spec": {
+            "audiences": [objects.audience(namespace)],
+            "expirationSeconds": TOKEN_SECONDS,
+            "boundObjectRef": { "apiVersion": "v1", "kind": "Pod", "name": forward.pod },
+        }});
+        let action = format!("create a token for ServiceAccount {namespace}/{account}");
+        let creation = accounts.create_subresource("token", &account, &parameters, &body);
+        let created: TokenRequest = request(&action, access.timeout, creation).await?;
+        let token = created.status.map(|status| status.token).unwrap_or_default();
+
+        let directory = tempfile::tempdir().map_err(|error| AccessError::Request {
+            action: "create a temporary directory".to_owned(),
+            cause: error.to_string(),
+        })?;
+        let (token_file, bundle_file) = (directory.path().join("token"), directory.path().join(bundle_name));
+        base_fs::write_private(&token_file, token.as_bytes())?;
+        base_fs::write_private(&bundle_file, bundle.as_bytes())?;
+        // The certificate authority's certificate includes 127.0.0.1.
+        let url = format!("https://{}", forward.address);
+        stored.emergency(&AuthorityClient::new(&url, token_file, bundle_file)).await
+    }
+}

@@ -1,0 +1,117 @@
+//! Issues a short-lived admin kubeconfig through a `CertificateSigningRequest`.
+//!
+//! The private key is generated here, no CA key leaves the control plane, and the request appears
+//! in the hosted cluster's audit log.
+
+use std::time::Duration;
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::certificates::v1::{CertificateSigningRequest, CertificateSigningRequestSpec};
+use kube::api::{ObjectMeta, Patch, PatchParams, PostParams};
+use kube::{Api, ResourceExt as _};
+use pki_certificates::identities::ADMINISTRATOR_USER;
+use pki_certificates::kubeconfig::render_embedded;
+use pki_certificates::{BACKDATED, CertificateInfo};
+use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
+use serde_json::json;
+use time::OffsetDateTime;
+use tokio::time::{Instant, sleep};
+
+use crate::access::Administrator;
+use crate::access::error::{AccessError, request};
+
+/// The shortest lifetime that Kubernetes accepts in `spec.expirationSeconds`.
+pub const MIN_TTL: Duration = Duration::from_secs(10 * 60);
+/// Signing takes milliseconds, but a controller manager may have to win its election first.
+const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
+/// The shortest timeout of the first request. A sleeping control plane holds it for up to 9 s.
+const WAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Administrator {
+    /// Returns a kubeconfig with a new key, and the time at which it expires.
+    ///
+    /// It has the group of the admin kubeconfig, so one revocation covers both. `ttl` must be at
+    /// least [`MIN_TTL`]. From 8 hours on, Kubernetes ends the validity 5 minutes early.
+    pub async fn short_lived_kubeconfig(
+        &self,
+        ttl: Duration,
+    ) -> Result<(String, OffsetDateTime), AccessError> {
+        let key = KeyPair::generate()?;
+        let requests: Api<CertificateSigningRequest> = Api::all(self.client());
+        let (unsigned, parameters) =
+            (signing_request(&key, &self.identity.group, ttl)?, PostParams::default());
+        let action = "create a CertificateSigningRequest in the hosted cluster";
+        let limit = self.timeout.max(WAKE_TIMEOUT);
+        let name = request(action, limit, requests.create(&parameters, &unsigned)).await?.name_any();
+        let condition = json!({ "type": "Approved", "status": "True", "reason": "PilothouseKubeconfig" });
+        let approval = Patch::Merge(json!({ "status": { "conditions": [condition] } }));
+        let (action, parameters) =
+            (format!("approve CertificateSigningRequest {name}"), PatchParams::default());
+        request(&action, self.timeout, requests.patch_approval(&name, &parameters, &approval)).await?;
+
+        let certificate = self.until_signed(&requests, &name).await?;
+        let info = CertificateInfo::parse(&certificate, None, None)
+            .map_err(|error| AccessError::NotSigned { name, reason: error.to_string() })?;
+        let validity = Duration::try_from(info.not_after - info.not_before).unwrap_or_default();
+        if validity + BACKDATED < ttl {
+            return Err(AccessError::Shortened(validity));
+        }
+        let (to, key) = (&self.identity, key.serialize_pem());
+        let text = render_embedded(
+            &to.cluster_name,
+            &to.server,
+            ADMINISTRATOR_USER,
+            &to.bundle,
+            &certificate,
+            key.as_bytes(),
+        );
+        Ok((text, info.not_after))
+    }
+
+    async fn until_signed(
+        &self,
+        requests: &Api<CertificateSigningRequest>,
+        name: &str,
+    ) -> Result<Vec<u8>, AccessError> {
+        let (action, deadline) =
+            (format!("read CertificateSigningRequest {name}"), Instant::now() + SIGNING_TIMEOUT);
+        let not_signed = |reason| AccessError::NotSigned { name: name.to_owned(), reason };
+        while Instant::now() < deadline {
+            let status = request(&action, self.timeout, requests.get(name)).await?.status.unwrap_or_default();
+            if let Some(certificate) = status.certificate {
+                return Ok(certificate.0);
+            }
+            if let Some(failed) = status.conditions.into_iter().flatten().find(|it| it.type_ == "Failed") {
+                return Err(not_signed(failed.message.unwrap_or_default()));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Err(not_signed(format!("no certificate within {SIGNING_TIMEOUT:?}")))
+    }
+}
+
+fn signing_request(
+    key: &KeyPair,
+    group: &str,
+    ttl: Duration,
+) -> Result<CertificateSigningRequest, rcgen::Error> {
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name = DistinguishedName::new();
+    parameters.distinguished_name.push(DnType::OrganizationName, group);
+    parameters.distinguished_name.push(DnType::CommonName, ADMINISTRATOR_USER);
+    Ok(CertificateSigningRequest {
+        metadata: ObjectMeta {
+            generate_name: Some("pilothouse-kubeconfig-".to_owned()),
+            ..ObjectMeta::default()
+        },
+        spec: CertificateSigningRequestSpec {
+            request: ByteString(parameters.serialize_request(key)?.pem()?.into_bytes()),
+            signer_name: "kubernetes.io/kube-apiserver-client".to_owned(),
+            expiration_seconds: Some(i32::try_from(ttl.as_secs()).unwrap_or(i32::MAX)),
+            usages: Some(vec!["digital signature".to_owned(), "client auth".to_owned()]),
+            ..CertificateSigningRequestSpec::default()
+        },
+        status: None,
+    })
+}

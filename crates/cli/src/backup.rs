@@ -1,0 +1,137 @@
+//! `pilothouse backup` and `fence`. They ask a running etcd-backup, or read a store directly.
+
+mod fence;
+mod in_pod;
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+pub use backup::service::control::{Request, Response, send as ask_local};
+use backup::store::{Listing, PlanError, Store, StoreConfig, StoreError, Timeline};
+pub use fence::{fence, unfence};
+pub use in_pod::ask_hosted;
+use pki_age::{AgeError, Identity, KeyBundle};
+
+/// An identity file with many post-quantum keys and their comments is still far smaller.
+const MAX_IDENTITY_SIZE: u64 = 256 * 1024;
+
+/// A command could not be carried out.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// The store is unavailable.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The store does not hold the selected cluster.
+    #[error(transparent)]
+    Plan(#[from] PlanError),
+    /// The identity file cannot be read.
+    #[error(transparent)]
+    File(#[from] base_fs::FileError),
+    /// The identity file holds no identity.
+    #[error(transparent)]
+    Identity(#[from] AgeError),
+    /// The management cluster's kubeconfig cannot be used.
+    #[error(transparent)]
+    Management(#[from] crate::status::HostedError),
+    /// A request to the management cluster failed.
+    #[error("cannot {action}: {cause}")]
+    Request {
+        /// The verb and the object.
+        action: String,
+        /// The API server's message, or the connection error.
+        cause: String,
+    },
+    /// The release has no etcd-backup.
+    #[error(
+        "release {0} has no running etcd-backup; set the value backup.url (not possible with etcd.external), or read a store with --store-url"
+    )]
+    NoPod(String),
+    /// The release has not finished its first start.
+    #[error(
+        "ConfigMap {0} does not exist; check --release and --namespace, and wait a minute after an install"
+    )]
+    NoRecord(String),
+    /// etcd-backup reported a failure.
+    #[error("cannot store the last revision: {0}")]
+    Flush(String),
+    /// A kubelet has not confirmed the deletion of a Pod.
+    #[error("Pod {pod} may still run on node {node}; repair the node, or power it off and delete the Node")]
+    StillRunning {
+        /// The name of the Pod.
+        pod: String,
+        /// The name of its node.
+        node: String,
+    },
+    /// The annotation disappeared while `fence` ran.
+    #[error("another command has removed the fence")]
+    Unfenced,
+    /// `fence` failed after it had changed the release.
+    #[error("the fence is incomplete and the API may be down (run `fence` again, or `unfence` to abort)")]
+    UnfinishedFence(#[source] Box<Self>),
+}
+
+/// Describes all timelines in a store.
+pub async fn list(store: &StoreConfig, json: bool) -> Result<Response, BackupError> {
+    let catalog = Store::open(store)?.catalog().await?;
+    Ok(Response { success: true, text: Listing::from(&catalog).render(json) })
+}
+
+/// Reads every object of the selected cluster with the operator's identity. Changes nothing.
+pub async fn verify(
+    store: &StoreConfig,
+    identity_file: &Path,
+    cluster: Option<&str>,
+) -> Result<Response, BackupError> {
+    let text = base_fs::read_mounted_secret(identity_file, MAX_IDENTITY_SIZE)?;
+    let identity: Identity = String::from_utf8_lossy(&text).parse()?;
+    let store = Store::open(store)?;
+    let catalog = store.catalog().await?;
+    let mut response = Response { success: true, text: String::new() };
+    for timeline in catalog.select(cluster)? {
+        if let Some(data_identity) = open_bundles(&store, timeline, &identity, &mut response).await? {
+            let verification = store.verify(timeline, &data_identity).await?;
+            response.success &= verification.is_intact();
+            response.text += &verification.to_string();
+        }
+    }
+    Ok(response)
+}
+
+/// Opens the key bundles that a restore can need, and reports those that fail. Returns the data
+/// identity.
+async fn open_bundles(
+    store: &Store,
+    timeline: &Timeline,
+    identity: &Identity,
+    response: &mut Response,
+) -> Result<Option<Identity>, StoreError> {
+    let mut fail = |problem: std::fmt::Arguments<'_>| {
+        response.success = false;
+        // Writing to a String cannot fail.
+        let _ = writeln!(response.text, "{}: {problem}", timeline.id);
+    };
+    let earliest = timeline.bases.first().map_or(i64::MAX, |base| base.manifest.point.revision);
+    let oldest = timeline.bundle_at(earliest);
+    if timeline.bundles.is_empty() {
+        fail(format_args!("all key bundles are missing, so nothing can be restored"));
+    } else if oldest.is_none() {
+        fail(format_args!("the key bundle for the earliest state is missing"));
+    }
+    let mut data_identity = None;
+    for name in timeline.bundles.iter().filter(|name| Some(*name) >= oldest) {
+        let encrypted = match store.read_bundle(&timeline.id, name).await {
+            Err(error @ StoreError::Damaged { .. }) => {
+                fail(format_args!("{error}"));
+                continue;
+            }
+            read => read?,
+        };
+        // The outer file authenticates the CA keys inside it, so they stay encrypted.
+        let bundle = KeyBundle::open(&encrypted, identity);
+        match bundle.and_then(|bundle| bundle.data_identity.parse()) {
+            Ok(opened) => data_identity = Some(opened),
+            Err(error) => fail(format_args!("cannot open {}: {error}", name.path())),
+        }
+    }
+    Ok(data_identity)
+}

@@ -1,0 +1,76 @@
+//! Runs a command in the etcd-backup Pod of a release, like `kubectl exec`.
+
+use base_names::{Component, ReleaseObjects, labels};
+use crate::status::{Access, describe_kube_error};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{AttachParams, ListParams};
+use kube::{Api, ResourceExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+
+use crate::backup::{BackupError, Request, Response};
+
+/// Sends `request` to the etcd-backup of a release. Needs `list pods` and `create pods/exec`.
+pub async fn ask_hosted(access: &Access, request: Request) -> Result<Response, BackupError> {
+    let management = access.connect().await?;
+    let pods: Api<Pod> = Api::namespaced(management.client, &management.namespace);
+    let component = Component::EtcdBackup;
+    let selector = labels::selector(&ReleaseObjects::of(access.release.as_str()), &[component]);
+    let action = format!("list pods in namespace {}", management.namespace);
+    let listed = within(access, &action, pods.list(&ListParams::default().labels(&selector))).await?;
+    // During a rollout, the newest Pod has the current settings.
+    let pod = listed.items.iter().filter(|pod| is_running(pod)).max_by_key(|pod| pod.creation_timestamp());
+    let name = pod.ok_or_else(|| BackupError::NoPod(access.release.to_string()))?.name_any();
+
+    let arguments: &[&str] = match request {
+        Request::List { json: false } => &["list"],
+        Request::List { json: true } => &["list", "--output=json"],
+        Request::Verify => &["verify"],
+        Request::Create => &["create"],
+        Request::Flush => &["flush"],
+    };
+    let program = format!("/{}", component.supervisor());
+    let command = [&[program.as_str()], arguments].concat();
+    let (action, attach) =
+        (format!("run a command in Pod {name}"), AttachParams::default().container(component.name()));
+    let mut process = within(access, &action, pods.exec(&name, command, &attach)).await?;
+    let (status, stdout, stderr) = (process.take_status(), process.stdout(), process.stderr());
+    let (stdout, stderr) = tokio::join!(read_all(stdout), read_all(stderr));
+    let status = match status {
+        Some(status) => status.await,
+        None => None,
+    };
+    let Some(status) = status else {
+        return Err(BackupError::Request { action, cause: "the connection was closed".to_owned() });
+    };
+    let mut text = stdout + &stderr;
+    if text.is_empty() {
+        text = status.message.unwrap_or_default() + "\n";
+    }
+    Ok(Response { success: status.status.as_deref() == Some("Success"), text })
+}
+
+fn is_running(pod: &Pod) -> bool {
+    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+    pod.metadata.deletion_timestamp.is_none() && phase == Some("Running")
+}
+
+async fn read_all(stream: Option<impl AsyncRead + Unpin>) -> String {
+    let mut bytes = Vec::new();
+    if let Some(mut stream) = stream {
+        let _reported_by_the_missing_status = stream.read_to_end(&mut bytes).await;
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+pub(crate) async fn within<T>(
+    access: &Access,
+    action: &str,
+    response: impl Future<Output = kube::Result<T>>,
+) -> Result<T, BackupError> {
+    let cause = match tokio::time::timeout(access.timeout, response).await {
+        Ok(Ok(value)) => return Ok(value),
+        Ok(Err(error)) => describe_kube_error(&error),
+        Err(_elapsed) => format!("no response within {:?}", access.timeout),
+    };
+    Err(BackupError::Request { action: action.to_owned(), cause })
+}

@@ -1,0 +1,80 @@
+//! `pilothouse env`: shell commands that point kubectl at a control plane.
+
+use std::time::Duration;
+
+use base_fs::{create_private_directory, write_private};
+use base_names::{Component, ReleaseObjects};
+use base_telemetry::print_stderr;
+use crate::local::{read_manifest, shell_exports, shell_quote, state_root};
+use crate::status::KubeconfigSource;
+use pki_certificates::sha256_hex;
+use tokio::net::TcpStream;
+
+use crate::commands::error::CommandError;
+use crate::commands::target::{Target, management_kubectl};
+
+/// Each release has a fixed one of the 4096 ports from here, so a running port forward stays usable.
+const FIRST_PORT: u16 = 12_000;
+
+impl Target {
+    /// Returns the commands. For a release, first writes a kubeconfig that expires after `ttl`, and
+    /// prints instructions on stderr.
+    pub async fn env(&self, ttl: Duration) -> Result<String, CommandError> {
+        let access = match self {
+            Self::Local(paths, name) => {
+                return Ok(shell_exports(&read_manifest(paths, name)?, paths).join("\n"));
+            }
+            Self::Hosted(access) => access,
+        };
+        // No local control plane can have this name.
+        let directory = state_root().ok_or(CommandError::NoHome)?.join("_releases");
+        let management = access.connect().await?;
+        let kubectl = management_kubectl(&management);
+        // Releases of the same name in other namespaces or clusters must not share a file.
+        let id = sha256_hex(format!("{kubectl} {} {}", management.server, access.release).as_bytes());
+        let path = directory.join(format!("{}-{}", access.release, &id[..16]));
+
+        let mut administrator = self.administrator().await?;
+        let port = FIRST_PORT + u16::from_str_radix(&id[..3], 16).unwrap_or_default();
+        let probe = tokio::time::timeout(access.timeout, connect(administrator.server())).await;
+        let is_reachable = matches!(probe, Ok(Some(_)));
+        if !is_reachable {
+            administrator.set_server(format!("https://127.0.0.1:{port}"));
+        }
+        // The Secret is not copied, because an edited one could make kubectl run a program.
+        let (kubeconfig, _expires) = administrator.short_lived_kubeconfig(ttl).await?;
+        create_private_directory(&directory)?;
+        write_private(
+            &KubeconfigSource::path_for(path.as_os_str()),
+            serde_json::json!(management.source).to_string().as_bytes(),
+        )?;
+        write_private(&path, kubeconfig.as_bytes())?;
+
+        print_stderr(&format!(
+            "kubectl and helm will use the hosted cluster {}. When the kubeconfig expires, run this command again.\n\
+             To return to the management cluster, run: export KUBECONFIG={}",
+            access.release,
+            shell_quote(management.source.files.as_ref())
+        ));
+        if !is_reachable {
+            let name = ReleaseObjects::of(access.release.as_str()).component(Component::KubeApiserver);
+            print_stderr(&format!(
+                "This machine cannot reach the API's address. Keep this command running in another terminal:\n  \
+                 {kubectl} port-forward deployment/{name} {port}:https"
+            ));
+        }
+        if !std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
+            .any(|it| it.join("kubectl").is_file())
+        {
+            print_stderr(
+                "kubectl is not installed. To get it, run: export PATH=\"$PATH:$(pilothouse download)\"",
+            );
+        }
+        Ok(format!("export KUBECONFIG={}", shell_quote(&path)))
+    }
+}
+
+async fn connect(server: &str) -> Option<TcpStream> {
+    let url: http::Uri = server.parse().ok()?;
+    TcpStream::connect(format!("{}:{}", url.host()?, url.port_u16().unwrap_or(443))).await.ok()
+}

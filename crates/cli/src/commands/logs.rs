@@ -1,0 +1,106 @@
+//! `pilothouse logs`.
+
+use std::io::{ErrorKind, Write as _};
+use std::pin::pin;
+
+use base_names::labels;
+use base_telemetry::{error_chain, print_stderr};
+use crate::access::request;
+use crate::local::{LogError, LogRequest, Plan};
+use crate::status::HostedControlPlane;
+use futures_util::{AsyncBufReadExt as _, AsyncReadExt as _, StreamExt as _, stream};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use kube::api::LogParams;
+
+use crate::commands::error::CommandError;
+use crate::commands::target::Target;
+
+/// A longer line is split.
+const MAX_LINE_BYTES: u64 = 1 << 20;
+
+impl Target {
+    /// Prints logs on stdout. With several instances, each line has a prefix.
+    pub async fn logs(&self, wanted: &LogRequest) -> Result<(), CommandError> {
+        let access = match self {
+            Self::Hosted(access) => access,
+            Self::Local(paths, name) => {
+                return Ok(crate::local::print_logs(
+                    &Plan::load(paths, name)?,
+                    paths,
+                    wanted,
+                    &mut std::io::stdout(),
+                )
+                .await?);
+            }
+        };
+        let hosted = HostedControlPlane::open(access).await?;
+        let (pods, api) =
+            (select(hosted.pods().await?, self.name(), &wanted.target)?, hosted.objects::<Pod>());
+        let print = async |pod: &Pod| -> Result<(), CommandError> {
+            let (name, tail_lines) = (pod.name_any(), wanted.tail.and_then(|it| it.try_into().ok()));
+            let options = LogParams {
+                container: container(pod),
+                follow: wanted.follow,
+                tail_lines,
+                ..LogParams::default()
+            };
+            let action = format!("read the log of Pod {name}");
+            let mut log = pin!(request(&action, access.timeout, api.log_stream(&name, &options)).await?);
+            let prefix = if pods.len() > 1 { format!("[{name}] ") } else { String::new() };
+            loop {
+                let mut line = prefix.clone().into_bytes();
+                let read = log.as_mut().take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await;
+                if read.map_err(|source| LogError::Unreadable {
+                    path: format!("pods/{name}/log").into(),
+                    source,
+                })? == 0
+                {
+                    return Ok(());
+                }
+                line.extend((!line.ends_with(b"\n")).then_some(b'\n'));
+                std::io::stdout().write_all(&line).map_err(LogError::Output)?;
+            }
+        };
+        let mut results = stream::iter(&pods)
+            .map(|pod| Box::pin(print(pod)))
+            .buffer_unordered(if wanted.follow { pods.len() } else { 1 });
+        let mut missing = 0;
+        while let Some(result) = results.next().await {
+            match result {
+                Ok(()) => {}
+                Err(CommandError::Log(LogError::Output(error))) if error.kind() == ErrorKind::BrokenPipe => {
+                    break;
+                }
+                // A Pod on a lost node must not hide the other logs.
+                Err(error) => {
+                    print_stderr(&format!("pilothouse: {}", error_chain(&error)));
+                    missing += 1;
+                }
+            }
+        }
+        if missing == 0 { Ok(()) } else { Err(CommandError::MissingLogs(missing)) }
+    }
+}
+
+/// Selects the Pods of a component, or one Pod by its name with or without the release's prefix.
+fn select(mut pods: Vec<Pod>, release: &str, target: &str) -> Result<Vec<Pod>, LogError> {
+    let component = |pod: &Pod| pod.labels().get(labels::COMPONENT).cloned().unwrap_or_default();
+    let mut known: Vec<String> = pods.iter().map(component).collect();
+    known.sort();
+    known.dedup();
+    pods.retain(|pod| {
+        component(pod) == target
+            || pod.name_any() == target
+            || pod.name_any() == format!("{release}-{target}")
+    });
+    if pods.is_empty() { Err(LogError::Unknown { target: target.to_owned(), known }) } else { Ok(pods) }
+}
+
+/// Returns the supervisor's container, or the init container that delays its start.
+fn container(pod: &Pod) -> Option<String> {
+    let pending = pod.status.iter().filter(|it| it.phase.as_deref() == Some("Pending"));
+    let init = pending.flat_map(|it| it.init_container_statuses.iter().flatten()).find(|it| !it.ready);
+    init.map(|it| it.name.clone())
+        .or_else(|| Some(verdict::main_container(pod.spec.as_ref()?)?.name.clone()))
+}

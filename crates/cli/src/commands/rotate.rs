@@ -1,0 +1,68 @@
+//! `pilothouse rotate`. Helm owns the sequence numbers of a release, so a release is not changed.
+
+use base_names::Component;
+use base_telemetry::print_stderr;
+use crate::local::RotateError;
+use crate::status::{Access, HostedControlPlane};
+use pki_certificates::{PublishedGenerations, RotationTarget};
+
+use crate::commands::error::CommandError;
+use crate::commands::target::Target;
+
+impl Target {
+    /// Starts a rotation of `keys`, or without them revokes the admin kubeconfigs, and returns a
+    /// message. For a release, returns the Helm value instead, and explains it on stderr.
+    pub async fn rotate(&self, keys: Option<RotationTarget>) -> Result<String, CommandError> {
+        match (self, keys) {
+            (Self::Hosted(access), _) => self.helm_value(access, keys).await,
+            (Self::Local(paths, name), Some(keys)) => {
+                let (key, number) = (keys.singular(), crate::local::rotate(paths, name, keys).await?);
+                Ok(format!(
+                    "Started the rotation to {key} {number}. Follow it with `{}`.",
+                    self.command("status")
+                ))
+            }
+            (Self::Local(paths, name), None) => Ok(format!(
+                "Revoked all earlier admin kubeconfigs, and wrote a new one (sequence number {}) to {}.",
+                crate::local::revoke_admin_kubeconfigs(paths, name).await?,
+                paths.kubeconfig().display()
+            )),
+        }
+    }
+
+    async fn helm_value(
+        &self,
+        access: &Access,
+        keys: Option<RotationTarget>,
+    ) -> Result<String, CommandError> {
+        let mut hosted = HostedControlPlane::open(access).await?;
+        let status = hosted.status().await?;
+        // After a rollback or a restore, the number in the values is not the one in use.
+        let mut current = None;
+        for authority in status.of(Component::CertificateAuthority) {
+            let rotation =
+                authority.rotations.iter().find(|it| keys.is_some_and(|keys| it.key_set == keys.name()));
+            if let Some(it) = rotation.filter(|it| it.in_progress).cloned() {
+                return Err(RotateError::InProgress { stage: it.stage, waiting_for: it.waiting_for }.into());
+            }
+            let admin = authority.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG).copied();
+            current = current.max(if keys.is_some() { rotation.map(|it| it.key) } else { admin });
+        }
+        let current =
+            current.ok_or_else(|| CommandError::NoSequenceNumber { status: self.command("status") })?;
+        let key = match keys {
+            Some(RotationTarget::ServiceAccount) => "serviceAccountKey",
+            Some(RotationTarget::Encryption) => "encryptionKey",
+            Some(RotationTarget::CertificateAuthorities) => "certificateAuthorities",
+            None => "adminKubeconfig",
+        };
+        // A command with --set would be undone by the next upgrade from the values file.
+        print_stderr(&format!(
+            "Nothing has changed yet, because Helm owns this setting. Set the value below in your\n\
+             values file. Apply that file with `helm upgrade` or your GitOps tool.\n\
+             Afterward, run `{}`.",
+            self.command("wait")
+        ));
+        Ok(format!("certificateAuthority:\n  rotation:\n    {key}: {}", current.saturating_add(1)))
+    }
+}

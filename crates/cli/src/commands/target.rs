@@ -1,0 +1,158 @@
+//! A local or hosted control plane behind one interface.
+
+use std::path::Path;
+use std::time::Duration;
+
+use base_names::Component;
+use crate::access::{AdminKubeconfig, Administrator};
+use crate::backup::{Request, Response};
+use crate::diagnose::{Archive, DiagnoseError};
+use crate::local::{ClusterName, Plan, StatePaths, read_manifest, shell_quote};
+use crate::status::{Access, HostedControlPlane};
+use verdict::ControlPlaneStatus;
+use time::OffsetDateTime;
+
+use crate::commands::error::CommandError;
+
+/// The timeout of each request to a local API server.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The control plane on which a command works.
+#[derive(Debug, Clone)]
+pub enum Target {
+    /// A control plane of `pilothouse up`.
+    Local(StatePaths, ClusterName),
+    /// A release in a management cluster.
+    Hosted(Access),
+}
+
+/// Reads the status of a control plane repeatedly, through one client.
+pub enum Observer<'a> {
+    /// Asks the supervisors directly.
+    Local(&'a StatePaths, &'a ClusterName),
+    /// Asks through the management cluster.
+    Hosted(Box<HostedControlPlane>),
+}
+
+impl Observer<'_> {
+    /// Returns the current status.
+    pub async fn status(&mut self) -> Result<ControlPlaneStatus, CommandError> {
+        match self {
+            Self::Hosted(hosted) => Ok(hosted.status().await?),
+            Self::Local(paths, name) => {
+                Ok(crate::local::control_plane_status(&Plan::load(paths, name)?, paths).await?)
+            }
+        }
+    }
+
+    /// The time between rounds. Each round costs a management cluster one connection per Pod.
+    #[must_use]
+    pub fn interval(&self) -> Duration {
+        Duration::from_secs(if matches!(self, Self::Hosted(_)) { 2 } else { 1 })
+    }
+}
+
+impl Target {
+    /// The name of the control plane or release.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Local(_, name) => name.as_str(),
+            Self::Hosted(access) => access.release.as_str(),
+        }
+    }
+
+    /// Formats `pilothouse ACTION` for a message, with the flags that select this control plane.
+    #[must_use]
+    pub fn command(&self, action: &str) -> String {
+        match self {
+            Self::Local(paths, _) => paths.command(action),
+            Self::Hosted(access) => format!(
+                "pilothouse {action} --release {}{}{}{}",
+                access.release,
+                flag("--namespace", access.namespace.as_ref().map(ToString::to_string)),
+                flag("--kubeconfig", access.kubeconfig.as_ref()),
+                flag("--context", access.context.as_ref()),
+            ),
+        }
+    }
+
+    /// Prepares to read the status. Sends no request.
+    pub async fn observer(&self) -> Result<Observer<'_>, CommandError> {
+        Ok(match self {
+            Self::Local(paths, name) => Observer::Local(paths, name),
+            Self::Hosted(access) => Observer::Hosted(Box::new(HostedControlPlane::open(access).await?)),
+        })
+    }
+
+    /// Reads the stored admin kubeconfig. The origin of a local one is its path.
+    pub async fn kubeconfig(&self) -> Result<AdminKubeconfig, CommandError> {
+        match self {
+            Self::Hosted(access) => Ok(AdminKubeconfig::of_release(access).await?),
+            Self::Local(paths, name) => {
+                read_manifest(paths, name)?;
+                let path = paths.kubeconfig().display().to_string();
+                match std::fs::read_to_string(paths.kubeconfig()) {
+                    Ok(text) => Ok(AdminKubeconfig { origin: path, text }),
+                    Err(source) => Err(CommandError::NoKubeconfig { path, up: paths.command("up"), source }),
+                }
+            }
+        }
+    }
+
+    /// Issues an emergency kubeconfig, and returns it with the time at which it expires.
+    pub async fn emergency_kubeconfig(&self) -> Result<(String, OffsetDateTime), CommandError> {
+        Ok(match self {
+            Self::Hosted(access) => AdminKubeconfig::emergency_of_release(access).await?,
+            Self::Local(paths, name) => {
+                let authority = crate::local::authority_client(&Plan::load(paths, name)?, paths);
+                self.kubeconfig().await?.emergency(&authority).await?
+            }
+        })
+    }
+
+    /// Connects to the control plane's API with the admin kubeconfig.
+    pub async fn administrator(&self) -> Result<Administrator, CommandError> {
+        Ok(match self {
+            Self::Hosted(access) => Administrator::of_release(access).await?,
+            Self::Local(..) => Administrator::direct(&self.kubeconfig().await?, LOCAL_TIMEOUT)?,
+        })
+    }
+
+    /// Collects the archive of `pilothouse diagnose`.
+    pub async fn diagnose(&self) -> Result<Archive, DiagnoseError> {
+        match self {
+            Self::Hosted(access) => crate::diagnose::collect_hosted(access).await,
+            Self::Local(paths, name) => crate::diagnose::collect_local(paths, name).await,
+        }
+    }
+
+    /// Sends a request to the running etcd-backup.
+    pub async fn ask_backup(&self, request: Request) -> Result<Response, CommandError> {
+        match self {
+            Self::Hosted(access) => Ok(crate::backup::ask_hosted(access, request).await?),
+            Self::Local(paths, name) => {
+                read_manifest(paths, name)?
+                    .settings
+                    .config()
+                    .backup
+                    .url
+                    .as_ref()
+                    .ok_or(CommandError::NoBackup)?;
+                Ok(crate::backup::ask_local(&paths.runtime(&Component::EtcdBackup.instance(0)), request).await?)
+            }
+        }
+    }
+}
+
+/// Formats an optional flag for a shell, with a leading space.
+fn flag(name: &str, value: Option<impl AsRef<Path>>) -> String {
+    value.map_or_else(String::new, |value| format!(" {name} {}", shell_quote(value.as_ref())))
+}
+
+/// Starts a command line that reaches the release's namespace from any shell.
+pub(crate) fn management_kubectl(to: &crate::status::Connection) -> String {
+    let (files, context) =
+        (shell_quote(to.source.files.as_ref()), flag("--context", to.source.context.as_ref()));
+    format!("KUBECONFIG={files} kubectl{context}{}", flag("--namespace", Some(&to.namespace)))
+}

@@ -1,0 +1,128 @@
+//! `pilothouse wait`: polls a control plane until a change is complete.
+
+use std::time::Duration;
+
+use base_telemetry::{error_chain, print_stderr};
+use crate::status::HostedError;
+use verdict::{ControlPlaneStatus, Finding, Verdict, problem_list};
+use net::health::OnWait;
+use pki_certificates::kubeconfig::admin_number;
+use time::OffsetDateTime;
+use tokio::time::{Instant, sleep};
+
+use crate::commands::error::CommandError;
+use crate::commands::target::Target;
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a problem must last to fail the wait. A process needs a moment to notice a rollback.
+const FAIL_AFTER: Duration = Duration::from_secs(10);
+
+impl Target {
+    /// Returns the verdict once no change is outstanding, and reports the progress on stderr. Returns
+    /// [`CommandError::Incomplete`] after `timeout`, or [`CommandError::Blocked`] earlier.
+    pub async fn wait(&self, timeout: Duration, with_rotations: bool) -> Result<Verdict, CommandError> {
+        let mut outstanding = vec!["the first status".to_owned()];
+        let polling = async {
+            let mut observer = self.observer().await?;
+            let mut next_report = Instant::now();
+            let mut has_worked = false;
+            let mut blocked = Blocked::default();
+            loop {
+                outstanding = match observer.status().await {
+                    Ok(status) => {
+                        has_worked = true;
+                        let verdict = Verdict::of(&status, OffsetDateTime::now_utc());
+                        blocked.check(&verdict, Instant::now())?;
+                        let lines = self.outstanding(&status, &verdict, with_rotations).await;
+                        if lines.is_empty() {
+                            return Ok(verdict);
+                        }
+                        lines
+                    }
+                    // The text comes from the network and could hold terminal escape sequences.
+                    Err(error) if is_temporary(&error, has_worked) => {
+                        vec![error_chain(&error).replace(char::is_control, " ")]
+                    }
+                    Err(error) => return Err(error),
+                };
+                if let Some(first) = outstanding.first().filter(|_| Instant::now() >= next_report) {
+                    next_report = Instant::now() + REPORT_INTERVAL;
+                    print_stderr(&format!("Waiting ({} outstanding): {first}", outstanding.len()));
+                }
+                sleep(observer.interval()).await;
+            }
+        };
+        let result = tokio::time::timeout(timeout, Box::pin(polling)).await;
+        result.unwrap_or(Err(CommandError::Incomplete { timeout, outstanding }))
+    }
+
+    async fn outstanding(
+        &self,
+        status: &ControlPlaneStatus,
+        verdict: &Verdict,
+        with_rotations: bool,
+    ) -> Vec<String> {
+        let line = |finding: &Finding| match finding.problem.remedy.as_str() {
+            "" => finding.to_string(),
+            remedy => format!("{finding} (remedy: {remedy})"),
+        };
+        let mut lines: Vec<String> = verdict.outstanding(with_rotations).map(line).collect();
+        let number = status.admin_number();
+        // A user who cannot read the kubeconfig has no need to wait for its replacement.
+        if lines.is_empty()
+            && number > 1
+            && self.kubeconfig().await.is_ok_and(|it| admin_number(&it.text) < Some(number))
+        {
+            lines.push(format!("the stored admin kubeconfig does not have number {number} yet"));
+        }
+        lines
+    }
+}
+
+fn is_temporary(error: &CommandError, has_worked: bool) -> bool {
+    match error {
+        CommandError::Hosted(HostedError::Call { .. } | HostedError::Timeout { .. }) => true,
+        // Credentials can expire during a long wait. The next round reads them again.
+        CommandError::Hosted(HostedError::Unauthorized { .. }) => has_worked,
+        _ => false,
+    }
+}
+
+/// Tracks for how long the change has needed the operator.
+#[derive(Default)]
+struct Blocked {
+    since: Option<Instant>,
+}
+
+impl Blocked {
+    fn check(&mut self, verdict: &Verdict, now: Instant) -> Result<(), CommandError> {
+        let fatal: Vec<_> = verdict.problems.iter().filter(|it| it.problem.on_wait == OnWait::Fail).collect();
+        self.since = (!fatal.is_empty()).then(|| self.since.unwrap_or(now));
+        match self.since {
+            Some(since) if now - since >= FAIL_AFTER => Err(CommandError::Blocked(problem_list(fatal))),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use net::health::Problem;
+
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_rejection_fails_the_wait() {
+        let verdict = |problems| {
+            Verdict::of(&ControlPlaneStatus { problems, ..Default::default() }, OffsetDateTime::UNIX_EPOCH)
+        };
+        let rejected = verdict(vec![Problem::rejected("network.serviceSubnets has changed")]);
+        let start = Instant::now();
+        let mut blocked = Blocked::default();
+        blocked.check(&rejected, start).unwrap();
+        blocked.check(&verdict(Vec::new()), start + FAIL_AFTER).unwrap();
+        blocked.check(&rejected, start + FAIL_AFTER * 2).unwrap();
+        let error = blocked.check(&rejected, start + FAIL_AFTER * 3).unwrap_err().to_string();
+        assert!(error.contains("serviceSubnets has changed") && error.contains("helm rollback"), "{error}");
+    }
+}

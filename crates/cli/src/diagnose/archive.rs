@@ -1,0 +1,141 @@
+//! The archive in memory. All content is redacted when it is added.
+
+use std::collections::BTreeMap;
+
+use crate::status::HostedError;
+use verdict::{ControlPlaneStatus, Report, Verdict, table};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use serde_json::Value;
+use time::OffsetDateTime;
+
+use crate::diagnose::redact::Redactor;
+
+/// Only the end of a longer log is kept, so that the archive fits into a bug report.
+const MAX_LOG_BYTES: usize = 1024 * 1024;
+
+/// The files that were collected, and the reasons why others are missing.
+#[derive(Debug)]
+pub struct Archive {
+    redactor: Redactor,
+    files: BTreeMap<String, String>,
+    problems: Vec<String>,
+}
+
+/// No archive can be created. A single source that cannot be read is only a problem in the archive.
+#[derive(Debug, thiserror::Error)]
+pub enum DiagnoseError {
+    /// The release cannot be found.
+    #[error(transparent)]
+    Hosted(#[from] HostedError),
+    /// The state directory cannot be read.
+    #[error(transparent)]
+    Local(#[from] crate::local::StateError),
+    /// A redaction rule is invalid, which is a bug.
+    #[error("cannot compile the redaction rules")]
+    Rules(#[from] regex_lite::Error),
+    /// A file name does not fit the archive format.
+    #[error("cannot pack the archive")]
+    Pack(#[from] std::io::Error),
+}
+
+impl Archive {
+    pub(crate) fn new() -> Result<Self, DiagnoseError> {
+        let mut archive = Self { redactor: Redactor::new()?, files: BTreeMap::new(), problems: Vec::new() };
+        archive.add_text("version.txt", &format!("pilothouse {}\n", base_telemetry::VERSION));
+        Ok(archive)
+    }
+
+    /// Describes each source that could not be read. The archive has them in `problems.txt`.
+    #[must_use]
+    pub fn problems(&self) -> &[String] {
+        &self.problems
+    }
+
+    /// Returns a gzip-compressed tar file with all files in the directory `root`.
+    pub fn pack(&self, root: &str, now: OffsetDateTime) -> Result<Vec<u8>, DiagnoseError> {
+        let problems = (!self.problems.is_empty()).then(|| self.problems.join("\n") + "\n");
+        let files = self.files.iter().map(|(name, content)| (name.as_str(), content));
+        let mut builder = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+        for (name, content) in files.chain(problems.iter().map(|content| ("problems.txt", content))) {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(content.len() as u64);
+            header.set_mode(0o600);
+            header.set_mtime(now.unix_timestamp().try_into().unwrap_or_default());
+            builder.append_data(&mut header, format!("{root}/{name}"), content.as_bytes())?;
+        }
+        Ok(builder.into_inner()?.finish()?)
+    }
+
+    pub(crate) fn add_text(&mut self, name: &str, text: &str) {
+        self.files.insert(name.to_owned(), self.redactor.text(text));
+    }
+
+    pub(crate) fn add_json(&mut self, name: &str, mut value: Value) {
+        self.redactor.json(&mut value);
+        self.files.insert(name.to_owned(), format!("{value:#}\n"));
+    }
+
+    pub(crate) fn add_log(&mut self, name: &str, log: &[u8]) {
+        self.add_text(&format!("logs/{name}.log"), &String::from_utf8_lossy(last_lines(log, MAX_LOG_BYTES)));
+    }
+
+    pub(crate) fn add_status(&mut self, status: &ControlPlaneStatus) {
+        let now = OffsetDateTime::now_utc();
+        let verdict = Verdict::of(status, now);
+        self.add_text("status.txt", &table(status, &verdict, now));
+        match serde_json::to_value(Report { verdict: &verdict, instances: &status.instances }) {
+            Ok(value) => self.add_json("status.json", value),
+            Err(error) => self.add_problem("the status", &error.to_string()),
+        }
+    }
+
+    pub(crate) fn add_problem(&mut self, source: &str, reason: &str) {
+        self.problems.push(self.redactor.text(&format!("cannot read {source}: {reason}")));
+    }
+}
+
+/// Returns at most the last `limit` bytes. A partial first line is dropped, because the redaction
+/// rules would not recognize it.
+fn last_lines(log: &[u8], limit: usize) -> &[u8] {
+    let Some(cut) = log.len().checked_sub(limit + 1) else { return log };
+    log[cut..].iter().position(|byte| *byte == b'\n').map_or(&[], |newline| &log[cut + newline + 1..])
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+
+    use flate2::read::GzDecoder;
+
+    use super::*;
+
+    #[test]
+    fn a_long_log_is_cut_at_the_start_of_a_line() {
+        let log = b"token=planted\ntwo\n";
+        assert_eq!(last_lines(log, log.len()), log);
+        for limit in 4..log.len() {
+            assert_eq!(last_lines(log, limit), b"two\n");
+        }
+        assert_eq!(last_lines(log, 3), b"");
+    }
+
+    #[test]
+    fn every_kind_of_content_is_redacted() {
+        let mut archive = Archive::new().unwrap();
+        archive.add_text("text.txt", "token=planted");
+        archive.add_json("object.json", serde_json::json!({ "token": "planted" }));
+        archive.add_log("etcd-0", b"\xff token=planted");
+        archive.add_problem("a log", "cannot reach https://user:planted@proxy");
+        let packed = archive.pack("root", OffsetDateTime::UNIX_EPOCH).unwrap();
+        let mut names = Vec::new();
+        for entry in tar::Archive::new(GzDecoder::new(packed.as_slice())).entries().unwrap() {
+            let (mut entry, mut content) = (entry.unwrap(), String::new());
+            entry.read_to_string(&mut content).unwrap();
+            assert!(!content.contains("planted"), "{content}");
+            names.push(entry.path().unwrap().display().to_string());
+        }
+        let expected = ["logs/etcd-0.log", "object.json", "text.txt", "version.txt", "problems.txt"];
+        assert_eq!(names, expected.map(|name| format!("root/{name}")));
+    }
+}

@@ -1,0 +1,51 @@
+//! Collects from the state directory of a control plane on this machine, running or not.
+
+use std::path::Path;
+
+use base_names::files;
+use base_telemetry::error_chain;
+use crate::local::{ClusterName, Plan, SELF, StatePaths, control_plane_status};
+
+use crate::diagnose::{Archive, DiagnoseError};
+
+/// Collects the status, the settings, the records and the logs.
+pub async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Result<Archive, DiagnoseError> {
+    let plan = Plan::load(paths, name)?;
+    let mut archive = Archive::new()?;
+    match control_plane_status(&plan, paths).await {
+        Ok(status) => archive.add_status(&status),
+        Err(error) => archive.add_problem("the status", &error_chain(&error)),
+    }
+    let generations = paths.trust().join(files::GENERATIONS);
+    for path in [
+        paths.manifest(),
+        paths.cluster_record(),
+        paths.version_record(),
+        paths.settings_record(),
+        paths.desired_keys(),
+        generations,
+    ] {
+        let (content, name) =
+            (read(&path, &mut archive), path.file_name().unwrap_or_default().to_string_lossy());
+        match serde_json::from_slice(&content) {
+            Ok(value) => archive.add_json(&name, value),
+            Err(_) if content.is_empty() => {}
+            Err(_) => archive.add_text(&name, &String::from_utf8_lossy(&content)),
+        }
+    }
+    for name in plan.instances.iter().map(|instance| instance.name.as_str()).chain([SELF]) {
+        let log = [paths.rotated_log(name), paths.log(name)].map(|path| read(&path, &mut archive)).concat();
+        archive.add_log(name, &log);
+    }
+    Ok(archive)
+}
+
+/// Returns a file's content. A missing file counts as empty, and other errors become problems.
+fn read(path: &Path, archive: &mut Archive) -> Vec<u8> {
+    std::fs::read(path).unwrap_or_else(|error| {
+        if error.kind() != std::io::ErrorKind::NotFound {
+            archive.add_problem(&path.display().to_string(), &error.to_string());
+        }
+        Vec::new()
+    })
+}

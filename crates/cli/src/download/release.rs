@@ -1,0 +1,245 @@
+//! The releases that can be downloaded, and the URLs of their files.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::str::FromStr;
+
+/// The pinned Kubernetes and etcd versions, oldest first. Each minor version of Kubernetes uses the
+/// same minor version of etcd as kubeadm. A test compares this table with the `go.mod` files in
+/// `tests/support/upstream`, so users download the versions that the test suites run.
+const PINNED: [Release; 3] = [
+    Release { minor: 35, patch: 4, etcd: "3.6.16" },
+    Release { minor: 36, patch: 3, etcd: "3.6.16" },
+    Release { minor: 37, patch: 2, etcd: "3.7.3" },
+];
+
+pub(crate) const KUBERNETES_BINARIES: [&str; 4] =
+    ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"];
+pub(crate) const ETCD_BINARIES: [&str; 3] = ["etcd", "etcdutl", "etcdctl"];
+
+/// A Kubernetes version and the etcd version that runs with it.
+///
+/// Parses from `1.37`, which selects the pinned patch version, or from `1.37.2` or `v1.37.2`. The
+/// default is the newest pinned release. A newer minor version needs its patch version, and runs
+/// with the newest pinned etcd.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Release {
+    minor: u32,
+    patch: u32,
+    etcd: &'static str,
+}
+
+/// The text is not a supported Kubernetes version.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "unsupported Kubernetes version; use {}, optionally with a patch version, or a newer release with its patch version",
+    PINNED.map(|release| format!("1.{}", release.minor)).join(", ")
+)]
+pub struct UnsupportedVersion;
+
+/// A file to download and the file that publishes its checksum.
+pub(crate) struct Artifact {
+    pub(crate) name: String,
+    pub(crate) url: String,
+    pub(crate) checksum_url: String,
+}
+
+impl Release {
+    /// The Kubernetes version, such as `1.37.2`.
+    #[must_use]
+    pub fn kubernetes(&self) -> String {
+        format!("1.{}.{}", self.minor, self.patch)
+    }
+
+    /// The etcd version, such as `3.7.3`.
+    #[must_use]
+    pub fn etcd(&self) -> &'static str {
+        self.etcd
+    }
+
+    /// Returns this Kubernetes version with the etcd version of `other`.
+    #[must_use]
+    pub fn with_etcd_of(self, other: Self) -> Self {
+        Self { etcd: other.etcd, ..self }
+    }
+
+    pub(crate) fn directory_name(&self) -> String {
+        format!("kubernetes-{}-etcd-{}-linux-{}", self.kubernetes(), self.etcd, architecture())
+    }
+
+    pub(crate) fn kubernetes_binary(&self, name: &str, mirror: Option<&Mirror>) -> Artifact {
+        let (version, architecture) = (self.kubernetes(), architecture());
+        let url = locate(&format!("dl.k8s.io/release/v{version}/bin/linux/{architecture}/{name}"), mirror);
+        Artifact { name: name.to_owned(), checksum_url: format!("{url}.sha256"), url }
+    }
+
+    pub(crate) fn etcd_archive(&self, mirror: Option<&Mirror>) -> Artifact {
+        let base = locate(&format!("github.com/etcd-io/etcd/releases/download/v{}", self.etcd), mirror);
+        let name = format!("etcd-v{}-linux-{}.tar.gz", self.etcd, architecture());
+        Artifact { url: format!("{base}/{name}"), checksum_url: format!("{base}/SHA256SUMS"), name }
+    }
+}
+
+impl Default for Release {
+    fn default() -> Self {
+        PINNED[PINNED.len() - 1]
+    }
+}
+
+impl FromStr for Release {
+    type Err = UnsupportedVersion;
+
+    fn from_str(text: &str) -> Result<Self, UnsupportedVersion> {
+        let numbers = text.strip_prefix('v').unwrap_or(text).split('.').map(str::parse);
+        let numbers: Vec<u32> = numbers.collect::<Result<_, _>>().map_err(|_| UnsupportedVersion)?;
+        let pinned = |minor| PINNED.into_iter().find(|release| release.minor == minor);
+        match numbers[..] {
+            [1, minor] => pinned(minor),
+            [1, minor, patch] if minor > Self::default().minor => {
+                Some(Self { minor, patch, ..Self::default() })
+            }
+            [1, minor, patch] => pinned(minor).map(|release| Self { patch, ..release }),
+            _ => None,
+        }
+        .ok_or(UnsupportedVersion)
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Kubernetes {} and etcd {}", self.kubernetes(), self.etcd)
+    }
+}
+
+/// The base URL of a mirror, which serves `https://HOST/PATH` at `MIRROR/HOST/PATH`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Mirror(reqwest::Url);
+
+/// The text is not a valid mirror URL.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("expected an http or https URL without credentials, query or fragment")]
+pub struct InvalidMirror;
+
+impl Mirror {
+    pub(crate) fn is_plain_http(&self) -> bool {
+        self.0.scheme() == "http"
+    }
+
+    pub(crate) fn is_loopback(&self) -> bool {
+        let host = self.0.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    }
+}
+
+impl FromStr for Mirror {
+    type Err = InvalidMirror;
+
+    fn from_str(text: &str) -> Result<Self, InvalidMirror> {
+        let url = reqwest::Url::parse(text).map_err(|_| InvalidMirror)?;
+        // The URL appears in process lists and error messages, so it must not hold a secret.
+        let has_credentials = !url.username().is_empty() || url.password().is_some();
+        let has_suffix = url.query().is_some() || url.fragment().is_some();
+        let is_http = matches!(url.scheme(), "http" | "https");
+        if is_http && !has_credentials && !has_suffix { Ok(Self(url)) } else { Err(InvalidMirror) }
+    }
+}
+
+fn locate(host_and_path: &str, mirror: Option<&Mirror>) -> String {
+    match mirror {
+        Some(mirror) => format!("{}/{host_and_path}", mirror.0.as_str().trim_end_matches('/')),
+        None => format!("https://{host_and_path}"),
+    }
+}
+
+/// The Go name of this machine's CPU architecture.
+fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        "powerpc64" => "ppc64le",
+        other => other,
+    }
+}
+
+/// Finds the checksum of `name` in a file that holds either one bare checksum or `sha256sum` output.
+pub(crate) fn find_checksum(text: &str, name: &str) -> Option<String> {
+    let checksum = text.lines().find_map(|line| {
+        let mut words = line.split_whitespace();
+        let checksum = words.next()?;
+        words.next().is_none_or(|file| file.trim_start_matches(['*', '.', '/']) == name).then_some(checksum)
+    })?;
+    let is_sha256 = checksum.len() == 64 && checksum.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_sha256.then(|| checksum.to_ascii_lowercase())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn pinned_versions_match_the_source_builds() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let upstream = root.join("tests/support/upstream");
+        let pin = |folder: &str, module: &str| {
+            let text = fs::read_to_string(upstream.join(folder).join("go.mod")).unwrap();
+            let version = text.split_once(&format!("{module} v")).unwrap().1;
+            version.split_whitespace().next().unwrap().to_owned()
+        };
+        let xtask = fs::read_to_string(root.join("xtask/src/components/release.rs")).unwrap();
+        for release in PINNED {
+            let minor = format!("1.{}", release.minor);
+            let etcd_folder = format!("etcd-{}", release.etcd.rsplit_once('.').unwrap().0);
+            assert_eq!(release.kubernetes(), pin(&format!("kubernetes-{minor}"), "k8s.io/kubernetes"));
+            assert_eq!(release.etcd, pin(&etcd_folder, "go.etcd.io/etcd/server/v3"));
+            let pair = format!("\"{minor}\", \"{etcd_folder}\"");
+            assert!(xtask.contains(&pair), "xtask does not pair {pair}");
+        }
+        let folders = fs::read_dir(upstream).unwrap().map(|entry| entry.unwrap().file_name());
+        let minors = folders.filter(|name| name.to_string_lossy().starts_with("kubernetes-1."));
+        assert_eq!(minors.count(), PINNED.len());
+    }
+
+    #[test]
+    fn a_minor_version_selects_the_pinned_patch_version() {
+        assert_eq!("1.35".parse(), Ok(PINNED[0]));
+        assert_eq!("v1.35.99".parse(), Ok(Release { patch: 99, ..PINNED[0] }));
+        assert_eq!("1.99.1".parse(), Ok(Release { minor: 99, patch: 1, ..Release::default() }));
+        for invalid in ["", "1", "1.30", "1.370", "2.37", "1.37.", "1.37.2.1", "1.37.0-rc.1", "latest"] {
+            assert_eq!(invalid.parse::<Release>(), Err(UnsupportedVersion), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn urls_point_to_the_official_hosts_or_the_mirror() {
+        let (release, arch) = (Release { minor: 37, patch: 2, etcd: "3.7.3" }, architecture());
+        assert_eq!(
+            release.kubernetes_binary("kubectl", None).checksum_url,
+            format!("https://dl.k8s.io/release/v1.37.2/bin/linux/{arch}/kubectl.sha256")
+        );
+        let path =
+            format!("github.com/etcd-io/etcd/releases/download/v3.7.3/etcd-v3.7.3-linux-{arch}.tar.gz");
+        assert_eq!(release.etcd_archive(None).url, format!("https://{path}"));
+        let mirror = "https://example.org/files/".parse().unwrap();
+        assert_eq!(release.etcd_archive(Some(&mirror)).url, format!("https://example.org/files/{path}"));
+    }
+
+    #[test]
+    fn invalid_mirrors_are_rejected() {
+        for invalid in ["example.org", "ftp://example.org", "https://a:b@example.org", "https://a.org/?b"] {
+            assert_eq!(invalid.parse::<Mirror>(), Err(InvalidMirror), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn both_checksum_formats_are_read() {
+        let (first, second) = ("a".repeat(64), "b".repeat(64));
+        assert_eq!(find_checksum(&first.to_uppercase(), "any"), Some(first.clone()));
+        let list = format!("{first}  one.tar.gz\n{second} *two.tar.gz\n");
+        assert_eq!(find_checksum(&list, "two.tar.gz"), Some(second));
+        assert_eq!(find_checksum(&list, "three.tar.gz"), None);
+        assert_eq!(find_checksum("<html>", "any"), None);
+    }
+}

@@ -1,0 +1,182 @@
+//! Implements `pilothouse join-command`: creates a bootstrap token, and the `kubeadm join` command
+//! or the refresh script for it.
+
+use std::fmt;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::api::{Api, ObjectMeta, PostParams};
+use kube::config::Kubeconfig;
+use pki_certificates::identities::JOINING_NODES_GROUP;
+use pki_certificates::{bundle_certificates, sha256_hex};
+use rand::seq::IndexedRandom as _;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// Longest wait for cluster-info, which appears a few seconds after the control plane is ready.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A `kubeadm join` command. `Display` prints it, including the secret token.
+pub struct JoinCommand {
+    /// The API servers' address, as `HOST:PORT`.
+    pub address: String,
+    token: String,
+    /// The SHA-256 of each CA's public key, in hexadecimal.
+    pins: Vec<String>,
+    /// The CA bundle in base64, which is safe in a script.
+    bundle: String,
+}
+
+/// The command cannot be created.
+#[derive(Debug, thiserror::Error)]
+pub enum JoinError {
+    /// cluster-bootstrap has not published cluster-info.
+    #[error(
+        "ConfigMap kube-public/cluster-info did not appear within {TIMEOUT:?}; `pilothouse status` shows why, \
+         in the row of cluster-bootstrap"
+    )]
+    NoClusterInfo,
+    /// cluster-info has been edited.
+    #[error(
+        "ConfigMap kube-public/cluster-info has no valid address and CA; cluster-bootstrap repairs it within a minute"
+    )]
+    InvalidClusterInfo,
+    /// The token's expiry cannot be represented.
+    #[error("--ttl is too long")]
+    Lifetime,
+    /// A request failed or timed out.
+    #[error("cannot {action}: {reason}; check the control plane with `pilothouse status`")]
+    Request {
+        /// The verb and the object.
+        action: &'static str,
+        /// The cause.
+        reason: String,
+    },
+}
+
+impl JoinCommand {
+    /// Creates a token that expires after `lifetime`. `client` is an administrator of the cluster
+    /// that the node joins.
+    pub async fn create(client: kube::Client, lifetime: Duration) -> Result<Self, JoinError> {
+        let (address, pins, bundle) =
+            discover(&cluster_info(&client).await?).ok_or(JoinError::InvalidClusterInfo)?;
+        let expiry = lifetime.try_into().ok().and_then(|it| OffsetDateTime::now_utc().checked_add(it));
+        let expiry = expiry.and_then(|it| it.format(&Rfc3339).ok()).ok_or(JoinError::Lifetime)?;
+        let (id, secret) = (random_text(6), random_text(16));
+        let data = [
+            ("description", "Created by pilothouse join-command"),
+            ("token-id", &id),
+            ("token-secret", &secret),
+            ("expiration", &expiry),
+            ("usage-bootstrap-authentication", "true"),
+            ("usage-bootstrap-signing", "true"),
+            ("auth-extra-groups", JOINING_NODES_GROUP),
+        ];
+        let token = Secret {
+            metadata: ObjectMeta { name: Some(format!("bootstrap-token-{id}")), ..ObjectMeta::default() },
+            type_: Some("bootstrap.kubernetes.io/token".to_owned()),
+            string_data: Some(data.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
+            ..Secret::default()
+        };
+        let secrets: Api<Secret> = Api::namespaced(client, "kube-system");
+        request("create the token in kube-system", secrets.create(&PostParams::default(), &token)).await?;
+        Ok(Self { address, token: format!("{id}.{secret}"), pins, bundle })
+    }
+
+    /// Returns a shell script that gives a joined node the current CAs and new certificates, while its
+    /// Pods keep running. The script includes the secret token.
+    #[must_use]
+    pub fn refresh_script(&self) -> String {
+        let script = include_str!("join/refresh.sh").trim_end().replace("@ADDRESS@", &self.address);
+        script.replace("@BUNDLE@", &self.bundle).replace("@TOKEN@", &self.token)
+    }
+
+    /// Returns whether the address is a Service's name, which only resolves in the management cluster.
+    #[must_use]
+    pub fn is_internal(&self) -> bool {
+        self.address.contains(".svc:")
+    }
+}
+
+impl fmt::Display for JoinCommand {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // A shell would expand the brackets of an IPv6 address.
+        let quote = if self.address.starts_with('[') { "'" } else { "" };
+        write!(formatter, "kubeadm join {quote}{}{quote} --token {}", self.address, self.token)?;
+        self.pins.iter().try_for_each(|pin| write!(formatter, " --discovery-token-ca-cert-hash sha256:{pin}"))
+    }
+}
+
+/// Returns the kubeconfig in cluster-info.
+async fn cluster_info(client: &kube::Client) -> Result<String, JoinError> {
+    let maps: Api<ConfigMap> = Api::namespaced(client.clone(), "kube-public");
+    let deadline = Instant::now() + TIMEOUT;
+    while Instant::now() < deadline {
+        if let Some(map) =
+            request("read ConfigMap kube-public/cluster-info", maps.get_opt("cluster-info")).await?
+        {
+            return Ok(map.data.unwrap_or_default().remove("kubeconfig").unwrap_or_default());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Err(JoinError::NoClusterInfo)
+}
+
+/// Returns the address, the pins and the bundle. The address is restricted to the characters of a host
+/// and port, because a tenant can edit cluster-info and the result is pasted into a root shell.
+fn discover(kubeconfig: &str) -> Option<(String, Vec<String>, String)> {
+    let cluster = Kubeconfig::from_yaml(kubeconfig).ok()?.clusters.pop()?.cluster?;
+    let address = cluster.server?.strip_prefix("https://")?.to_owned();
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-:[]".contains(it);
+    if address.starts_with('-') || !address.chars().all(is_plain) {
+        return None;
+    }
+    let pem = STANDARD.decode(cluster.certificate_authority_data?).ok()?;
+    let bundle = bundle_certificates(&pem).ok()?;
+    let pin =
+        |der: &Vec<u8>| Some(sha256_hex(x509_parser::parse_x509_certificate(der).ok()?.1.public_key().raw));
+    Some((address, bundle.iter().map(pin).collect::<Option<_>>()?, STANDARD.encode(pem)))
+}
+
+async fn request<T>(
+    action: &'static str,
+    request: impl Future<Output = Result<T, kube::Error>>,
+) -> Result<T, JoinError> {
+    let reason = match timeout_at(Instant::now() + TIMEOUT, request).await {
+        Ok(Ok(response)) => return Ok(response),
+        Ok(Err(kube::Error::Api(status))) => status.message,
+        Ok(Err(kube::Error::Service(cause))) => base_telemetry::error_chain(cause.as_ref()),
+        Ok(Err(other)) => other.to_string(),
+        Err(_elapsed) => format!("no response within {TIMEOUT:?}"),
+    };
+    Err(JoinError::Request { action, reason })
+}
+
+/// Returns characters from the alphabet of bootstrap tokens. The generator is cryptographic.
+fn random_text(length: usize) -> String {
+    let alphabet = b"abcdefghijklmnopqrstuvwxyz0123456789";
+    (0..length).filter_map(|_| alphabet.choose(&mut rand::rng())).map(|byte| char::from(*byte)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_edited_address_never_reaches_the_shell() {
+        let ca = rcgen::generate_simple_self_signed([]).unwrap().cert.pem();
+        let address = |server: &str| {
+            let data = STANDARD.encode(&ca);
+            let cluster = format!("{{server: '{server}', certificate-authority-data: '{data}'}}");
+            discover(&format!("clusters: [{{name: '', cluster: {cluster}}}]")).map(|(address, ..)| address)
+        };
+        assert_eq!(address("https://[2001:db8::9]:443").as_deref(), Some("[2001:db8::9]:443"));
+        for edited in ["https://a:1; id", "https://$(id):1", "https://--config", "http://a:1"] {
+            assert_eq!(address(edited), None, "{edited}");
+        }
+    }
+}

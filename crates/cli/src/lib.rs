@@ -1,0 +1,10 @@
+//! The commands of pilothouse.
+
+pub mod access;
+pub mod backup;
+pub mod commands;
+pub mod diagnose;
+pub mod download;
+pub mod join;
+pub mod local;
+pub mod status;

@@ -1,0 +1,195 @@
+//! Implements `up --detach`: runs `up` again in a new session and waits until it is ready.
+//!
+//! The background process keeps running after a timeout or an interrupt. Only `down` stops it.
+
+use std::ffi::OsString;
+use std::mem::ManuallyDrop;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base_process::{ChildExit, Output, Spawn, SpawnError, WaitError};
+use net::health::HealthClientError;
+use supervisor_runtime::config::Document;
+
+use crate::local::cluster_name::ClusterName;
+use crate::local::display::{Display, Row};
+use crate::local::log_files;
+use crate::local::paths::{SELF, StatePaths};
+use crate::local::pid_file::PidFile;
+use crate::local::plan::Plan;
+use crate::local::state_directory::{StateDirectory, StateError, read_manifest};
+use crate::local::status::collect_status;
+
+/// The background process to start.
+#[derive(Debug, Clone)]
+pub struct Daemon {
+    /// The `pilothouse` binary.
+    pub program: PathBuf,
+    /// The arguments of a foreground `up`.
+    pub arguments: Vec<OsString>,
+    /// The values from those arguments. A pipe such as `/dev/stdin` cannot be read twice.
+    pub values: Document,
+    /// The name of the control plane.
+    pub name: ClusterName,
+    /// The state directory.
+    pub paths: StatePaths,
+    /// The longest wait for all instances to become ready.
+    pub timeout: Duration,
+}
+
+/// The background process did not start, exited, or did not become ready.
+#[derive(Debug, thiserror::Error)]
+pub enum DaemonError {
+    /// The state directory cannot be used.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// The log directory cannot be created.
+    #[error(transparent)]
+    File(#[from] base_fs::FileError),
+    /// The process cannot be started.
+    #[error(transparent)]
+    Spawn(#[from] SpawnError),
+    /// The exit status of the process cannot be read.
+    #[error(transparent)]
+    Wait(#[from] WaitError),
+    /// The process exited with an error.
+    #[error("{message}")]
+    Failed {
+        /// The error message of the process, or else the last lines of its log.
+        message: String,
+    },
+    /// The process was stopped from outside, for example by `down` or the OOM killer.
+    #[error("the control plane {name} was {how} before it became ready; see `{}`", paths.command(LOGS))]
+    Stopped {
+        /// The name of the control plane.
+        name: ClusterName,
+        /// The state directory.
+        paths: StatePaths,
+        /// Whether the process was stopped or killed.
+        how: String,
+    },
+    /// The control plane did not become ready in time. It keeps running.
+    #[error(
+        "the control plane {name} is not ready after {} and keeps running in the background; \
+         inspect it with `{}` and `{}`, or stop it with `{}`",
+        humantime::format_duration(*timeout), paths.command("status"), paths.command(LOGS), paths.command("down")
+    )]
+    NotReady {
+        /// The name of the control plane.
+        name: ClusterName,
+        /// The state directory.
+        paths: StatePaths,
+        /// The time waited.
+        timeout: Duration,
+    },
+    /// The health client cannot be created.
+    #[error(transparent)]
+    Status(#[from] HealthClientError),
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The number of log lines to search for the error when the process exits.
+const TAIL_LINES: usize = 40;
+/// The subcommand that prints the log of the background process.
+const LOGS: &str = "logs pilothouse";
+
+/// Starts the background process and waits until all instances are ready.
+///
+/// Dropping the future leaves the process running.
+pub async fn start_in_background(daemon: &Daemon, display: &mut Display) -> Result<(), DaemonError> {
+    // Reject a foreign or locked directory before starting anything. The lock is released at once.
+    drop(StateDirectory::open_or_create(daemon.paths.clone(), &daemon.name)?);
+    base_fs::create_private_directory(&daemon.paths.instance(SELF))?;
+    let log = daemon.paths.log(SELF);
+    let begins_at = std::fs::metadata(&log).map_or(0, |metadata| metadata.len());
+    // The background process removes the file.
+    let values = daemon.paths.instance(SELF).join(format!("values-{}.json", std::process::id()));
+    base_fs::write_private(&values, serde_json::json!(daemon.values).to_string().as_bytes())?;
+    let child = Spawn::new(&daemon.program)
+        .arguments(&daemon.arguments)
+        .arguments([PathBuf::from("--background"), values])
+        .output(Output::Append(log.clone()))
+        .own_session()
+        .death_signal(None)
+        .start()?;
+    // Dropping a `Child` kills the process.
+    let mut child = ManuallyDrop::new(child);
+    let ready = tokio::time::timeout(daemon.timeout, until_ready(child.pid(), daemon, display));
+    tokio::select! {
+        ready = ready => ready.unwrap_or_else(|_elapsed| {
+            let (name, paths) = (daemon.name.clone(), daemon.paths.clone());
+            Err(DaemonError::NotReady { name, paths, timeout: daemon.timeout })
+        }),
+        exit = child.wait() => {
+            let tail = log_files::tail(&log, begins_at, TAIL_LINES);
+            Err(exit_error(exit?, &tail, daemon))
+        }
+    }
+}
+
+async fn until_ready(pid: u32, daemon: &Daemon, display: &mut Display) -> Result<(), DaemonError> {
+    loop {
+        // Until the process has written its pid file, the directory describes an earlier run.
+        let own = PidFile::read_running(&daemon.paths, SELF).filter(|file| file.process.pid == pid);
+        if let Some(own) = own
+            && let Ok(manifest) = read_manifest(&daemon.paths, &daemon.name)
+        {
+            let plan = Plan::recorded(&manifest, &daemon.paths);
+            let statuses = collect_status(&plan, &daemon.paths).await?;
+            display.show(statuses.iter().map(Row::starting).collect());
+            if own.ready {
+                display.message(&crate::local::shell::ready_message(&manifest, &daemon.paths));
+                return Ok(());
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn exit_error(exit: ChildExit, tail: &str, daemon: &Daemon) -> DaemonError {
+    let how = match exit {
+        // `up` exits with 0 only after a stop request.
+        ChildExit::Exited(0) => "stopped".to_owned(),
+        ChildExit::Exited(_) => return DaemonError::Failed { message: error_message(tail) },
+        ChildExit::Signaled(number) => format!("killed by signal {}", crate::local::runner::signal_name(number)),
+    };
+    DaemonError::Stopped { name: daemon.name.clone(), paths: daemon.paths.clone(), how }
+}
+
+/// Extracts the error that `main` printed from the end of the log, or returns all of `tail`.
+fn error_message(tail: &str) -> String {
+    let message = tail.strip_prefix("pilothouse: ").or_else(|| Some(tail.rsplit_once("\npilothouse: ")?.1));
+    message.unwrap_or(tail).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_is_extracted_from_the_log() {
+        assert_eq!(error_message("pilothouse: no\nbecause"), "no\nbecause");
+        assert_eq!(error_message("INFO a\nINFO b\npilothouse: no\nbecause"), "no\nbecause");
+        assert_eq!(error_message("INFO a\nINFO b"), "INFO a\nINFO b");
+    }
+
+    #[test]
+    fn a_stop_from_outside_is_not_reported_as_a_failure() {
+        let daemon = Daemon {
+            program: "/pilothouse".into(),
+            arguments: Vec::new(),
+            values: Document::default(),
+            name: "other".parse().unwrap(),
+            paths: StatePaths::new("/state".into()).with_flags(" --name other".to_owned()),
+            timeout: Duration::from_secs(1),
+        };
+        let message = |exit| exit_error(exit, "INFO supervisor stopped", &daemon).to_string();
+        let more = "before it became ready; see `pilothouse logs pilothouse --name other`";
+        assert_eq!(message(ChildExit::Exited(0)), format!("the control plane other was stopped {more}"));
+        assert_eq!(
+            message(ChildExit::Signaled(9)),
+            format!("the control plane other was killed by signal SIGKILL {more}")
+        );
+        assert_eq!(message(ChildExit::Exited(1)), "INFO supervisor stopped");
+    }
+}

@@ -1,0 +1,195 @@
+//! Checks that all binaries exist, are executable and have supported, matching versions.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base_names::Component;
+use base_process::{CaptureError, Spawn};
+use supervisor_flags::{EtcdVersion, KubernetesVersion, VersionError};
+
+use crate::local::manifest::Settings;
+use crate::local::plan::Plan;
+
+/// A binary cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum ComponentError {
+    /// The file does not exist.
+    #[error("cannot find {}; {remedy}", path.display())]
+    Missing {
+        /// The file.
+        path: PathBuf,
+        /// How to obtain the file.
+        remedy: &'static str,
+    },
+    /// The file is not executable.
+    #[error("{} is not executable; run chmod +x on it, or use another file", path.display())]
+    NotExecutable {
+        /// The file.
+        path: PathBuf,
+    },
+    /// Running the binary with `--version` failed.
+    #[error("cannot run {} --version; check that the binary is built for this machine", path.display())]
+    VersionCommand {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: CaptureError,
+    },
+    /// The version is unsupported or unreadable.
+    #[error("cannot use {}; {UPSTREAM_REMEDY}", path.display())]
+    Version {
+        /// The file.
+        path: PathBuf,
+        /// The version found and the supported versions.
+        source: VersionError,
+    },
+    /// `emulatedVersion` does not fit the binaries.
+    #[error(transparent)]
+    Emulation(VersionError),
+    /// The Kubernetes binaries have different minor versions.
+    #[error("{} is version {found}, but kube-apiserver is {expected}; use binaries of one minor version", path.display())]
+    Mixed {
+        /// The file.
+        path: PathBuf,
+        /// The version of the file.
+        found: KubernetesVersion,
+        /// The version of kube-apiserver.
+        expected: KubernetesVersion,
+    },
+}
+
+/// Allows for the cold start of a 100 MiB binary from a slow disk.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
+const UPSTREAM_REMEDY: &str = "--components needs supported versions of etcd, kube-apiserver, \
+    kube-controller-manager and kube-scheduler; download them with `up --kubernetes VERSION`, or build them \
+    with `cargo xtask components`";
+const CLOUD_REMEDY: &str = "set cloudControllerManager.command to the path of the binary";
+const SUPERVISOR_REMEDY: &str = "put it in the same directory as pilothouse, or set --supervisors";
+
+/// Checks the upstream binaries and returns the version of kube-apiserver, with its emulation.
+pub(crate) async fn check_components(settings: &Settings) -> Result<KubernetesVersion, ComponentError> {
+    let cloud = &settings.config().cloud_controller_manager;
+    if let Some(path) = cloud.command.as_ref().filter(|_| cloud.enabled) {
+        check_executable(path, CLOUD_REMEDY)?;
+    }
+    let path = |component: Component| settings.components.join(component.name());
+    for component in UPSTREAM {
+        check_executable(&path(component), UPSTREAM_REMEDY)?;
+    }
+    let [etcd, apiserver, controller_manager, scheduler] = UPSTREAM.map(path);
+    let (etcd, kubernetes, controller_manager_version, scheduler_version) = tokio::join!(
+        version(&etcd, EtcdVersion::parse),
+        version(&apiserver, KubernetesVersion::parse),
+        version(&controller_manager, KubernetesVersion::parse),
+        version(&scheduler, KubernetesVersion::parse),
+    );
+    let expected = kubernetes?;
+    for (path, found) in [(controller_manager, controller_manager_version?), (scheduler, scheduler_version?)]
+    {
+        if found.minor() != expected.minor() {
+            return Err(ComponentError::Mixed { path, found, expected });
+        }
+    }
+    etcd?;
+    expected.emulating(settings.config().emulated_version()).map_err(ComponentError::Emulation)
+}
+
+/// Checks that the Pilothouse binaries of all planned instances exist.
+pub(crate) fn check_supervisors(plan: &Plan) -> Result<(), ComponentError> {
+    plan.instances.iter().try_for_each(|instance| check_executable(&instance.program, SUPERVISOR_REMEDY))
+}
+
+const UPSTREAM: [Component; 4] =
+    [Component::Etcd, Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler];
+
+pub(crate) fn check_executable(path: &Path, remedy: &'static str) -> Result<(), ComponentError> {
+    let Ok(metadata) = path.metadata() else {
+        return Err(ComponentError::Missing { path: path.to_owned(), remedy });
+    };
+    if metadata.is_file() && metadata.permissions().mode() & 0o111 != 0 {
+        Ok(())
+    } else {
+        Err(ComponentError::NotExecutable { path: path.to_owned() })
+    }
+}
+
+async fn version<T>(path: &Path, parse: fn(&str) -> Result<T, VersionError>) -> Result<T, ComponentError> {
+    let spawn = Spawn::new(path).arguments(["--version"]);
+    #[cfg(test)]
+    let spawn = spawn.allow_any_thread();
+    // The future holds two pipe buffers, and four of these futures run at once.
+    let captured = Box::pin(base_process::capture(&spawn, VERSION_TIMEOUT))
+        .await
+        .map_err(|source| ComponentError::VersionCommand { path: path.to_owned(), source })?;
+    parse(&String::from_utf8_lossy(&captured.stdout))
+        .map_err(|source| ComponentError::Version { path: path.to_owned(), source })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::local::manifest::Manifest;
+
+    /// Creates scripts that answer `--version` like the upstream binaries.
+    fn fakes(kubernetes: &str, scheduler: &str, etcd: &str) -> (TempDir, Settings) {
+        let directory = TempDir::new().unwrap();
+        for (name, output) in [
+            ("etcd", etcd),
+            ("kube-apiserver", kubernetes),
+            ("kube-controller-manager", kubernetes),
+            ("kube-scheduler", scheduler),
+        ] {
+            let path = directory.path().join(name);
+            base_fs::write_private(&path, format!("#!/bin/sh\necho '{output}'\n").as_bytes()).unwrap();
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        let settings = Settings { components: directory.path().to_owned(), ..Manifest::example().settings };
+        (directory, settings)
+    }
+
+    const KUBERNETES: &str = "Kubernetes v1.37.2";
+    const ETCD: &str = "etcd Version: 3.7.3";
+
+    #[tokio::test]
+    async fn patch_versions_may_differ_from_kube_apiserver() {
+        let (_directory, settings) = fakes(KUBERNETES, "Kubernetes v1.37.1", ETCD);
+        assert_eq!(check_components(&settings).await.unwrap().to_string(), "1.37.2");
+    }
+
+    #[tokio::test]
+    async fn unusable_binaries_are_named() {
+        let (directory, settings) = fakes(KUBERNETES, KUBERNETES, ETCD);
+        let scheduler = directory.path().join("kube-scheduler");
+        fs::set_permissions(&scheduler, fs::Permissions::from_mode(0o644)).unwrap();
+        let error = check_components(&settings).await.unwrap_err().to_string();
+        assert!(error.contains("kube-scheduler is not executable"), "{error}");
+        fs::remove_file(&scheduler).unwrap();
+        let error = check_components(&settings).await.unwrap_err().to_string();
+        assert!(error.contains("kube-scheduler; --components needs"), "{error}");
+
+        let (_directory, settings) = fakes(KUBERNETES, "Kubernetes v1.36.0", ETCD);
+        let error = check_components(&settings).await.unwrap_err().to_string();
+        assert!(error.contains("1.36.0, but kube-apiserver is 1.37.2"), "{error}");
+
+        for (kubernetes, etcd) in
+            [("Kubernetes v1.30.0", ETCD), (KUBERNETES, "etcd Version: 3.5.9"), ("hello", ETCD)]
+        {
+            let (_directory, settings) = fakes(kubernetes, kubernetes, etcd);
+            let error = check_components(&settings).await.unwrap_err();
+            assert!(matches!(error, ComponentError::Version { .. }), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_missing_cloud_controller_manager_is_named() {
+        let settings =
+            Manifest::with_values("cloudControllerManager: {enabled: true, command: /nowhere/ccm}").settings;
+        let error = check_components(&settings).await.unwrap_err().to_string();
+        assert!(error.contains("/nowhere/ccm; set cloudControllerManager.command"), "{error}");
+    }
+}

@@ -1,0 +1,230 @@
+//! `pilothouse backup drill`: restores a backup into a temporary directory, and reads the result.
+//!
+//! The drill runs the certificate authority and one etcd member, which restores the backup as it would
+//! after a disaster. No component that acts on Kubernetes objects is started.
+
+mod content;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use backup::restore::{Restore, Source};
+use base_names::Component;
+use crate::download::Download;
+use etcd_client::GetOptions;
+use pki_authority::{BundlePair, ImportedKeys};
+use pki_certificates::{Authority, Profile, RuntimeDirectory};
+use serde_json::json;
+use supervisor_runtime::config::Document;
+
+use self::content::Content;
+use crate::local::display::{Phase, Row};
+use crate::local::manifest::Manifest;
+use crate::local::paths::StatePaths;
+use crate::local::plan::{Instance, Plan};
+use crate::local::ports::{PortBlock, PortUse};
+use crate::local::runner::RunnerContext;
+use crate::local::up::{Running, start};
+use crate::local::views::Views;
+use crate::local::{
+    PrepareError, caller_tokens, components, instance_values, port_check, prepare, settings_record, status,
+};
+
+const NAME: &str = "drill";
+/// The backup does not say which quota its source had.
+const QUOTA: &str = "64Gi";
+/// The most keys per read.
+const PAGE: usize = 128;
+
+/// The arguments of a drill.
+pub struct Drill {
+    /// What to restore.
+    pub source: Source,
+    /// The name of the source's KMS provider, if it has one.
+    pub kms_name: Option<String>,
+    /// The directory with etcd and etcdutl.
+    pub components: PathBuf,
+    /// The download that fills that directory, if needed.
+    pub download: Option<Download>,
+    /// The directory of the Pilothouse binaries.
+    pub supervisors: PathBuf,
+    /// The longest time for the whole drill.
+    pub timeout: Duration,
+}
+
+/// What a drill found.
+#[derive(Debug)]
+pub struct DrillReport {
+    /// Whether the data is usable.
+    pub passed: bool,
+    /// The findings, ending with a line break.
+    pub text: String,
+}
+
+/// A drill could not be completed.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum DrillError {
+    #[error("cannot restore the backup")]
+    Restore(#[from] backup::restore::RestoreError),
+    #[error(transparent)]
+    Keys(#[from] pki_authority::ImportError),
+    #[error(transparent)]
+    EncryptionKeys(#[from] supervisor_flags::EncryptionKeyError),
+    #[error(transparent)]
+    Name(#[from] crate::local::NameError),
+    #[error(transparent)]
+    Prepare(#[from] PrepareError),
+    #[error(transparent)]
+    Probes(#[from] net::health::HealthClientError),
+    #[error(transparent)]
+    Connect(#[from] net::tls::TlsError),
+    #[error("cannot read from the restored etcd")]
+    Read(#[source] Box<etcd_client::Error>),
+    #[error("the restore failed in {instance}: {reason}")]
+    Failed { instance: String, reason: String },
+    #[error("the drill did not finish within {0:?}; check the messages above, or raise --timeout")]
+    Timeout(Duration),
+    #[error("cannot create a temporary directory; set TMPDIR")]
+    Create(#[source] std::io::Error),
+    #[error("cannot remove the temporary directory; delete it, because it holds the cluster's keys")]
+    Remove(#[source] std::io::Error),
+}
+
+impl Drill {
+    /// Runs the drill, and removes its processes and files. If `interrupt` resolves first, its output
+    /// takes the place of the report. Must run in a `LocalSet` on the main thread.
+    pub async fn run<T>(
+        &self,
+        interrupt: impl Future<Output = T>,
+    ) -> Result<Result<DrillReport, T>, DrillError> {
+        let directory = tempfile::TempDir::with_prefix("pilothouse-drill-").map_err(DrillError::Create)?;
+        let paths = StatePaths::new(directory.path().join("state"));
+        let (block, _reserved) = port_check::free_block(NAME, &[]).ok_or(PrepareError::NoPorts)?;
+        let mut running = Vec::new();
+        let outcome = tokio::select! {
+            report = Box::pin(self.restore(&paths, block, &mut running)) => report.map(Ok),
+            () = tokio::time::sleep(self.timeout) => Err(DrillError::Timeout(self.timeout)),
+            output = interrupt => Ok(Err(output)),
+        };
+        for instance in running.into_iter().rev() {
+            instance.stop.cancel();
+            // A runner that panicked has killed its process.
+            let _exited = instance.runner.await;
+        }
+        directory.close().map_err(DrillError::Remove)?;
+        outcome
+    }
+
+    async fn restore(
+        &self,
+        paths: &StatePaths,
+        block: PortBlock,
+        running: &mut Vec<Running>,
+    ) -> Result<DrillReport, DrillError> {
+        let mut restore = Restore::plan(&self.source).await?;
+        let bundles = BundlePair {
+            newest: &restore.newest_keys,
+            at_target: &restore.target_keys,
+            admin_kubeconfig: restore.admin_kubeconfig,
+        };
+        let keys = ImportedKeys::from_backup(bundles, &restore.identity, NAME)?;
+        let mut content = Content::new(&supervisor_flags::encryption_keys(keys.encryption_keys())?);
+        let plan = self.prepare(&NAME.parse()?, paths, block).await?;
+        base_telemetry::print_stderr(&format!("Restoring {restore} in {}.", paths.root().display()));
+        restore.download(&paths.data(&Component::Etcd.instance(0))).await?;
+        keys.write_directory(&paths.authority())?;
+
+        let views = Views::new(&plan.instances);
+        let shared = RunnerContext { paths: paths.clone(), views, client: status::health_client()? };
+        running.extend(plan.instances.iter().map(|instance| start(instance, &shared)));
+        until_restored(&plan, &shared.views).await?;
+        for member in plan.select(Component::Etcd.name()) {
+            read(member, paths, &mut content).await?;
+        }
+        let version = keys.kubernetes_version.as_deref().unwrap_or("not recorded yet").trim().escape_debug();
+        let mut text = format!(
+            "Restored:   {restore}\nCluster CA: {}\nKubernetes: {version}\n{content}",
+            keys.fingerprint
+        );
+        if restore.has_fallen_back() {
+            text += "Warning: the store has unreadable objects. Run `pilothouse backup verify`.\n";
+        }
+        Ok(DrillReport { passed: content.is_usable(), text })
+    }
+
+    /// Plans the two instances, and creates their directories and tokens.
+    async fn prepare(
+        &self,
+        name: &crate::local::ClusterName,
+        paths: &StatePaths,
+        block: PortBlock,
+    ) -> Result<Plan, PrepareError> {
+        if let Some(download) = &self.download {
+            Box::pin(download.run()).await?;
+        }
+        let mut values = Document::default();
+        values.set("etcd", json!({"replicas": 1, "quota": QUOTA, "defragmentation": {"enabled": false}}));
+        // Without an expected subnet, etcd's supervisor accepts that of the backup.
+        values.set("restore", json!({"required": true, "expect": {"kmsName": self.kms_name}}));
+        let manifest = Manifest::new(name.clone(), block, self.components.clone(), values)?;
+        let mut plan = Plan::new(&manifest, paths, &self.supervisors);
+        plan.instances.retain(|it| matches!(it.component, Component::CertificateAuthority | Component::Etcd));
+        components::check_supervisors(&plan)?;
+        for program in ["etcd", "etcdutl"] {
+            components::check_executable(&self.components.join(program), "correct --components, or omit it")?;
+        }
+        base_fs::create_private_directory(paths.root())?;
+        prepare::create_directories(paths)?;
+        instance_values::write(manifest.settings.values.for_supervisors()?, &manifest, &plan, paths)?;
+        settings_record::create(paths, None).await?;
+        caller_tokens::enroll_all(&plan, paths)?;
+        Ok(plan)
+    }
+}
+
+/// Supervisors retry forever, but a drill fails at the first crash or rejection.
+async fn until_restored(plan: &Plan, views: &Views) -> Result<(), DrillError> {
+    let (mut changes, mut display) = (views.changes(), crate::local::Display::on_stderr());
+    while !views.all_ready() {
+        let mut rows = Vec::new();
+        for (instance, view) in plan.instances.iter().filter_map(|it| Some((it, views.view(&it.name)?))) {
+            let row = Row::from_view(instance, &view);
+            let rejection =
+                view.document.filter(|it| it.signals.awaits_restore).and_then(|it| it.last_observation);
+            if let Some(reason) =
+                rejection.or_else(|| (row.phase == Phase::Failed).then(|| row.detail.clone()))
+            {
+                return Err(DrillError::Failed { instance: instance.name.clone(), reason });
+            }
+            rows.push(row);
+        }
+        display.show(rows);
+        // `views` holds the sender.
+        let _open = changes.changed().await;
+    }
+    Ok(())
+}
+
+/// Passes every Kubernetes object to `content`.
+async fn read(member: &Instance, paths: &StatePaths, content: &mut Content) -> Result<(), DrillError> {
+    let leaf = RuntimeDirectory::new(paths.runtime(&member.name)).certificate(Profile::EtcdMemberClient);
+    let authority = paths.trust().join(Authority::Etcd.bundle());
+    let files = net::tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };
+    let url = format!("https://{}", member.listener(PortUse::Secure));
+    let client = net::tls::etcd_client_without_timeout(&[url], &files).await?;
+    let (client, mut pages) = (client.kv_client(), net::tls::EtcdPages::new(PAGE));
+    let mut from = b"/registry/".to_vec();
+    loop {
+        let options = GetOptions::new().with_range("/registry0");
+        let page =
+            pages.read(&client, &from, options).await.map_err(|error| DrillError::Read(Box::new(error)))?;
+        for pair in page.kvs() {
+            content.add(&String::from_utf8_lossy(pair.key()), pair.value());
+        }
+        match page.kvs().last() {
+            Some(last) if page.more() => from = [last.key(), &[0]].concat(),
+            _ => return Ok(()),
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! Collects what the verdict needs to know about a local control plane.
+
+use verdict::ControlPlaneStatus;
+use net::health::{HealthClientError, Problem, Reason};
+
+use crate::local::paths::{SELF, StatePaths};
+use crate::local::pid_file::PidFile;
+use crate::local::plan::Plan;
+use crate::local::rotate::desired_keys;
+use crate::local::status::collect_status;
+
+/// Returns the instances, the requested rotations, and whether `up` serves the API.
+pub async fn control_plane_status(
+    plan: &Plan,
+    paths: &StatePaths,
+) -> Result<ControlPlaneStatus, HealthClientError> {
+    let instances = collect_status(plan, paths).await?;
+    // Clients reach the API servers through `up`, and supervisors can outlive it.
+    let problem = match PidFile::read_running(paths, SELF) {
+        Some(up) if up.ready => None,
+        Some(_) => Some(Problem::new(Reason::RollingOut, "`pilothouse up` is still starting", "")),
+        None => Some(Problem::new(
+            Reason::APIServerUnavailable,
+            "`pilothouse up` is not running",
+            format!("run `{}`", paths.command("up")),
+        )),
+    };
+    Ok(ControlPlaneStatus {
+        replicas: instances.iter().map(|it| (it.component, 1)).collect(),
+        // The certificate authority cannot read an unreadable request either.
+        requested: desired_keys(&paths.desired_keys()).unwrap_or_default(),
+        problems: problem.into_iter().collect(),
+        instances,
+    })
+}

@@ -1,0 +1,233 @@
+//! Writes the values file of each instance: the user's values, plus its identity, peers and state.
+//!
+//! Every instance gets all values, so a new setting needs no change here.
+
+use std::path::PathBuf;
+
+use base_fs::FileError;
+use base_names::Component;
+use serde_json::{Value, json};
+use supervisor_runtime::config::Document;
+
+use crate::local::manifest::Manifest;
+use crate::local::paths::{SELF, StatePaths};
+use crate::local::plan::{Instance, LOOPBACK, Plan, shutdown_timings};
+use crate::local::ports::PortUse;
+use crate::local::values::{ETCD_CLIENT, INLINE};
+
+/// Creates the instances' directories and files. `values` are those for the supervisors.
+pub(crate) fn write(
+    mut values: Document,
+    manifest: &Manifest,
+    plan: &Plan,
+    paths: &StatePaths,
+) -> Result<(), FileError> {
+    add_wiring(&mut values, manifest, plan, paths);
+    write_inline_files(&mut values, manifest, paths)?;
+    add_data_source(&mut values, manifest);
+    for instance in &plan.instances {
+        let own = Value::Object(for_instance(values.clone(), instance, manifest, paths).0);
+        base_fs::create_private_directory(&paths.instance(&instance.name))?;
+        base_fs::write_private(&paths.values(&instance.name), format!("{own:#}\n").as_bytes())?;
+    }
+    Ok(())
+}
+
+fn add_wiring(values: &mut Document, manifest: &Manifest, plan: &Plan, paths: &StatePaths) {
+    let settings = &manifest.settings;
+    values.set("clusterName", settings.config().cluster_name.as_deref().unwrap_or(manifest.name.as_str()));
+    values.set("listenAddress", LOOPBACK.to_string());
+    for (key, path) in [
+        ("trust.path", paths.trust()),
+        ("clusterRecord.path", paths.cluster_record()),
+        ("versionRecord.path", paths.version_record()),
+        ("settingsRecord.path", paths.settings_record()),
+        ("restartLock.path", paths.restart_locks()),
+        ("authority.directory", paths.authority()),
+        ("authority.callersDirectory", paths.callers()),
+        ("authority.desiredKeysFile", paths.desired_keys()),
+        ("authority.kubeconfig", paths.kubeconfig()),
+    ] {
+        values.set(&format!("state.{key}"), path.to_string_lossy());
+    }
+    for instances in plan.instances.chunk_by(|one, next| one.component == next.component) {
+        let replicas: Value = instances.iter().map(replica).collect();
+        values.set(&format!("peers.{}.replicas", instances[0].component), replicas);
+    }
+    let (block, url) = (manifest.port_block, |port: u16| format!("https://{LOOPBACK}:{port}"));
+    values.set(
+        "peers.certificate-authority.url",
+        url(block.port(Component::CertificateAuthority, 0, PortUse::Secure)),
+    );
+    // With hibernation, a component that used the clients' address would keep the API servers awake.
+    let sleeps = settings.config().hibernation.after.is_some();
+    values.set(
+        "peers.kube-apiserver.url",
+        url(if sleeps { block.internal_proxy_port() } else { settings.port() }),
+    );
+    let names: Value = settings.certificate_names().iter().map(ToString::to_string).collect();
+    values.set("apiServer.certSANs", names.clone());
+    values.set("advertise.reservedNames", names);
+    values.set("advertise.endpoints.port", settings.port());
+    values.set("advertise.join.address", settings.advertised().map(|it| it.to_string()));
+}
+
+fn replica(instance: &Instance) -> Value {
+    let url = |port_use| {
+        Some(instance.listener(port_use)).filter(|it| it.port() != 0).map(|it| format!("https://{it}"))
+    };
+    let peer = url(PortUse::EtcdPeer).filter(|_| instance.component == Component::Etcd);
+    json!({"name": instance.name, "health": instance.health(), "url": url(PortUse::Secure), "peerURL": peer})
+}
+
+/// Supervisors take these values only as files, which the chart mounts.
+fn write_inline_files(
+    values: &mut Document,
+    manifest: &Manifest,
+    paths: &StatePaths,
+) -> Result<(), FileError> {
+    let file = |key: &str, content: &str| {
+        let path: PathBuf = paths.instance(SELF).join(key);
+        base_fs::write_private(&path, content.as_bytes()).map(|()| path.display().to_string())
+    };
+    for (key, path_key) in INLINE {
+        match values.remove(key) {
+            Some(Value::String(text)) if !text.is_empty() => values.set(path_key, file(key, &text)?),
+            Some(Value::Array(list)) if !list.is_empty() => {
+                values.set(path_key, file(key, &json!(list).to_string())?);
+            }
+            _ => {}
+        }
+    }
+    let api = &manifest.settings.config().api_server;
+    if values.remove("apiServer.audit").is_some() && api.audit.enabled {
+        let (omit, rules) = (&api.audit.omit_stages, &api.audit.rules);
+        let policy =
+            json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": omit, "rules": rules});
+        let own = [
+            format!("--audit-policy-file={}", file("apiServer.audit", &policy.to_string())?),
+            "--audit-log-path=-".to_owned(),
+        ];
+        values.set("apiServer.extraArgs", [&own[..], &api.extra_args].concat());
+    }
+    Ok(())
+}
+
+/// `up` has staged the backup or snapshot. etcd only checks it, and never starts empty.
+fn add_data_source(values: &mut Document, manifest: &Manifest) {
+    let config = manifest.settings.config();
+    if config.restore.url.is_some() || config.import.snapshot_file.is_some() {
+        // The check of an import compares these keys literally, so they need their defaults.
+        let (mut compared, network) = (values.clone(), &config.network);
+        compared.set("network.serviceSubnets", json!(network.service_subnets));
+        compared.set("network.podSubnets", json!(network.pod_subnets));
+        compared.set("network.dnsDomain", network.dns_domain.as_str());
+        let join = config.nodes.join_address.clone().or(manifest.settings.advertised());
+        compared.set("nodes.joinAddress", join.map(|it| it.to_string()));
+        values.remove("restore");
+        values.set("restore.required", true);
+        values.set("restore.expect.serviceSubnet", json!(network.service_subnets.first()));
+        values
+            .set("restore.expect.kmsName", config.api_server.encryption.plugin().map(|it| it.name.as_str()));
+        values.set("restore.expect.values", config.restore.url.is_none().then_some(compared.0));
+    }
+    values.remove("import");
+}
+
+fn for_instance(
+    mut values: Document,
+    instance: &Instance,
+    manifest: &Manifest,
+    paths: &StatePaths,
+) -> Document {
+    let (Instance { name, component, ordinal, .. }, block) = (instance, manifest.port_block);
+    if *component != Component::KubeApiserver {
+        values.remove(ETCD_CLIENT);
+    }
+    if *component == Component::EtcdBackup {
+        // As in the chart, the name in a store does not depend on the name in a cloud.
+        values.set("clusterName", manifest.name.as_str());
+    }
+    values.set("instance", json!({"name": name, "addresses": [LOOPBACK]}));
+    for (key, port_use) in
+        [("health", PortUse::Health), ("secure", PortUse::Secure), ("etcdHTTP", PortUse::EtcdHttp)]
+    {
+        values.set(&format!("instance.ports.{key}"), block.port(*component, *ordinal, port_use));
+    }
+    values.set("instance.ports.wake", block.wake_port(*ordinal));
+    for (key, path) in [
+        ("instance.runtimeDirectory", paths.runtime(name)),
+        ("instance.dataDirectory", paths.data(name)),
+        ("instance.terminationMessagePath", paths.termination_message(name)),
+        ("credentials.tokenFile", paths.caller_token(name)),
+    ] {
+        values.set(key, path.to_string_lossy());
+    }
+    let config = manifest.settings.config();
+    if *component != Component::Etcd && manifest.settings.values.replicas(*component) > 1 {
+        values.remove("lowPower");
+    }
+    if let Some((section, ..)) = config.section(*component) {
+        let (delay, timeout) = shutdown_timings(config, *component);
+        let text = |time| humantime::format_duration(time).to_string();
+        values.set(
+            &format!("{section}.supervision"),
+            json!({"maxShutdownDelay": delay.map(text), "shutdownTimeout": text(timeout)}),
+        );
+    }
+    values
+}
+
+#[cfg(test)]
+mod tests {
+    use supervisor_runtime::config::{Config, ValueArguments};
+
+    use super::*;
+    use crate::local::values::Values;
+
+    /// Returns the configuration of the last instance, after validating each like its supervisor does.
+    fn written(yaml: &str, directory: &tempfile::TempDir) -> Config {
+        let (manifest, paths) = (Manifest::with_values(yaml), StatePaths::new(directory.path().to_owned()));
+        let values = Values::checked(manifest.settings.values.saved.clone()).unwrap();
+        let mut plan = Plan::recorded(&manifest, &paths);
+        plan.instances.retain(|it| it.ordinal == 0);
+        base_fs::create_private_directory(&paths.instance(SELF)).unwrap();
+        write(values.for_supervisors().unwrap(), &manifest, &plan, &paths).unwrap();
+        let mut last = None;
+        for instance in &plan.instances {
+            let arguments =
+                ValueArguments { values: vec![paths.values(&instance.name)], ..Default::default() };
+            let document = arguments.document().unwrap();
+            assert_eq!(document.pod_only_keys().unwrap(), [""; 0]);
+            last.insert(Config::new(&document).unwrap()).validate_for(instance.component, &[]).unwrap();
+        }
+        last.unwrap()
+    }
+
+    #[test]
+    fn supervisors_accept_the_presets_of_the_chart() {
+        for preset in ["", "-small", "-ha", "-large", "-hardened"] {
+            let yaml =
+                std::fs::read_to_string(format!("../../../charts/hosted-control-plane/values{preset}.yaml"));
+            assert_eq!(written(&yaml.unwrap(), &tempfile::tempdir().unwrap()).listen_address, LOOPBACK);
+        }
+    }
+
+    #[test]
+    fn inline_values_become_files_and_an_import_becomes_a_check() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = written(
+            "{apiServer: {jwtAuthenticators: [{issuer: {url: a}}], externalAddresses: [api.example.com], service: {port: 7443}},
+              backup: {caBundle: PEM}, import: {directory: /pki, snapshotFile: /db, acceptedChanges: [b]}}",
+            &directory,
+        );
+        let read = |path: Option<PathBuf>| std::fs::read_to_string(path.unwrap()).unwrap();
+        assert_eq!(read(config.api_server.jwt_authenticators_file), r#"[{"issuer":{"url":"a"}}]"#);
+        assert_eq!(read(config.backup.ca_file), "PEM");
+        assert_eq!(config.advertise.join.address.unwrap().to_string(), "api.example.com:7443");
+        let compared = config.restore.expect.values.unwrap();
+        assert_eq!(compared["apiServer"]["certSANs"], json!(["api.example.com"]));
+        assert_eq!(compared["import"]["acceptedChanges"], json!(["b"]));
+        assert!(config.restore.required);
+    }
+}

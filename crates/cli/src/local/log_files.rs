@@ -1,0 +1,255 @@
+//! Rotates, prints and follows the log files of the instances and of `pilothouse` itself.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base_telemetry::{Logging, TelemetryError};
+
+use crate::local::paths::{SELF, StatePaths};
+use crate::local::plan::Plan;
+
+/// A log is rotated when it exceeds this size. One older log is kept.
+const MAX_BYTES: u64 = 10 * 1024 * 1024;
+/// The interval between size checks.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval at which `logs --follow` checks for new lines.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Sends the log of this process to its file in the state directory. The terminal shows progress.
+pub(crate) fn log_to_state_directory(arguments: &Logging, paths: &StatePaths) -> Result<(), LogError> {
+    let path = paths.log(SELF);
+    let opened = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
+    Ok(arguments.install_to(opened.map_err(|source| LogError::Unwritable { path, source })?)?)
+}
+
+/// Rotates large logs until the future is dropped.
+pub(crate) async fn rotate_periodically(plan: &Plan, paths: &StatePaths) {
+    loop {
+        for name in plan.instances.iter().map(|instance| instance.name.as_str()).chain([SELF]) {
+            if let Err(error) = rotate_if_large(&paths.log(name), &paths.rotated_log(name), MAX_BYTES) {
+                tracing::warn!(instance = name, %error, "cannot rotate the log");
+            }
+        }
+        base_wait::next_tick(POLL_INTERVAL).await;
+    }
+}
+
+/// Rotates by copying and truncating, because supervisors and their children keep the file open.
+///
+/// Lines written between the copy and the truncation are lost. If the disk is too full for the copy,
+/// the whole log is discarded, because etcd needs the space more.
+fn rotate_if_large(log: &Path, rotated: &Path, max_bytes: u64) -> io::Result<()> {
+    match fs::metadata(log) {
+        Ok(metadata) if metadata.len() > max_bytes => {
+            let full = match fs::copy(log, rotated) {
+                Ok(_) => None,
+                Err(error) if is_disk_full(&error) => {
+                    // A partial copy would still use the space.
+                    let _gone = fs::remove_file(rotated);
+                    Some(error)
+                }
+                Err(error) => return Err(error),
+            };
+            OpenOptions::new().write(true).open(log)?.set_len(0)?;
+            if let Some(error) = full {
+                // The disk has space for this message only after the truncation.
+                let (log, bytes) = (log.display(), metadata.len());
+                tracing::warn!(%log, bytes, %error, "discarded the log because the disk is too full to rotate it");
+            }
+            Ok(())
+        }
+        Ok(_) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// The arguments of `pilothouse logs`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogRequest {
+    /// A component, an instance, or `pilothouse`.
+    pub target: String,
+    /// Whether to keep printing new lines.
+    pub follow: bool,
+    /// The number of existing lines to print from each log. `None` prints all.
+    pub tail: Option<usize>,
+}
+
+/// A log cannot be written or printed.
+#[derive(Debug, thiserror::Error)]
+pub enum LogError {
+    /// The target is neither a component nor an instance.
+    #[error("there is no {target} in this control plane; choose one of {}", known.join(", "))]
+    Unknown {
+        /// The requested target.
+        target: String,
+        /// The valid component names.
+        known: Vec<String>,
+    },
+    /// A log file cannot be read.
+    #[error("cannot read {}", path.display())]
+    Unreadable {
+        /// The log file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The log file of this process cannot be opened.
+    #[error("cannot write the log {}", path.display())]
+    Unwritable {
+        /// The log file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The log filter is invalid, or logging is already set up.
+    #[error(transparent)]
+    Telemetry(#[from] TelemetryError),
+    /// The output cannot be written, for example because it is a file on a full disk.
+    #[error("cannot print the log")]
+    Output(#[source] io::Error),
+}
+
+/// Prints logs. With several instances, each line has a prefix. Returns when `output` is closed.
+pub async fn print_logs(
+    plan: &Plan,
+    paths: &StatePaths,
+    request: &LogRequest,
+    output: &mut dyn Write,
+) -> Result<(), LogError> {
+    let mut names: Vec<String> =
+        plan.select(&request.target).iter().map(|instance| instance.name.clone()).collect();
+    if request.target == SELF {
+        names.push(SELF.to_owned());
+    }
+    if names.is_empty() {
+        let mut known: Vec<String> =
+            plan.instances.iter().map(|instance| instance.component.name().to_owned()).collect();
+        known.dedup();
+        known.push(SELF.to_owned());
+        return Err(LogError::Unknown { target: request.target.clone(), known });
+    }
+    let several = names.len() > 1;
+    let mut logs = Vec::new();
+    for name in &names {
+        let prefix = if several { format!("[{name}] ") } else { String::new() };
+        let mut older = Log { path: paths.rotated_log(name), prefix: prefix.clone(), offset: 0 };
+        let mut log = Log { path: paths.log(name), prefix, offset: 0 };
+        if let Some(lines) = request.tail {
+            let missing = log.skip_to_last(lines)?;
+            older.skip_to_last(missing)?;
+        }
+        if !older.print_new(output).await? || !log.print_new(output).await? {
+            return Ok(());
+        }
+        logs.push(log);
+    }
+    while request.follow && output.flush().is_ok() {
+        tokio::time::sleep(FOLLOW_INTERVAL).await;
+        for log in &mut logs {
+            if !log.print_new(output).await? {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the last lines after byte offset `from`, or an empty string if the file is unreadable.
+pub(crate) fn tail(path: &Path, from: u64, lines: usize) -> String {
+    let mut text = Vec::new();
+    let read = File::open(path).and_then(|mut file| {
+        let length = file.metadata()?.len();
+        file.seek(SeekFrom::Start(from.max(length.saturating_sub(TAIL_BYTES))))?;
+        file.take(TAIL_BYTES).read_to_end(&mut text)
+    });
+    if read.is_err() {
+        return String::new();
+    }
+    let text = String::from_utf8_lossy(&text);
+    let all: Vec<&str> = text.lines().collect();
+    all[all.len().saturating_sub(lines)..].join("\n")
+}
+
+/// The most that [`tail`] reads.
+const TAIL_BYTES: u64 = 64 * 1024;
+
+struct Log {
+    path: PathBuf,
+    prefix: String,
+    offset: u64,
+}
+
+impl Log {
+    /// Prints the complete lines after the offset. Returns false if the output is closed.
+    async fn print_new(&mut self, output: &mut dyn Write) -> Result<bool, LogError> {
+        let Some(mut reader) = self.open()? else { return Ok(true) };
+        let mut line = Vec::new();
+        loop {
+            line.clear();
+            let length = reader.read_until(b'\n', &mut line).map_err(|source| self.unreadable(source))?;
+            if !line.ends_with(b"\n") {
+                return Ok(true);
+            }
+            self.offset += length as u64;
+            let written = output.write_all(self.prefix.as_bytes()).and_then(|()| output.write_all(&line));
+            match written {
+                Ok(()) => {}
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(false),
+                Err(error) => return Err(LogError::Output(error)),
+            }
+            // Yield so that an interrupt is handled while a long log is printed.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Skips to the last `lines` complete lines. Returns how many lines short of that the log is.
+    fn skip_to_last(&mut self, lines: usize) -> Result<usize, LogError> {
+        let Some(mut reader) = self.open()? else { return Ok(lines) };
+        let (mut starts, mut next) = (vec![0_u64], 0);
+        let mut line = Vec::new();
+        loop {
+            line.clear();
+            let length = reader.read_until(b'\n', &mut line).map_err(|source| self.unreadable(source))?;
+            if !line.ends_with(b"\n") {
+                break;
+            }
+            next += length as u64;
+            starts.push(next);
+        }
+        // The last entry is the start of the next line, which can be incomplete.
+        let whole = starts.len() - 1;
+        self.offset = starts[whole.saturating_sub(lines)];
+        Ok(lines.saturating_sub(whole))
+    }
+
+    /// Opens the log at the offset, or at the start after a rotation. Returns `None` if it is
+    /// missing.
+    fn open(&mut self) -> Result<Option<BufReader<File>>, LogError> {
+        let mut file = match File::open(&self.path) {
+            Ok(file) => file,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(source) => return Err(self.unreadable(source)),
+        };
+        let length = file.metadata().map_err(|source| self.unreadable(source))?.len();
+        if length < self.offset {
+            self.offset = 0;
+        }
+        file.seek(SeekFrom::Start(self.offset)).map_err(|source| self.unreadable(source))?;
+        Ok(Some(BufReader::new(file)))
+    }
+
+    fn unreadable(&self, source: io::Error) -> LogError {
+        LogError::Unreadable { path: self.path.clone(), source }
+    }
+}
+
+#[cfg(test)]
+mod tests;

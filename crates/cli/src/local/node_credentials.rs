@@ -1,0 +1,329 @@
+//! Implements `pilothouse node-credentials`: issues the certificates and kubeconfigs of a node.
+//!
+//! The node is enrolled with the certificate authority only while its certificates are issued.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base_fs::{FileError, replace_directory};
+use base_names::Component;
+use pki_authority::authn::{Caller, RegistryError};
+use pki_certificates::kubeconfig::CredentialPaths;
+use pki_certificates::{Authority, AuthorityClient, Profile, RequestError, SubjectAltName, identities};
+use time::OffsetDateTime;
+
+use crate::local::cluster_name::ClusterName;
+use crate::local::paths::{SELF, StatePaths};
+use crate::local::plan::Plan;
+use crate::local::ports::PortUse;
+use crate::local::state_directory::{StateError, read_manifest};
+
+/// Issuing three certificates takes about a second, and the token is revoked afterward.
+const TOKEN_LIFETIME: Duration = Duration::from_secs(120);
+/// A trust bundle holds at most two CAs.
+const MAX_BUNDLE_BYTES: u64 = 256 * 1024;
+
+/// The arguments of `pilothouse node-credentials`.
+#[derive(Debug, Clone)]
+pub struct NodeRequest {
+    /// The node's name, a lowercase DNS name.
+    pub node: String,
+    /// The IP addresses for the node's serving certificate.
+    pub addresses: Vec<IpAddr>,
+    /// The HTTPS URL at which the node reaches the API server. Defaults to the advertised address.
+    pub server: Option<String>,
+    /// The output directory. It is created, or replaced if it holds only node credentials.
+    pub output: PathBuf,
+}
+
+/// Node credentials could not be issued.
+#[derive(Debug, thiserror::Error)]
+pub enum NodeError {
+    /// The state directory cannot be used.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// An instance has the same name.
+    #[error("{name:?} is an instance of this control plane; choose another node name")]
+    NameTaken {
+        /// The node name.
+        name: String,
+    },
+    /// The name is not a lowercase DNS name.
+    #[error("invalid node name {name:?}: use lowercase letters, digits, - and .")]
+    Name {
+        /// The node name.
+        name: String,
+    },
+    /// The output path exists and is not a directory of node credentials.
+    #[error("{} exists and holds no node credentials; name a new directory", path.display())]
+    OutputTaken {
+        /// The output directory.
+        path: PathBuf,
+    },
+    /// Replacing the output directory would delete another file.
+    #[error("{} also holds {other}, which would be lost; move it, or name another directory", path.display())]
+    OutputShared {
+        /// The output directory.
+        path: PathBuf,
+        /// The name of the other file.
+        other: String,
+    },
+    /// The node cannot be enrolled with the certificate authority.
+    #[error(transparent)]
+    Caller(#[from] RegistryError),
+    /// The certificate authority did not issue a certificate.
+    #[error("cannot get the {profile} certificate for {node}; check that the control plane is running")]
+    Request {
+        /// The profile of the certificate.
+        profile: Profile,
+        /// The node name.
+        node: String,
+        /// The cause.
+        source: RequestError,
+    },
+    /// A file cannot be read or written.
+    #[error(transparent)]
+    File(#[from] FileError),
+}
+
+/// The names of the files in the output directory. All have mode 0600.
+pub mod node_files {
+    /// The kubelet's kubeconfig. It refers to the other files by relative paths.
+    pub const KUBELET_KUBECONFIG: &str = "kubelet.kubeconfig";
+    /// kube-proxy's kubeconfig. It refers to the other files by relative paths.
+    pub const KUBE_PROXY_KUBECONFIG: &str = "kube-proxy.kubeconfig";
+    /// The kubelet's client certificate, for the user `system:node:NAME`.
+    pub const KUBELET_CLIENT_CERTIFICATE: &str = "kubelet-client.crt";
+    /// The key of the kubelet's client certificate.
+    pub const KUBELET_CLIENT_KEY: &str = "kubelet-client.key";
+    /// The kubelet's `tlsCertFile`.
+    pub const KUBELET_SERVING_CERTIFICATE: &str = "kubelet-serving.crt";
+    /// The kubelet's `tlsPrivateKeyFile`.
+    pub const KUBELET_SERVING_KEY: &str = "kubelet-serving.key";
+    /// kube-proxy's client certificate.
+    pub const KUBE_PROXY_CLIENT_CERTIFICATE: &str = "kube-proxy-client.crt";
+    /// The key of kube-proxy's client certificate.
+    pub const KUBE_PROXY_CLIENT_KEY: &str = "kube-proxy-client.key";
+    /// The cluster CA bundle, which is also the kubelet's `clientCAFile`.
+    pub const CLUSTER_AUTHORITY: &str = "cluster.crt";
+
+    pub(super) const ALL: [&str; 9] = [
+        KUBELET_KUBECONFIG,
+        KUBE_PROXY_KUBECONFIG,
+        KUBELET_CLIENT_CERTIFICATE,
+        KUBELET_CLIENT_KEY,
+        KUBELET_SERVING_CERTIFICATE,
+        KUBELET_SERVING_KEY,
+        KUBE_PROXY_CLIENT_CERTIFICATE,
+        KUBE_PROXY_CLIENT_KEY,
+        CLUSTER_AUTHORITY,
+    ];
+}
+
+/// Requests a node's certificates from the running control plane and writes them to a directory.
+pub async fn node_credentials(
+    paths: &StatePaths,
+    name: &ClusterName,
+    request: &NodeRequest,
+) -> Result<(), NodeError> {
+    let manifest = read_manifest(paths, name)?;
+    let plan = Plan::recorded(&manifest, paths);
+    let caller = caller(&plan, request)?;
+    check_output(&request.output)?;
+    let token_file = paths.caller_token(&caller.instance);
+    let enrollment = TemporaryEnrollment::new(paths, &caller.instance);
+    let now = OffsetDateTime::now_utc();
+    pki_authority::authn::enroll(&paths.callers(), &caller, &token_file, now, TOKEN_LIFETIME)?;
+    let bundle = paths.trust().join(Authority::Cluster.bundle());
+    let internal = paths.trust().join(Authority::Internal.bundle());
+    let client = AuthorityClient::new(&authority_url(&plan), &token_file, internal);
+    let issued = certificates(&client, &caller.instance).await;
+    enrollment.revoke()?;
+    let mut contents = issued?;
+    contents
+        .push((node_files::CLUSTER_AUTHORITY.to_owned(), base_fs::read_limited(&bundle, MAX_BUNDLE_BYTES)?));
+    let server = request.server.clone().unwrap_or_else(|| {
+        manifest.settings.advertised().map_or(plan.server.clone(), |address| format!("https://{address}"))
+    });
+    contents.extend(kubeconfigs(name, &server, &caller.instance));
+    Ok(replace_directory(&request.output, &contents)?)
+}
+
+/// Revokes a caller and removes its token on drop, so that an interrupt also cleans up.
+struct TemporaryEnrollment {
+    callers: PathBuf,
+    instance: String,
+    token_directory: PathBuf,
+}
+
+impl TemporaryEnrollment {
+    fn new(paths: &StatePaths, instance: &str) -> Self {
+        Self {
+            callers: paths.callers(),
+            instance: instance.to_owned(),
+            token_directory: paths.instance(instance),
+        }
+    }
+
+    /// Revokes the caller and reports a failure, which `drop` cannot do.
+    fn revoke(self) -> Result<(), RegistryError> {
+        pki_authority::authn::unenroll(&self.callers, &self.instance)
+    }
+}
+
+impl Drop for TemporaryEnrollment {
+    fn drop(&mut self) {
+        // If this fails, the token still expires after `TOKEN_LIFETIME`.
+        let _ = pki_authority::authn::unenroll(&self.callers, &self.instance);
+        let _ = std::fs::remove_dir_all(&self.token_directory);
+    }
+}
+
+fn caller(plan: &Plan, request: &NodeRequest) -> Result<Caller, NodeError> {
+    let name = request.node.clone();
+    match name.parse() {
+        Ok(SubjectAltName::Dns(parsed)) if parsed == name => {}
+        _ => return Err(NodeError::Name { name }),
+    }
+    // Enrolling this name would replace the instance's token.
+    if name == SELF || plan.instances.iter().any(|instance| instance.name == name) {
+        return Err(NodeError::NameTaken { name });
+    }
+    let names = request.addresses.iter().copied().map(SubjectAltName::Ip).collect();
+    Ok(Caller { component: Component::Node, instance: name, names })
+}
+
+fn check_output(output: &Path) -> Result<(), NodeError> {
+    if output.exists() && !output.join(node_files::KUBELET_KUBECONFIG).is_file() {
+        return Err(NodeError::OutputTaken { path: output.to_owned() });
+    }
+    // A user might store the kubelet's configuration in the same directory.
+    let names = std::fs::read_dir(output).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    match names
+        .map(|name| name.to_string_lossy().into_owned())
+        .find(|name| !node_files::ALL.contains(&&**name))
+    {
+        Some(other) => Err(NodeError::OutputShared { path: output.to_owned(), other }),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn authority_url(plan: &Plan) -> String {
+    let authority = plan
+        .instances
+        .iter()
+        .find(|instance| instance.component == Component::CertificateAuthority)
+        .map(|instance| instance.listener(PortUse::Secure).to_string());
+    format!("https://{}", authority.unwrap_or_default())
+}
+
+async fn certificates(client: &AuthorityClient, node: &str) -> Result<Vec<(String, Vec<u8>)>, NodeError> {
+    let mut contents = Vec::new();
+    for (profile, certificate, key) in [
+        (Profile::NodeClient, node_files::KUBELET_CLIENT_CERTIFICATE, node_files::KUBELET_CLIENT_KEY),
+        (Profile::NodeServing, node_files::KUBELET_SERVING_CERTIFICATE, node_files::KUBELET_SERVING_KEY),
+        (
+            Profile::KubeProxyClient,
+            node_files::KUBE_PROXY_CLIENT_CERTIFICATE,
+            node_files::KUBE_PROXY_CLIENT_KEY,
+        ),
+    ] {
+        let leaf = client.issue(profile).await.map_err(|source| NodeError::Request {
+            profile,
+            node: node.to_owned(),
+            source,
+        })?;
+        contents.push((certificate.to_owned(), leaf.certificate_pem.into_bytes()));
+        contents.push((key.to_owned(), leaf.key_pem.into_bytes()));
+    }
+    Ok(contents)
+}
+
+fn kubeconfigs(name: &ClusterName, server: &str, node: &str) -> [(String, Vec<u8>); 2] {
+    let render = |user: &str, certificate: &str, key: &str| {
+        let paths = CredentialPaths {
+            certificate_authority: Path::new(node_files::CLUSTER_AUTHORITY),
+            client_certificate: Path::new(certificate),
+            client_key: Path::new(key),
+        };
+        let server = pki_certificates::kubeconfig::Server { url: server, name: None };
+        pki_certificates::kubeconfig::render_with_files(name.as_str(), server, user, &paths).into_bytes()
+    };
+    [
+        (
+            node_files::KUBELET_KUBECONFIG.to_owned(),
+            render(
+                &format!("{}{node}", identities::NODE_USER_PREFIX),
+                node_files::KUBELET_CLIENT_CERTIFICATE,
+                node_files::KUBELET_CLIENT_KEY,
+            ),
+        ),
+        (
+            node_files::KUBE_PROXY_KUBECONFIG.to_owned(),
+            render(
+                identities::KUBE_PROXY_USER,
+                node_files::KUBE_PROXY_CLIENT_CERTIFICATE,
+                node_files::KUBE_PROXY_CLIENT_KEY,
+            ),
+        ),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(node: &str) -> NodeRequest {
+        NodeRequest {
+            node: node.to_owned(),
+            addresses: vec!["192.0.2.7".parse().unwrap()],
+            server: None,
+            output: PathBuf::new(),
+        }
+    }
+
+    fn plan() -> Plan {
+        Plan::recorded(&crate::local::Manifest::example(), &StatePaths::new("/state".into()))
+    }
+
+    #[test]
+    fn invalid_names_and_instance_names_are_rejected() {
+        for taken in ["etcd-0", "kube-apiserver-1", SELF] {
+            assert!(matches!(caller(&plan(), &request(taken)), Err(NodeError::NameTaken { .. })), "{taken}");
+        }
+        for wrong in ["Node-1", "a/b", "..", "192.0.2.7", ""] {
+            assert!(matches!(caller(&plan(), &request(wrong)), Err(NodeError::Name { .. })), "{wrong}");
+        }
+        let known = caller(&plan(), &request("node-1.example")).unwrap();
+        assert_eq!(known.component, Component::Node);
+        assert_eq!(known.names, ["192.0.2.7".parse().unwrap()]);
+    }
+
+    #[test]
+    fn an_interrupted_request_revokes_the_caller() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = StatePaths::new(directory.path().join("state"));
+        let caller = caller(&plan(), &request("node-1")).unwrap();
+        let token = paths.caller_token("node-1");
+        let left = TemporaryEnrollment::new(&paths, "node-1");
+        let now = OffsetDateTime::now_utc();
+        pki_authority::authn::enroll(&paths.callers(), &caller, &token, now, TOKEN_LIFETIME).unwrap();
+        assert!(token.exists());
+        drop(left);
+        assert_eq!(std::fs::read_dir(paths.callers()).unwrap().count(), 0);
+        assert!(!token.exists());
+    }
+
+    #[test]
+    fn a_directory_with_other_files_is_not_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        assert!(matches!(check_output(directory.path()), Err(NodeError::OutputTaken { .. })));
+        base_fs::write_private(&directory.path().join(node_files::KUBELET_KUBECONFIG), b"{}").unwrap();
+        check_output(directory.path()).unwrap();
+        check_output(&directory.path().join("absent")).unwrap();
+        base_fs::write_private(&directory.path().join("kubelet.yaml"), b"{}").unwrap();
+        let error = check_output(directory.path()).unwrap_err().to_string();
+        assert!(error.contains("also holds kubelet.yaml"), "{error}");
+    }
+}

@@ -1,0 +1,217 @@
+//! Turns settings into a list of instances with their names, ports and command lines. No I/O.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base_names::{Component, ShutdownStage};
+use supervisor_runtime::config::Config;
+
+use crate::local::manifest::{Manifest, Settings};
+use crate::local::paths::StatePaths;
+use crate::local::ports::PortUse;
+
+/// One supervisor or service process.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Instance {
+    /// The instance's name, which is also its hostname.
+    pub name: String,
+    /// The component that it runs.
+    pub component: Component,
+    /// Its index among the replicas of the component, from 0.
+    pub ordinal: u32,
+    /// Its loopback listeners. The health listener is first.
+    pub listeners: Vec<(PortUse, SocketAddr)>,
+    /// The Pilothouse binary to run.
+    pub program: PathBuf,
+    /// The arguments. They must not hold secrets, because other users can read them.
+    pub arguments: Vec<String>,
+    /// The variables that it gets in addition to those of `pilothouse`.
+    pub environment: Vec<(String, String)>,
+    /// The time between two probes while it is ready.
+    pub probe_interval: Duration,
+    /// The time from SIGTERM until it is killed.
+    pub stop_timeout: Duration,
+    /// The data directory, for an etcd member.
+    pub data_directory: Option<PathBuf>,
+}
+
+/// The processes and addresses of a control plane.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Plan {
+    /// The instances, in startup order.
+    pub instances: Vec<Instance>,
+    /// The listen addresses of the API server proxy.
+    pub proxy: Vec<SocketAddr>,
+    /// The URL at which local clients reach the API server.
+    pub server: String,
+}
+
+/// The shutdown stages in order. Each component stops before its dependencies.
+pub(crate) const SHUTDOWN_STAGES: [ShutdownStage; 5] = [
+    ShutdownStage::Controllers,
+    ShutdownStage::ApiServers,
+    ShutdownStage::Backup,
+    ShutdownStage::Etcd,
+    ShutdownStage::CertificateAuthority,
+];
+
+/// Seconds for a controller to exit. Controllers exit at once or after their own 10-second timeout.
+const CONTROLLER_SHUTDOWN_TIMEOUT: u64 = 15;
+/// Seconds for kube-apiserver to exit after its shutdown delay. This does not cover the slowest
+/// requests, which are not worth waiting for on a local control plane.
+const APISERVER_SHUTDOWN_TIMEOUT: u64 = 30;
+/// Seconds for etcd to exit: 7 for open streams, 7 for the leadership transfer, and a margin.
+const ETCD_SHUTDOWN_TIMEOUT: u64 = 20;
+/// Seconds for which etcd's shutdown may be delayed. It is short because a user is waiting.
+const ETCD_MAX_SHUTDOWN_DELAY: u64 = 20;
+/// Seconds that a supervisor gets in addition to the timeout of its child.
+const MARGIN: u64 = 5;
+
+/// Returns the least time after which the supervisors of a stage are killed. It is longer than their
+/// default timeouts, so they normally exit first.
+pub(crate) fn stop_timeout(stage: ShutdownStage) -> Duration {
+    let seconds = match stage {
+        ShutdownStage::Controllers => CONTROLLER_SHUTDOWN_TIMEOUT,
+        ShutdownStage::ApiServers => APISERVER_SHUTDOWN_TIMEOUT,
+        ShutdownStage::Backup => base_names::timings::BACKUP_FLUSH_TIMEOUT.as_secs(),
+        ShutdownStage::Etcd => ETCD_MAX_SHUTDOWN_DELAY + ETCD_SHUTDOWN_TIMEOUT,
+        ShutdownStage::CertificateAuthority => 0,
+    };
+    Duration::from_secs(seconds + MARGIN)
+}
+
+/// Returns the `maxShutdownDelay` and `shutdownTimeout` of a component. `None` is the supervisor's default.
+pub(crate) fn shutdown_timings(config: &Config, component: Component) -> (Option<Duration>, Duration) {
+    let (given, api, seconds) =
+        (config.supervision(component), &config.api_server.shutdown, Duration::from_secs);
+    let (delay, timeout) = match component {
+        Component::Etcd => (Some(seconds(ETCD_MAX_SHUTDOWN_DELAY)), seconds(ETCD_SHUTDOWN_TIMEOUT)),
+        Component::KubeApiserver => {
+            let drain = seconds(APISERVER_SHUTDOWN_TIMEOUT).max(api.watch_grace_period.0 + seconds(MARGIN));
+            (None, api.delay.map_or(drain, |it| it.0 + drain))
+        }
+        _ if component.has_child() => {
+            (given.leader_shutdown_delay.map(|it| it.0), seconds(CONTROLLER_SHUTDOWN_TIMEOUT))
+        }
+        _ => (None, Duration::ZERO),
+    };
+    (given.max_shutdown_delay.map(|it| it.0).or(delay), given.shutdown_timeout.map_or(timeout, |it| it.0))
+}
+
+impl Plan {
+    /// `supervisors` is the directory of the Pilothouse binaries.
+    pub(crate) fn new(manifest: &Manifest, paths: &StatePaths, supervisors: &Path) -> Self {
+        let settings = &manifest.settings;
+        let instances = Component::ALL
+            .into_iter()
+            .flat_map(|component| {
+                (0..settings.values.replicas(component)).map(move |ordinal| (component, ordinal))
+            })
+            .map(|(component, ordinal)| instance(manifest, paths, supervisors, component, ordinal))
+            .collect();
+        let addresses = [LOOPBACK].iter().chain(&settings.config().advertise.endpoints.addresses);
+        let proxy = addresses.map(|address| SocketAddr::new(*address, settings.port())).collect();
+        Self { instances, proxy, server: proxy_url(settings) }
+    }
+
+    /// Rebuilds the plan of an existing control plane. The programs have no directory.
+    #[must_use]
+    pub fn recorded(manifest: &Manifest, paths: &StatePaths) -> Self {
+        Self::new(manifest, paths, Path::new(""))
+    }
+
+    /// Returns the instances of a component, or the instance with this name.
+    #[must_use]
+    pub fn select(&self, component_or_instance: &str) -> Vec<&Instance> {
+        self.instances
+            .iter()
+            .filter(|instance| {
+                instance.name == component_or_instance || instance.component.name() == component_or_instance
+            })
+            .collect()
+    }
+}
+
+impl Instance {
+    /// The address of the health endpoints.
+    #[must_use]
+    pub fn health(&self) -> SocketAddr {
+        self.listener(PortUse::Health)
+    }
+
+    /// The base URL of the health endpoints.
+    #[must_use]
+    pub fn health_url(&self) -> String {
+        format!("http://{}", self.health())
+    }
+
+    /// The address of a listener. The port is 0 if the instance has no such listener.
+    #[must_use]
+    pub fn listener(&self, port_use: PortUse) -> SocketAddr {
+        self.listeners
+            .iter()
+            .find(|(known, _)| *known == port_use)
+            .map_or(SocketAddr::new(LOOPBACK, 0), |(_, address)| *address)
+    }
+}
+
+/// The address of all listeners except the proxy's listener on the advertised address.
+pub(crate) const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+pub(crate) fn proxy_url(settings: &Settings) -> String {
+    format!("https://{LOOPBACK}:{}", settings.port())
+}
+
+/// The proxy routes by an API server's result, unless the only one holds its connections anyway. For
+/// other instances, only the display and the liveness check use the result.
+fn probe_interval(settings: &Settings, component: Component) -> Duration {
+    let config = settings.config();
+    let low_power = config.low_power && settings.values.replicas(component) == 1;
+    match component {
+        Component::KubeApiserver if !(low_power && config.hibernates()) => Duration::from_millis(500),
+        _ if low_power => net::health::SLOW_INTERVAL,
+        _ => Duration::from_secs(2),
+    }
+}
+
+fn instance(
+    manifest: &Manifest,
+    paths: &StatePaths,
+    supervisors: &Path,
+    component: Component,
+    ordinal: u32,
+) -> Instance {
+    let settings = &manifest.settings;
+    let listeners = PortUse::of(component)
+        .map(|port_use| {
+            (port_use, SocketAddr::new(LOOPBACK, manifest.port_block.port(component, ordinal, port_use)))
+        })
+        .collect();
+    let name = component.instance(ordinal);
+    let mut arguments = vec!["run".to_owned(), "-f".to_owned(), paths.values(&name).display().to_string()];
+    if component.has_child() {
+        let child = match (component, &settings.config().cloud_controller_manager.command) {
+            (Component::CloudControllerManager, Some(program)) => program.clone(),
+            _ => settings.components.join(component.name()),
+        };
+        arguments.extend(["--".to_owned(), child.display().to_string()]);
+    }
+    let (delay, timeout) = shutdown_timings(settings.config(), component);
+    let longest_shutdown = delay.unwrap_or_default() + timeout + Duration::from_secs(MARGIN);
+    Instance {
+        program: supervisors.join(component.supervisor()),
+        arguments,
+        environment: settings.values.environment.get(&component).cloned().unwrap_or_default(),
+        probe_interval: probe_interval(settings, component),
+        stop_timeout: stop_timeout(component.descriptor().shutdown_stage).max(longest_shutdown),
+        data_directory: (component == Component::Etcd).then(|| paths.data(&name)),
+        name,
+        component,
+        ordinal,
+        listeners,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,218 @@
+//! Checks that the ports of a plan are free, and identifies the process that holds a port.
+//!
+//! Another process can still take a port after the check. The listener then reports the error.
+
+use std::fs;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::UnixListener;
+
+use crate::local::plan::Plan;
+use crate::local::ports::PortBlock;
+
+/// A planned address is not available.
+#[derive(Debug, thiserror::Error)]
+pub enum PortError {
+    /// Another listener has the address.
+    #[error("cannot listen on {address} for {needed_by}: the port is in use by {holder}; {remedy}")]
+    Taken {
+        /// The address.
+        address: SocketAddr,
+        /// The instance that needs the address, or the API server proxy.
+        needed_by: String,
+        /// The process that has the address, if `/proc` shows it.
+        holder: String,
+        /// What the user can do.
+        remedy: &'static str,
+    },
+    /// The machine does not have the address, or the user may not bind the port.
+    #[error("cannot listen on {address} for {needed_by}; {remedy}")]
+    Unavailable {
+        /// The address.
+        address: SocketAddr,
+        /// The instance that needs the address, or the API server proxy.
+        needed_by: String,
+        /// What the user can do.
+        remedy: &'static str,
+        /// The cause.
+        source: io::Error,
+    },
+}
+
+/// Checks that all listeners of the plan can bind their ports.
+pub(crate) fn all_free(plan: &Plan) -> Result<(), PortError> {
+    for address in &plan.proxy {
+        check(*address, "the API server", PROXY_REMEDY)?;
+    }
+    for instance in &plan.instances {
+        for (_, address) in &instance.listeners {
+            // The port is free now, but the proxy binds first and the instance would wait forever.
+            if plan.proxy.contains(address) {
+                return Err(PortError::Taken {
+                    address: *address,
+                    needed_by: instance.name.clone(),
+                    holder: "the API server proxy".to_owned(),
+                    remedy: "use another --port",
+                });
+            }
+            check(*address, &instance.name, INSTANCE_REMEDY)?;
+        }
+    }
+    Ok(())
+}
+
+fn check(address: SocketAddr, needed_by: &str, if_taken: &'static str) -> Result<(), PortError> {
+    let Err(source) = TcpListener::bind(address) else { return Ok(()) };
+    let needed_by = needed_by.to_owned();
+    let remedy = match source.kind() {
+        io::ErrorKind::AddrInUse => {
+            let holder = holder(address.port()).unwrap_or_else(|| "another process".to_owned());
+            return Err(PortError::Taken { address, needed_by, holder, remedy: if_taken });
+        }
+        // The stored address can disappear when the machine moves to another network.
+        io::ErrorKind::AddrNotAvailable => {
+            "set --advertise-address to a current address of this machine, or to `none` to serve only 127.0.0.1"
+        }
+        io::ErrorKind::PermissionDenied => "use a --port that this user may listen on, such as 6443",
+        _ => "use another --port or --advertise-address",
+    };
+    Err(PortError::Unavailable { address, needed_by, remedy, source })
+}
+
+/// Reserves a block of ports, so that concurrent starts choose different blocks.
+///
+/// The reservation is an abstract Unix socket. Like a port, it belongs to the network namespace and
+/// is released when the process exits.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    _socket: UnixListener,
+}
+
+impl Reservation {
+    /// Reserves a block. Returns `None` if it is already reserved.
+    pub(crate) fn take(block: PortBlock) -> Option<Self> {
+        let name = format!("pilothouse-port-block-{}", block.ports().next()?);
+        let address = std::os::unix::net::SocketAddr::from_abstract_name(name).ok()?;
+        UnixListener::bind_addr(&address).ok().map(|socket| Self { _socket: socket })
+    }
+}
+
+/// Reserves the first block that is completely free and does not belong to a sibling control plane.
+pub(crate) fn free_block(name: &str, sibling_manifests: &[PortBlock]) -> Option<(PortBlock, Reservation)> {
+    PortBlock::candidates(name)
+        .filter(|block| !sibling_manifests.iter().any(|sibling| sibling.overlaps(*block)))
+        .filter_map(|block| Reservation::take(block).map(|reservation| (block, reservation)))
+        .find(|(block, _)| block.ports().all(|port| is_free(SocketAddr::new(crate::local::plan::LOOPBACK, port))))
+}
+
+const PROXY_REMEDY: &str = "stop that process, or use another --port";
+const INSTANCE_REMEDY: &str =
+    "stop that process, because the ports of an existing control plane cannot change";
+
+fn is_free(address: SocketAddr) -> bool {
+    TcpListener::bind(address).is_ok()
+}
+
+/// Describes the process that listens on a port, if this user may inspect it.
+fn holder(port: u16) -> Option<String> {
+    let inodes: Vec<String> = ["/proc/net/tcp", "/proc/net/tcp6"]
+        .into_iter()
+        .filter_map(|table| fs::read_to_string(table).ok())
+        .flat_map(|table| listening_inodes(&table, port))
+        .collect();
+    let links: Vec<String> = inodes.iter().map(|inode| format!("socket:[{inode}]")).collect();
+    let processes = fs::read_dir("/proc").ok()?.flatten();
+    processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok()).find_map(|pid| {
+        let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?;
+        let holds = descriptors
+            .flatten()
+            .filter_map(|descriptor| fs::read_link(descriptor.path()).ok())
+            .any(|target| links.iter().any(|link| target.as_os_str() == link.as_str()));
+        holds.then(|| {
+            let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+            format!("{} (process id {pid})", name.trim())
+        })
+    })
+}
+
+/// Finds the inodes of the sockets that listen on a port in `/proc/net/tcp`. Column 2 is the local
+/// address in hexadecimal, column 4 is the state (0A means listening), and column 10 is the inode.
+fn listening_inodes(table: &str, port: u16) -> Vec<String> {
+    let suffix = format!(":{port:04X}");
+    table
+        .lines()
+        .skip(1)
+        .map(|line| line.split_whitespace().collect::<Vec<_>>())
+        .filter(|columns| columns.get(1).is_some_and(|local| local.ends_with(&suffix)))
+        .filter(|columns| columns.get(3) == Some(&"0A"))
+        .filter_map(|columns| columns.get(9).map(|inode| (*inode).to_owned()))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::local::paths::StatePaths;
+    use crate::local::plan::LOOPBACK;
+
+    #[test]
+    fn the_holder_of_a_port_is_named() {
+        let listener = TcpListener::bind((LOOPBACK, 0)).unwrap();
+        let address = listener.local_addr().unwrap();
+        assert!(!is_free(address));
+        let holder = holder(address.port()).unwrap();
+        assert!(holder.contains(&format!("process id {}", std::process::id())), "{holder}");
+        drop(listener);
+        assert!(is_free(address));
+    }
+
+    #[test]
+    fn blocks_with_a_used_port_and_blocks_of_siblings_are_skipped() {
+        let blocks: Vec<PortBlock> = PortBlock::candidates("port-check-test").collect();
+        let last_port = blocks[0].ports().last().unwrap();
+        let _held = TcpListener::bind((LOOPBACK, last_port));
+        let (found, _reservation) = free_block("port-check-test", &[blocks[1]]).unwrap();
+        assert!(found != blocks[0] && found != blocks[1]);
+    }
+
+    #[test]
+    fn concurrent_starts_choose_different_blocks() {
+        let (first, reservation) = free_block("port-reservation-test", &[]).unwrap();
+        let (second, _reservation) = free_block("port-reservation-test", &[]).unwrap();
+        assert_ne!(first, second);
+        drop(reservation);
+        assert!(Reservation::take(first).is_some(), "the block is still reserved");
+    }
+
+    #[test]
+    fn the_message_names_port_instance_holder_and_remedy() {
+        let listener = TcpListener::bind((LOOPBACK, 0)).unwrap();
+        let address = listener.local_addr().unwrap();
+        let message = check(address, "the API server", PROXY_REMEDY).unwrap_err().to_string();
+        let start = format!("cannot listen on {address} for the API server: the port is in use by ");
+        assert!(message.starts_with(&start), "{message}");
+        assert!(message.ends_with("; stop that process, or use another --port"), "{message}");
+    }
+
+    #[test]
+    fn a_proxy_port_that_collides_with_an_instance_is_rejected() {
+        let (port_block, _reservation) = free_block("own-port-test", &[]).unwrap();
+        let manifest = crate::local::Manifest { port_block, ..crate::local::Manifest::example() };
+        let mut plan = Plan::recorded(&manifest, &StatePaths::new("/state".into()));
+        plan.proxy = vec![plan.instances[0].health()];
+        let message = all_free(&plan).unwrap_err().to_string();
+        assert!(
+            message.contains("for certificate-authority-0: the port is in use by the API server proxy"),
+            "{message}"
+        );
+    }
+
+    #[test]
+    fn an_address_that_the_machine_lacks_is_not_reported_as_in_use() {
+        // RFC 5737 reserves this address for documentation.
+        let error = check("192.0.2.7:6443".parse().unwrap(), "the API server", PROXY_REMEDY).unwrap_err();
+        assert!(matches!(error, PortError::Unavailable { .. }), "{error}");
+        assert!(error.to_string().contains("set --advertise-address to a current address"), "{error}");
+    }
+}

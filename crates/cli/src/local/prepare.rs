@@ -1,0 +1,517 @@
+//! The steps of `up` before the first supervisor starts: validating values, downloading and checking
+//! binaries, locking the state directory, stopping leftover processes, choosing ports and issuing
+//! tokens.
+
+use std::path::PathBuf;
+
+use base_fs::FileError;
+use base_names::Component;
+use base_names::timings::{COMPACTION_WARNING, FIRST_COMPACTION};
+use base_process::ProcessIdentity;
+use base_telemetry::print_stderr;
+use crate::download::{Download, DownloadError, Mirror, Release};
+use pki_authority::authn::RegistryError;
+use serde_json::Value;
+use supervisor_runtime::config::{ConfigError, Document, ensure, parse};
+use supervisor_flags::KubernetesVersion;
+use supervisor_flags::skew::SkewCheck;
+use supervisor_runtime::store::{RejectedChange, StoreError, VersionRecord};
+
+use crate::local::cluster_name::ClusterName;
+use crate::local::components::{ComponentError, check_components, check_supervisors};
+use crate::local::display::Display;
+use crate::local::log_files::{LogError, log_to_state_directory};
+use crate::local::manifest::{FORMAT_VERSION, Manifest, Settings};
+use crate::local::paths::{SELF, StatePaths};
+use crate::local::pid_file::PidFile;
+use crate::local::plan::Plan;
+use crate::local::port_check::{self, PortError, Reservation};
+use crate::local::ports::{BLOCK_SIZE, HIGHEST, LOWEST, PortBlock};
+use crate::local::seed::{self, SeedError};
+use crate::local::state_directory::{StateDirectory, StateError, read_manifest, sibling_manifests};
+use crate::local::values::{Values, make_paths_absolute};
+use crate::local::{caller_tokens, instance_values, leftovers, settings_record, stores};
+
+const VERSION: &str = "kubernetesVersion";
+const EMULATED: &str = "emulatedVersion";
+
+/// The arguments of `pilothouse up`.
+#[derive(Debug, Clone)]
+pub struct UpRequest {
+    /// The name of the control plane.
+    pub name: ClusterName,
+    /// The state directory.
+    pub paths: StatePaths,
+    /// The values to merge over the saved ones.
+    pub values: Document,
+    /// The directory of the upstream binaries. If `None`, `kubernetesVersion` is downloaded. Without that
+    /// key, an existing control plane keeps its binaries and a new one gets the default release.
+    pub components: Option<PathBuf>,
+    /// The directory of the Pilothouse binaries.
+    pub supervisors: PathBuf,
+    /// The mirror to download from.
+    pub mirror: Option<Mirror>,
+}
+
+/// A control plane cannot be started.
+#[derive(Debug, thiserror::Error)]
+pub enum PrepareError {
+    /// The state directory cannot be used.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// A value is invalid.
+    #[error(transparent)]
+    Settings(#[from] ConfigError),
+    /// The upstream binaries cannot be downloaded.
+    #[error(transparent)]
+    Download(#[from] DownloadError),
+    /// A binary cannot be used.
+    #[error(transparent)]
+    Component(#[from] ComponentError),
+    /// The version skew policy does not allow this version after the one that ran before.
+    #[error("cannot use the binaries in {}: {reason}", components.display())]
+    Version {
+        /// The directory of the binaries.
+        components: PathBuf,
+        /// The violated rule and its remedy.
+        reason: String,
+    },
+    /// A changed value would damage the cluster.
+    #[error(transparent)]
+    Change(#[from] RejectedChange),
+    /// The version record or the settings record cannot be used.
+    #[error(transparent)]
+    Record(#[from] StoreError),
+    /// The backup or the imported cluster cannot be used.
+    #[error(transparent)]
+    Seed(#[from] SeedError),
+    /// The log cannot be opened.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// A port is not available.
+    #[error(transparent)]
+    Port(#[from] PortError),
+    /// No block of ports is free for a new control plane.
+    #[error(
+        "no block of {BLOCK_SIZE} consecutive ports is free between {LOWEST} and {HIGHEST}; remove unused \
+         control planes, or stop other programs that listen there"
+    )]
+    NoPorts,
+    /// A caller token cannot be issued.
+    #[error(transparent)]
+    Caller(#[from] RegistryError),
+    /// A file in the state directory cannot be written.
+    #[error(transparent)]
+    File(#[from] FileError),
+}
+
+/// A control plane that is ready to start. It holds the lock on the state directory.
+#[derive(Debug)]
+pub struct Prepared {
+    pub(crate) directory: StateDirectory,
+    pub(crate) manifest: Manifest,
+    /// The manifest from before this start.
+    pub(crate) previous: Option<Manifest>,
+    pub(crate) plan: Plan,
+    pub(crate) ports: Option<Reservation>,
+}
+
+/// Validates the values, and returns those that a start would save, as YAML. Contacts and writes nothing.
+pub async fn dry_run(request: &UpRequest) -> Result<String, PrepareError> {
+    let recorded = recorded(request)?;
+    let values = merged_values(request, recorded.as_ref()).await?;
+    print_notices(request, &values, recorded.is_some())?;
+    let saved = Value::Object(values.saved.0);
+    // JSON is valid YAML.
+    Ok(serde_saphyr::to_string(&saved).unwrap_or_else(|_| saved.to_string()))
+}
+
+/// Validates the values and downloads the binaries if necessary, without touching the state directory.
+///
+/// `up --detach` calls this first, so that errors, warnings and download progress reach the terminal.
+pub async fn validate_and_download(request: &UpRequest) -> Result<(), PrepareError> {
+    let recorded = recorded(request)?;
+    let settings = resolve_settings(request, recorded.as_ref()).await?;
+    print_notices(request, &settings.values, recorded.is_some())?;
+    Box::pin(warn_if_untested(&settings)).await;
+    if recorded.is_none() {
+        seed::import_keys(&settings)?;
+    }
+    Ok(())
+}
+
+/// Reports values that have no effect, and values that are allowed but risky.
+fn print_notices(request: &UpRequest, values: &Values, exists: bool) -> Result<(), ConfigError> {
+    let (config, unused) = (&values.config, values.without_effect(&request.values)?.join(", "));
+    if !unused.is_empty() {
+        print_stderr(&format!(
+            "Note: these values are ignored, because they apply only to Pods, or to a feature that is off: {unused}."
+        ));
+    }
+    if exists
+        && seed::is_requested(config)
+        && ["restore", "import"].iter().any(|key| request.values.get(key).is_some())
+    {
+        print_stderr(
+            "Note: the control plane already exists and keeps its data. Nothing is restored or imported.",
+        );
+    }
+    if !exists && config.import.snapshot_file.is_some() {
+        // Backups do not hold values, and the operator may never have typed this one.
+        print_stderr(&format!(
+            "Note: if you restore a backup of this control plane later, pass --set \
+             'apiServer.serviceAccountIssuers={{{}}}'. Otherwise existing tokens get 401.",
+            config.api_server.service_account_issuers.join(",")
+        ));
+    }
+    if !exists && config.etcd.external.is_shared() {
+        print_stderr(
+            "Note: by default, these API servers do not compact etcd. Run etcd with --auto-compaction-retention=5m.",
+        );
+    }
+    if config.hibernation.after.is_some_and(|after| after.0 <= FIRST_COMPACTION)
+        && !config.etcd.external.is_shared()
+    {
+        print_stderr(&format!("Warning: {COMPACTION_WARNING}."));
+    }
+    Ok(())
+}
+
+async fn warn_if_untested(settings: &Settings) {
+    // `checked_settings` reports unusable binaries.
+    if settings.config().allow_untested_kubernetes
+        && let Ok(version) = check_components(settings).await
+        && !version.is_tested()
+    {
+        print_stderr(&format!("Warning: Pilothouse has not been tested with Kubernetes {version}."));
+    }
+}
+
+/// Prepares a control plane for [`up`](crate::local::up). Reports leftover processes on `display`.
+///
+/// The process logs to the state directory, starting before a restore.
+pub async fn prepare(request: UpRequest, display: &mut Display) -> Result<Prepared, PrepareError> {
+    // Invalid values or binaries must not leave a state directory behind.
+    let recorded = recorded(&request)?;
+    let mut settings = checked_settings(&request, recorded.as_ref()).await?;
+
+    let mut directory = StateDirectory::open_or_create(request.paths.clone(), &request.name)?;
+    let previous = directory.manifest().cloned();
+    if previous != recorded {
+        // Another command changed the manifest before this one took the lock.
+        settings = checked_settings(&request, previous.as_ref()).await?;
+    }
+    print_notices(&request, &settings.values, previous.is_some())?;
+    Box::pin(warn_if_untested(&settings)).await;
+    let paths = request.paths;
+    create_directories(&paths)?;
+    write_own_pid_file(&paths, false);
+    leftovers::stop(&leftovers::find(&paths), &paths, |line| display.message(line)).await;
+
+    let (mut manifest, ports) = manifest(&directory, request.name, settings)?;
+    let plan = Plan::new(&manifest, &paths, &absolute(request.supervisors));
+    check_supervisors(&plan)?;
+    port_check::all_free(&plan)?;
+    log_to_state_directory(&manifest.settings.config().logging, &paths)?;
+    let is_seeded = previous.is_none() && seed::is_requested(manifest.settings.config());
+    if is_seeded {
+        let version = check_components(&manifest.settings).await?;
+        Box::pin(seed::write(&paths, &mut manifest, version, display)).await?;
+    }
+    instance_values::write(manifest.settings.values.for_supervisors()?, &manifest, &plan, &paths)?;
+    directory.record(manifest.clone())?;
+    settings_record::create(&paths, previous.as_ref()).await?;
+    if is_seeded {
+        base_fs::remove_file(&paths.purged())?;
+    }
+    caller_tokens::enroll_all(&plan, &paths)?;
+    Ok(Prepared { directory, manifest, previous, plan, ports })
+}
+
+fn recorded(request: &UpRequest) -> Result<Option<Manifest>, StateError> {
+    match read_manifest(&request.paths, &request.name) {
+        Ok(manifest) => Ok(Some(manifest)),
+        Err(StateError::Absent { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Merges the given values over the saved ones, and validates the result.
+async fn merged_values(request: &UpRequest, recorded: Option<&Manifest>) -> Result<Values, PrepareError> {
+    let earlier = recorded.map(|known| &known.settings.values);
+    let mut document = earlier.map(|it| it.saved.clone()).unwrap_or_default();
+    if request.components.is_some() {
+        // The saved version describes the earlier binaries.
+        document.remove(VERSION);
+    }
+    document.merge(request.values.clone());
+    // These have done their work, and a values file may not contain them.
+    for section in document.reset_sections(&Document::defaults()?) {
+        document.remove(&section);
+    }
+    make_paths_absolute(&mut document, &absolute(".".into()));
+    let values = Values::checked(document)?;
+    if let Some(release) = release(&values.saved)? {
+        let version = KubernetesVersion::parse(&release.kubernetes())
+            .map_err(|error| ConfigError::new(VERSION, error))?;
+        check_tested(version, &values)?;
+        version
+            .emulating(values.config.emulated_version())
+            .map_err(|error| ConfigError::new(EMULATED, error))?;
+    }
+    let own = values.environment.get(&Component::Etcd).into_iter().flatten().cloned();
+    let variables = base_process::environment_variables().chain(own);
+    supervisor_flags::with_etcd_environment(Vec::new(), &values.config.etcd.extra_args, variables)
+        .map_err(|error| ConfigError::new("etcd.extraEnv or the environment", error))?;
+    if let Some(earlier) = earlier {
+        if values.config.restore != earlier.config.restore || values.config.import != earlier.config.import {
+            return Err(SeedError::Exists(request.paths.clone()).into());
+        }
+        let purge = request.paths.command("down --purge");
+        let remedy = format!(
+            "omit the value, use another --name, or delete the control plane and its data with `{purge}`"
+        );
+        values.check_change(earlier, &remedy)?;
+    }
+    let in_use = settings_record::read(&request.paths, recorded).await?;
+    settings_record::check(&in_use, &values, request.name.as_str())?;
+    Ok(values)
+}
+
+/// Returns `kubernetesVersion`, if the user has set it.
+fn release(values: &Document) -> Result<Option<Release>, ConfigError> {
+    values.get(VERSION).and_then(Value::as_str).map(|text| parse(VERSION, text)).transpose()
+}
+
+fn check_tested(version: KubernetesVersion, values: &Values) -> Result<(), ConfigError> {
+    let problem = format!(
+        "Pilothouse has not been tested with Kubernetes {version}; use an older version, or set allowUntestedKubernetes=true"
+    );
+    ensure(version.is_tested() || values.config.allow_untested_kubernetes, VERSION, problem)
+}
+
+/// Validates the values, and then selects the binaries and downloads the missing ones.
+async fn resolve_settings(
+    request: &UpRequest,
+    recorded: Option<&Manifest>,
+) -> Result<Settings, PrepareError> {
+    let (values, requested) = (merged_values(request, recorded).await?, release(&request.values)?);
+    // An existing control plane changes its binaries only on request.
+    let kept = recorded.map(|known| &known.settings).filter(|known| {
+        requested.is_none() || (release(&known.values.saved) == Ok(requested) && known.components.is_dir())
+    });
+    if let Some(components) = request.components.as_ref().or(kept.map(|known| &known.components)) {
+        return Ok(Settings { values, components: absolute(components.clone()) });
+    }
+    let mut release = requested.unwrap_or_default();
+    if let Some(emulated) = values.config.emulated_version() {
+        // A rollback selects that release, whose etcd could not start after a newer one.
+        release = release.with_etcd_of(parse(EMULATED, &emulated.to_string())?);
+    }
+    let download = Download {
+        release,
+        mirror: request.mirror.clone(),
+        cache: crate::download::cache_directory()?,
+        report: print_stderr,
+    };
+    Box::pin(download.run()).await?;
+    Ok(Settings { values, components: download.directory() })
+}
+
+/// Resolves the settings and checks the binaries against the version skew policy.
+///
+/// The API server supervisors repeat this check. Doing it here reports the error before anything
+/// starts. Only the etcd supervisors can check etcd's version against its data.
+async fn checked_settings(
+    request: &UpRequest,
+    recorded: Option<&Manifest>,
+) -> Result<Settings, PrepareError> {
+    let settings = resolve_settings(request, recorded).await?;
+    let version = check_components(&settings).await?;
+    check_tested(version, &settings.values)?;
+    let problem = format!(
+        "{} has Kubernetes {version}; use other binaries, or set this key to null",
+        settings.components.display()
+    );
+    ensure(
+        release(&settings.values.saved)?.is_none_or(|it| it.kubernetes() == version.to_string()),
+        VERSION,
+        problem,
+    )?;
+    // A known store is not checked, because the control plane must start while the store is away.
+    if recorded.is_none_or(|known| known.settings.config().backup.url != settings.config().backup.url) {
+        Box::pin(stores::check_backup(settings.config(), request.paths.root())).await?;
+    }
+    let previous = match recorded {
+        Some(_) => VersionRecord::file(request.paths.version_record()).read().await?,
+        // A record without a manifest is left over from an interrupted purge.
+        None => None,
+    };
+    match supervisor_flags::skew::api_server(version, previous, &[]) {
+        SkewCheck::Allowed => Ok(settings),
+        SkewCheck::Wait(reason) | SkewCheck::Rejected(reason) => {
+            Err(PrepareError::Version { components: settings.components, reason })
+        }
+    }
+}
+
+/// Records that this process runs the control plane, and whether all instances have been ready.
+pub(crate) fn write_own_pid_file(paths: &StatePaths, ready: bool) {
+    if let Err(error) = PidFile::record(ProcessIdentity::own(), 0, ready, paths, SELF) {
+        let error = base_telemetry::error_chain(error.as_ref());
+        tracing::warn!(error, "cannot write the pid file; `pilothouse status` will not find this process");
+    }
+}
+
+fn manifest(
+    directory: &StateDirectory,
+    name: ClusterName,
+    settings: Settings,
+) -> Result<(Manifest, Option<Reservation>), PrepareError> {
+    let (port_block, ports) = if let Some(known) = directory.manifest() {
+        // If the block is reserved elsewhere, the port check names the process that uses it.
+        (known.port_block, Reservation::take(known.port_block))
+    } else {
+        let taken: Vec<PortBlock> =
+            sibling_manifests(directory.paths()).iter().map(|sibling| sibling.port_block).collect();
+        let (block, reservation) =
+            port_check::free_block(name.as_str(), &taken).ok_or(PrepareError::NoPorts)?;
+        (block, Some(reservation))
+    };
+    let restored_from = directory.manifest().and_then(|known| known.restored_from.clone());
+    Ok((Manifest { format_version: FORMAT_VERSION, name, port_block, settings, restored_from }, ports))
+}
+
+pub(crate) fn create_directories(paths: &StatePaths) -> Result<(), FileError> {
+    for directory in paths.initial_directories().iter().chain([&paths.instance(SELF)]) {
+        base_fs::create_private_directory(directory)?;
+    }
+    Ok(())
+}
+
+/// Stored paths must be absolute, because a later `up` can run in another working directory.
+fn absolute(path: PathBuf) -> PathBuf {
+    std::path::absolute(&path).unwrap_or(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::PermissionsExt as _;
+    use std::path::Path;
+
+    use tempfile::TempDir;
+
+    use super::*;
+
+    /// Creates scripts that stand in for the upstream binaries. The etcd script runs `first`, which
+    /// happens after `prepare` has read the manifest and before it takes the lock.
+    fn components(at: &Path, first: &str) {
+        fs::create_dir(at).unwrap();
+        for (name, output) in [
+            ("etcd", "etcd Version: 3.7.3"),
+            ("kube-apiserver", "Kubernetes v1.37.2"),
+            ("kube-controller-manager", "Kubernetes v1.37.2"),
+            ("kube-scheduler", "Kubernetes v1.37.2"),
+        ] {
+            let first = if name == "etcd" { first } else { "" };
+            let script = format!("#!/bin/sh\n{first}\necho '{output}'\n");
+            base_fs::write_private(&at.join(name), script.as_bytes()).unwrap();
+            fs::set_permissions(at.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+        }
+    }
+
+    /// Builds a request with its state and binaries under `place`. The supervisors do not exist.
+    fn request(place: &Path, etcd_members: u32) -> UpRequest {
+        UpRequest {
+            name: "local".parse().unwrap(),
+            paths: StatePaths::new(place.join("state")),
+            values: Document::parse(&format!("etcd: {{replicas: {etcd_members}}}"), "test").unwrap(),
+            components: Some(place.join("components")),
+            supervisors: "/nowhere".into(),
+            mirror: Some("http://127.0.0.1:1".parse().unwrap()),
+        }
+    }
+
+    fn recorded_by(request: &UpRequest) -> Manifest {
+        Manifest::with_values(&serde_json::to_string(&request.values).unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_manifest_written_by_a_concurrent_start_is_respected() {
+        let parent = TempDir::new().unwrap();
+        let (recorded, other) = (parent.path().join("recorded"), recorded_by(&request(parent.path(), 1)));
+        base_fs::write_private(&recorded, &serde_json::to_vec(&other).unwrap()).unwrap();
+        let request = request(parent.path(), 3);
+        let (state, manifest) = (request.paths.root().to_owned(), request.paths.manifest());
+        components(
+            &parent.path().join("components"),
+            &format!("mkdir -p {} && cp {} {}", state.display(), recorded.display(), manifest.display()),
+        );
+        let error = prepare(request, &mut Display::quiet()).await.unwrap_err();
+        assert!(
+            error.to_string().starts_with("etcd.replicas: this control plane was created with 1"),
+            "{error}"
+        );
+        assert_eq!(fs::read(manifest).unwrap(), fs::read(recorded).unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_newer_kubernetes_needs_consent() {
+        let parent = TempDir::new().unwrap();
+        let directory = parent.path().join("components");
+        components(&directory, "");
+        for name in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
+            base_fs::write_private(&directory.join(name), b"#!/bin/sh\necho Kubernetes v1.99.0\n").unwrap();
+            fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        let mut request = request(parent.path(), 1);
+        let error = checked_settings(&request, None).await.unwrap_err().to_string();
+        assert!(error.contains("1.99.0") && error.ends_with("allowUntestedKubernetes=true"), "{error}");
+        request.values.set("allowUntestedKubernetes", true);
+        checked_settings(&request, None).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_given_version_must_match_the_components_and_a_saved_one_is_replaced() {
+        let parent = TempDir::new().unwrap();
+        components(&parent.path().join("components"), "");
+        let mut request = request(parent.path(), 3);
+        checked_settings(&request, Some(&Manifest::with_values("kubernetesVersion: 1.36.3"))).await.unwrap();
+        request.values.set(VERSION, "1.36.3");
+        let error = checked_settings(&request, None).await.unwrap_err().to_string();
+        assert!(error.starts_with(VERSION) && error.contains("has Kubernetes 1.37.2"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn the_values_of_a_restore_may_be_repeated_but_not_changed() {
+        let restored = Manifest::with_values("restore: {url: /gone, identityFile: /gone}");
+        let mut request = request(Path::new("/nowhere"), 3);
+        request.values.merge(restored.settings.values.saved.clone());
+        merged_values(&request, Some(&restored)).await.unwrap();
+        request.values.set("restore.revision", 7);
+        for existing in [restored, Manifest::example()] {
+            let error = merged_values(&request, Some(&existing)).await.unwrap_err();
+            assert!(matches!(error, PrepareError::Seed(SeedError::Exists(_))), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn kubernetes_downgrades_are_rejected_and_etcd_is_left_to_its_supervisors() {
+        let parent = TempDir::new().unwrap();
+        components(&parent.path().join("components"), "");
+        let request = request(parent.path(), 1);
+        // A version in the manifest has no effect. Only the version record counts.
+        let mut manifest = serde_json::to_value(recorded_by(&request)).unwrap();
+        manifest["versions"] = serde_json::json!({ "kubernetes": "1.37.2", "etcd": "3.8.0" });
+        base_fs::create_private_directory(request.paths.root()).unwrap();
+        base_fs::write_private(&request.paths.manifest(), manifest.to_string().as_bytes()).unwrap();
+        let error = prepare(request.clone(), &mut Display::quiet()).await.unwrap_err();
+        assert!(error.to_string().contains("/nowhere/"), "only the supervisors should be missing: {error}");
+
+        let record = VersionRecord::file(request.paths.version_record());
+        assert!(record.raise(supervisor_flags::Release::parse("1.38.0").unwrap()).await.unwrap());
+        let error = prepare(request, &mut Display::quiet()).await.unwrap_err().to_string();
+        assert!(error.starts_with("cannot use the binaries in ") && error.contains("1.38.0"), "{error}");
+    }
+}

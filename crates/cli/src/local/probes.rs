@@ -1,0 +1,43 @@
+//! Probes a supervisor's health endpoints like the kubelet does, and stores the results in its view.
+
+use std::time::Duration;
+
+use net::health::HealthClient;
+use tokio::time::Instant;
+
+use crate::local::plan::Instance;
+use crate::local::restart_policy::{FAILING_FOR, LivenessPolicy};
+use crate::local::views::Views;
+
+/// Supervisors respond within one second, and usually within milliseconds.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval for an instance that is not ready. A user may be waiting for it.
+const NOT_READY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Probes until liveness has failed for too long, and returns a description of the failure.
+pub(crate) async fn probe_until_hung(instance: &Instance, client: &HealthClient, views: &Views) -> String {
+    let base = instance.health_url();
+    let mut liveness = LivenessPolicy::default();
+    let began = Instant::now();
+    loop {
+        // A supervisor that is ready is also alive.
+        let ready = client.is_ready(&base).await;
+        let alive = ready || client.is_alive(&base).await;
+        // The status document of an instance that stays ready is not needed, so it is not fetched
+        // again.
+        let known = views
+            .view(&instance.name)
+            .is_some_and(|view| view.document.is_some_and(|document| document.ready));
+        let document = if alive && !(ready && known) { client.status(&base).await.ok() } else { None };
+        views.change(&instance.name, |view| {
+            view.ready = ready;
+            if !(ready && known) {
+                view.document = document;
+            }
+        });
+        if liveness.is_hung_after(alive, began.elapsed()) {
+            return format!("{base}/livez has failed for {FAILING_FOR:?}");
+        }
+        base_wait::next_tick(if ready { instance.probe_interval } else { NOT_READY_INTERVAL }).await;
+    }
+}

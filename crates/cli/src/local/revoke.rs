@@ -1,0 +1,103 @@
+//! Implements `pilothouse rotate admin-kubeconfig`: revokes all earlier admin kubeconfigs.
+
+use std::time::Duration;
+
+use base_fs::{FileError, read_limited};
+use base_names::{Component, files};
+use verdict::InstanceStatus;
+use net::health::HealthClientError;
+use pki_certificates::{DesiredKeys, PublishedGenerations};
+use tokio::time::{Instant, sleep};
+
+use crate::local::admin_kubeconfig::stored_number;
+use crate::local::cluster_name::ClusterName;
+use crate::local::paths::StatePaths;
+use crate::local::plan::Plan;
+use crate::local::rotate::update_desired_keys;
+use crate::local::state_directory::StateError;
+use crate::local::status::collect_status;
+
+/// cluster-bootstrap compares its inputs every 5 s, and a round may take 20 s.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The published generations have about 1 KiB.
+const MAX_BYTES: u64 = 256 * 1024;
+
+/// The earlier kubeconfigs may still work, now or after a restore.
+#[derive(Debug, thiserror::Error)]
+pub enum RevokeError {
+    /// The state directory cannot be used.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// The published or the desired number cannot be read or written.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The instances cannot be asked for their status.
+    #[error(transparent)]
+    Status(#[from] HealthClientError),
+    /// The revocation is recorded, and takes effect once the control plane works.
+    #[error("the revocation is recorded, but is not complete yet: {reason}")]
+    Pending {
+        /// What has not happened.
+        reason: String,
+    },
+    /// The revocation is in effect, but the backup does not have it.
+    #[error(
+        "the earlier admin kubeconfigs are revoked, but restoring the backup would make them valid again; \
+         repair the backup, and wait until `{status_command}` shows \"admin kubeconfig number {number} is \
+         stored\": {reason}"
+    )]
+    NotBackedUp {
+        /// The new admin kubeconfig number.
+        number: u64,
+        /// The `pilothouse status` command for this control plane.
+        status_command: String,
+        /// What etcd-backup reports.
+        reason: String,
+    },
+}
+
+/// Raises the admin kubeconfig number, and returns it once only the new kubeconfig is authorized
+/// and the backup, if there is one, has the number.
+pub async fn revoke_admin_kubeconfigs(paths: &StatePaths, name: &ClusterName) -> Result<u64, RevokeError> {
+    let plan = Plan::load(paths, name)?;
+    let published = read_limited(&paths.trust().join(files::GENERATIONS), MAX_BYTES)?;
+    let number = PublishedGenerations::parse(&published).admin_kubeconfig.unwrap_or(1).saturating_add(1);
+    let requested = DesiredKeys { admin_kubeconfig: number, ..DesiredKeys::default() };
+    update_desired_keys(&paths.desired_keys(), |desired| desired.or(requested)).await?;
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let statuses = collect_status(&plan, paths).await?;
+        let Err(incomplete) = check(&statuses, paths, number) else { return Ok(number) };
+        if Instant::now() >= deadline {
+            return Err(incomplete);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Checks that the revocation is complete. The error says what it is still waiting for.
+fn check(statuses: &[InstanceStatus], paths: &StatePaths, number: u64) -> Result<(), RevokeError> {
+    let behind = |component| {
+        let late = statuses.iter().find(|status| {
+            let applied = status.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG);
+            status.component == component && applied.is_none_or(|applied| *applied < number)
+        })?;
+        Some((&late.name, late.last_observation.as_ref().unwrap_or(&late.reason)))
+    };
+    if let Some((name, reason)) = behind(Component::ClusterBootstrap) {
+        let reason = format!(
+            "the old kubeconfigs still work, because {name} has not updated the ClusterRoleBinding ({reason}). \
+             If a webhook or policy rejects the update, remove it. If you are locked out, run `{}`",
+            paths.command("kubeconfig --emergency")
+        );
+        return Err(RevokeError::Pending { reason });
+    }
+    if stored_number(paths) != Some(number) {
+        let reason = format!("{} has not been renewed", paths.kubeconfig().display());
+        return Err(RevokeError::Pending { reason });
+    }
+    let Some((name, reason)) = behind(Component::EtcdBackup) else { return Ok(()) };
+    let (status_command, reason) = (paths.command("status"), format!("{name}: {reason}"));
+    Err(RevokeError::NotBackedUp { number, status_command, reason })
+}

@@ -1,0 +1,188 @@
+//! Implements `pilothouse rotate`: raises the desired key number that the certificate authority
+//! reads.
+
+use std::path::Path;
+use std::time::Duration;
+
+use base_fs::{FileError, FileLock, read_limited, write_private};
+use base_names::Component;
+use net::health::{HealthClient, HealthClientError};
+use pki_certificates::{DesiredKeys, RotationTarget};
+
+use crate::local::cluster_name::ClusterName;
+use crate::local::paths::{SELF, StatePaths};
+use crate::local::pid_file::PidFile;
+use crate::local::plan::Plan;
+use crate::local::state_directory::StateError;
+use crate::local::status::is_from;
+
+/// Generous for a local process that responds from memory.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The file of desired keys has one line.
+const MAX_BYTES: u64 = 4 * 1024;
+/// A concurrent `rotate` holds the lock only while it writes one small file.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A rotation could not be started.
+#[derive(Debug, thiserror::Error)]
+pub enum RotateError {
+    /// The state directory cannot be used.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// The certificate authority does not respond.
+    #[error("the certificate authority does not respond; check that the control plane is running")]
+    Unresponsive(#[from] HealthClientError),
+    /// The response came from another control plane.
+    #[error("the control plane is not running, and another one uses its ports; start it with `{}`", paths.command("up"))]
+    Stopped {
+        /// The state directory.
+        paths: StatePaths,
+    },
+    /// The certificate authority is from another version of Pilothouse.
+    #[error(
+        "the certificate authority does not report which {} is in use ({target}) because it is from another version; \
+         restart it with `{}`",
+        target.singular(), paths.command("up")
+    )]
+    Unsupported {
+        /// The keys to rotate.
+        target: RotationTarget,
+        /// The state directory.
+        paths: StatePaths,
+    },
+    /// The previous rotation has not finished.
+    #[error("a rotation is already in progress: {stage}{}", waiting_for.as_ref().map_or_else(String::new, |target| format!("; waiting for {target}")))]
+    InProgress {
+        /// The current stage.
+        stage: String,
+        /// The condition that the stage waits for.
+        waiting_for: Option<String>,
+    },
+    /// The file of desired keys cannot be read or written.
+    #[error(transparent)]
+    File(#[from] FileError),
+}
+
+/// Starts a rotation and returns the number of the new key or CAs.
+pub async fn rotate(
+    paths: &StatePaths,
+    name: &ClusterName,
+    target: RotationTarget,
+) -> Result<u64, RotateError> {
+    let plan = Plan::load(paths, name)?;
+    let health = HealthClient::new(RESPONSE_TIMEOUT)?;
+    let mut rotations = Vec::new();
+    for instance in plan.select(Component::CertificateAuthority.name()) {
+        let document = health.status(&instance.health_url()).await?;
+        let pid_file = PidFile::read(paths, &instance.name);
+        if !is_from(instance, &document, pid_file.as_ref(), PidFile::read_running(paths, SELF).is_some()) {
+            return Err(RotateError::Stopped { paths: paths.clone() });
+        }
+        rotations = document.rotations;
+    }
+    let rotation = rotations.into_iter().find(|rotation| rotation.key_set == target.name());
+    let rotation = rotation.ok_or_else(|| RotateError::Unsupported { target, paths: paths.clone() })?;
+    if rotation.in_progress {
+        return Err(RotateError::InProgress { stage: rotation.stage, waiting_for: rotation.waiting_for });
+    }
+    let number = rotation.key + 1;
+    request_key(&paths.desired_keys(), target, number).await?;
+    Ok(number)
+}
+
+async fn request_key(path: &Path, target: RotationTarget, number: u64) -> Result<(), FileError> {
+    update_desired_keys(path, |desired| desired.with(target, number)).await
+}
+
+/// Reads the file of desired keys. An invalid file requests nothing: the certificate authority reports
+/// it and keeps the current keys.
+pub fn desired_keys(path: &Path) -> Result<DesiredKeys, FileError> {
+    match read_limited(path, MAX_BYTES) {
+        Err(error) if error.is_not_found() => Ok(DesiredKeys::default()),
+        content => Ok(serde_json::from_slice(&content?).unwrap_or_default()),
+    }
+}
+
+/// Updates the file of desired keys. The lock protects concurrent updates of other numbers.
+pub(crate) async fn update_desired_keys(
+    path: &Path,
+    update: impl FnOnce(DesiredKeys) -> DesiredKeys,
+) -> Result<(), FileError> {
+    let _held = FileLock::acquire_within(&path.with_extension("lock"), LOCK_TIMEOUT).await?;
+    let desired = desired_keys(path)?;
+    // Numbers cannot fail to serialize.
+    let content = serde_json::to_vec(&update(desired)).unwrap_or_default();
+    write_private(path, &content)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+
+    use base_process::ProcessIdentity;
+    use net::health::{HealthServer, RotationStatus, StatusRegistry};
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+    use crate::local::Manifest;
+    use crate::local::port_check::free_block;
+    use crate::local::state_directory::StateDirectory;
+
+    #[tokio::test]
+    async fn the_status_of_another_control_plane_is_not_used() {
+        net::tls::install_provider();
+        let directory = tempfile::tempdir().unwrap();
+        let paths = StatePaths::new(directory.path().join("state"));
+        let name: ClusterName = "local".parse().unwrap();
+        let (port_block, _reservation) = free_block("rotate-test", &[]).unwrap();
+        let manifest = Manifest { port_block, ..Manifest::example() };
+        let address = Plan::recorded(&manifest, &paths).select("certificate-authority-0")[0].health();
+        StateDirectory::open_or_create(paths.clone(), &name).unwrap().record(manifest).unwrap();
+        let registry = StatusRegistry::new("certificate-authority-0", Component::CertificateAuthority, "0");
+        registry.rotation(RotationStatus {
+            key_set: RotationTarget::Encryption.name().to_owned(),
+            key: 7,
+            generation: 1,
+            in_progress: false,
+            stage: String::new(),
+            waiting_for: None,
+        });
+        let (server, stop) = (HealthServer::bind(address).await.unwrap(), CancellationToken::new());
+        let asking = async {
+            let rejected = rotate(&paths, &name, RotationTarget::Encryption).await;
+            assert!(matches!(rejected, Err(RotateError::Stopped { .. })), "{rejected:?}");
+            assert!(!paths.desired_keys().exists());
+            base_fs::create_private_directory(&paths.run()).unwrap();
+            let process = ProcessIdentity::own().unwrap();
+            PidFile { process, restarts: 0, ready: true }.write(&paths, "certificate-authority-0").unwrap();
+            assert_eq!(rotate(&paths, &name, RotationTarget::Encryption).await.unwrap(), 8);
+            stop.cancel();
+        };
+        tokio::join!(server.serve(registry, stop.clone()), asking);
+    }
+
+    #[test]
+    fn concurrent_requests_are_both_recorded() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("desired-keys.json");
+        let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let both_begin = Barrier::new(2);
+        for number in 1..=100 {
+            std::thread::scope(|scope| {
+                for target in [RotationTarget::ServiceAccount, RotationTarget::Encryption] {
+                    let (path, both_begin) = (&path, &both_begin);
+                    scope.spawn(move || {
+                        both_begin.wait();
+                        runtime().block_on(request_key(path, target, number)).unwrap();
+                    });
+                }
+            });
+            let written: DesiredKeys =
+                serde_json::from_slice(&read_limited(&path, MAX_BYTES).unwrap()).unwrap();
+            let both = DesiredKeys::default()
+                .with(RotationTarget::ServiceAccount, number)
+                .with(RotationTarget::Encryption, number);
+            assert_eq!(written, both);
+        }
+    }
+}

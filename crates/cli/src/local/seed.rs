@@ -1,0 +1,165 @@
+//! Fills the state directory of a new control plane from a backup or from an existing cluster.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use backup::restore::{Restore, RestoreError, Source};
+use etcd_api::staging::Staging;
+use backup::store::StoreConfig;
+use base_fs::FileError;
+use base_names::Component;
+use pki_authority::{BundlePair, ImportError, ImportedKeys, PROVIDED_FILES, ServedNames};
+use pki_certificates::{NamingSettings, Requester};
+use supervisor_runtime::config::{Config, ConfigError};
+use supervisor_flags::skew::{self, SkewCheck};
+use supervisor_flags::{KubernetesVersion, Release};
+use time::OffsetDateTime;
+
+use crate::local::display::Display;
+use crate::local::manifest::{Manifest, Settings};
+use crate::local::paths::StatePaths;
+use crate::local::stores;
+
+const MAX_PEM_BYTES: u64 = 256 * 1024;
+
+/// A control plane cannot be restored or imported. It was not created.
+#[derive(Debug, thiserror::Error)]
+pub enum SeedError {
+    /// The state directory holds a control plane.
+    #[error(
+        "the control plane in {} already exists, and nothing was changed; omit the values `restore` and \
+         `import`, use another --name, or delete it with `{}`",
+        .0.root().display(), .0.command("down --purge")
+    )]
+    Exists(StatePaths),
+    /// A value cannot be applied.
+    #[error(transparent)]
+    Settings(#[from] ConfigError),
+    /// The backup cannot be read.
+    #[error("cannot restore the backup")]
+    Restore(#[from] RestoreError),
+    /// The keys cannot be used.
+    #[error(transparent)]
+    Keys(#[from] ImportError),
+    /// The binaries cannot read the restored objects.
+    #[error("the backup is from Kubernetes {version}; select that version with --kubernetes ({reason})")]
+    Version {
+        /// The version record of the backup.
+        version: Release,
+        /// The violated rule.
+        reason: String,
+    },
+    /// The snapshot cannot be opened.
+    #[error("cannot read the snapshot {}", path.display())]
+    Snapshot {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// A file cannot be read or written.
+    #[error(transparent)]
+    File(#[from] FileError),
+}
+
+/// Returns whether a new control plane starts from a backup or from imported keys.
+pub(crate) fn is_requested(config: &Config) -> bool {
+    config.restore.url.is_some() || config.import.directory.is_some()
+}
+
+/// Writes the keys and the version record, and stages the data for the first etcd member. `version` is
+/// that of the API server binary.
+///
+/// The purge marker is written first. If the caller does not get to record the manifest, the next `up`
+/// therefore starts from an empty directory.
+pub(crate) async fn write(
+    paths: &StatePaths,
+    manifest: &mut Manifest,
+    version: KubernetesVersion,
+    display: &mut Display,
+) -> Result<(), SeedError> {
+    base_fs::write_private(&paths.purged(), b"")?;
+    let (config, volume) = (manifest.settings.config(), paths.data(&Component::Etcd.instance(0)));
+    if let Some(keys) = import_keys(&manifest.settings)? {
+        if let Some(path) = &config.import.snapshot_file {
+            let unreadable = |source| SeedError::Snapshot { path: path.clone(), source };
+            let staging = Staging::on_volume(&volume);
+            base_fs::create_private_directory(staging.directory())?;
+            base_fs::copy_private(&staging.snapshot(), &mut File::open(path).map_err(unreadable)?)?;
+        }
+        return Ok(keys.write_directory(&paths.authority())?);
+    }
+    let (Some(mut source), mut backup) = (Source::read(config)?, StoreConfig::for_backup(config)?) else {
+        return Ok(());
+    };
+    let _source_bundle = stores::trust(&mut source.store, config.restore.ca_bundle.as_deref())?;
+    let _backup_bundle =
+        backup.as_mut().map(|it| stores::trust(it, config.backup.ca_bundle.as_deref())).transpose()?;
+    let mut restore = Restore::plan(&source).await?;
+    restore.check_destination(manifest.name.as_str(), backup.as_ref()).await?;
+    let bundles = BundlePair {
+        newest: &restore.newest_keys,
+        at_target: &restore.target_keys,
+        admin_kubeconfig: restore.admin_kubeconfig,
+    };
+    let keys = ImportedKeys::from_backup(bundles, &restore.identity, &restore.to_string())?;
+    if let Some(recorded) = &keys.kubernetes_version {
+        check_version(version, recorded)?;
+        base_fs::write_private(&paths.version_record(), recorded.as_bytes())?;
+    }
+    display.message(&format!("Restoring {restore}, with the cluster CA {}.", keys.fingerprint));
+    restore.download(&volume).await?;
+    let state = format!("{restore}, with the cluster CA {}", keys.fingerprint);
+    tracing::info!(state, "downloaded the backup");
+    manifest.restored_from = Some(state);
+    Ok(keys.write_directory(&paths.authority())?)
+}
+
+fn check_version(binary: KubernetesVersion, recorded: &str) -> Result<(), SeedError> {
+    // The API server's supervisor reports a record that is not a version.
+    let Ok(version) = Release::parse(recorded) else { return Ok(()) };
+    match skew::api_server(binary, Some(version), &[]) {
+        SkewCheck::Allowed => Ok(()),
+        SkewCheck::Wait(reason) | SkewCheck::Rejected(reason) => Err(SeedError::Version { version, reason }),
+    }
+}
+
+/// Reads and checks the keys in `import.directory`, and prints their warnings. A restore has its own keys.
+pub(crate) fn import_keys(settings: &Settings) -> Result<Option<ImportedKeys>, SeedError> {
+    let Config { import, restore, network, .. } = settings.config();
+    let (Some(pki), None) = (&import.directory, &restore.url) else { return Ok(None) };
+    let naming = NamingSettings {
+        service_subnets: network.service_subnets.clone(),
+        cluster_domain: network.dns_domain.clone(),
+        extra_names: settings.certificate_names(),
+        konnectivity_names: Vec::new(),
+    };
+    let mut names = ServedNames::default();
+    for component in Component::ALL {
+        for ordinal in 0..settings.values.replicas(component) {
+            names.add(component, Requester { instance: &component.instance(ordinal), names: &[] }, &naming);
+        }
+    }
+    let with_snapshot = import.snapshot_file.is_some();
+    let keys =
+        ImportedKeys::from_files(&read_pki(pki)?, with_snapshot, &names, None, OffsetDateTime::now_utc())?;
+    for warning in &keys.warnings {
+        base_telemetry::print_stderr(&format!("Warning: {warning}."));
+    }
+    Ok(Some(keys))
+}
+
+fn read_pki(directory: &Path) -> Result<BTreeMap<String, String>, FileError> {
+    let mut files = BTreeMap::new();
+    for name in PROVIDED_FILES {
+        match base_fs::read_limited(&directory.join(name), MAX_PEM_BYTES) {
+            Ok(content) => {
+                files.insert(name.to_owned(), String::from_utf8_lossy(&content).into_owned());
+            }
+            Err(error) if error.is_not_found() && directory.is_dir() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(files)
+}

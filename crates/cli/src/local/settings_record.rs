@@ -1,0 +1,49 @@
+//! Creates the settings record on one machine, and checks new values against it before anything starts.
+//! The processes repeat the check (ADR 70).
+
+use base_names::Component;
+use supervisor_runtime::store::{RecordedSettings, RejectedChange, SettingsRecord, StoreError, cloud_cluster_name};
+use time::OffsetDateTime;
+
+use crate::local::manifest::Manifest;
+use crate::local::paths::StatePaths;
+use crate::local::values::Values;
+
+/// Returns the record. `previous` is the manifest of the last start, or `None` for a new control plane.
+pub(crate) async fn read(
+    paths: &StatePaths,
+    previous: Option<&Manifest>,
+) -> Result<RecordedSettings, StoreError> {
+    // A record without a manifest is left over from an interrupted purge.
+    let Some(previous) = previous else { return Ok(RecordedSettings::default()) };
+    if let Some(recorded) = SettingsRecord::file(paths.settings_record()).read().await? {
+        return Ok(recorded);
+    }
+    // An earlier version of Pilothouse has created the state directory.
+    let mut config = previous.settings.config().clone();
+    config.advertise.join.address = previous.settings.advertised();
+    config.cluster_name.get_or_insert_with(|| previous.name.to_string());
+    let mut recorded = RecordedSettings::default();
+    recorded.assume_api_server(&config, &config.api_server.extra_args);
+    recorded.assume_nodes(&config);
+    let cloud = &config.cloud_controller_manager;
+    recorded.cloud_cluster_name = cloud_cluster_name(&config, &cloud.extra_args).filter(|_| cloud.enabled);
+    Ok(recorded)
+}
+
+/// Checks the values of all components that will run. `name` is the control plane's name.
+pub(crate) fn check(recorded: &RecordedSettings, values: &Values, name: &str) -> Result<(), RejectedChange> {
+    let mut config = values.config.as_ref().clone();
+    config.cluster_name.get_or_insert_with(|| name.to_owned());
+    let mut running = Component::ALL.into_iter().filter(|component| values.replicas(*component) > 0);
+    running.try_for_each(|component| {
+        recorded.check(component, &config, &config.child_arguments(component), OffsetDateTime::now_utc())
+    })
+}
+
+/// Stores the record that [`read`] returns. No instance may be running.
+pub(crate) async fn create(paths: &StatePaths, previous: Option<&Manifest>) -> Result<(), StoreError> {
+    let recorded = read(paths, previous).await?;
+    let record = SettingsRecord::file(paths.settings_record());
+    record.try_update(|stored| (stored.as_ref() != Some(&recorded)).then_some(recorded)).await.map(drop)
+}

@@ -1,0 +1,97 @@
+//! Collects the status of all instances of a local control plane from their supervisors.
+
+use std::collections::BTreeMap;
+
+use verdict::InstanceStatus;
+use net::health::{HealthClient, HealthClientError, StatusDocument};
+use time::OffsetDateTime;
+use tokio::task::JoinSet;
+
+use crate::local::log_files;
+use crate::local::paths::{SELF, StatePaths};
+use crate::local::pid_file::PidFile;
+use crate::local::plan::{Instance, Plan};
+
+pub(crate) fn health_client() -> Result<HealthClient, HealthClientError> {
+    HealthClient::new(crate::local::probes::RESPONSE_TIMEOUT)
+}
+
+/// Requests `/statusz` from all supervisors concurrently, with a timeout of one second.
+pub async fn collect_status(
+    plan: &Plan,
+    paths: &StatePaths,
+) -> Result<Vec<InstanceStatus>, HealthClientError> {
+    let client = health_client()?;
+    let mut requests = JoinSet::new();
+    for (place, instance) in plan.instances.iter().enumerate() {
+        let (client, url) = (client.clone(), instance.health_url());
+        requests.spawn(async move { (place, client.status(&url).await.ok()) });
+    }
+    let mut documents: BTreeMap<usize, StatusDocument> = BTreeMap::new();
+    while let Some(answer) = requests.join_next().await {
+        if let Ok((place, Some(document))) = answer {
+            documents.insert(place, document);
+        }
+    }
+    let up_is_running = PidFile::read_running(paths, SELF).is_some();
+    let statuses = plan.instances.iter().enumerate().map(|(place, instance)| {
+        let pid_file = PidFile::read(paths, &instance.name);
+        let is_own =
+            |document: &StatusDocument| is_from(instance, document, pid_file.as_ref(), up_is_running);
+        let document = documents.remove(&place).filter(is_own);
+        status(instance, document, pid_file.as_ref(), up_is_running, paths)
+    });
+    Ok(statuses.collect())
+}
+
+/// Returns whether a document comes from this control plane's instance.
+///
+/// All control planes use the same instance names, and another one can take over the ports of a
+/// stopped one. The ports are certain to be this control plane's only while its `up` is running.
+pub(crate) fn is_from(
+    instance: &Instance,
+    document: &StatusDocument,
+    pid_file: Option<&PidFile>,
+    up_is_running: bool,
+) -> bool {
+    let was_started = pid_file.is_some_and(|file| file.process.pid == document.supervisor_pid);
+    document.name == instance.name && (up_is_running || was_started)
+}
+
+fn status(
+    instance: &Instance,
+    document: Option<StatusDocument>,
+    pid_file: Option<&PidFile>,
+    up_is_running: bool,
+    paths: &StatePaths,
+) -> InstanceStatus {
+    let running = pid_file.filter(|file| file.is_running());
+    let (state, reason) = match (running, up_is_running) {
+        (Some(_), _) => ("Unresponsive", "its health endpoints do not respond".to_owned()),
+        (None, true) => ("Absent", restarting_reason(&instance.name, paths)),
+        (None, false) => {
+            ("Absent", format!("the control plane is not running; start it with `{}`", paths.command("up")))
+        }
+    };
+    let known = InstanceStatus {
+        supervisor_pid: running.map(|file| file.process.pid),
+        supervisor_restarts: pid_file.map_or(0, |file| file.restarts),
+        endpoint: Some(instance.health_url()),
+        data_directory: instance.data_directory.clone(),
+        ..InstanceStatus::new(&instance.name, instance.component, state, reason)
+    };
+    match document {
+        Some(document) => known.reported_by(document, OffsetDateTime::now_utc()),
+        None => known,
+    }
+}
+
+fn restarting_reason(instance: &str, paths: &StatePaths) -> String {
+    let message = log_files::tail(&paths.termination_message(instance), 0, 1);
+    let message = if message.is_empty() { message } else { format!(" ({message})") };
+    let logs = paths.command(&format!("logs {instance}"));
+    format!("the supervisor is not running{message} and will be restarted; see `{logs}`")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,270 @@
+//! Runs a control plane: its supervisors, the API server proxy and the background tasks.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use base_names::Component;
+use base_process::Signals;
+use net::health::HealthClientError;
+use net::proxy::Routing;
+use time::OffsetDateTime;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio_util::sync::CancellationToken;
+
+use crate::local::cluster_name::ClusterName;
+use crate::local::display::{Display, Row};
+use crate::local::paths::{SELF, StatePaths};
+use crate::local::pid_file::PidFile;
+use crate::local::plan::{Instance, LOOPBACK, Plan, SHUTDOWN_STAGES};
+use crate::local::ports::PortUse;
+use crate::local::prepare::{Prepared, write_own_pid_file};
+use crate::local::runner::{self, RunnerContext, Stop};
+use crate::local::state_directory::StateError;
+use crate::local::views::Views;
+use crate::local::{admin_kubeconfig, caller_tokens, log_files, shell, status};
+
+/// A prepared control plane failed to start.
+#[derive(Debug, thiserror::Error)]
+pub enum UpError {
+    /// Another process took the proxy's address after the port check.
+    #[error("cannot listen on {address} for the API server; use another --port or --advertise-address")]
+    Proxy {
+        /// The address.
+        address: SocketAddr,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// The health client cannot be created.
+    #[error(transparent)]
+    Probes(#[from] HealthClientError),
+    /// A supervisor rejected its configuration.
+    #[error("{instance} rejected its configuration, so the control plane was stopped:\n{message}\n{values}")]
+    Rejected {
+        /// The name of the instance.
+        instance: String,
+        /// The supervisor's error message.
+        message: String,
+        /// Says which values the next start uses.
+        values: &'static str,
+    },
+    /// The earlier values cannot be saved again.
+    #[error(transparent)]
+    State(#[from] StateError),
+}
+
+pub(crate) struct Running {
+    instance: Rc<Instance>,
+    pub(crate) stop: CancellationToken,
+    pub(crate) runner: JoinHandle<()>,
+}
+
+/// Runs the control plane until a stop is requested and all processes have exited.
+///
+/// Must run in a `LocalSet` on the main thread.
+pub async fn up(prepared: Prepared, signals: &Signals, display: &mut Display) -> Result<(), UpError> {
+    let Prepared { mut directory, manifest, previous, plan, ports: _reserved } = prepared;
+    let paths = directory.paths().clone();
+    let views = Views::new(&plan.instances);
+    let stop_proxy = CancellationToken::new();
+    let mut tasks = JoinSet::new();
+    let direct = |instance: &Instance| instance.listener(PortUse::Secure);
+    if manifest.settings.config().hibernation.after.is_some() {
+        let ports = manifest.port_block;
+        let waking = |instance: &Instance| SocketAddr::new(LOOPBACK, ports.wake_port(instance.ordinal));
+        let internal = [SocketAddr::new(LOOPBACK, ports.internal_proxy_port())];
+        start_proxy(&plan.proxy, waking, &plan, &views, &stop_proxy, &mut tasks).await?;
+        start_proxy(&internal, direct, &plan, &views, &stop_proxy, &mut tasks).await?;
+    } else {
+        start_proxy(&plan.proxy, direct, &plan, &views, &stop_proxy, &mut tasks).await?;
+    }
+    let context =
+        RunnerContext { paths: paths.clone(), views: views.clone(), client: status::health_client()? };
+    let running: Vec<Running> = plan.instances.iter().map(|instance| start(instance, &context)).collect();
+    let (written, mut kubeconfig_written) = watch::channel(false);
+    let plan = Rc::new(plan);
+    start_tasks(&plan, &paths, &manifest.name, written, &mut tasks);
+
+    let mut changes = views.changes();
+    let mut announced = false;
+    let rejected = loop {
+        display.show(rows(&plan, &views));
+        if !announced && views.all_ready() && *kubeconfig_written.borrow_and_update() {
+            announced = true;
+            write_own_pid_file(&paths, true);
+            display.message(&shell::ready_message(&manifest, &paths));
+        }
+        if !announced && let Some(instance) = views.config_rejected() {
+            // Read the message now. A restart during the shutdown would remove it.
+            break Some((error_message(&paths, &views, &instance), instance));
+        }
+        tokio::select! {
+            _ = changes.changed() => {}
+            () = next_change(&mut kubeconfig_written), if !announced => {}
+            signal = signals.stop_requested() => {
+                display.message(&format!("Received {signal}; stopping the control plane."));
+                break None;
+            }
+        }
+    };
+    stop_in_order(running, &plan, &views, display).await;
+    stop_proxy.cancel();
+    tasks.shutdown().await;
+    PidFile::remove(&paths, SELF);
+    let Some((message, instance)) = rejected else { return Ok(()) };
+    let values = match previous {
+        Some(previous) => directory.record(previous).map(|()| "The saved values are unchanged.")?,
+        // etcd may already have data that depends on them.
+        None => "The values of this first start are saved. Correct a key with --set, or set it to null.",
+    };
+    Err(UpError::Rejected { instance, message, values })
+}
+
+/// Waits for the next change. Unlike `changed`, it never completes after the sender is dropped.
+async fn next_change<T>(of: &mut watch::Receiver<T>) {
+    if of.changed().await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Forwards `addresses` to the `backend` of each ready API server.
+async fn start_proxy(
+    addresses: &[SocketAddr],
+    backend: impl Fn(&Instance) -> SocketAddr,
+    plan: &Plan,
+    views: &Views,
+    stop: &CancellationToken,
+    tasks: &mut JoinSet<()>,
+) -> Result<(), UpError> {
+    let (ready, servers) = watch::channel(Routing::default());
+    for address in addresses {
+        let listener = TcpListener::bind(address)
+            .await
+            .map_err(|source| UpError::Proxy { address: *address, source })?;
+        tasks.spawn_local(net::proxy::serve(listener, servers.clone(), stop.clone()));
+    }
+    let listeners: Vec<(String, SocketAddr)> = plan
+        .instances
+        .iter()
+        .filter(|instance| instance.component == Component::KubeApiserver)
+        .map(|instance| (instance.name.clone(), backend(instance)))
+        .collect();
+    let views = views.clone();
+    tasks.spawn_local(async move {
+        let mut changes = views.changes();
+        loop {
+            // A server that is not ready may be draining, so its open connections stay open.
+            let now = Routing { usable: views.ready_servers(&listeners), ..Routing::default() };
+            ready.send_if_modified(|known| {
+                let differs = *known != now;
+                *known = now;
+                differs
+            });
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    });
+    Ok(())
+}
+
+pub(crate) fn start(instance: &Instance, context: &RunnerContext) -> Running {
+    let instance = Rc::new(instance.clone());
+    let stop = CancellationToken::new();
+    let timeout = instance.stop_timeout;
+    let runner = tokio::task::spawn_local(runner::run(
+        Rc::clone(&instance),
+        context.clone(),
+        Stop { requested: stop.clone(), timeout },
+    ));
+    Running { instance, stop, runner }
+}
+
+/// Starts the tasks that rotate tokens and logs and renew the kubeconfig until the last instance
+/// stops.
+fn start_tasks(
+    plan: &Rc<Plan>,
+    paths: &StatePaths,
+    name: &ClusterName,
+    written: watch::Sender<bool>,
+    tasks: &mut JoinSet<()>,
+) {
+    let shared = || (Rc::clone(plan), paths.clone());
+    let (task_plan, task_paths) = shared();
+    tasks.spawn_local(async move {
+        caller_tokens::rotate_periodically(&task_plan, &task_paths, OffsetDateTime::now_utc).await;
+    });
+    let (task_plan, task_paths) = shared();
+    tasks.spawn_local(async move { log_files::rotate_periodically(&task_plan, &task_paths).await });
+    let ((task_plan, task_paths), name) = (shared(), name.clone());
+    tasks.spawn_local(async move {
+        admin_kubeconfig::maintain(&task_plan, &task_paths, &name, written).await;
+    });
+}
+
+async fn stop_in_order(running: Vec<Running>, plan: &Plan, views: &Views, display: &mut Display) {
+    let mut changes = views.changes();
+    let mut remaining = running;
+    for stage in SHUTDOWN_STAGES {
+        let (now, later): (Vec<_>, Vec<_>) = remaining
+            .into_iter()
+            .partition(|running| running.instance.component.descriptor().shutdown_stage == stage);
+        remaining = later;
+        let mut exit = JoinSet::new();
+        for running in now {
+            running.stop.cancel();
+            exit.spawn_local(async move {
+                // A runner that panicked has dropped its `Child`, which killed the process.
+                let _ended = running.runner.await;
+            });
+        }
+        while !exit.is_empty() {
+            display.show(rows(plan, views));
+            tokio::select! {
+                _ = exit.join_next() => {}
+                _ = changes.changed() => {}
+            }
+        }
+    }
+    display.show(rows(plan, views));
+}
+
+fn rows(plan: &Plan, views: &Views) -> Vec<Row> {
+    plan.instances
+        .iter()
+        .filter_map(|instance| Some(Row::from_view(instance, &views.view(&instance.name)?)))
+        .collect()
+}
+
+/// The number of log lines to show if a supervisor left no termination message.
+const LAST_LINES: usize = 8;
+
+/// Returns a supervisor's termination message, or else the end of its log.
+fn error_message(paths: &StatePaths, views: &Views, instance: &str) -> String {
+    let message = base_fs::read_limited(&paths.termination_message(instance), 64 * 1024).unwrap_or_default();
+    let message = String::from_utf8_lossy(&message);
+    if message.trim().is_empty() {
+        let begins_at = views.view(instance).map_or(0, |view| view.log_begins_at);
+        log_files::tail(&paths.log(instance), begins_at, LAST_LINES)
+    } else {
+        message.trim().to_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dropped_sender_reports_no_change() {
+        let (written, mut kubeconfig_written) = watch::channel(false);
+        written.send_replace(true);
+        let limit = Duration::from_secs(3600);
+        tokio::time::timeout(limit, next_change(&mut kubeconfig_written)).await.unwrap();
+        drop(written);
+        tokio::time::timeout(limit, next_change(&mut kubeconfig_written)).await.unwrap_err();
+    }
+}

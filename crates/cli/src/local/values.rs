@@ -1,0 +1,342 @@
+//! The chart's values on one machine: their defaults there, their limits, and what may change. No I/O.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use backup::restore::Source;
+use backup::store::{StoreConfig, StoreUrl};
+use base_names::Component;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use supervisor_runtime::config::nodes::ManifestSource;
+use supervisor_runtime::config::{Config, ConfigError, Document, HostPort, ensure, parse};
+
+use crate::local::ports::max_replicas;
+
+/// The key behind `--advertise-address`.
+pub const ADVERTISED: &str = "advertise.endpoints.addresses";
+/// The directory with the client certificate for an external etcd.
+pub(crate) const ETCD_CLIENT: &str = "credentials.files.apiserver-etcd-client";
+
+/// The section of each component that has one. `extraEnv` applies in these sections.
+const SECTIONS: [(Component, &str); 7] = [
+    (Component::CertificateAuthority, "certificateAuthority"),
+    (Component::Etcd, "etcd"),
+    (Component::KubeApiserver, "apiServer"),
+    (Component::KubeControllerManager, "controllerManager"),
+    (Component::KubeScheduler, "scheduler"),
+    (Component::CloudControllerManager, "cloudControllerManager"),
+    (Component::EtcdBackup, "backup"),
+];
+
+/// Keys that `up` sets for each instance.
+#[rustfmt::skip]
+const DERIVED: &[&str] = &[
+    "listenAddress", "instance", "credentials", "peers", "state", "management", "advertise",
+    "restore.required", "restore.expect",
+];
+
+/// Keys that need a management cluster, each with the key that takes its place. One values file may
+/// have both.
+const REPLACED: &[(&str, &str)] = &[
+    ("backup.credentialsSecret", "backup.credentialsDirectory"),
+    ("restore.credentialsSecret", "restore.credentialsDirectory"),
+    ("restore.identitySecret", "restore.identityFile"),
+    ("etcd.external.secretName", ETCD_CLIENT),
+    ("import.secretName", "import.directory"),
+    ("import.awaitSnapshot", "import.snapshotFile"),
+];
+
+/// Keys with the content of a file, each with the key for the path of such a file.
+pub(crate) const INLINE: [(&str, &str); 3] = [
+    ("apiServer.jwtAuthenticators", "apiServer.jwtAuthenticatorsFile"),
+    ("backup.caBundle", "backup.caFile"),
+    ("restore.caBundle", "restore.caFile"),
+];
+
+/// Keys that processes read only in a management cluster. Local API servers need no tunnel to nodes.
+#[rustfmt::skip]
+const HOSTED_ONLY: &[&str] = &[
+    "etcd.lostVolumeTimeout", "certificateAuthority.evictUnreachablePods",
+    "keepStateOnUninstall", "podMonitor", "certificateAuthority.tokenReview", "konnectivity",
+    "addons.konnectivityAgent", "addons.apiServerProxy", "apiServer.directEgress", "kubeconfigs",
+    "clusterAPI",
+];
+
+/// The values that a user has set, and what follows from them.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(try_from = "Document", into = "Document")]
+pub(crate) struct Values {
+    pub(crate) saved: Document,
+    pub(crate) config: Arc<Config>,
+    pub(crate) external_addresses: Vec<HostPort>,
+    pub(crate) environment: BTreeMap<Component, Vec<(String, String)>>,
+}
+
+impl TryFrom<Document> for Values {
+    type Error = ConfigError;
+
+    fn try_from(saved: Document) -> Result<Self, ConfigError> {
+        let config = Arc::new(Config::new(&with_local_defaults(&saved))?);
+        let port = config.api_server.service.port;
+        let address = |it: &String| {
+            format!("{it}:{port}").parse().or_else(|_| parse("apiServer.externalAddresses", it))
+        };
+        let external_addresses =
+            config.api_server.external_addresses.iter().map(address).collect::<Result<_, _>>()?;
+        let variables =
+            SECTIONS.iter().map(|(component, section)| Ok((*component, environment(&saved, section)?)));
+        let environment = variables.collect::<Result<_, ConfigError>>()?;
+        Ok(Self { saved, config, external_addresses, environment })
+    }
+}
+
+impl From<Values> for Document {
+    fn from(values: Values) -> Self {
+        values.saved
+    }
+}
+
+impl PartialEq for Values {
+    fn eq(&self, other: &Self) -> bool {
+        self.saved == other.saved
+    }
+}
+
+impl Values {
+    /// Validates the values of a start.
+    pub(crate) fn checked(saved: Document) -> Result<Self, ConfigError> {
+        // A local default would replace a section of the wrong type.
+        Config::new(&saved)?;
+        let values = Self::try_from(saved)?;
+        for (component, section) in SECTIONS {
+            let max = max_replicas(component);
+            let problem = format!("one machine runs at most {max} replicas; use fewer");
+            ensure(values.replicas(component) <= max, format_args!("{section}.replicas"), problem)?;
+        }
+        values.config.validate()?;
+        values.config.check_upstream_fields(&values.saved)?;
+        check_keys(values.saved.clone())?;
+        check_advertised(&values.config)?;
+        check_stores(&values.config)?;
+        let are_local = values.config.manifests.iter().all(|it| matches!(it, ManifestSource::Directory(_)));
+        ensure(are_local, "manifests", "one machine has no ConfigMaps or Secrets; use [{directory: PATH}]")?;
+        Ok(values)
+    }
+
+    /// Rejects changes of etcd that one machine cannot apply. `remedy` says how to start over.
+    pub(crate) fn check_change(&self, earlier: &Self, remedy: &str) -> Result<(), ConfigError> {
+        let (new, old) = (&self.config, &earlier.config);
+        let immutable = |is_kept, key, old: Value| {
+            ensure(
+                is_kept,
+                key,
+                format_args!("this control plane was created with {old}, which cannot be changed; {remedy}"),
+            )
+        };
+        // The API servers check the prefix, which may be corrected until they have used it.
+        let (is_external, was) = (new.etcd.external.is_enabled(), &old.etcd.external);
+        immutable(is_external == was.is_enabled(), "etcd.external.endpoints", json!(was.endpoints))?;
+        immutable(new.etcd.replicas == old.etcd.replicas, "etcd.replicas", json!(old.etcd.replicas))
+    }
+
+    /// Returns the number of instances of a component.
+    pub(crate) fn replicas(&self, component: Component) -> u32 {
+        let (config, cloud) = (&self.config, &self.config.cloud_controller_manager);
+        match component {
+            Component::CertificateAuthority | Component::ClusterBootstrap => 1,
+            Component::Etcd if !config.etcd.external.is_enabled() => config.etcd.replicas,
+            Component::KubeApiserver => config.api_server.replicas,
+            Component::KubeControllerManager => config.controller_manager.replicas,
+            Component::KubeScheduler => config.scheduler.replicas,
+            Component::CloudControllerManager if cloud.enabled => cloud.replicas,
+            Component::EtcdBackup => u32::from(config.backup.url.is_some()),
+            Component::Etcd
+            | Component::CloudControllerManager
+            | Component::Node
+            | Component::Konnectivity => 0,
+        }
+    }
+
+    /// Returns the values for the supervisors, without the keys that they would reject.
+    pub(crate) fn for_supervisors(&self) -> Result<Document, ConfigError> {
+        let mut values = with_local_defaults(&self.saved);
+        for key in self.unused().map(str::to_owned).chain(self.saved.pod_only_keys()?) {
+            values.remove(&key);
+        }
+        Ok(values)
+    }
+
+    /// Returns the keys of `given` that have no effect on this control plane.
+    pub(crate) fn without_effect(&self, given: &Document) -> Result<Vec<String>, ConfigError> {
+        let (defaults, mut rest) = (Document::defaults()?, given.clone());
+        let mut keys = Vec::new();
+        for key in self.unused() {
+            keys.extend(is_set(&rest, &defaults, key).then(|| key.to_owned()));
+            rest.remove(key);
+        }
+        for (_, section) in SECTIONS {
+            rest.remove(&format!("{section}.extraEnv"));
+        }
+        keys.extend(rest.pod_only_keys()?);
+        keys.sort();
+        Ok(keys)
+    }
+
+    fn unused(&self) -> impl Iterator<Item = &'static str> {
+        let off = [
+            (!self.config.cloud_controller_manager.enabled).then_some("cloudControllerManager"),
+            self.config.api_server.encryption.plugin().is_none().then_some("apiServer.encryption.kms"),
+            self.config.etcd.external.is_enabled().then_some("etcd.extraEnv"),
+            // The backup has the imported keys and data.
+            self.config.restore.url.is_some().then_some("import"),
+        ];
+        off.into_iter().flatten().chain(HOSTED_ONLY.iter().copied()).chain(REPLACED.iter().map(|it| it.0))
+    }
+}
+
+/// Adds the defaults that differ from the chart's.
+fn with_local_defaults(saved: &Document) -> Document {
+    let mut defaults = vec![
+        ("logging.format", json!("text")),
+        // The proxy removes a stopping or crashed API server within 0.5 s.
+        ("apiServer.shutdown.delay", json!("1s")),
+        ("apiServer.shutdown.watchGracePeriod", json!("5s")),
+        ("apiServer.minRestartDelay", json!("0s")),
+    ];
+    let has = |key: &str| saved.get(key).is_some_and(|it| !it.is_null() && it != "");
+    if has("import.snapshotFile") {
+        // The imported cluster has add-ons of its own, and its tokens name kubeadm's default issuer.
+        let issuers = ["https://kubernetes.default.svc.cluster.local", "https://kubernetes.default.svc"];
+        defaults.push(("apiServer.serviceAccountIssuers", json!(issuers)));
+        defaults
+            .extend(["addons.coreDNS.enabled", "addons.kubeProxy.enabled"].map(|key| (key, json!(false))));
+    }
+    let mut values = saved.clone();
+    for (key, default) in defaults.into_iter().filter(|(key, _)| !has(key)) {
+        values.set(key, default);
+    }
+    values
+}
+
+/// Resolves relative paths against `base`, because a later `up` can run in another directory.
+pub(crate) fn make_paths_absolute(values: &mut Document, base: &Path) {
+    if let Some(directory) = values.get(ETCD_CLIENT).and_then(Value::as_str).map(|it| base.join(it)) {
+        values.set(ETCD_CLIENT, directory.to_string_lossy());
+    }
+    let sources = values.0.get_mut("manifests").and_then(Value::as_array_mut).into_iter().flatten();
+    for directory in sources.filter_map(|it| it.get_mut("directory")) {
+        if let Value::String(path) = directory {
+            *path = base.join(&*path).to_string_lossy().into_owned();
+        }
+    }
+    for (section, keys) in &mut values.0 {
+        for (name, value) in keys.as_object_mut().into_iter().flatten() {
+            let Some(text) = value.as_str().filter(|it| !it.is_empty()) else { continue };
+            let is_path = match (section.as_str(), name.as_str()) {
+                ("backup" | "restore", "url") => {
+                    text.parse::<StoreUrl>().is_ok_and(|it| it.directory().is_some_and(Path::is_relative))
+                }
+                (_, "command" | "directory") => true,
+                _ => name.ends_with("File") || name.ends_with("Directory"),
+            };
+            if is_path {
+                *value =
+                    base.join(text).components().collect::<std::path::PathBuf>().to_string_lossy().into();
+            }
+        }
+    }
+}
+
+/// Returns whether a key, or a key below it, differs from its default.
+fn is_set(values: &Document, defaults: &Document, key: &str) -> bool {
+    fn differs(given: &Value, default: &Value) -> bool {
+        match given {
+            Value::Object(keys) => keys.iter().any(|(name, value)| differs(value, &default[name])),
+            _ => !given.is_null() && given != default,
+        }
+    }
+    values.get(key).is_some_and(|given| differs(given, defaults.get(key).unwrap_or(&Value::Null)))
+}
+
+fn check_keys(mut values: Document) -> Result<(), ConfigError> {
+    let defaults = Document::defaults()?;
+    values.remove(ADVERTISED);
+    let has_etcd_client = values.remove(ETCD_CLIENT).is_some_and(|it| !it.is_null());
+    let has = |key: &str| is_set(&values, &defaults, key) || (key == ETCD_CLIENT && has_etcd_client);
+    ensure(
+        !has_etcd_client || has("etcd.external.endpoints"),
+        ETCD_CLIENT,
+        "set etcd.external.endpoints, or remove this key",
+    )?;
+    for key in DERIVED {
+        ensure(
+            !has(key),
+            key,
+            "`pilothouse up` derives this from its flags, such as --name and --advertise-address; remove it",
+        )?;
+    }
+    for (key, local) in REPLACED {
+        ensure(
+            !has(key) || has(local),
+            key,
+            format_args!("this key needs a management cluster; set {local}"),
+        )?;
+    }
+    INLINE.iter().try_for_each(|(key, file)| {
+        ensure(!has(key) || !has(file), key, format_args!("{file} is also set; set one of them to null"))
+    })
+}
+
+fn check_advertised(config: &Config) -> Result<(), ConfigError> {
+    for address in &config.advertise.endpoints.addresses {
+        let flag = format!("--advertise-address {address}");
+        let is_local = address.is_loopback() || address.is_unspecified() || address.is_multicast();
+        ensure(
+            !is_local,
+            &flag,
+            "use an address that other machines can reach, or `none` to serve only 127.0.0.1",
+        )?;
+        let is_service = config.network.service_subnets.iter().any(|it| it.contains(address));
+        ensure(
+            !is_service,
+            "network.serviceSubnets",
+            format_args!("a range contains {flag}; use another range"),
+        )?;
+    }
+    Ok(())
+}
+
+fn check_stores(config: &Config) -> Result<(), ConfigError> {
+    let key = "backup.recipients";
+    Source::read(config)?;
+    if StoreConfig::for_backup(config)?.is_some() {
+        let recipients: Vec<_> =
+            config.backup.recipients.iter().map(|it| parse(key, it)).collect::<Result<_, _>>()?;
+        pki_age::encrypt(&recipients, b"").map_err(|error| ConfigError::new(key, error))?;
+    }
+    Ok(())
+}
+
+fn environment(values: &Document, section: &str) -> Result<Vec<(String, String)>, ConfigError> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Variable {
+        name: String,
+        #[serde(default)]
+        value: String,
+    }
+    let key = format!("{section}.extraEnv");
+    let Some(given) = values.get(&key).filter(|it| !it.is_null()) else { return Ok(Vec::new()) };
+    let is_plain = |it: &Variable| !it.name.is_empty() && !it.name.contains('=') && !it.value.contains("$(");
+    let variables = Vec::<Variable>::deserialize(given).ok().filter(|all| all.iter().all(is_plain));
+    let problem = "give each variable only a name and a string value; valueFrom and $(NAME) need a Pod";
+    let variables = variables.ok_or_else(|| ConfigError::new(&key, problem))?;
+    let problem = "PILOTHOUSE_* variables have no effect; set a key instead, such as logging.level";
+    ensure(!variables.iter().any(|it| it.name.starts_with("PILOTHOUSE_")), key, problem)?;
+    Ok(variables.into_iter().map(|it| (it.name, it.value)).collect())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,226 @@
+//! Selects a hosted control plane and builds a client from the user's kubeconfig.
+//!
+//! In-cluster credentials and proxy environment variables are not used.
+
+use std::ffi::OsStr;
+use std::fmt;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use base_names::is_dns_label;
+use kube::Client;
+use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
+
+use crate::status::hosted::error::{HostedError, KubeMessage};
+
+/// Identifies a hosted control plane and how to reach its management cluster. `Access<()>` selects
+/// no release.
+#[derive(Debug, Clone)]
+pub struct Access<R = ObjectName> {
+    /// The namespace. Defaults to the context's namespace.
+    pub namespace: Option<ObjectName>,
+    /// The value of the Pods' `app.kubernetes.io/instance` label.
+    pub release: R,
+    /// The management cluster's kubeconfig. Defaults to `$KUBECONFIG`, then `~/.kube/config`.
+    pub kubeconfig: Option<PathBuf>,
+    /// The kubeconfig context. Defaults to the current context.
+    pub context: Option<String>,
+    /// The timeout for each request to the API server or a Pod.
+    pub timeout: Duration,
+}
+
+/// A DNS label, which is safe to use in a URL and in a label selector.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ObjectName(String);
+
+/// The text is not a valid [`ObjectName`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid namespace or release name `{name}`: use at most 63 lowercase letters, digits and `-`")]
+pub struct ObjectNameError {
+    name: String,
+}
+
+/// A client and the kubeconfig values that it was built from.
+#[derive(Clone)]
+pub struct Connection {
+    /// The client of the management cluster.
+    pub client: Client,
+    /// The URL of its API server.
+    pub server: String,
+    /// The namespace of the release.
+    pub namespace: String,
+    /// The kubeconfig and context in use.
+    pub source: KubeconfigSource,
+}
+
+/// The kubeconfig files and the context of a management cluster.
+///
+/// `pilothouse env` stores this next to the hosted cluster's kubeconfig. Unlike an environment
+/// variable, it has no effect once the user has set `KUBECONFIG` to something else.
+#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
+pub struct KubeconfigSource {
+    /// A value for `KUBECONFIG`, with absolute paths.
+    pub files: String,
+    /// The name of the context.
+    pub context: Option<String>,
+}
+
+impl KubeconfigSource {
+    const MAX_BYTES: u64 = 64 * 1024;
+
+    /// Returns the file that stores the source of a hosted cluster's kubeconfig.
+    #[must_use]
+    pub fn path_for(kubeconfig: &OsStr) -> PathBuf {
+        [kubeconfig, "management".as_ref()].join(OsStr::new(".")).into()
+    }
+
+    fn stored_for(kubeconfig: &OsStr) -> Option<Self> {
+        // In a shared directory, another user could add the file and name a credential plugin.
+        base_fs::ensure_private(std::path::Path::new(kubeconfig).parent()?).ok()?;
+        serde_json::from_slice(&base_fs::read_private(&Self::path_for(kubeconfig), Self::MAX_BYTES).ok()?)
+            .ok()
+    }
+
+    fn of_files(list: &OsStr) -> Self {
+        let paths = std::env::split_paths(list).filter_map(|path| std::path::absolute(path).ok());
+        Self {
+            files: std::env::join_paths(paths).unwrap_or_default().to_string_lossy().into_owned(),
+            context: None,
+        }
+    }
+}
+
+impl ObjectName {
+    /// Returns the name as a string.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for ObjectName {
+    type Err = ObjectNameError;
+
+    fn from_str(name: &str) -> Result<Self, ObjectNameError> {
+        if is_dns_label(name) {
+            Ok(Self(name.to_owned()))
+        } else {
+            Err(ObjectNameError { name: name.to_owned() })
+        }
+    }
+}
+
+impl fmt::Display for ObjectName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+impl<R> Access<R> {
+    /// Selects a release in the same management cluster.
+    pub fn with_release(self, release: ObjectName) -> Access {
+        let Self { namespace, kubeconfig, context, timeout, .. } = self;
+        Access { namespace, release, kubeconfig, context, timeout }
+    }
+
+    fn source(&self) -> KubeconfigSource {
+        match (&self.kubeconfig, std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty())) {
+            (Some(path), _) => KubeconfigSource::of_files(path.as_os_str()),
+            (None, Some(list)) => {
+                KubeconfigSource::stored_for(&list).unwrap_or_else(|| KubeconfigSource::of_files(&list))
+            }
+            (None, None) => KubeconfigSource::of_files(
+                std::env::home_dir().unwrap_or_default().join(".kube/config").as_os_str(),
+            ),
+        }
+    }
+
+    /// Reads the kubeconfig and runs its credential plugin, if any. Sends no request.
+    pub async fn connect(&self) -> Result<Connection, HostedError> {
+        let unusable =
+            |message: String| HostedError::Kubeconfig { origin: self.origin(), source: KubeMessage(message) };
+        let KubeconfigSource { files, context } = self.source();
+        let read = match &self.kubeconfig {
+            Some(path) => Kubeconfig::read_from(path),
+            None => read_listed(files.as_ref()),
+        };
+        let mut kubeconfig = read.map_err(|error| match error {
+            KubeconfigError::ReadConfig(source, path) if source.kind() == std::io::ErrorKind::NotFound => {
+                HostedError::NoKubeconfig { path }
+            }
+            error => unusable(error.to_string()),
+        })?;
+        kubeconfig.current_context = context.or(kubeconfig.current_context);
+        let proxy = self.proxy(&kubeconfig);
+        let context = self.context.clone().or_else(|| kubeconfig.current_context.clone());
+        let options = KubeConfigOptions { context, ..KubeConfigOptions::default() };
+        let configuration = Config::from_custom_kubeconfig(kubeconfig, &options).await;
+        let mut configuration = configuration.map_err(|error| unusable(error.to_string()))?;
+        configuration.proxy_url = match proxy {
+            Some(proxy) => {
+                Some(proxy.parse().map_err(|error| unusable(format!("proxy-url {proxy}: {error}")))?)
+            }
+            // kube would use HTTPS_PROXY for every server and ignore NO_PROXY.
+            None => None,
+        };
+        configuration.connect_timeout = Some(self.timeout);
+        // A followed log can be silent for any time.
+        configuration.read_timeout = None;
+        // Report failures at once. kube would silently retry 429, 503 and 504.
+        configuration.default_retry = false;
+        let server = configuration.cluster_url.to_string();
+        let namespace = match &self.namespace {
+            Some(namespace) => namespace.to_string(),
+            None => configuration.default_namespace.clone(),
+        };
+        let client = Client::try_from(configuration).map_err(|error| unusable(describe(&error)))?;
+        let server = server.trim_end_matches('/').to_owned();
+        Ok(Connection {
+            client,
+            server,
+            namespace,
+            source: KubeconfigSource { files, context: options.context },
+        })
+    }
+
+    /// Returns the `proxy-url` of the selected cluster.
+    fn proxy(&self, kubeconfig: &Kubeconfig) -> Option<String> {
+        let context = self.context.as_ref().or(kubeconfig.current_context.as_ref())?;
+        let context = kubeconfig.contexts.iter().find(|named| &named.name == context)?.context.as_ref()?;
+        let cluster = kubeconfig.clusters.iter().find(|named| named.name == context.cluster)?;
+        cluster.cluster.as_ref()?.proxy_url.clone().filter(|proxy| !proxy.is_empty())
+    }
+
+    fn origin(&self) -> String {
+        let file = match &self.kubeconfig {
+            Some(path) => format!("the kubeconfig {}", path.display()),
+            None => "the default kubeconfig".to_owned(),
+        };
+        self.context.as_ref().map_or(file.clone(), |context| format!("{file} with context {context}"))
+    }
+}
+
+/// Merges a list of kubeconfigs and skips missing files, like kubectl. kube would reject the list.
+fn read_listed(list: &OsStr) -> Result<Kubeconfig, KubeconfigError> {
+    let mut existing =
+        std::env::split_paths(list).filter(|path| path.try_exists().unwrap_or(true)).peekable();
+    if existing.peek().is_none() {
+        // This names the first missing file.
+        return Kubeconfig::read_from(std::env::split_paths(list).next().unwrap_or_default());
+    }
+    existing.try_fold(Kubeconfig::default(), |merged, path| merged.merge(Kubeconfig::read_from(path)?))
+}
+
+/// Formats a kube error without the causes that it would repeat.
+#[must_use]
+pub fn describe(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) => format!("{} {}", status.code, status.message),
+        kube::Error::Service(cause) => base_telemetry::error_chain(cause.as_ref()),
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,215 @@
+//! Lists the Pods and workloads of a hosted control plane and requests each running Pod's status.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+
+use base_names::labels;
+use verdict::{Answer, ControlPlaneStatus, Observation, component_of_pod, status_port};
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+use kube::api::{Api, ListParams};
+use kube::{Resource, ResourceExt as _};
+use serde::de::DeserializeOwned;
+use time::OffsetDateTime;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::status::hosted::access::{Access, Connection, describe};
+use crate::status::hosted::error::{HostedError, KubeMessage};
+use crate::status::hosted::statusz::{self, FetchError};
+
+/// A control plane in a management cluster.
+pub struct HostedControlPlane {
+    access: Access,
+    connection: Connection,
+    last_attempt_failed: bool,
+}
+
+impl HostedControlPlane {
+    /// Reads the kubeconfig. Only [`status`](Self::status) checks that the control plane exists.
+    pub async fn open(access: &Access) -> Result<Self, HostedError> {
+        let connection = access.connect().await?;
+        // Pin the context, because the user can switch the current one during a watch.
+        let access = Access { context: connection.source.context.clone(), ..access.clone() };
+        Ok(Self { access, connection, last_attempt_failed: false })
+    }
+
+    /// Finds the releases of the chart by their Deployments, and returns them with their names.
+    pub async fn find_all(
+        access: &Access<()>,
+        all_namespaces: bool,
+    ) -> Result<Vec<(String, Self)>, HostedError> {
+        let connection = access.connect().await?;
+        let (client, server) = (connection.client.clone(), connection.server.clone());
+        let api: Api<Deployment> =
+            if all_namespaces { Api::all(client) } else { Api::namespaced(client, &connection.namespace) };
+        let labelled = ListParams::default().labels(&format!("{}={}", labels::NAME, labels::CHART));
+        let action = "list deployments".to_owned();
+        let listed = match timeout(access.timeout, api.list_metadata(&labelled)).await {
+            Ok(listed) => listed.map_err(|it| HostedError::Call {
+                action,
+                server,
+                source: KubeMessage(describe(&it)),
+            })?,
+            Err(_elapsed) => return Err(HostedError::Timeout { action, server, timeout: access.timeout }),
+        };
+        let names = listed.iter().filter_map(|it| it.namespace().zip(it.labels().get(labels::INSTANCE)));
+        let releases = names.collect::<BTreeSet<_>>().into_iter().filter_map(|(namespace, name)| {
+            let access = access.clone().with_release(name.parse().ok()?);
+            let connection = Connection { namespace, ..connection.clone() };
+            Some((name.clone(), Self { access, connection, last_attempt_failed: false }))
+        });
+        Ok(releases.collect())
+    }
+
+    /// The connection to the management cluster.
+    #[must_use]
+    pub fn connection(&self) -> &Connection {
+        &self.connection
+    }
+
+    /// Returns the Pods that run a component. There is at least one.
+    pub async fn pods(&self) -> Result<Vec<Pod>, HostedError> {
+        let mut pods = self.list::<Pod>("pods").await?;
+        pods.retain(|pod| component_of_pod(pod).is_some());
+        if pods.is_empty() { Err(self.not_found().await?) } else { Ok(pods) }
+    }
+
+    /// Returns a row for each existing or missing instance and for each workload that is rolling out.
+    ///
+    /// Takes at most three times the timeout. After a failure, the next call rereads the kubeconfig, so it
+    /// picks up renewed credentials.
+    pub async fn status(&mut self) -> Result<ControlPlaneStatus, HostedError> {
+        if self.last_attempt_failed {
+            let connection = self.access.connect().await?;
+            (self.connection.client, self.connection.server) = (connection.client, connection.server);
+        }
+        let result = self.collect().await;
+        self.last_attempt_failed = result.is_err();
+        result
+    }
+
+    async fn collect(&self) -> Result<ControlPlaneStatus, HostedError> {
+        let workloads = tokio::try_join!(
+            self.list::<Deployment>("deployments"),
+            self.list::<StatefulSet>("statefulsets")
+        );
+        // The Pods are listed last. Ready Pods from before a rollout would hide that it has begun.
+        let pods = self.list::<Pod>("pods").await?;
+        let ((deployments, stateful_sets), answers) = (workloads?, self.answers(&pods).await?);
+        let status =
+            Observation { pods, deployments, stateful_sets, answers }.status(OffsetDateTime::now_utc());
+        if status.instances.is_empty() { Err(self.not_found().await?) } else { Ok(status) }
+    }
+
+    async fn answers(&self, pods: &[Pod]) -> Result<BTreeMap<String, Answer>, HostedError> {
+        let mut requests = JoinSet::new();
+        for pod in pods {
+            let Some(port) = status_port(pod) else { continue };
+            let (api, name, request_timeout) = (self.objects::<Pod>(), pod.name_any(), self.access.timeout);
+            requests.spawn(async move {
+                let answer = timeout(request_timeout, statusz::fetch(&api, &name, port)).await;
+                (name, answer.unwrap_or(Err(FetchError::Timeout(request_timeout))))
+            });
+        }
+        let mut answers = BTreeMap::new();
+        while let Some(answered) = requests.join_next().await {
+            let Ok((name, answer)) = answered else { continue };
+            let answer = match answer {
+                Ok(document) => Ok(Box::new(document)),
+                // kube uses GET. Since 1.35, the API server also requires `create`, as for SPDY's
+                // POST.
+                Err(FetchError::Forbidden) => {
+                    return Err(self.forbidden("get and create", "pods/portforward"));
+                }
+                Err(error) => Err(base_telemetry::error_chain(&error)),
+            };
+            answers.insert(name, answer);
+        }
+        Ok(answers)
+    }
+
+    /// Lists the release's objects of one kind. `resource` is its plural name, for messages.
+    pub async fn list<K>(&self, resource: &'static str) -> Result<Vec<K>, HostedError>
+    where
+        K: Clone + Debug + DeserializeOwned + Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
+    {
+        let labelled = ListParams::default().labels(&format!("{}={}", labels::INSTANCE, self.access.release));
+        let action = || format!("list {resource} in namespace {}", self.connection.namespace);
+        let listed = timeout(self.access.timeout, self.objects::<K>().list(&labelled)).await;
+        let listed = listed.map_err(|_elapsed| self.timed_out(action()))?;
+        Ok(listed.map_err(|error| self.failed("list", resource, action(), &error))?.items)
+    }
+
+    /// Returns a client for the release's namespace.
+    #[must_use]
+    pub fn objects<K>(&self) -> Api<K>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
+    {
+        Api::namespaced(self.connection.client.clone(), &self.connection.namespace)
+    }
+
+    /// Explains an empty result: either the namespace or the release does not exist.
+    async fn not_found(&self) -> Result<HostedError, HostedError> {
+        let namespaces = Api::<Namespace>::all(self.connection.client.clone());
+        let namespace = timeout(self.access.timeout, namespaces.get_opt(&self.connection.namespace)).await;
+        // A user who may not read namespaces can still have named an existing one.
+        if matches!(namespace, Ok(Ok(None))) {
+            return Ok(HostedError::NoNamespace {
+                namespace: self.connection.namespace.clone(),
+                server: self.connection.server.clone(),
+            });
+        }
+        let labelled = ListParams::default().labels(&format!("{}={}", labels::NAME, labels::CHART));
+        let action = || format!("list pods in namespace {}", self.connection.namespace);
+        let listed = timeout(self.access.timeout, self.objects::<Pod>().list(&labelled)).await;
+        let listed = listed.map_err(|_elapsed| self.timed_out(action()))?;
+        let listed = listed.map_err(|error| self.failed("list", "pods", action(), &error))?;
+        let mut others: Vec<&String> =
+            listed.items.iter().filter_map(|pod| pod.labels().get(labels::INSTANCE)).collect();
+        others.sort();
+        others.dedup();
+        let hint = match others.as_slice() {
+            [] => "search for it with `helm list --all-namespaces`".to_owned(),
+            others => {
+                let names: Vec<&str> = others.iter().map(|name| name.as_str()).collect();
+                format!("set --release to one of: {}", names.join(", "))
+            }
+        };
+        let (release, namespace) = (self.access.release.to_string(), self.connection.namespace.clone());
+        Ok(HostedError::NoRelease { release, namespace, hint })
+    }
+
+    fn failed(
+        &self,
+        verb: &'static str,
+        resource: &'static str,
+        action: String,
+        error: &kube::Error,
+    ) -> HostedError {
+        match error {
+            kube::Error::Api(status) if status.code == 403 => self.forbidden(verb, resource),
+            kube::Error::Api(status) if status.code == 401 => {
+                HostedError::Unauthorized { server: self.connection.server.clone() }
+            }
+            error => HostedError::Call {
+                action,
+                server: self.connection.server.clone(),
+                source: KubeMessage(describe(error)),
+            },
+        }
+    }
+
+    fn forbidden(&self, verb: &'static str, resource: &'static str) -> HostedError {
+        HostedError::Forbidden { verb, resource, namespace: self.connection.namespace.clone() }
+    }
+
+    fn timed_out(&self, action: String) -> HostedError {
+        HostedError::Timeout { action, server: self.connection.server.clone(), timeout: self.access.timeout }
+    }
+}
+
+#[cfg(test)]
+mod tests;

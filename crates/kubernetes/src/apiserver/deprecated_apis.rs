@@ -1,0 +1,145 @@
+//! Reports the deprecated APIs that clients have requested since the supervisor started.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use net::health::{Problem, Reason, StatusRegistry};
+use net::tls::TlsFiles;
+use supervisor_runtime::Context;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::apiserver::metrics::scrape;
+
+/// A stable metric. Each series stays until kube-apiserver exits.
+const METRIC: &str = "apiserver_requested_deprecated_apis{";
+/// Also the time from the first readiness to the first scrape.
+const MIN_INTERVAL: Duration = Duration::from_mins(1);
+const MAX_INTERVAL: Duration = Duration::from_mins(15);
+/// A tenant can deprecate any number of custom resources.
+const MAX_LISTED: usize = 5;
+/// The longest name of an API group.
+const MAX_LABEL_LENGTH: usize = 253;
+
+/// Scrapes the metric of one kube-apiserver, and keeps the result across restarts and sleep.
+#[derive(Debug)]
+pub(crate) struct DeprecatedApis {
+    url: String,
+    front_proxy: TlsFiles,
+    registry: StatusRegistry,
+    interval: Duration,
+    due: Cell<Option<Instant>>,
+    requested: Rc<RefCell<Requested>>,
+    in_progress: RefCell<Option<AbortOnDropHandle<()>>>,
+}
+
+impl DeprecatedApis {
+    /// Returns a monitor for the API server at the URL `base`.
+    pub(crate) fn new(base: &str, front_proxy: TlsFiles, context: &Context) -> Self {
+        let sleeps_after = context.config.hibernation.after;
+        Self {
+            url: format!("{base}/metrics"),
+            front_proxy,
+            registry: context.registry.clone(),
+            // Sleep resets the metric, so a scrape has to fall between the last request and the sleep.
+            interval: sleeps_after.map_or(MAX_INTERVAL, |it| (it.0 / 2).clamp(MIN_INTERVAL, MAX_INTERVAL)),
+            due: Cell::default(),
+            requested: Rc::default(),
+            in_progress: RefCell::default(),
+        }
+    }
+
+    /// Starts a scrape in the background if one is due. Call this while the child is ready.
+    pub(crate) fn poll(&self) {
+        let now = Instant::now();
+        match self.due.get() {
+            None => return self.due.set(Some(now + MIN_INTERVAL)),
+            Some(due) if now < due => return,
+            Some(_) => self.due.set(Some(now + self.interval)),
+        }
+        let (url, identity) = (self.url.clone(), self.front_proxy.clone());
+        let (registry, requested) = (self.registry.clone(), Rc::clone(&self.requested));
+        let task = tokio::task::spawn_local(async move {
+            match scrape(&url, &identity, &[METRIC]).await {
+                Ok(lines) => registry.problem("deprecatedAPIs", in_use(&requested.borrow_mut().add(&lines))),
+                Err(why) => tracing::warn!(why, "cannot check for requests to deprecated APIs"),
+            }
+        });
+        self.in_progress.replace(Some(AbortOnDropHandle::new(task)));
+    }
+
+    /// Starts the schedule again, so that no scrape competes with a start or a wake.
+    pub(crate) fn child_exited(&self) {
+        self.due.set(None);
+        self.in_progress.take();
+    }
+}
+
+fn in_use(apis: &str) -> Option<Problem> {
+    let message = format!("clients have requested deprecated APIs: {apis}");
+    let remedy = "update those clients before you upgrade Kubernetes";
+    (!apis.is_empty()).then(|| Problem::new(Reason::DeprecatedAPIsInUse, message, remedy))
+}
+
+/// The descriptions of the APIs, by the minor version that removes them.
+#[derive(Debug, Default)]
+struct Requested(BTreeSet<(u32, String)>);
+
+impl Requested {
+    /// Adds the metric's lines, and returns the whole list as text.
+    fn add(&mut self, lines: &str) -> String {
+        self.0.extend(lines.lines().filter_map(api));
+        while self.0.len() > MAX_LISTED + 1 {
+            self.0.pop_last();
+        }
+        let listed = self.0.iter().take(MAX_LISTED).map(|(_, text)| text.as_str());
+        listed.chain((self.0.len() > MAX_LISTED).then_some("and more")).collect::<Vec<_>>().join(", ")
+    }
+}
+
+fn api(line: &str) -> Option<(u32, String)> {
+    let labels = line.strip_prefix(METRIC)?.split_once('}')?.0;
+    let label = |name: &str| {
+        let value = labels.split(',').find_map(|it| it.strip_prefix(name)?.strip_prefix('='))?;
+        Some(value.trim_matches('"')).filter(|it| it.len() <= MAX_LABEL_LENGTH)
+    };
+    let name = match (label("group")?, label("version")?, label("resource")?) {
+        // Kubernetes' own controllers use this API, so every cluster would have the warning.
+        ("", _, "endpoints") => return None,
+        ("", version, resource) => format!("{version} {resource}"),
+        (group, version, resource) => format!("{group}/{version} {resource}"),
+    };
+    Some(match label("removed_release").and_then(|it| it.strip_prefix("1.")?.parse().ok()) {
+        Some(minor) => (minor, format!("{name} (removed in 1.{minor})")),
+        None => (u32::MAX, name),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(group: &str, resource: &str, removed: &str) -> String {
+        format!(
+            "{METRIC}group=\"{group}\",removed_release=\"{removed}\",resource=\"{resource}\",\
+             subresource=\"\",version=\"v1\"}} 1\n"
+        )
+    }
+
+    #[test]
+    fn the_list_is_bounded_and_starts_with_the_next_removal() {
+        let mut requested = Requested::default();
+        assert_eq!(requested.add(&line("", "endpoints", "")), "");
+        assert_eq!(requested.add(&line("", "componentstatuses", "")), "v1 componentstatuses");
+        assert_eq!(requested.add(""), "v1 componentstatuses", "a new child has no series yet");
+        requested.add(&(line("y", "late", "1.100") + &line("z", "soon", "1.38")));
+        let many: String = (0..500).map(|index| line("a", &index.to_string(), "")).collect();
+        assert_eq!(
+            requested.add(&many),
+            "z/v1 soon (removed in 1.38), y/v1 late (removed in 1.100), a/v1 0, a/v1 1, a/v1 10, and more"
+        );
+        assert_eq!(requested.0.len(), MAX_LISTED + 1);
+    }
+}

@@ -1,0 +1,242 @@
+//! The proxy that connects kube-apiserver to etcd's leader, or else to a member that serves
+//! linearizable reads. Learners and members without a quorum get no connections.
+
+use std::cell::Cell;
+use std::fmt;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use net::health::StatusRegistry;
+use net::proxy::{BackendState, Backends, DisconnectAfter, LookupError, Proxy, Resolved, resolve_all};
+use net::tls::{TlsFiles, etcd_client_for_address};
+use supervisor_runtime::{ReplicaService, RuntimeError};
+
+use crate::apiserver::etcd_read::{EtcdCluster, linearizable_read};
+
+/// A member that cannot serve reads is disconnected whether or not it responds. An election takes
+/// one to two seconds, and the proxy disconnects nothing while no member serves.
+const DISCONNECT_AFTER: DisconnectAfter = DisconnectAfter {
+    unresponsive: Duration::from_secs(3),
+    not_serving: Some(Duration::from_secs(3)),
+    terminating: Some(TERMINATING_IDLE_TIMEOUT),
+};
+/// Idle time after which a connection to a terminating member is closed. Such a member refuses new
+/// connections, finishes its requests, and waits up to 7 s for watches before it transfers
+/// leadership (`stopServers` in etcd's embed/etcd.go). With a healthy disk, no write takes longer
+/// than this.
+const TERMINATING_IDLE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The addresses of etcd.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct EtcdMembers {
+    /// Client URLs: one per member, or one for all of them.
+    pub(crate) endpoints: Vec<String>,
+    /// A name with one address per member. Certificates are verified for the host of the single
+    /// endpoint.
+    pub(crate) replicas: Option<ReplicaService>,
+}
+
+impl fmt::Display for EtcdMembers {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.replicas {
+            None => formatter.write_str(&self.endpoints.join(", ")),
+            Some(replicas) => replicas.fmt(formatter),
+        }
+    }
+}
+
+impl EtcdMembers {
+    /// Starts a proxy if there can be several members. `registry` receives their status, and
+    /// `serving` tracks the cluster that responded last.
+    pub(crate) fn proxy(
+        &self,
+        files: &TlsFiles,
+        serving: Rc<Cell<Option<EtcdCluster>>>,
+        registry: StatusRegistry,
+    ) -> Result<Option<Proxy>, RuntimeError> {
+        if self.replicas.is_none() && self.endpoints.len() <= 1 {
+            return Ok(None);
+        }
+        let members = MemberBackends {
+            members: self.clone(),
+            files: files.clone(),
+            registry: registry.clone(),
+            serving,
+        };
+        let report = move |line: &str| registry.detail("etcdMembers", line);
+        Proxy::start("etcd member", members, DISCONNECT_AFTER, report)
+            .map(Some)
+            .map_err(RuntimeError::proxy_port)
+    }
+}
+
+struct MemberBackends {
+    members: EtcdMembers,
+    files: TlsFiles,
+    registry: StatusRegistry,
+    serving: Rc<Cell<Option<EtcdCluster>>>,
+}
+
+impl Backends for MemberBackends {
+    /// The name that the member's certificate is verified for.
+    type Backend = String;
+    type Connection = Member;
+
+    async fn resolve(&self) -> Result<Resolved<String>, LookupError> {
+        let mut lookups = Vec::new();
+        for endpoint in &self.members.endpoints {
+            let (host, listed) = host_of(endpoint).map_err(Box::from)?;
+            let name = self.members.replicas.clone().unwrap_or(listed);
+            // One endpoint is one member, however many addresses its host has.
+            let limit = if self.members.replicas.is_some() { usize::MAX } else { 1 };
+            let lookup = async move { name.resolve().await.map(|all| all.into_iter().take(limit).collect()) };
+            lookups.push((host, lookup));
+        }
+        // A deleted Pod has no address, and the remaining members may have a quorum.
+        resolve_all(lookups).await
+    }
+
+    async fn until_needed(&self) {
+        self.registry.until_awake().await;
+    }
+
+    async fn probe(
+        &self,
+        address: SocketAddr,
+        name: &String,
+        cached: Option<Member>,
+    ) -> (BackendState, Option<Member>) {
+        let member = match cached {
+            Some(member) => Ok(member),
+            None => etcd_client_for_address(name, address, &self.files).await.map(Member::new),
+        };
+        let mut member = match member {
+            Ok(member) => member,
+            Err(error) => return (BackendState::Unresponsive(base_telemetry::error_chain(&error)), None),
+        };
+        match linearizable_read(&mut member.client, "").await {
+            Ok(header) => {
+                self.serving.set(Some(header.cluster));
+                let response = if member.leads(header.term).await {
+                    BackendState::Leader
+                } else {
+                    BackendState::Serving
+                };
+                (response, Some(member))
+            }
+            Err(error) => (BackendState::NotServing(error.to_string()), None),
+        }
+    }
+}
+
+/// A connection to one member.
+#[derive(Clone)]
+struct Member {
+    client: etcd_client::Client,
+    /// The last term in which the member knew the leader, and whether it was that leader.
+    leadership: Option<(u64, bool)>,
+}
+
+impl Member {
+    fn new(client: etcd_client::Client) -> Self {
+        Self { client, leadership: None }
+    }
+
+    /// Returns whether the member leads in `term`, with one request per term.
+    ///
+    /// The leader is preferred because a follower forwards writes. If the leader has just died,
+    /// such a write hangs for etcd's timeout of 7 s. A direct connection breaks at once instead.
+    async fn leads(&mut self, term: u64) -> bool {
+        if let Some((of_term, leads)) = self.leadership
+            && of_term == term
+        {
+            return leads;
+        }
+        let Ok(status) = self.client.status().await else { return false };
+        let Some(header) = status.header() else { return false };
+        let leads = header.member_id() == status.leader();
+        // etcd fills in the header first, with the term of the last applied entry. The leader can
+        // belong to a later term but never to an earlier one, and a later term causes a new
+        // request. The status's own `raft_term` has the opposite order.
+        self.leadership = (status.leader() != 0).then(|| (header.raft_term(), leads));
+        leads
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is not of the form https://HOST:PORT")]
+struct InvalidEndpoint(String);
+
+/// Splits an HTTPS URL into its host and a resolvable `HOST:PORT`.
+fn host_of(url: &str) -> Result<(String, ReplicaService), InvalidEndpoint> {
+    let authority = url.strip_prefix("https://").map(|rest| rest.split('/').next().unwrap_or(rest));
+    let name = authority.and_then(|authority| authority.parse::<ReplicaService>().ok());
+    match (authority.and_then(|authority| authority.rsplit_once(':')), name) {
+        (Some((host, _port)), Some(name)) => {
+            Ok((host.trim_start_matches('[').trim_end_matches(']').to_owned(), name))
+        }
+        _ => Err(InvalidEndpoint(url.to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn registry() -> StatusRegistry {
+        StatusRegistry::new("api", base_names::Component::KubeApiserver, "0")
+    }
+
+    fn files() -> TlsFiles {
+        TlsFiles { authority: "a".into(), certificate: "c".into(), key: "k".into() }
+    }
+
+    async fn found(members: EtcdMembers) -> Vec<(SocketAddr, String)> {
+        MemberBackends { members, files: files(), registry: registry(), serving: Rc::default() }
+            .resolve()
+            .await
+            .unwrap()
+            .replicas
+    }
+
+    #[tokio::test]
+    async fn listed_members_are_found_by_their_own_names() {
+        let urls = ["https://127.0.0.1:2379", "https://[::1]:2389/"].map(str::to_owned);
+        let expected = [("127.0.0.1:2379", "127.0.0.1"), ("[::1]:2389", "::1")]
+            .map(|(address, name)| (address.parse().unwrap(), name.to_owned()));
+        assert_eq!(found(EtcdMembers { endpoints: urls.into(), replicas: None }).await, expected);
+    }
+
+    #[tokio::test]
+    async fn a_member_without_an_address_does_not_hide_the_others() {
+        // A label of 64 characters fails without a DNS query.
+        let gone = format!("https://{}.invalid:2379", "n".repeat(64));
+        let endpoints = vec![gone.clone(), "https://127.0.0.1:2389".into()];
+        let expected = [("127.0.0.1:2389".parse().unwrap(), "127.0.0.1".to_owned())];
+        assert_eq!(found(EtcdMembers { endpoints, replicas: None }).await, expected);
+        let members = EtcdMembers { endpoints: vec![gone.clone(), gone], replicas: None };
+        let why = MemberBackends { members, files: files(), registry: registry(), serving: Rc::default() }
+            .resolve()
+            .await;
+        assert!(why.unwrap_err().to_string().contains("has no address yet"));
+    }
+
+    #[tokio::test]
+    async fn members_of_a_service_are_verified_for_the_endpoints_host() {
+        let members = EtcdMembers {
+            endpoints: vec!["https://demo-etcd.n.svc:2379".into()],
+            replicas: Some("127.0.0.7:2379".parse().unwrap()),
+        };
+        assert_eq!(members.to_string(), "127.0.0.7:2379");
+        let expected = [("127.0.0.7:2379".parse().unwrap(), "demo-etcd.n.svc".to_owned())];
+        assert_eq!(found(members.clone()).await, expected);
+    }
+
+    #[test]
+    fn a_url_without_https_or_a_port_is_rejected() {
+        for wrong in ["https://etcd", "http://etcd:2379", "etcd:2379"] {
+            assert!(host_of(wrong).unwrap_err().to_string().contains(wrong));
+        }
+    }
+}

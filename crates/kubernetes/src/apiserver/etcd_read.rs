@@ -1,0 +1,188 @@
+//! Checks etcd with a linearizable read. An open port or a responding member does not prove a
+//! quorum.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base_wait::{CheckResult, Condition};
+use etcd_api::describe_error;
+use net::health::StatusRegistry;
+use net::proxy::ProxyWatch;
+use net::tls::{TlsFiles, etcd_client};
+use tokio::task::{JoinSet, spawn_local};
+use tokio_util::task::AbortOnDropHandle;
+
+/// Poll interval for the cluster ID, which changes only when an operator runs a recovery.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The ID of an etcd cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct EtcdCluster(pub(crate) u64);
+
+/// A failed request to etcd.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EtcdError {
+    #[error("{}", base_telemetry::error_chain(.0))]
+    Client(#[from] net::tls::TlsError),
+    #[error("{}", describe_error(.0))]
+    Request(#[from] etcd_client::Error),
+    #[error("etcd's response has no header")]
+    NoHeader,
+    #[error("{0}")]
+    NoMember(String),
+    #[error(
+        "etcd.external.prefix is not known to hold this control plane's data; see the API servers' status"
+    )]
+    NotOwned,
+}
+
+/// etcd, as the API server reaches it.
+#[derive(Debug, Clone)]
+pub(crate) struct EtcdQuorum {
+    pub(crate) endpoints: Vec<String>,
+    /// The proxy, if there is one.
+    pub(crate) proxy: Option<ProxyWatch>,
+    /// The address for status messages.
+    pub(crate) display_name: String,
+    pub(crate) files: TlsFiles,
+    /// The start of all keys that the supervisor may use. Either it ends with a slash, or it is empty
+    /// because the whole etcd belongs to this control plane.
+    pub(crate) prefix: String,
+}
+
+impl EtcdQuorum {
+    /// Returns one of the supervisor's own keys. No resource uses it, because a custom group has a dot.
+    pub(crate) fn key(&self, name: &str) -> String {
+        format!("{}pilothouse/{name}", self.prefix)
+    }
+
+    /// Returns the endpoints for a new client, which would otherwise also use members that are down.
+    pub(crate) async fn working_endpoints(&self) -> Result<Vec<String>, EtcdError> {
+        if self.endpoints.len() == 1 {
+            return Ok(self.endpoints.clone());
+        }
+        Ok(vec![self.first_response().await.map_err(EtcdError::NoMember)?.0])
+    }
+
+    pub(crate) async fn client(&self) -> Result<etcd_client::Client, EtcdError> {
+        Ok(etcd_client(&self.working_endpoints().await?, &self.files).await?)
+    }
+
+    pub(crate) async fn read(&self) -> Result<EtcdCluster, String> {
+        self.first_response().await.map(|(_, cluster)| cluster)
+    }
+
+    /// Reads from all endpoints and returns the first success, or a status message with all
+    /// failures. Clients are new each time, because certificates may have been renewed.
+    pub(crate) async fn first_response(&self) -> Result<(String, EtcdCluster), String> {
+        let mut reads = JoinSet::new();
+        for endpoint in &self.endpoints {
+            let (endpoint, files, prefix) = (endpoint.clone(), self.files.clone(), self.prefix.clone());
+            reads.spawn(async move {
+                read_from(&endpoint, &files, &prefix)
+                    .await
+                    .map_err(|why| format!("{endpoint}: {why}"))
+                    .map(|it| (endpoint, it))
+            });
+        }
+        let mut failures = Vec::new();
+        while let Some(finished) = reads.join_next().await {
+            match finished {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(failure)) => failures.push(failure),
+                Err(error) => failures.push(error.to_string()),
+            }
+        }
+        failures.sort();
+        Err(failures.join("; "))
+    }
+
+    /// Keeps `serving` updated with the responding cluster until the handle is dropped. Must be
+    /// called in a `LocalSet`, and only if there is no proxy.
+    pub(crate) fn poll_cluster_id(
+        self,
+        serving: Rc<Cell<Option<EtcdCluster>>>,
+        registry: StatusRegistry,
+    ) -> AbortOnDropHandle<()> {
+        AbortOnDropHandle::new(spawn_local(async move {
+            // A handshake costs far more than a read, so a client is kept until it fails.
+            let mut kept = None;
+            loop {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                registry.until_awake().await;
+                let client = match kept.take() {
+                    Some(client) => Ok(client),
+                    None => self.client().await,
+                };
+                if let Ok(mut client) = client
+                    && let Ok(header) = linearizable_read(&mut client, &self.prefix).await
+                {
+                    serving.set(Some(header.cluster));
+                    kept = Some(client);
+                }
+            }
+        }))
+    }
+}
+
+async fn read_from(endpoint: &str, files: &TlsFiles, prefix: &str) -> Result<EtcdCluster, EtcdError> {
+    let mut client = etcd_client(&[endpoint.to_owned()], files).await?;
+    linearizable_read(&mut client, prefix).await.map(|header| header.cluster)
+}
+
+/// The header of a linearizable read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadHeader {
+    pub(crate) cluster: EtcdCluster,
+    /// The Raft term. A term has at most one leader.
+    pub(crate) term: u64,
+}
+
+pub(crate) async fn linearizable_read(
+    client: &mut etcd_client::Client,
+    prefix: &str,
+) -> Result<ReadHeader, EtcdError> {
+    // The key need not exist, because etcd confirms the quorum first.
+    let response = client.get(format!("{prefix}pilothouse/linearizable-read"), None).await?;
+    let header = response.header().ok_or(EtcdError::NoHeader)?;
+    Ok(ReadHeader { cluster: EtcdCluster(header.cluster_id()), term: header.raft_term() })
+}
+
+impl Condition for EtcdQuorum {
+    type Output = EtcdCluster;
+
+    fn awaits(&self) -> String {
+        format!("a linearizable read from etcd at {}", self.display_name)
+    }
+
+    async fn check(&mut self) -> CheckResult<EtcdCluster> {
+        if let Some(why) = self.proxy.as_mut().and_then(ProxyWatch::unavailable_reason) {
+            return CheckResult::NotYet(why);
+        }
+        match self.read().await {
+            Ok(cluster) => CheckResult::Met(cluster),
+            Err(why) => CheckResult::NotYet(why),
+        }
+    }
+
+    async fn changed(&mut self) {
+        match &mut self.proxy {
+            Some(proxy) => proxy.changed().await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn errors_have_the_same_wording_as_in_the_etcd_supervisor() {
+        // This port is closed.
+        let client = etcd_client::Client::connect(["http://127.0.0.1:1"], None);
+        let error = linearizable_read(&mut client.await.unwrap(), "").await.unwrap_err();
+        assert_eq!(error.to_string(), "Unavailable: Connection refused (os error 111)");
+    }
+}

@@ -1,0 +1,233 @@
+//! Checks an external etcd before each start: its version, the user's permissions, and the owner of
+//! the prefix (ADR 54).
+
+mod claim;
+
+use std::cell::RefCell;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base_names::files;
+use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use etcd_client::{Client, Compare, CompareOp, GetOptions, KvClient, Txn, TxnOp};
+use futures_util::future::join_all;
+use net::health::StatusRegistry;
+use net::tls::etcd_client;
+use pki_certificates::PublishedGenerations;
+use supervisor_runtime::config::process::Location;
+use supervisor_flags::Release;
+use supervisor_runtime::{Context, RuntimeError};
+use supervisor_runtime::store::{Store, StoreError};
+use tokio::time::timeout;
+
+use self::claim::{Claim, Conflict, Content, Step};
+use crate::apiserver::etcd_read::{EtcdCluster, EtcdError, EtcdQuorum};
+
+/// kubeadm's `MinExternalEtcdVersion` in Kubernetes 1.35 to 1.37.
+const MIN_VERSION: &str = "3.5.24";
+/// A member that is down delays a start by at most this time.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// A wrong setting can last for days, and each check reads the management API.
+const PACE: Pace = Pace {
+    longest: Duration::from_secs(10),
+    growth: 1.2,
+    probe_timeout: Duration::from_secs(20),
+    ..Pace::EAGER
+};
+const OWNER: &str = "owner";
+
+#[derive(Debug, thiserror::Error)]
+enum Problem {
+    #[error("{0}")]
+    Etcd(String),
+    #[error("{0} runs etcd {1}; upgrade it to {MIN_VERSION} or later, or change etcd.external.endpoints")]
+    TooOld(String, Release),
+    #[error("{0} belongs to another etcd cluster than {1}; list one cluster in etcd.external.endpoints")]
+    TwoClusters(String, String),
+    #[error(transparent)]
+    Conflict(#[from] Conflict),
+    #[error(transparent)]
+    Record(#[from] StoreError),
+}
+
+impl<E: Into<EtcdError>> From<E> for Problem {
+    fn from(error: E) -> Self {
+        Self::Etcd(error.into().to_string())
+    }
+}
+
+/// The checks of one API server.
+#[derive(Debug)]
+pub(crate) struct ExternalEtcd {
+    etcd: EtcdQuorum,
+    record: Option<Store<Claim>>,
+    /// A copy of the final record, so that the container can restart while the management API is down.
+    copy: Store<Claim>,
+    published: PathBuf,
+    registry: StatusRegistry,
+    /// The ID of this control plane, once the checks have passed.
+    owner: RefCell<Option<String>>,
+}
+
+impl ExternalEtcd {
+    pub(crate) fn new(etcd: EtcdQuorum, context: &Context) -> Result<Self, RuntimeError> {
+        let record = match context.config.state.cluster_record.as_ref() {
+            Some(Location::Object(name)) => Some(Store::config_map(context.management.api()?, name)),
+            other => other.and_then(Location::path).map(Store::file),
+        };
+        let copy = Store::file(context.paths.runtime_directory().join("cluster-record"));
+        Ok(Self {
+            etcd,
+            record,
+            copy,
+            published: context.published.clone(),
+            registry: context.registry.clone(),
+            owner: RefCell::default(),
+        })
+    }
+
+    pub(crate) async fn until_usable(&self, progress: &dyn Progress) -> EtcdCluster {
+        Box::pin(wait_for(&mut &*self, PACE, progress)).await
+    }
+
+    /// Returns whether the checks have passed, and the prefix still belongs to this control plane.
+    pub(crate) async fn is_owned(&self, client: &mut KvClient) -> Result<bool, EtcdError> {
+        let found = client.get(self.etcd.key(OWNER), None).await?;
+        Ok(found
+            .kvs()
+            .first()
+            .zip(self.owner.borrow().as_ref())
+            .is_some_and(|(it, id)| it.value() == id.as_bytes()))
+    }
+
+    fn prefix(&self) -> &str {
+        self.etcd.prefix.trim_end_matches('/')
+    }
+
+    /// Returns `None` after it has completed one step of the claim.
+    async fn advance(&self) -> Result<Option<EtcdCluster>, Problem> {
+        let claim = match (self.copy.read().await, &self.record) {
+            (Ok(Some(copy)), _) => Some(copy),
+            (_, Some(record)) => record.read().await?,
+            (_, None) => None,
+        };
+        // With a changed prefix, etcd would report only a missing permission.
+        claim.iter().try_for_each(|it| it.check_prefix(self.prefix()))?;
+        let (endpoint, cluster) = self.etcd.first_response().await.map_err(Problem::Etcd)?;
+        join_all(self.etcd.endpoints.iter().map(|it| self.check_member(it, &endpoint, cluster)))
+            .await
+            .into_iter()
+            .collect::<Result<(), _>>()?;
+        let mut client = etcd_client(&[endpoint], &self.etcd.files).await?;
+        let content = self.content(&mut client).await?;
+        let Some(record) = &self.record else {
+            return if matches!(content, Content::OwnedBy(_)) {
+                Err(Conflict::NoRecord.into())
+            } else {
+                Ok(Some(cluster))
+            };
+        };
+        let Some(claim) = claim else {
+            let new = Claim { external_owner: format!("{:032x}", rand::random::<u128>()), prefix: None };
+            record.try_update(|stored| stored.is_none().then_some(new)).await?;
+            return Ok(None);
+        };
+        let generations = std::fs::read(self.published.join(files::GENERATIONS)).unwrap_or_default();
+        match claim.next(self.prefix(), &content, PublishedGenerations::parse(&generations).restored)? {
+            Step::WriteOwner => {
+                let free = Compare::create_revision(self.etcd.key(OWNER), CompareOp::Equal, 0);
+                let put = TxnOp::put(self.etcd.key(OWNER), claim.external_owner, None);
+                client.txn(Txn::new().when([free]).and_then([put])).await?;
+            }
+            Step::RecordPrefix => {
+                let next = Claim { prefix: Some(self.prefix().to_owned()), ..claim.clone() };
+                record.try_update(|stored| (stored == Some(claim)).then_some(next)).await?;
+            }
+            Step::Start => {
+                self.owner.replace(Some(claim.external_owner.clone()));
+                if record.is_remote() {
+                    self.copy.try_update(|stored| stored.is_none().then_some(claim)).await?;
+                }
+                return Ok(Some(cluster));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Passes without a status, because a member may be down, or may show its status only to root.
+    async fn check_member(&self, endpoint: &str, first: &str, cluster: EtcdCluster) -> Result<(), Problem> {
+        let status =
+            async { etcd_client(&[endpoint.to_owned()], &self.etcd.files).await.ok()?.status().await.ok() };
+        let Ok(Some(status)) = timeout(STATUS_TIMEOUT, status).await else {
+            tracing::warn!(
+                endpoint,
+                "cannot read the status of an etcd member, so its version is not checked"
+            );
+            return Ok(());
+        };
+        if status.header().is_some_and(|it| it.cluster_id() != cluster.0) {
+            return Err(Problem::TwoClusters(endpoint.to_owned(), first.to_owned()));
+        }
+        too_old(status.version()).map_or(Ok(()), |version| Err(Problem::TooOld(endpoint.to_owned(), version)))
+    }
+
+    async fn content(&self, client: &mut Client) -> Result<Content, EtcdError> {
+        // Unlike a put, this proves the write permission even while etcd is out of space.
+        client.delete(self.etcd.key("write-check"), None).await?;
+        let any = GetOptions::new().with_prefix().with_keys_only().with_limit(1);
+        let any = client.get(self.etcd.prefix.as_str(), Some(any)).await?;
+        Ok(match client.get(self.etcd.key(OWNER), None).await?.kvs().first() {
+            Some(owner) => Content::OwnedBy(String::from_utf8_lossy(owner.value()).into_owned()),
+            None if any.kvs().is_empty() => Content::Empty,
+            None => Content::Unowned,
+        })
+    }
+}
+
+fn too_old(version: &str) -> Option<Release> {
+    Release::parse(version).ok().filter(|it| Release::parse(MIN_VERSION).is_ok_and(|minimum| *it < minimum))
+}
+
+impl Condition for &ExternalEtcd {
+    type Output = EtcdCluster;
+
+    fn awaits(&self) -> String {
+        format!("the prefix {} in the external etcd", self.prefix())
+    }
+
+    async fn check(&mut self) -> CheckResult<EtcdCluster> {
+        let result = Box::pin(self.advance()).await;
+        let rejection = match &result {
+            Err(Problem::Conflict(conflict)) => Some(net::health::Problem::rejected(&conflict.to_string())),
+            _ => None,
+        };
+        self.registry.problem("externalEtcd", rejection);
+        // Remedies come first, because the errors of several members can be long.
+        CheckResult::NotYet(match result {
+            Ok(Some(cluster)) => return CheckResult::Met(cluster),
+            Ok(None) => "claiming the prefix".to_owned(),
+            Err(Problem::Etcd(why)) if why.contains("permission denied") => format!(
+                "correct etcd.external.prefix, or run `etcdctl role grant-permission ROLE --prefix readwrite {}` \
+                 for the user in the client certificate's common name ({why})",
+                self.etcd.prefix
+            ),
+            Err(Problem::Etcd(why)) => {
+                format!(
+                    "check etcd.external.endpoints, etcd's health, and the client certificate and its ca.crt ({why})"
+                )
+            }
+            Err(other) => base_telemetry::error_chain(&other),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_versions_below_the_minimum_are_too_old() {
+        assert!(["3.4.37", "3.5.9", "3.5.23"].iter().all(|it| too_old(it).is_some()));
+        assert!(["3.5.24", "3.6.0", "3.8.0-alpha.0", "4.0.0"].iter().all(|it| too_old(it).is_none()));
+    }
+}

@@ -1,0 +1,75 @@
+//! Builds the inputs of kube-apiserver's command line from settings and paths. No I/O.
+
+use pki_certificates::{Authority, Profile, SharedKeySet};
+use supervisor_runtime::config::values::ExternalEtcd;
+use supervisor_flags::{
+    ApiserverFlags, EtcdClientFiles, RequestHeader, ServiceAccountFiles, TlsServerFiles, flag_value,
+};
+use supervisor_runtime::Paths;
+
+use crate::apiserver::ApiserverConfiguration;
+use crate::apiserver::config_files::{AUTHENTICATION, ENCRYPTION};
+use crate::apiserver::egress::EGRESS_CONFIGURATION;
+
+pub(crate) fn flags(
+    configuration: &ApiserverConfiguration,
+    etcd_endpoints: &[String],
+    paths: &Paths,
+) -> ApiserverFlags {
+    let serving = paths.tls_files(Profile::ApiserverServing, Authority::Cluster);
+    let etcd = paths.tls_files(Profile::ApiserverEtcdClient, Authority::Etcd);
+    let kubelet = paths.tls_files(Profile::ApiserverKubeletClient, Authority::Cluster);
+    let front_proxy = paths.tls_files(Profile::ApiserverFrontProxyClient, Authority::FrontProxy);
+    ApiserverFlags {
+        etcd_endpoints: etcd_endpoints.to_vec(),
+        etcd_client: EtcdClientFiles {
+            authority: etcd.authority,
+            certificate: etcd.certificate,
+            key: etcd.key,
+        },
+        bind_address: configuration.listen_address.ip(),
+        secure_port: configuration.listen_address.port(),
+        advertise_address: configuration.advertise_address,
+        service_subnets: configuration.service_subnets.clone(),
+        service_account_issuers: configuration.values.service_account_issuers.clone(),
+        service_account: ServiceAccountFiles {
+            verification_keys: paths.shared_key(SharedKeySet::ServiceAccount, SharedKeySet::VERIFY),
+            signing_key: paths.shared_key(SharedKeySet::ServiceAccount, SharedKeySet::SIGNING),
+        },
+        serving: TlsServerFiles {
+            trusted_authority: serving.authority,
+            certificate: serving.certificate,
+            key: serving.key,
+        },
+        request_header: RequestHeader { authority: front_proxy.authority },
+        front_proxy_certificate: front_proxy.certificate,
+        front_proxy_key: front_proxy.key,
+        kubelet_client_certificate: kubelet.certificate,
+        kubelet_client_key: kubelet.key,
+        kubelet_authority: kubelet.authority,
+        authentication_configuration: paths.configuration(AUTHENTICATION),
+        encryption_configuration: paths.configuration(ENCRYPTION),
+        egress_configuration: configuration
+            .egress
+            .is_tunneled()
+            .then(|| paths.configuration(EGRESS_CONFIGURATION)),
+        shutdown_delay: configuration.shutdown_delay,
+        watch_grace_period: configuration.values.shutdown.watch_grace_period.0,
+        send_retry_after: configuration.values.shutdown.send_retry_after,
+        goaway_chance: Some(configuration.values.goaway_chance)
+            .filter(|it| *it > 0.0 && !configuration.is_single),
+    }
+}
+
+/// Returns the `user`'s extra arguments, and those for a shared etcd.
+pub(crate) fn external_etcd_arguments(etcd: &ExternalEtcd, user: &[String]) -> Vec<String> {
+    let mut arguments = user.to_vec();
+    if etcd.is_shared() {
+        arguments.push(format!("--etcd-prefix={}", etcd.prefix()));
+        // Compaction affects all prefixes. It needs etcd's root role, and a key outside the prefix.
+        if flag_value(user, "etcd-compaction-interval").is_none() {
+            arguments.push("--etcd-compaction-interval=0s".to_owned());
+        }
+    }
+    arguments
+}

@@ -1,0 +1,175 @@
+//! Probes kube-apiserver, and asks the other replicas whether they can take its clients when it is
+//! slow.
+
+use std::cell::{Cell, RefCell};
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use net::health::{HealthClient, StatusRegistry};
+use supervisor_runtime::lifecycle::Health;
+use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
+use supervisor_runtime::{Context, Replicas};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::apiserver::etcd_read::EtcdQuorum;
+use crate::apiserver::liveness::alive;
+use crate::apiserver::readiness::{Poll, Readiness, Verdict};
+
+/// Time a health poll waits for a response. The lifecycle allows 1.4 s per poll.
+const PROBE_WAIT: Duration = Duration::from_millis(1200);
+/// A later response is slow. The rest of the poll is for asking the other replicas, so that a
+/// frozen API server is unready when the poll ends.
+const SLOW_AFTER: Duration = Duration::from_millis(800);
+/// Time for which a replica still counts as slow. The kubelet needs one or two seconds to put it
+/// back into the Service, and no other replica may leave before that.
+const SLOW_FOR: Duration = Duration::from_secs(3);
+/// Interval for /livez while /readyz passes. Its only check that /readyz lacks is the expiry of the
+/// loopback certificate, after years.
+const LIVEZ_INTERVAL: Duration = Duration::from_secs(10);
+/// If /readyz has not passed by then, /livez is probed too. An idle API server needs milliseconds.
+const LIVEZ_AFTER: Duration = Duration::from_millis(100);
+
+/// The health probes of one kube-apiserver.
+#[derive(Debug)]
+pub(crate) struct Probes {
+    livez: HealthProbe,
+    readyz: HealthProbe,
+    /// When /livez last passed, if both endpoints have passed ever since.
+    livez_passed: Cell<Option<Instant>>,
+    readiness: RefCell<Readiness>,
+    began: Instant,
+    last_slow: Cell<Option<Instant>>,
+    registry: StatusRegistry,
+    replicas: Replicas,
+    supervisors: HealthClient,
+    etcd: EtcdQuorum,
+    etcd_read: RefCell<Option<AbortOnDropHandle<()>>>,
+    late_etcd_read: Rc<Cell<bool>>,
+}
+
+impl Probes {
+    /// Returns the probes of the API server at the URL `base`.
+    pub(crate) fn new(
+        base: &str,
+        probe: impl Fn(String) -> HealthProbe,
+        etcd: EtcdQuorum,
+        supervisors: HealthClient,
+        context: &Context,
+    ) -> Self {
+        Self {
+            livez: probe(format!("{base}/livez?exclude=etcd")),
+            readyz: probe(format!("{base}/readyz")),
+            livez_passed: Cell::new(None),
+            readiness: RefCell::default(),
+            began: Instant::now(),
+            last_slow: Cell::new(None),
+            registry: context.registry.clone(),
+            replicas: context.replicas.clone(),
+            supervisors,
+            etcd,
+            etcd_read: RefCell::default(),
+            late_etcd_read: Rc::default(),
+        }
+    }
+
+    /// Forgets the previous child.
+    pub(crate) fn reset(&self) {
+        self.livez.reset();
+        self.readyz.reset();
+        self.livez_passed.take();
+        self.readiness.take();
+        self.etcd_read.take();
+        self.last_slow.take();
+        self.registry.signal(|it| (it.slow, it.suspects_etcd) = (false, false));
+    }
+
+    /// Polls the child once. Also returns the response of /readyz, if one has arrived. Must be
+    /// called in a `LocalSet`.
+    pub(crate) async fn poll(&self) -> (Health, Option<HealthResponse>) {
+        let mut responses = pin!(self.responses());
+        let mut another_is_responsive = false;
+        let (livez, readyz) = if let Ok(responses) = timeout(SLOW_AFTER, &mut responses).await {
+            responses
+        } else if !self.readiness.borrow().was_ready() {
+            responses.await
+        } else {
+            // Each replica says that it is slow before it asks the others. Of two replicas that ask
+            // at the same time, at least one therefore sees that the other is slow, and stays.
+            self.report_slow();
+            tokio::select! {
+                biased;
+                found = self.another_is_responsive() => {
+                    another_is_responsive = found;
+                    responses.await
+                }
+                responses = &mut responses => responses,
+            }
+        };
+        let arrived = |response: Option<_>| response.filter(|it| *it != HealthResponse::TimedOut);
+        let (alive, readyz) = (arrived(livez).as_ref().map(alive), arrived(readyz));
+        let poll =
+            Poll { readyz: readyz.clone(), alive: alive.clone(), late_etcd_read: self.late_etcd_read.take() };
+        let verdict = self.readiness.borrow_mut().update(poll, self.began.elapsed());
+        let suspects_etcd = self.readiness.borrow().suspects_etcd();
+        self.registry.signal(|it| it.suspects_etcd = suspects_etcd);
+        if suspects_etcd {
+            self.read_etcd();
+        }
+        if matches!(verdict, Verdict::Slow(_)) {
+            self.report_slow();
+        } else if self.last_slow.get().is_some_and(|at| at.elapsed() >= SLOW_FOR) {
+            self.last_slow.take();
+            self.registry.signal(|it| it.slow = false);
+        }
+        let alive = alive.unwrap_or_else(|| Err("/livez is slow to respond".to_owned()));
+        (Health { alive, ready: verdict.readiness(another_is_responsive) }, readyz)
+    }
+
+    /// Returns the responses of /livez and /readyz that arrive within [`PROBE_WAIT`]. A passing
+    /// /readyz stands for both.
+    async fn responses(&self) -> (Option<HealthResponse>, Option<HealthResponse>) {
+        const PASSED: Option<HealthResponse> = Some(HealthResponse::Healthy);
+        let (began, mut early) = (Instant::now(), None);
+        if let Some(at) = self.livez_passed.take().filter(|at| at.elapsed() < LIVEZ_INTERVAL) {
+            early = self.readyz.poll(LIVEZ_AFTER).await;
+            if early == PASSED {
+                self.livez_passed.set(Some(at));
+                return (PASSED, PASSED);
+            }
+        }
+        let wait = PROBE_WAIT.saturating_sub(began.elapsed());
+        let readyz = async { if early.is_some() { early } else { self.readyz.poll(wait).await } };
+        let responses = tokio::join!(self.livez.poll(wait), readyz);
+        self.livez_passed.set((responses == (PASSED, PASSED)).then_some(began));
+        responses
+    }
+
+    fn report_slow(&self) {
+        self.last_slow.set(Some(Instant::now()));
+        self.registry.signal(|it| it.slow = true);
+    }
+
+    async fn another_is_responsive(&self) -> bool {
+        self.supervisors.any_is_responsive(self.replicas.health_urls().await.unwrap_or_default()).await
+    }
+
+    /// Starts a read of etcd, unless one is running. It waits longer than kube-apiserver's checks.
+    fn read_etcd(&self) {
+        let mut running = self.etcd_read.borrow_mut();
+        if running.as_ref().is_some_and(|task| !task.is_finished()) {
+            return;
+        }
+        let (etcd, late) = (self.etcd.clone(), Rc::clone(&self.late_etcd_read));
+        *running = Some(AbortOnDropHandle::new(tokio::task::spawn_local(async move {
+            let began = Instant::now();
+            // If etcd answers at once, it does not explain why the child's checks fail.
+            if etcd.read().await.is_ok() && began.elapsed() >= SLOW_AFTER {
+                late.set(true);
+            } else {
+                sleep(PROBE_WAIT).await;
+            }
+        })));
+    }
+}

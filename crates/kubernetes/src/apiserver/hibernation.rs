@@ -1,0 +1,164 @@
+//! Stops kube-apiserver while it has no clients, and starts it for the next one (ADR 44).
+//!
+//! Clients connect through a [`Gate`]. The control plane's own components connect to kube-apiserver
+//! directly, so they do not keep it awake.
+
+mod cron_jobs;
+mod idleness;
+
+use std::cell::{Cell, RefCell};
+use std::net::{SocketAddr, TcpListener};
+use std::time::Duration;
+
+use base_names::timings::{COMPACTION_WARNING, FIRST_COMPACTION};
+use net::health::{HIBERNATION_DETAIL, StatusRegistry};
+use net::proxy::Gate;
+use pki_certificates::PublishedGenerations;
+use supervisor_runtime::config::Period;
+use supervisor_runtime::probes::preflight::local_address;
+use supervisor_runtime::{Activity, Context, HIBERNATION_POLL_INTERVAL, Hibernation, RuntimeError};
+use tokio::time::Instant;
+
+use self::cron_jobs::CronJobs;
+use self::idleness::Idleness;
+use crate::apiserver::etcd_read::EtcdQuorum;
+use crate::apiserver::upgrade::Recording;
+
+/// The hibernation of one API server.
+#[derive(Debug)]
+pub(crate) struct Hibernator {
+    pub(crate) gate: Gate,
+    replicas: Hibernation,
+    registry: StatusRegistry,
+    began: Instant,
+    idleness: RefCell<Idleness>,
+    /// The time since `began` at which the API server was last seen not to serve.
+    last_unready: Cell<Duration>,
+    version_is_recorded: Cell<bool>,
+    cron_jobs: CronJobs,
+    /// The time since `began` at which `CronJobs` last prevented sleep, and the reason.
+    last_cron_jobs: RefCell<(Duration, String)>,
+}
+
+impl Hibernator {
+    /// Listens for the clients of the API server at `server`. Must be called in a `LocalSet`.
+    pub(crate) fn start(
+        Period(after): Period,
+        server: SocketAddr,
+        etcd: EtcdQuorum,
+        context: &Context,
+    ) -> Result<Self, RuntimeError> {
+        let registry = &context.registry;
+        if after <= FIRST_COMPACTION && !context.config.etcd.external.is_shared() {
+            tracing::warn!("{COMPACTION_WARNING}");
+        }
+        let address = SocketAddr::new(server.ip(), context.config.instance.ports.wake);
+        let (local, counter) = (local_address(server.ip(), server.port()), registry.clone());
+        let gate = TcpListener::bind(address)
+            .and_then(|listener| Gate::start(listener, local, move || counter.wake_timed_out()))
+            .map_err(|error| {
+                RuntimeError::setting(
+                    format!("cannot listen on {address}: {error}"),
+                    "set instance.ports.wake to a free port",
+                )
+            })?;
+        registry.signal(|it| it.wake_port = Some(address.port()));
+        Ok(Self {
+            gate,
+            replicas: Hibernation::new(context)?,
+            registry: registry.clone(),
+            began: Instant::now(),
+            idleness: RefCell::new(Idleness::new(after)),
+            last_unready: Cell::default(),
+            version_is_recorded: Cell::new(false),
+            cron_jobs: CronJobs::new(etcd, &context.child.extra_arguments),
+            last_cron_jobs: RefCell::default(),
+        })
+    }
+
+    /// Resolves with a reason once all API servers are idle. From then on, clients are held.
+    pub(crate) async fn until_sleep(&self, recording: &Recording) -> String {
+        loop {
+            self.version_is_recorded.set(self.version_is_recorded.get() || recording.is_finished());
+            // Before the report, because the controllers stop as soon as all replicas are idle.
+            if self.need().is_none() && !self.registry.document().signals.idle {
+                self.check_cron_jobs().await;
+            }
+            let all_are_idle = self.report() && self.replicas.activity().await == Activity::Idle;
+            if all_are_idle {
+                // A client of another replica may have created one since.
+                self.check_cron_jobs().await;
+            }
+            // A client may have arrived meanwhile. Nothing awaits between this check and SIGTERM.
+            self.report();
+            if self.idleness.borrow_mut().may_sleep(self.began.elapsed(), all_are_idle) {
+                self.gate.close();
+                return "there are no clients; the next connection wakes the control plane".to_owned();
+            }
+            base_wait::next_tick(HIBERNATION_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Resolves with a reason once this replica has a client, or another one has woken.
+    pub(crate) async fn until_wake(&self) -> String {
+        let why = tokio::select! {
+            () = self.gate.until_used() => self.last_client(),
+            why = self.replicas.until_wake(|| false) => why,
+        };
+        self.registry.detail(HIBERNATION_DETAIL, &why);
+        self.registry.signal(|it| it.idle = false);
+        why
+    }
+
+    /// Publishes whether this replica is idle, or why it is not. Returns whether it is idle.
+    fn report(&self) -> bool {
+        let need = self.need();
+        self.registry.detail(HIBERNATION_DETAIL, need.as_deref().unwrap_or_default());
+        self.registry.signal(|it| it.idle = need.is_none());
+        need.is_none()
+    }
+
+    async fn check_cron_jobs(&self) {
+        if let Some(reason) = self.cron_jobs.reason_to_stay_awake().await {
+            self.last_cron_jobs.replace((self.began.elapsed(), reason));
+        }
+    }
+
+    /// Returns why this replica is not idle.
+    fn need(&self) -> Option<String> {
+        let (now, clients) = (self.began.elapsed(), self.gate.clients());
+        // Sleep counts as ready, and would hide a failure.
+        let status = self.registry.document();
+        if !status.is_serving() {
+            self.last_unready.set(now);
+        }
+        let last_unready = self.last_unready.get();
+        let last_used = clients.last.map_or(Duration::ZERO, |(_, at)| at.duration_since(self.began));
+        let (needed_at, need) = if clients.connections > 0 {
+            (now, format!("open connections: {}; {}", clients.connections, self.last_client()))
+        } else if clients.any() {
+            (now, "another component needs it for a start or a rotation".to_owned())
+        } else if status.details.contains_key(PublishedGenerations::SCAN_DETAIL) {
+            (now, "a rotation waits until no object needs the old encryption key".to_owned())
+        } else if !self.version_is_recorded.get() {
+            (now, "not all API servers have run this version yet".to_owned())
+        } else if self.last_cron_jobs.borrow().0 > last_used.max(last_unready) {
+            self.last_cron_jobs.borrow().clone()
+        } else if last_used > last_unready {
+            (last_used, self.last_client())
+        } else {
+            let seconds = now.saturating_sub(last_unready).as_secs();
+            (last_unready, format!("the last start or failed probe was {seconds}s ago"))
+        };
+        let mut idleness = self.idleness.borrow_mut();
+        idleness.busy(needed_at);
+        (!idleness.is_idle(now)).then_some(need)
+    }
+
+    fn last_client(&self) -> String {
+        self.gate.clients().last.map_or_else(
+            || "no client has connected yet".to_owned(),
+            |(address, at)| format!("the last client was {address}, {}s ago", at.elapsed().as_secs()),
+        )
+    }
+}

@@ -1,0 +1,104 @@
+//! The port for the proxies on nodes (ADR 60).
+//!
+//! A proxy wraps a Pod's TLS connection in a second one, whose only purpose is to show a host name
+//! to a shared router. This module removes that outer layer. The inner one ends in kube-apiserver.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use net::proxy::{accept_connections, keep_alive_slowly, public_permits, relay};
+use net::tls::{CachedClient, TlsFiles, server_configuration};
+use pki_certificates::{Authority, Profile};
+use supervisor_runtime::probes::preflight::local_address;
+use supervisor_runtime::{Context, RuntimeError};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Mutex;
+use tokio::task::LocalSet;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// client-go gives up on a handshake after the same time.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Serves `instance.ports.nodeProxy`, if it is set, for the API server at `server`. Dropping the
+/// result closes all connections.
+pub(crate) fn start(server: SocketAddr, context: &Context) -> Result<Option<DropGuard>, RuntimeError> {
+    let ports = &context.config.instance.ports;
+    let Some(port) = ports.node_proxy else { return Ok(None) };
+    let address = SocketAddr::new(server.ip(), port);
+    // Pods are clients like any other, so they must keep the API server awake.
+    let target = if context.config.hibernates() { ports.wake } else { server.port() };
+    let files = context.paths.tls_files(Profile::ApiserverServing, Authority::Cluster);
+    std::net::TcpListener::bind(address)
+        .and_then(|listener| spawn(listener, files, local_address(server.ip(), target)))
+        .map(Some)
+        .map_err(|error| {
+            let remedy = "set instance.ports.nodeProxy to a free port";
+            RuntimeError::setting(format!("cannot listen on {address}: {error}"), remedy)
+        })
+}
+
+/// Anyone can start handshakes here. On the main thread, they would delay probes and the etcd proxy.
+fn spawn(listener: std::net::TcpListener, files: TlsFiles, target: SocketAddr) -> io::Result<DropGuard> {
+    listener.set_nonblocking(true)?;
+    let stop = CancellationToken::new();
+    let guard = stop.clone().drop_guard();
+    let run = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let serving = stop.run_until_cancelled(serve(listener, files, target));
+        LocalSet::new().block_on(&runtime, serving).transpose()
+    };
+    std::thread::Builder::new().name("node-proxy".to_owned()).spawn(move || {
+        if let Err(error) = run() {
+            tracing::error!(%error, "cannot serve the proxies on nodes; delete this Pod");
+        }
+    })?;
+    Ok(guard)
+}
+
+async fn serve(
+    listener: std::net::TcpListener,
+    files: TlsFiles,
+    target: SocketAddr,
+) -> io::Result<Infallible> {
+    let listener = TcpListener::from_std(listener)?;
+    let certificate = Arc::new(Certificate { files, loaded: Mutex::default() });
+    let forward = |(client, _peer): (TcpStream, SocketAddr)| {
+        let certificate = Arc::clone(&certificate);
+        async move {
+            keep_alive_slowly(&client);
+            let client = timeout(HANDSHAKE_TIMEOUT, certificate.acceptor().await?.accept(client)).await??;
+            let mut server = TcpStream::connect(target).await?;
+            server.set_nodelay(true)?;
+            relay(client, &mut server).await
+        }
+    };
+    let accept = async || listener.accept().await;
+    Ok(accept_connections(public_permits(), "Add API server replicas", accept, forward).await)
+}
+
+/// The API server's serving certificate, which is read again after a renewal.
+struct Certificate {
+    files: TlsFiles,
+    loaded: Mutex<Option<CachedClient<TlsAcceptor>>>,
+}
+
+impl Certificate {
+    async fn acceptor(&self) -> io::Result<TlsAcceptor> {
+        let TlsFiles { certificate, key, .. } = &self.files;
+        let load = async || {
+            let configuration = server_configuration(&std::fs::read(certificate)?, &std::fs::read(key)?);
+            configuration.map(|it| TlsAcceptor::from(Arc::new(it))).map_err(io::Error::other)
+        };
+        let mut loaded = self.loaded.lock().await;
+        match CachedClient::or_new(loaded.clone(), &[certificate, key], load).await {
+            Ok(current) => Ok(loaded.insert(current).client.clone()),
+            // A renewal between the two reads gives a key that does not match.
+            Err(error) => loaded.as_ref().map(|earlier| earlier.client.clone()).ok_or(error),
+        }
+    }
+}

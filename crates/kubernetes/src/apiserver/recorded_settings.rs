@@ -1,0 +1,144 @@
+//! Checks an API server's values against the settings record and etcd's data before its first start,
+//! and records them once the API server is ready (ADR 70).
+
+use std::cell::{Cell, OnceCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use base_names::Component;
+use base_telemetry::error_chain;
+use base_wait::Backoff;
+use etcd_planner::recovery::stored_service_subnet;
+use ipnet::IpNet;
+use supervisor_runtime::{Context, NotAccepted, RuntimeError, SettingsCheck};
+use supervisor_runtime::store::{ApiServerSettings, RecordedSettings, Update, check_service_subnets};
+use time::OffsetDateTime;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::apiserver::etcd_read::{EtcdError, EtcdQuorum};
+use crate::apiserver::key_scan::Scan;
+
+/// The longest pause between attempts to write the record, before jitter.
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
+
+/// The check and the recording of one API server's settings.
+#[derive(Debug)]
+pub(crate) struct RecordedApiServer {
+    check: SettingsCheck,
+    context: Context,
+    etcd: EtcdQuorum,
+    own: ApiServerSettings,
+    is_accepted: Cell<bool>,
+    recording: OnceCell<AbortOnDropHandle<()>>,
+}
+
+impl RecordedApiServer {
+    /// Returns `None` if the control plane has no settings record.
+    pub(crate) fn new(etcd: EtcdQuorum, context: &Context) -> Result<Option<Rc<Self>>, RuntimeError> {
+        Ok(SettingsCheck::new(context)?.map(|check| {
+            Rc::new(Self {
+                check,
+                context: context.clone(),
+                etcd,
+                own: ApiServerSettings::of(&context.config, &context.child.extra_arguments),
+                is_accepted: Cell::new(false),
+                recording: OnceCell::new(),
+            })
+        }))
+    }
+
+    /// Waits until the values are accepted. etcd must have a quorum.
+    pub(crate) async fn until_accepted(&self) {
+        if self.is_accepted.get() {
+            return;
+        }
+        // The scan continues where the last attempt stopped.
+        let mut scan = Scan::for_kms(&self.etcd.prefix);
+        let check = async |recorded| self.check(recorded, &mut scan).await;
+        self.check.until(check).await;
+        self.is_accepted.set(true);
+    }
+
+    /// Records the values in the background. Call it when the API server is ready, in a `LocalSet`.
+    /// Values that have never worked are not recorded, so that they can be corrected.
+    pub(crate) fn record(self: &Rc<Self>) {
+        self.recording
+            .get_or_init(|| AbortOnDropHandle::new(tokio::task::spawn_local(Rc::clone(self).write())));
+    }
+
+    async fn check(&self, mut recorded: RecordedSettings, scan: &mut Scan) -> Result<(), NotAccepted> {
+        // A restored cluster, or one that an earlier version created, has no trustworthy record.
+        if recorded.api_server.as_ref().is_none_or(|settings| settings.unverified)
+            && let Some(stored) = self.stored_service_subnet().await.map_err(unknown)?
+        {
+            if correct_service_subnet(&mut recorded, stored) {
+                let correct = |current: Option<RecordedSettings>| {
+                    let mut current = current?;
+                    correct_service_subnet(&mut current, stored).then_some(current)
+                };
+                self.check.record.try_update(correct).await.map_err(unknown)?;
+            }
+            check_service_subnets(&[stored], &self.own.service_subnets)?;
+        }
+        self.check_record(&recorded)?;
+        if let Some(previous) = recorded.api_server.filter(|it| !self.own.can_read_kms_objects_of(it))
+            && let Some(key) = scan.advance(&self.etcd, None).await.map_err(unknown)?
+        {
+            return Err(previous.kms_is_needed(&key).into());
+        }
+        Ok(())
+    }
+
+    fn check_record(&self, recorded: &RecordedSettings) -> Result<(), NotAccepted> {
+        let Context { config, child, .. } = &self.context;
+        Ok(recorded.check(
+            Component::KubeApiserver,
+            config,
+            &child.extra_arguments,
+            OffsetDateTime::now_utc(),
+        )?)
+    }
+
+    /// Returns the first subnet of the default `ServiceCIDR`, or `None` in a new cluster.
+    async fn stored_service_subnet(&self) -> Result<Option<IpNet>, EtcdError> {
+        let external = &self.context.config.etcd.external;
+        let prefix = if external.is_enabled() { external.prefix() } else { &self.own.etcd_prefix };
+        let found = self.etcd.client().await?.get(format!("{prefix}/servicecidrs/kubernetes"), None).await?;
+        Ok(found.kvs().first().and_then(|entry| stored_service_subnet(entry.value())?.parse().ok()))
+    }
+
+    async fn write(self: Rc<Self>) {
+        // An old replica that restarts during a rollout must not undo what a new one has recorded.
+        let update = |stored: Option<RecordedSettings>| {
+            let stored = stored.filter(|recorded| self.check_record(recorded).is_ok())?;
+            let mut updated = stored.clone();
+            updated.record_api_server(self.own.clone(), OffsetDateTime::now_utc());
+            (updated != stored).then_some(updated)
+        };
+        let mut backoff = Backoff::new(Duration::from_millis(500), MAX_BACKOFF);
+        loop {
+            match self.check.record.try_update(update).await {
+                Ok(Update::Written | Update::Skipped) => return,
+                Ok(Update::Conflict) => {}
+                Err(error) => {
+                    tracing::debug!(error = error_chain(&error), "the settings are not recorded yet");
+                }
+            }
+            tokio::time::sleep(backoff.next_delay()).await;
+        }
+    }
+}
+
+/// Replaces an unverified Service subnet that differs from the one in etcd. Returns whether it did.
+fn correct_service_subnet(recorded: &mut RecordedSettings, stored: IpNet) -> bool {
+    let is_wrong = |settings: &&mut ApiServerSettings| {
+        settings.unverified && settings.service_subnets.first() != Some(&stored)
+    };
+    let Some(settings) = recorded.api_server.as_mut().filter(is_wrong) else { return false };
+    settings.service_subnets = vec![stored];
+    true
+}
+
+fn unknown(error: impl std::error::Error + 'static) -> NotAccepted {
+    NotAccepted::Unknown(error_chain(&error))
+}

@@ -1,0 +1,312 @@
+//! Applies the version skew rules before a start, and raises the version record once all API
+//! servers run one version. A rejected version is reported and waits. It does not terminate the
+//! supervisor.
+
+use std::cell::RefCell;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::Duration;
+
+use base_fs::{read_limited, write_private};
+use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use net::health::{HealthClient, Problem, StatusRegistry};
+use net::tls::TlsFiles;
+use supervisor_flags::skew::{SkewCheck, version_to_record};
+use supervisor_flags::{KubernetesVersion, Release};
+use supervisor_runtime::probes::api_servers::{ServerVersions, ServingApiServers};
+use supervisor_runtime::{PodEvents, ReplicaService};
+use supervisor_runtime::store::VersionRecord;
+use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+/// Timeout of a request to an API server or to the record.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for a version that was allowed before. Unresponsive peers must not delay its restart.
+const RESTART_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_NOTE_SIZE: u64 = 1024;
+const RECORD_INTERVAL: Duration = Duration::from_secs(2);
+/// Time for which all API servers must serve one version before it is recorded. Cluster DNS lags by
+/// up to 5 s, and an API server that has just become unready may return.
+const SETTLED_AFTER: Duration = Duration::from_secs(10);
+const RECORD_DETAIL: &str = "versionRecord";
+
+/// The inputs of the version check.
+#[derive(Debug, Clone)]
+pub(crate) struct Upgrades {
+    pub(crate) record: Option<VersionRecord>,
+    pub(crate) serving: ServingApiServers,
+    /// The supervisors of all API servers, ready or not.
+    pub(crate) supervisors: Option<ReplicaService>,
+    pub(crate) health: HealthClient,
+    /// The front-proxy certificate, for requests to other API servers.
+    pub(crate) files: TlsFiles,
+    /// A local file with the version that this instance was allowed to start. It permits a restart
+    /// while the record is unavailable.
+    pub(crate) note: PathBuf,
+    pub(crate) registry: StatusRegistry,
+    pub(crate) events: PodEvents,
+}
+
+/// The background task that raises the record while the child runs.
+#[derive(Debug, Default)]
+pub(crate) struct Recording(RefCell<Option<AbortOnDropHandle<()>>>);
+
+impl Recording {
+    /// Starts or restarts the task. Must be called in a `LocalSet`.
+    pub(crate) fn begin(&self, upgrades: &Rc<Upgrades>, own: KubernetesVersion) {
+        let recording = tokio::task::spawn_local(Rc::clone(upgrades).raise_record(own));
+        *self.0.borrow_mut() = Some(AbortOnDropHandle::new(recording));
+    }
+
+    /// Returns whether the task has found the record to be at least this version.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.0.borrow().as_ref().is_some_and(AbortOnDropHandle::is_finished)
+    }
+
+    pub(crate) fn end(&self) {
+        self.0.borrow_mut().take();
+    }
+}
+
+impl Upgrades {
+    /// Waits until the version `own` may start.
+    pub(crate) async fn until_allowed(&self, own: KubernetesVersion, progress: &dyn Progress) {
+        self.registry.signal(|it| {
+            it.kubernetes_version = Some(own.effective().to_string());
+            it.binary_version = own.emulated().map(|_| own.to_string());
+        });
+        wait_for(&mut Allowed { upgrades: self, own }, Pace::EAGER, progress).await;
+    }
+
+    /// Returns the serving API servers. The list is empty on a failure, for example before the
+    /// first API server has a DNS record.
+    async fn serving(&self, max_wait: Duration) -> ServerVersions {
+        let why = match timeout(max_wait, self.serving.versions(&self.files, max_wait)).await {
+            Ok(Ok(versions)) => return versions,
+            Ok(Err(error)) => base_telemetry::error_chain(&error),
+            Err(_elapsed) => format!("no response within {max_wait:?}"),
+        };
+        tracing::debug!(why, "no API server has reported its version");
+        ServerVersions { versions: Vec::new(), unresponsive: 0 }
+    }
+
+    /// Reads the record. The error is a status message.
+    async fn record(&self, max_wait: Duration) -> Result<Option<Release>, String> {
+        let Some(record) = &self.record else { return Ok(None) };
+        match timeout(max_wait, record.read()).await {
+            Ok(Ok(version)) => {
+                let status = version.map(|version| format!("all API servers have run {version}"));
+                self.registry.detail(RECORD_DETAIL, &status.unwrap_or_default());
+                Ok(version)
+            }
+            Ok(Err(error)) => Err(base_telemetry::error_chain(&error)),
+            Err(_elapsed) => Err(format!("cannot read {} within {max_wait:?}", record.origin())),
+        }
+    }
+
+    fn was_allowed(&self, own: KubernetesVersion) -> bool {
+        let note = read_limited(&self.note, MAX_NOTE_SIZE).ok();
+        let noted = note.and_then(|bytes| Release::parse(&String::from_utf8_lossy(&bytes)).ok());
+        noted == Some(own.effective())
+    }
+
+    fn note(&self, own: KubernetesVersion) {
+        if self.was_allowed(own) {
+            return;
+        }
+        if let Err(error) = write_private(&self.note, format!("{}\n", own.effective()).as_bytes()) {
+            tracing::warn!(error = base_telemetry::error_chain(&error), "cannot save the allowed version");
+        }
+    }
+
+    async fn check_version(&self, own: KubernetesVersion) -> Result<(), String> {
+        let known = self.was_allowed(own);
+        let max_wait = if known { RESTART_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
+        let (record, serving) = tokio::join!(self.record(max_wait), self.serving(max_wait));
+        let record = match record {
+            Ok(record) => record,
+            Err(why) if known => {
+                tracing::info!(why, "starting a version that was allowed before");
+                return Ok(());
+            }
+            Err(why) => return Err(why),
+        };
+        let skew = supervisor_flags::skew::api_server(own, record, &serving.versions);
+        let problem = if let SkewCheck::Rejected(why) = &skew { Some(Problem::rejected(why)) } else { None };
+        self.registry.problem("version", problem);
+        match skew {
+            SkewCheck::Allowed => {
+                self.note(own);
+                Ok(())
+            }
+            SkewCheck::Wait(why) => Err(why),
+            SkewCheck::Rejected(why) => {
+                self.events.report_rejection(&why);
+                Err(why)
+            }
+        }
+    }
+
+    /// Checks that no API server of an older minor version is left. An unready one counts, because
+    /// it may recover and be needed. Supervisors report the version whatever state their child is
+    /// in. Unresponsive supervisors are ignored.
+    async fn none_is_older(&self, common: Release) -> Result<(), String> {
+        let Some(supervisors) = &self.supervisors else { return Ok(()) };
+        for address in supervisors.resolve().await.map_err(|error| base_telemetry::error_chain(&error))? {
+            let Ok(document) = self.health.status(&format!("http://{address}")).await else { continue };
+            if !document.signals.are_known() {
+                return Err(format!("the status of {} has an unknown version", document.name));
+            }
+            let version = document.signals.kubernetes_version.and_then(|text| Release::parse(&text).ok());
+            if let Some(older) = version.filter(|version| version.minor() < common.minor()) {
+                return Err(format!("{} still runs {older}", document.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns once the record covers the effective version of `own`.
+    async fn raise_record(self: Rc<Self>, own: KubernetesVersion) {
+        let Some(store) = &self.record else { return };
+        let mut settled: Option<(Release, Instant)> = None;
+        loop {
+            tokio::time::sleep(RECORD_INTERVAL).await;
+            if !self.registry.document().ready {
+                settled = None;
+                continue;
+            }
+            let seen = self.serving(REQUEST_TIMEOUT).await;
+            let Some(common) =
+                (seen.unresponsive == 0).then(|| version_to_record(None, own, &seen.versions)).flatten()
+            else {
+                settled = None;
+                continue;
+            };
+            if let Err(why) = self.none_is_older(common).await {
+                tracing::debug!(why, "the version is not recorded yet");
+                settled = None;
+                continue;
+            }
+            let since = settled
+                .filter(|(version, _)| *version == common)
+                .map_or_else(Instant::now, |(_, since)| since);
+            settled = Some((common, since));
+            if since.elapsed() < SETTLED_AFTER {
+                continue;
+            }
+            let raise = store.raise_with(|stored| version_to_record(stored, own, &seen.versions));
+            match timeout(REQUEST_TIMEOUT * 4, raise).await {
+                Ok(Ok(true)) if common >= own.effective() => {
+                    // Read it back for the status, because another API server may have written a
+                    // higher version.
+                    let _status = self.record(REQUEST_TIMEOUT).await;
+                    tracing::info!(version = %common, record = store.origin(), "all API servers run this version");
+                    return;
+                }
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) => {
+                    tracing::debug!(
+                        error = base_telemetry::error_chain(&error),
+                        "the version is not recorded yet"
+                    );
+                }
+                Err(_elapsed) => tracing::debug!(record = store.origin(), "the version is not recorded yet"),
+            }
+        }
+    }
+}
+
+struct Allowed<'a> {
+    upgrades: &'a Upgrades,
+    own: KubernetesVersion,
+}
+
+impl Condition for Allowed<'_> {
+    type Output = ();
+
+    fn awaits(&self) -> String {
+        format!("the version check for Kubernetes {}", self.own)
+    }
+
+    async fn check(&mut self) -> CheckResult<()> {
+        match self.upgrades.check_version(self.own).await {
+            Ok(()) => CheckResult::Met(()),
+            Err(why) => CheckResult::NotYet(why),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base_names::Component;
+    use net::health::HealthServer;
+    use tempfile::TempDir;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    fn upgrades(directory: &TempDir) -> Upgrades {
+        net::tls::install_provider();
+        let file = |name: &str| directory.path().join(name);
+        Upgrades {
+            record: Some(VersionRecord::file(file("record"))),
+            serving: ServingApiServers::Listed(Vec::new()),
+            supervisors: None,
+            health: HealthClient::new(RESTART_REQUEST_TIMEOUT).unwrap(),
+            files: TlsFiles { authority: file("a"), certificate: file("c"), key: file("k") },
+            note: file("note"),
+            registry: StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "0"),
+            events: PodEvents::disabled(Component::KubeApiserver),
+        }
+    }
+
+    fn release(text: &str) -> Release {
+        Release::parse(text).unwrap()
+    }
+
+    #[tokio::test]
+    async fn the_record_applies_as_soon_as_it_is_written() {
+        let directory = tempfile::tempdir().unwrap();
+        let upgrades = upgrades(&directory);
+        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, Ok(()));
+        upgrades.record.as_ref().unwrap().raise(release("1.37.2")).await.unwrap();
+        let why = upgrades.check_version("1.36.3".parse().unwrap()).await.unwrap_err();
+        assert!(why.contains("have run 1.37.2"), "{why}");
+        assert_eq!(upgrades.check_version("1.37.0".parse().unwrap()).await, Ok(()));
+        let status = upgrades.registry.document().details;
+        assert_eq!(status.get(RECORD_DETAIL).unwrap(), "all API servers have run 1.37.2");
+    }
+
+    #[tokio::test]
+    async fn without_a_readable_record_only_a_previously_allowed_version_starts() {
+        let directory = tempfile::tempdir().unwrap();
+        let upgrades = upgrades(&directory);
+        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, Ok(()));
+        write_private(&directory.path().join("record"), b"damaged").unwrap();
+        assert_eq!(upgrades.check_version("1.36.3".parse().unwrap()).await, Ok(()));
+        let why = upgrades.check_version("1.37.2".parse().unwrap()).await.unwrap_err();
+        assert!(why.contains("not a valid version record"), "{why}");
+    }
+
+    #[tokio::test]
+    async fn an_unready_older_api_server_blocks_the_record() {
+        let directory = tempfile::tempdir().unwrap();
+        let server = HealthServer::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let supervisors = Some(server.address().to_string().parse().unwrap());
+        let upgrades = Upgrades { supervisors, ..upgrades(&directory) };
+        let (registry, stop) =
+            (StatusRegistry::new("old-one", Component::KubeApiserver, "0"), CancellationToken::new());
+        let assertions = async {
+            assert_eq!(upgrades.none_is_older(release("1.37.2")).await, Ok(()), "no version is reported yet");
+            registry.signal(|it| it.kubernetes_version = Some("1.36.3".to_owned()));
+            let why = upgrades.none_is_older(release("1.37.2")).await.unwrap_err();
+            assert_eq!(why, "old-one still runs 1.36.3");
+            assert_eq!(upgrades.none_is_older(release("1.36.9")).await, Ok(()));
+            registry.signal(|it| it.version += 1);
+            assert!(upgrades.none_is_older(release("1.36.9")).await.is_err(), "it may be older");
+            stop.cancel();
+        };
+        tokio::join!(server.serve(registry.clone(), stop.clone()), assertions);
+        assert_eq!(upgrades.none_is_older(release("1.37.2")).await, Ok(()), "the supervisor has exited");
+    }
+}

@@ -1,0 +1,109 @@
+//! The checks of cluster-bootstrap, and the problem that each one reports.
+
+use net::health::{Problem, Reason, StatusRegistry};
+
+/// Something that a loop checks. A check has at most one problem at a time.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Check {
+    name: &'static str,
+    reason: Reason,
+    remedy: &'static str,
+    /// Whether a retry often succeeds, so that the problem counts as progress at first.
+    is_retried: bool,
+}
+
+pub(crate) const NODE_OBJECTS: Check = Check::retried(
+    "nodeObjects",
+    Reason::NodeObjectsFailed,
+    "check the address for nodes, the values under `addons`, and the hosted cluster's admission webhooks",
+);
+pub(crate) const MANIFESTS: Check = Check::retried(
+    "manifests",
+    Reason::ManifestFailed,
+    "correct the manifest, or remove its source from `manifests`",
+);
+pub(crate) const ADDONS: Check = Check::retried(
+    "addons",
+    Reason::AddonNotReady,
+    "check the add-on's Pods in the hosted cluster's kube-system namespace",
+);
+pub(crate) const DNS: Check = Check::new(
+    "dns",
+    Reason::DNSUnavailable,
+    "check the network plugin, and the coredns Pods in the hosted cluster's kube-system namespace",
+);
+pub(crate) const NODES: Check = Check::new(
+    "nodes",
+    Reason::NodesNotReady,
+    "check the node's kubelet and network plugin, or delete the Node if its machine is gone",
+);
+pub(crate) const KUBELET_CERTIFICATES: Check = Check::retried(
+    "kubeletCertificates",
+    Reason::KubeletCertificatePending,
+    "approve or deny the request with `kubectl certificate` in the hosted cluster",
+);
+pub(crate) const KUBELET_VERSIONS: Check = Check::new(
+    "kubeletVersions",
+    Reason::KubeletTooNew,
+    "install kubelet and kubeadm in the control plane's minor version, or upgrade the control plane",
+);
+pub(crate) const NODE_MONITOR: Check = Check::retried("nodeMonitor", Reason::NodesNotMonitored, CHECK_API);
+pub(crate) const OUTAGE_GUARD: Check = Check::retried("outageGuard", Reason::NodesNotMonitored, CHECK_API);
+pub(crate) const REVOCATIONS: Check = Check::retried(
+    "revocations",
+    Reason::RevocationBlocked,
+    "remove the admission webhook, policy or finalizer in the hosted cluster that blocks the change",
+);
+pub(crate) const BINDINGS: Check = Check::retried(
+    "bindings",
+    Reason::KubeconfigNotBound,
+    "create the namespace in the hosted cluster, check its admission webhooks, or correct `kubeconfigs`",
+);
+pub(crate) const ROUTES: Check = Check::new(
+    "routes",
+    Reason::HostNameTaken,
+    "if another control plane claims the name, change the newer one's apiServer.externalAddresses, \
+     konnectivity.externalAddress or addons.apiServerProxy.externalAddress; otherwise check that the router \
+     passes TLS through",
+);
+pub(crate) const CLUSTER_API: Check = Check::retried(
+    "clusterAPI",
+    Reason::ClusterAPIFailed,
+    "correct the objects of Cluster API in the release's namespace",
+);
+pub(crate) const REENCRYPTION: Check = Check::retried(
+    "reencryption",
+    Reason::ReencryptionFailed,
+    "check the hosted cluster's admission webhooks; the old key stays in use until this succeeds",
+);
+
+const CHECK_API: &str = "check the API servers, and the hosted cluster's admission webhooks and flow control";
+
+impl Check {
+    const fn new(name: &'static str, reason: Reason, remedy: &'static str) -> Self {
+        Self { name, reason, remedy, is_retried: false }
+    }
+
+    const fn retried(name: &'static str, reason: Reason, remedy: &'static str) -> Self {
+        Self { name, reason, remedy, is_retried: true }
+    }
+
+    /// Sets the problem, or clears it if `message` is empty.
+    pub(crate) fn report(self, registry: &StatusRegistry, message: &str) {
+        let problem = (!message.is_empty()).then(|| Problem::new(self.reason, message, self.remedy));
+        if self.is_retried {
+            registry.failure(self.name, problem);
+        } else {
+            registry.problem(self.name, problem);
+        }
+    }
+
+    /// Reports that the check has no result yet. `pilothouse wait` waits for the next report.
+    pub(crate) fn pending(self, registry: &StatusRegistry, activity: &str) {
+        let reason = match self.reason {
+            Reason::RevocationBlocked => Reason::RevocationPending,
+            _ => Reason::ApplyingObjects,
+        };
+        registry.problem(self.name, Some(Problem::new(reason, activity, "")));
+    }
+}

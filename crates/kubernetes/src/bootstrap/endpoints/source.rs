@@ -1,0 +1,270 @@
+//! Determines the addresses for the endpoints of the `kubernetes` Service: from flags, from DNS
+//! names, or from a Service in the management cluster.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Service;
+use net::management_api::{Followed, ManagementApi, follow, load_balancer};
+
+use super::advertised::{Advertised, WatchedService};
+use super::objects::ApiServerAddress;
+
+/// A lookup that times out is retried in the next round.
+const DNS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The source of the addresses.
+pub(crate) enum EndpointSource {
+    /// Fixed addresses. If empty, the endpoints are left alone.
+    Given(Vec<ApiServerAddress>),
+    /// DNS names, resolved in each round.
+    Named(Vec<String>),
+    /// A Service in the management cluster.
+    Service(Box<EndpointService>),
+}
+
+/// A watched Service. Its last known addresses stay in use while the management API is unavailable.
+pub(crate) struct EndpointService {
+    api: ManagementApi,
+    name: String,
+    seen: RefCell<Seen>,
+    /// Another user of the same watch.
+    shared_with: Option<Rc<WatchedService>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Seen {
+    reached: Option<Reached>,
+    status: String,
+}
+
+/// The external addresses of a Service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Reached {
+    /// IP addresses.
+    At(Vec<ApiServerAddress>),
+    /// Hostnames, because some load balancers have no fixed address.
+    By(Vec<String>),
+}
+
+impl EndpointSource {
+    /// Lets one watch serve `advertised` too, if both use the same Service.
+    pub(crate) fn share_watch_with(&mut self, advertised: &mut Advertised) {
+        if let Self::Service(service) = self {
+            service.shared_with = advertised.share_watch(&service.name);
+        }
+    }
+
+    /// Returns the current addresses, or a status message.
+    pub(crate) async fn addresses(&self) -> Result<Vec<ApiServerAddress>, String> {
+        match self {
+            Self::Given(addresses) => Ok(addresses.clone()),
+            Self::Named(names) => {
+                resolved(names).await.map_err(|why| format!("no address for the API servers: {why}"))
+            }
+            Self::Service(service) => service.addresses().await,
+        }
+    }
+
+    /// Keeps the source up to date. Never returns.
+    pub(crate) async fn watch(&self) {
+        match self {
+            Self::Given(_) | Self::Named(_) => std::future::pending().await,
+            Self::Service(service) => service.follow().await,
+        }
+    }
+}
+
+impl EndpointService {
+    /// Returns the Service `name`, without contacting the cluster.
+    #[must_use]
+    pub(crate) fn new(api: ManagementApi, name: &str) -> Self {
+        let seen = Seen { reached: None, status: "not read yet".to_owned() };
+        Self { api, name: name.to_owned(), seen: RefCell::new(seen), shared_with: None }
+    }
+
+    async fn follow(&self) {
+        follow::<Service>(&self.api, &self.name, |followed| {
+            if let Some(other) = &self.shared_with {
+                other.update(&followed);
+            }
+            let before = self.seen.borrow().clone();
+            let now = after(before.clone(), followed);
+            if now != before {
+                tracing::info!(
+                    service = self.name,
+                    status = now.status,
+                    "the API servers' Service has changed"
+                );
+            }
+            *self.seen.borrow_mut() = now;
+        })
+        .await;
+    }
+
+    async fn addresses(&self) -> Result<Vec<ApiServerAddress>, String> {
+        let Seen { reached, status } = self.seen.borrow().clone();
+        let lacking =
+            |why: &str| format!("no address for Service {}/{}: {why}", self.api.namespace(), self.name);
+        match reached {
+            Some(Reached::At(addresses)) => Ok(addresses),
+            Some(Reached::By(names)) => resolved(&names).await.map_err(|why| lacking(&why)),
+            None => Err(lacking(&status)),
+        }
+    }
+}
+
+/// Applies a watch event.
+fn after(before: Seen, followed: Followed<Service>) -> Seen {
+    match followed {
+        Followed::Present(service) => match reached(&service) {
+            Ok(reached) => {
+                let status = match &reached {
+                    Reached::At(addresses) => joined(addresses.iter().map(ToString::to_string)),
+                    Reached::By(names) => joined(names.iter().cloned()),
+                };
+                Seen { reached: Some(reached), status }
+            }
+            Err(status) => Seen { status, ..before },
+        },
+        Followed::Absent => Seen { status: "it does not exist".to_owned(), ..before },
+        Followed::Unavailable(error) => Seen { status: error.summary(), ..before },
+    }
+}
+
+/// Returns the load balancer's IPs, or else its hostnames, or else the Service's cluster IPs.
+fn reached(service: &Service) -> Result<Reached, String> {
+    let spec = service.spec.as_ref();
+    let ingress = load_balancer(service);
+    let mut rejected = Vec::new();
+    let mut usable = |texts: Vec<&str>| {
+        let mut addresses: Vec<ApiServerAddress> = Vec::new();
+        for text in texts {
+            match text.parse() {
+                Ok(address) => addresses.push(address),
+                Err(error) => rejected.push(format!("{error}")),
+            }
+        }
+        addresses
+    };
+    let balanced = usable(ingress.iter().filter_map(|entry| entry.ip.as_deref()).collect());
+    if !balanced.is_empty() {
+        return Ok(Reached::At(balanced));
+    }
+    let names: Vec<String> = ingress.iter().filter_map(|entry| entry.hostname.clone()).collect();
+    if !names.is_empty() {
+        return Ok(Reached::By(names));
+    }
+    let inside: Vec<&str> = spec
+        .map(|spec| match spec.cluster_ips.as_deref() {
+            Some([]) | None => spec.cluster_ip.as_deref().into_iter().collect(),
+            Some(several) => several.iter().map(String::as_str).collect(),
+        })
+        .unwrap_or_default();
+    let inside = usable(inside.into_iter().filter(|address| !["", "None"].contains(address)).collect());
+    if inside.is_empty() {
+        rejected.insert(0, "it has no address that Pods can reach".to_owned());
+        return Err(rejected.join("; "));
+    }
+    Ok(Reached::At(inside))
+}
+
+/// Resolves names, because endpoints can hold only IP addresses. The cluster IP is not an
+/// alternative: workers outside the management cluster cannot reach it.
+async fn resolved(names: &[String]) -> Result<Vec<ApiServerAddress>, String> {
+    let mut addresses: Vec<ApiServerAddress> = Vec::new();
+    for name in names {
+        let found = tokio::time::timeout(DNS_TIMEOUT, tokio::net::lookup_host((name.as_str(), 0))).await;
+        match found {
+            Ok(Ok(found)) => {
+                addresses.extend(
+                    found.filter_map(|address| address.ip().to_string().parse::<ApiServerAddress>().ok()),
+                );
+            }
+            Ok(Err(error)) => return Err(format!("{name} does not resolve: {error}")),
+            Err(_elapsed) => return Err(format!("DNS lookup of {name} timed out after {DNS_TIMEOUT:?}")),
+        }
+    }
+    addresses.sort();
+    addresses.dedup();
+    if addresses.is_empty() {
+        Err(format!("{} has no usable address", names.join(", ")))
+    } else {
+        Ok(addresses)
+    }
+}
+
+fn joined(texts: impl Iterator<Item = String>) -> String {
+    texts.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn reached_by(spec: &Value, ingress: &Value) -> Result<Reached, String> {
+        let service = json!({ "spec": spec, "status": { "loadBalancer": { "ingress": ingress } } });
+        reached(&serde_json::from_value(service).unwrap())
+    }
+
+    fn at(addresses: &[&str]) -> Reached {
+        Reached::At(addresses.iter().map(|address| address.parse().unwrap()).collect())
+    }
+
+    #[test]
+    fn the_load_balancer_takes_precedence_over_the_cluster_ip() {
+        let inside = json!({ "type": "LoadBalancer", "clusterIP": "10.96.0.9", "clusterIPs": ["10.96.0.9", "fd00::9"] });
+        assert_eq!(reached_by(&inside, &json!([])), Ok(at(&["10.96.0.9", "fd00::9"])));
+        assert_eq!(reached_by(&inside, &json!([{ "ip": "192.0.2.7" }])), Ok(at(&["192.0.2.7"])));
+        assert_eq!(
+            reached_by(&inside, &json!([{ "hostname": "lb.example" }])),
+            Ok(Reached::By(vec!["lb.example".into()]))
+        );
+        assert_eq!(
+            reached_by(&inside, &json!([{ "hostname": "lb.example", "ip": "192.0.2.7" }])),
+            Ok(at(&["192.0.2.7"]))
+        );
+        // Kubernetes rejects loopback addresses in endpoints.
+        assert_eq!(reached_by(&inside, &json!([{ "ip": "127.0.0.1" }])), Ok(at(&["10.96.0.9", "fd00::9"])));
+    }
+
+    #[test]
+    fn a_stale_load_balancer_status_is_ignored() {
+        let spec = json!({ "type": "ClusterIP", "clusterIP": "10.96.0.9" });
+        assert_eq!(reached_by(&spec, &json!([{ "ip": "192.0.2.7" }])), Ok(at(&["10.96.0.9"])));
+    }
+
+    #[test]
+    fn a_missing_address_is_explained() {
+        let why =
+            reached_by(&json!({ "clusterIP": "None", "clusterIPs": ["None"] }), &json!([])).unwrap_err();
+        assert!(why.contains("no address that Pods can reach"), "{why}");
+    }
+
+    #[tokio::test]
+    async fn names_resolve_to_the_addresses_that_pods_can_reach() {
+        let of = async |names: &[&str]| {
+            EndpointSource::Named(names.iter().map(|name| (*name).to_owned()).collect()).addresses().await
+        };
+        // IP literals need no DNS server. Several names may have the same address.
+        let known = ["192.0.2.7", "192.0.2.7", "2001:db8::7"];
+        let expected: Vec<ApiServerAddress> =
+            ["192.0.2.7", "2001:db8::7"].map(|address| address.parse().unwrap()).into();
+        assert_eq!(of(&known).await, Ok(expected));
+        let why = of(&["127.0.0.1"]).await.unwrap_err();
+        assert!(why.contains("127.0.0.1 has no usable address"), "{why}");
+    }
+
+    #[test]
+    fn the_last_address_outlives_the_service() {
+        let nothing = Seen { reached: None, status: String::new() };
+        let service = json!({ "spec": { "clusterIP": "10.96.0.9" } });
+        let seen = after(nothing, Followed::Present(Box::new(serde_json::from_value(service).unwrap())));
+        assert_eq!(seen.status, "10.96.0.9");
+        let gone = after(seen.clone(), Followed::Absent);
+        assert_eq!((gone.reached, gone.status.as_str()), (seen.reached, "it does not exist"));
+    }
+}

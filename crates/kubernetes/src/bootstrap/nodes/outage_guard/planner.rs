@@ -1,0 +1,349 @@
+//! Decides which Leases the outage guard renews. No I/O.
+//!
+//! When most nodes are unresponsive, each gets one renewal. More follow only while the nodes appear to be
+//! cut off: no node sends heartbeats, or the API's address has stopped accepting new connections.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use net::health::NodeOutage;
+
+/// An outage needs this many unresponsive nodes, and this share of the ready ones.
+const MIN_NODES: usize = 2;
+const MIN_PERCENT: usize = 60;
+/// Kubelets reconnect one by one. The guard covers the late ones for this long, if it has guarded them
+/// for as long. A zone that takes an API server with it silences the surviving nodes for up to 55 s
+/// (ADR 56), which must not delay the dead ones by another minute.
+const RECOVERY: Duration = Duration::from_secs(60);
+/// The address is broken after this many failed probes in a row. A load balancer needs a few seconds to
+/// drop a dead backend.
+const MIN_FAILED_PROBES: u32 = 3;
+/// How often an address that has never worked is probed outside an outage.
+const PROBE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// A kubelet moves `renewTime` by seconds, and the guard by one microsecond.
+const MIN_HEARTBEAT_MICROS: u64 = 1_000_000;
+/// With a poll every 5 s, the guard writes about as often as the kubelets would.
+const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(8);
+
+/// A node's Lease.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Lease {
+    pub(super) resource_version: u64,
+    /// `renewTime` in microseconds, by the node's clock.
+    pub(super) renewed: i64,
+    /// The age of `renewTime` by this machine's clock. It is used only until a heartbeat is seen.
+    pub(super) age: Duration,
+    pub(super) duration: Duration,
+    /// How long any replica has guarded the node since its last heartbeat.
+    pub(super) guarded_for: Duration,
+    /// Whether a replica that guarded the node had reached the API's address before.
+    pub(super) address_worked: bool,
+}
+
+#[derive(Debug)]
+struct Tracked {
+    lease: Lease,
+    /// The time without a heartbeat.
+    unresponsive_for: Duration,
+    /// The time since this replica last renewed the Lease.
+    since_renewal: Duration,
+    /// `guarded_for` as it is stored. Only this ends the guard, so that a restart cannot resume it.
+    recorded: Duration,
+    is_guarded: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Planner {
+    nodes: BTreeMap<String, Tracked>,
+    /// The time that the guard continues for once the nodes are no longer cut off.
+    recovery_left: Duration,
+    /// Whether most nodes are unresponsive.
+    is_outage: bool,
+    /// Whether a probe has ever succeeded. If not, the address may be unreachable only from here.
+    address_worked: bool,
+    failed_probes: u32,
+}
+
+impl Tracked {
+    /// A kubelet renews its Lease after a quarter of its duration, so it has missed two renewals.
+    fn is_unresponsive(&self) -> bool {
+        self.unresponsive_for >= self.lease.duration / 2 || !self.lease.guarded_for.is_zero()
+    }
+}
+
+impl Planner {
+    /// Takes all Leases by node name, `elapsed` after the previous call.
+    pub(super) fn observe(&mut self, leases: BTreeMap<String, Lease>, elapsed: Duration) {
+        self.recovery_left = self.recovery_left.saturating_sub(elapsed);
+        let mut before = std::mem::take(&mut self.nodes);
+        // A restart while the kubelets reconnect must not abandon the late ones.
+        if before.is_empty() {
+            self.recovery_left = RECOVERY;
+        }
+        for (name, mut lease) in leases {
+            let recorded = lease.guarded_for;
+            let (unresponsive_for, since_renewal) = match before.remove(&name) {
+                None => (lease.age, MIN_RENEWAL_INTERVAL),
+                Some(old) if old.lease.renewed.abs_diff(lease.renewed) >= MIN_HEARTBEAT_MICROS => {
+                    // After failed polls, the heartbeat can be much older than its observation.
+                    (lease.age.min(elapsed), MIN_RENEWAL_INTERVAL)
+                }
+                Some(old) => {
+                    let added = if old.is_guarded { elapsed } else { Duration::ZERO };
+                    lease.guarded_for = lease.guarded_for.max(old.lease.guarded_for + added);
+                    (old.unresponsive_for + elapsed, old.since_renewal + elapsed)
+                }
+            };
+            self.nodes.insert(
+                name,
+                Tracked { lease, unresponsive_for, since_renewal, recorded, is_guarded: false },
+            );
+        }
+    }
+
+    /// Makes the next plan renew all guarded Leases.
+    pub(super) fn retry(&mut self) {
+        self.nodes.values_mut().for_each(|node| node.since_renewal = MIN_RENEWAL_INTERVAL);
+    }
+
+    pub(super) fn unresponsive(&self) -> impl Iterator<Item = &String> {
+        self.nodes.iter().filter(|(_, node)| node.is_unresponsive()).map(|(name, _)| name)
+    }
+
+    fn has_heartbeats(&self) -> bool {
+        self.nodes.values().any(|node| !node.is_unresponsive())
+    }
+
+    /// Whether to probe the API's address now. `since_probe` is the time since the last probe.
+    pub(super) fn needs_probe(&self, since_probe: Duration) -> bool {
+        let needs_first_success = !self.address_worked && self.nodes.len() > MIN_NODES;
+        self.has_heartbeats()
+            && (self.is_outage || (needs_first_success && since_probe >= PROBE_RETRY_INTERVAL))
+    }
+
+    /// Takes the result of a new connection to the API's address.
+    pub(super) fn observe_probe(&mut self, succeeded: bool) {
+        self.address_worked |= succeeded;
+        self.failed_probes = if succeeded { 0 } else { self.failed_probes.saturating_add(1) };
+    }
+
+    /// Returns the Nodes whose taint must be added (true) or removed (false). A taint is added only
+    /// while new Pods have a better node to go to.
+    pub(super) fn taint_changes(&self, tainted: &BTreeSet<String>) -> Vec<(String, bool)> {
+        let has_heartbeats = self.has_heartbeats();
+        let returned =
+            tainted.iter().filter(|name| !self.nodes.get(*name).is_some_and(Tracked::is_unresponsive));
+        let guarded = self.nodes.iter().filter(|(name, node)| {
+            has_heartbeats && !node.lease.guarded_for.is_zero() && !tainted.contains(*name)
+        });
+        returned
+            .map(|name| (name.clone(), false))
+            .chain(guarded.map(|(name, _)| (name.clone(), true)))
+            .collect()
+    }
+
+    /// Returns the status and the Leases to renew now. `ready` names the Nodes that are ready, and
+    /// `limit` is the longest time for which one is guarded.
+    pub(super) fn plan(
+        &mut self,
+        ready: &BTreeSet<String>,
+        limit: Duration,
+    ) -> (Option<NodeOutage>, Vec<(&str, &Lease)>) {
+        let all = self.nodes.keys().filter(|name| ready.contains(*name)).count();
+        let lost = self.unresponsive().filter(|name| ready.contains(*name)).count();
+        self.is_outage = lost >= MIN_NODES && lost * 100 >= all * MIN_PERCENT;
+        self.address_worked |=
+            self.nodes.iter().any(|(name, node)| node.lease.address_worked && ready.contains(name));
+        if !self.is_outage {
+            self.failed_probes = 0;
+        }
+        // A heartbeat can come over a connection that is older than the failure of the address.
+        let is_address_broken = self.address_worked && self.failed_probes >= MIN_FAILED_PROBES;
+        let is_cut_off = self.is_outage && (is_address_broken || !self.has_heartbeats());
+        if is_cut_off {
+            self.recovery_left = RECOVERY;
+        } else if lost == 0 {
+            self.recovery_left = Duration::ZERO;
+        }
+        let (mut status, mut renewals) = (NodeOutage::default(), Vec::new());
+        for (name, node) in self.nodes.iter_mut().filter(|(_, node)| node.is_unresponsive()) {
+            let was_guarded = !node.lease.guarded_for.is_zero();
+            let covered_for = if is_cut_off {
+                limit
+            } else if node.recorded >= RECOVERY {
+                self.recovery_left
+            } else if self.is_outage && node.recorded.is_zero() {
+                // One renewal leaves time for the probes, and for the last connections to fail.
+                node.lease.duration
+            } else {
+                Duration::ZERO
+            };
+            let left = covered_for.min(limit.saturating_sub(node.recorded));
+            node.is_guarded = ready.contains(name) && !left.is_zero();
+            status.unreachable += usize::from(node.is_guarded || was_guarded);
+            if node.is_guarded {
+                status.guarded += 1;
+                status.seconds_left = status.seconds_left.max(left.as_secs());
+                if node.since_renewal >= MIN_RENEWAL_INTERVAL {
+                    node.since_renewal = Duration::ZERO;
+                    node.lease.guarded_for = node.lease.guarded_for.max(Duration::from_secs(1));
+                    node.lease.address_worked = self.address_worked;
+                    renewals.push((name.as_str(), &node.lease));
+                }
+            }
+        }
+        // An outage that outlasts the guard is still reported. A few nodes that stay dead are not.
+        let persists = status.unreachable >= MIN_NODES && status.unreachable > all - lost;
+        ((status.guarded > 0 || persists).then_some(status), renewals)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const GRACE_PERIOD: u64 = 50;
+    const LIMIT: u64 = 600;
+    const END: u64 = 1000;
+
+    /// A kubelet that cannot renew its Lease during `cut`, in seconds.
+    #[derive(Debug, Clone)]
+    struct Kubelet {
+        phase: u64,
+        clock_error: i64,
+        cut: Range<u64>,
+    }
+
+    /// Simulates the kubelets, the node controller and a guard that restarts at the second `restart`.
+    /// Returns when each node became unready, and the last status.
+    fn simulate(kubelets: &[Kubelet], restart: u64) -> (Vec<Option<u64>>, Option<NodeOutage>) {
+        simulate_with_address(kubelets, restart, &(0..0))
+    }
+
+    /// Like [`simulate`], but probes of the API's address fail during `broken`.
+    fn simulate_with_address(
+        kubelets: &[Kubelet],
+        restart: u64,
+        broken: &Range<u64>,
+    ) -> (Vec<Option<u64>>, Option<NodeOutage>) {
+        let seconds = Duration::from_secs;
+        let lease = Lease { duration: seconds(40), ..Lease::default() };
+        let (mut leases, mut changed) = (vec![lease.clone(); kubelets.len()], vec![0; kubelets.len()]);
+        let (mut planner, mut unready, mut status) = (Planner::default(), vec![None; kubelets.len()], None);
+        for now in 0..END {
+            for (index, kubelet) in kubelets.iter().enumerate() {
+                if now % 10 == kubelet.phase && !kubelet.cut.contains(&now) {
+                    let renewed = (now.cast_signed() + kubelet.clock_error) * 1_000_000;
+                    (leases[index], changed[index]) = (Lease { renewed, ..lease.clone() }, now);
+                }
+                leases[index].age = seconds(now.saturating_add_signed(-leases[index].renewed / 1_000_000));
+                unready[index] = unready[index].or((now > changed[index] + GRACE_PERIOD).then_some(now));
+            }
+            if now == restart {
+                planner = Planner::default();
+            }
+            if now % 5 == 0 {
+                planner
+                    .observe((0..).map(|it: usize| it.to_string()).zip(leases.clone()).collect(), seconds(5));
+                let ready = (0..kubelets.len()).filter(|it| unready[*it].is_none()).map(|it| it.to_string());
+                let renewals;
+                (status, renewals) = planner.plan(&ready.collect(), seconds(LIMIT));
+                for (name, lease) in renewals {
+                    let index: usize = name.parse().unwrap();
+                    (leases[index], changed[index]) =
+                        (Lease { renewed: lease.renewed + 1, ..lease.clone() }, now);
+                }
+                if planner.needs_probe(Duration::MAX) {
+                    planner.observe_probe(!broken.contains(&now));
+                }
+            }
+        }
+        (unready, status)
+    }
+
+    /// Kubelets that are cut off from second 100 until a time in `back`.
+    fn kubelets(back: Range<u64>) -> impl Strategy<Value = Vec<Kubelet>> {
+        let kubelet = (0..10_u64, -3600..3600_i64, back);
+        let kubelet =
+            kubelet.prop_map(|(phase, clock_error, back)| Kubelet { phase, clock_error, cut: 100..back });
+        prop::collection::vec(kubelet, 2..9)
+    }
+
+    /// Adds a kubelet that is unresponsive only during `cut`.
+    fn with_survivor(mut all: Vec<Kubelet>, cut: Range<u64>) -> Vec<Kubelet> {
+        all.push(Kubelet { phase: 0, clock_error: 0, cut });
+        all
+    }
+
+    #[test]
+    fn a_restart_during_the_recovery_still_covers_a_late_kubelet() {
+        let all = [300, 300, 380].map(|back| Kubelet { phase: 0, clock_error: 0, cut: 100..back });
+        assert_eq!(simulate(&all, 305), (vec![None; 3], None));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(48))]
+
+        #[test]
+        fn no_node_becomes_unready_in_an_outage(all in kubelets(500..580), restart in 140..400_u64) {
+            prop_assert_eq!(simulate(&all, restart), (vec![None; all.len()], None));
+        }
+
+        #[test]
+        fn a_restart_does_not_extend_the_limit(all in kubelets(END..END + 1), restart in 140..END) {
+            let (unready, status) = simulate(&all, restart);
+            prop_assert!(unready.iter().all(|at| at.is_some_and(|at| (100..200).contains(&(at - LIMIT)))));
+            prop_assert_eq!(status, Some(NodeOutage { unreachable: all.len(), ..NodeOutage::default() }));
+        }
+
+        #[test]
+        fn up_to_half_of_the_nodes_fail_as_fast_as_without_a_guard(mut all in kubelets(0..1), dead in 1..5_usize) {
+            let dead = dead.min(all.len() / 2);
+            all[..dead].iter_mut().for_each(|it| it.cut = 100..END);
+            let expected = all.iter().map(|it| (!it.cut.is_empty()).then_some(91 + it.phase + GRACE_PERIOD));
+            prop_assert_eq!(simulate(&all, 0), (expected.collect(), None));
+        }
+
+        /// The address works, never works from here, or fails briefly with the zone.
+        #[test]
+        fn a_lost_zone_takes_at_most_twice_as_long_as_without_a_guard(
+            dead in kubelets(END..END + 1), broken in prop::sample::select(vec![0..0, 0..END, 100..120]),
+        ) {
+            let (unready, status) = simulate_with_address(&with_survivor(dead.clone(), 0..0), 0, &broken);
+            for (kubelet, at) in dead.iter().zip(unready) {
+                let unguarded = 91 + kubelet.phase + GRACE_PERIOD - 100;
+                prop_assert!(at.is_some_and(|at| at - 100 <= 2 * unguarded), "{at:?}");
+            }
+            prop_assert!(status.is_some_and(|outage| outage.guarded == 0));
+        }
+
+        #[test]
+        fn a_lost_zone_is_not_guarded_once_a_survivor_has_reconnected(dead in kubelets(END..END + 1)) {
+            let (unready, _) = simulate(&with_survivor(dead.clone(), 100..150), 0);
+            prop_assert!(unready[..dead.len()].iter().all(|at| at.is_some_and(|at| at <= 150 + GRACE_PERIOD)));
+        }
+
+        #[test]
+        fn an_open_connection_does_not_hide_a_broken_address(cut in kubelets(500..580), restart in 150..400_u64) {
+            let all = with_survivor(cut, 0..0);
+            prop_assert_eq!(simulate_with_address(&all, restart, &(50..500)), (vec![None; all.len()], None));
+        }
+
+        #[test]
+        fn the_last_node_may_lose_the_api_later(cut in kubelets(500..580), last in 100..140_u64) {
+            let all = with_survivor(cut, last..500);
+            prop_assert_eq!(simulate(&all, 0), (vec![None; all.len()], None));
+        }
+
+        #[test]
+        fn a_node_that_died_during_an_outage_fails_soon_afterward(mut all in kubelets(300..301)) {
+            all[0].cut.end = END;
+            let (unready, status) = simulate(&all, 0);
+            prop_assert!(unready[0].is_some_and(|at| at <= 425) && status.is_none());
+        }
+    }
+}

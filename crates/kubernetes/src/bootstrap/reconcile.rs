@@ -1,0 +1,375 @@
+//! One reconcile round: creates or repairs each desired object.
+//!
+//! An object is deleted only to change an immutable field, or if Pilothouse manages it and no
+//! longer needs it.
+
+pub(crate) mod desired;
+pub(crate) mod drift;
+mod edits;
+mod subset;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use http::Method;
+use kube::Client;
+use kube::core::Status;
+use net::tls::{TlsError, TlsFiles, kube_cause, kubernetes_client, watching_client};
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
+
+use self::desired::{Desired, short_hash};
+use self::subset::contains_fields;
+use crate::bootstrap::bounded::{self, APPLY, Projected, Projection, one_line, request};
+use crate::bootstrap::events::Warning;
+
+/// Memory for the fields of a live object that Pilothouse sets. The largest is a Corefile.
+const MAX_OBJECT_BYTES: usize = 2 * 1024 * 1024;
+/// The server-side apply field manager.
+pub(crate) const FIELD_MANAGER: &str = "pilothouse-cluster-bootstrap";
+/// The field manager of the operator's manifests.
+pub(crate) const MANIFESTS_MANAGER: &str = "pilothouse-manifests";
+/// A round that takes longer has failed.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Applies desired objects to the hosted cluster.
+#[derive(Debug, Clone)]
+pub(crate) struct Reconciler {
+    server: String,
+    files: TlsFiles,
+    /// For each path, the hash of the last desired state that was reached, and the [`fingerprint`] of
+    /// the live object if it was seen to be correct.
+    reconciled: RefCell<BTreeMap<String, (String, Option<String>)>>,
+}
+
+/// The result of reconciling one object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// The object was already correct.
+    Unchanged,
+    /// The object was missing.
+    Created,
+    /// The object had drifted or was no longer needed.
+    Repaired,
+}
+
+/// A failed round.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReconcileError {
+    /// The client's TLS files are unusable.
+    #[error("cannot create a client for the API server")]
+    Client(#[source] TlsError),
+    /// The API server rejected a request or did not respond.
+    #[error("request to the API server at {server} failed for {object}")]
+    Request {
+        /// The API server's URL.
+        server: String,
+        /// Kind and name.
+        object: String,
+        /// The cause.
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// The round timed out.
+    #[error(
+        "the round timed out after {limit:?} while waiting for the API server at {server} to respond about {object}",
+        limit = ROUND_TIMEOUT
+    )]
+    Timeout {
+        /// The API server's URL.
+        server: String,
+        /// Kind and name.
+        object: String,
+    },
+}
+
+impl ReconcileError {
+    /// Returns whether the API server responded, in which case it may accept other objects.
+    pub(crate) fn is_rejection(&self) -> bool {
+        matches!(self, Self::Request { source, .. } if source.is::<Status>())
+    }
+}
+
+impl Reconciler {
+    /// Returns a reconciler for the API server at `server`, with the identity in `files`.
+    #[must_use]
+    pub(crate) fn new(server: String, files: TlsFiles) -> Self {
+        Self { server, files, reconciled: RefCell::default() }
+    }
+
+    /// Reconciles all objects in order. Each round has a new client, because the certificate may
+    /// have been renewed.
+    pub(crate) async fn round(&self, list: &[Desired]) -> Result<Vec<Outcome>, ReconcileError> {
+        let client = self.client().map_err(ReconcileError::Client)?;
+        self.round_with(&client, list).await
+    }
+
+    /// Reads an object back, and returns whether it is as desired.
+    pub(crate) async fn is_applied(&self, desired: &Desired) -> bool {
+        let Ok(client) = self.client() else { return false };
+        let fields = Projection::new(&[], MAX_OBJECT_BYTES).with_fields_of(&desired.body);
+        let read = tokio::time::timeout(ROUND_TIMEOUT, bounded::get(&client, &desired.path(), &fields)).await;
+        matches!(read, Ok(Ok(Some(live))) if has_fields(&live, &desired.body))
+    }
+
+    pub(crate) fn client(&self) -> Result<Client, TlsError> {
+        kubernetes_client(&self.server, None, &self.files)
+    }
+
+    /// Returns a client without a read timeout.
+    pub(crate) fn watching_client(&self) -> Result<Client, TlsError> {
+        watching_client(&self.server, &self.files)
+    }
+
+    /// An object that is rejected, for example by an admission webhook, does not block the others.
+    /// The first rejection takes precedence over later errors.
+    async fn round_with(&self, client: &Client, list: &[Desired]) -> Result<Vec<Outcome>, ReconcileError> {
+        let mut outcomes = Vec::with_capacity(list.len());
+        let mut rejected = None;
+        let until = Instant::now() + ROUND_TIMEOUT;
+        for desired in list {
+            let (server, object) = (self.server.clone(), desired.describe());
+            let result = match timeout_at(until, Box::pin(self.reconcile(client, desired))).await {
+                Ok(result) => {
+                    result.map_err(|it| ReconcileError::Request { server, object, source: kube_cause(it) })
+                }
+                Err(_elapsed) => Err(ReconcileError::Timeout { server, object }),
+            };
+            match result {
+                Ok(outcome) => {
+                    if outcome != Outcome::Unchanged {
+                        tracing::info!(object = desired.describe(), ?outcome, "reconciled an object");
+                    }
+                    outcomes.push(outcome);
+                }
+                Err(error) if error.is_rejection() => rejected = rejected.or(Some(error)),
+                Err(error) => return Err(rejected.unwrap_or(error)),
+            }
+        }
+        rejected.map_or(Ok(outcomes), Err)
+    }
+
+    async fn reconcile(&self, client: &Client, desired: &Desired) -> kube::Result<Outcome> {
+        let (path, wanted) = (desired.path(), short_hash(&format!("{desired:?}")));
+        let live = bounded::get(client, &path, &fields(desired)).await?;
+        if !desired.exists {
+            self.reconciled.borrow_mut().remove(&path);
+            return match live.filter(may_delete) {
+                Some(live) => delete(client, &path, &live).await.map(|()| Outcome::Repaired),
+                None => Ok(Outcome::Unchanged),
+            };
+        }
+        let before = live.as_ref().map(fingerprint);
+        let known = self.reconciled.borrow().get(&path).filter(|it| it.0 == wanted).map(|it| it.1.clone());
+        let remember = |state| self.reconciled.borrow_mut().insert(path.clone(), (wanted.clone(), state));
+        let seems_correct = live.as_ref().is_some_and(|it| has_fields(it, &desired.body));
+        // Only the API server knows whether an added field conflicts with ours, as in a selector. Such
+        // a field must go now, and not with some later change.
+        let is_edited = live.iter().flat_map(managers).any(|name| name != FIELD_MANAGER);
+        if (seems_correct && !is_edited) || (before.is_some() && known.as_ref() == Some(&before)) {
+            remember(before);
+            return Ok(Outcome::Unchanged);
+        }
+        let mut body = desired.body.clone();
+        let (new, reverted) = match repair(client, desired, &mut body, live.as_ref()).await {
+            // A webhook that fails closed must not make correct objects count as failed.
+            Err(_) if seems_correct => return Ok(Outcome::Unchanged),
+            other => other?,
+        };
+        let after = Some(fingerprint(&new));
+        // A mutating webhook can undo the write, and the API server normalizes quantities.
+        remember(after.clone().filter(|_| has_fields(&new, &body)));
+        if after == before {
+            return Ok(Outcome::Unchanged);
+        }
+        if known.is_some() || !reverted.is_empty() {
+            reverted_event(desired, &new, &reverted).publish(client).await;
+        }
+        Ok(if live.is_some() { Outcome::Repaired } else { Outcome::Created })
+    }
+}
+
+/// Applies `body`, from which it removes the editable fields that a tenant has changed. Returns the
+/// new object, and the other fields that a tenant had changed.
+async fn repair(
+    client: &Client,
+    desired: &Desired,
+    body: &mut Value,
+    live: Option<&Projected>,
+) -> kube::Result<(Projected, Vec<String>)> {
+    let apply = async |body: &Value, force: bool| {
+        let path = format!("{}?fieldManager={FIELD_MANAGER}&force={force}", desired.path());
+        bounded::send(client, request(Method::PATCH, &path, APPLY, body.to_string())?, &fields(desired)).await
+    };
+    let (mut result, mut reverted) = (apply(body, false).await, Vec::new());
+    if let Err(kube::Error::Api(status)) = &result
+        && status.code == 409
+    {
+        let conflicts = status.details.iter().flat_map(|it| &it.causes).map(|it| it.field.clone());
+        reverted = edits::give_way(body, &desired.editable, conflicts.collect());
+        result = apply(body, !reverted.is_empty()).await;
+    }
+    if let (Err(kube::Error::Api(status)), Some(live)) = (&result, live)
+        && status.code == 422
+        // Only these immutable fields need a new object. An admission policy also rejects with 422.
+        && ["roleRef", "addressType"].iter().any(|field| live.value[field] != body[field])
+    {
+        delete(client, &desired.path(), live).await?;
+        result = apply(body, true).await;
+    }
+    Ok((result?, reverted))
+}
+
+/// Deletes only the object that was read.
+async fn delete(client: &Client, path: &str, live: &Projected) -> kube::Result<()> {
+    let (uid, version) = (live.text("/metadata/uid"), live.text("/metadata/resourceVersion"));
+    let options = json!({ "preconditions": { "uid": uid, "resourceVersion": version } });
+    bounded::write(client, request(Method::DELETE, path, "application/json", options.to_string())?).await
+}
+
+fn fields(desired: &Desired) -> Projection {
+    #[rustfmt::skip]
+    let paths = [
+        "metadata.uid", "metadata.resourceVersion", "metadata.generation",
+        "metadata.managedFields.manager", "metadata.managedFields.subresource",
+    ];
+    Projection::new(&paths, MAX_OBJECT_BYTES).with_fields_of(&desired.body)
+}
+
+fn has_fields(live: &Projected, body: &Value) -> bool {
+    live.is_complete && contains_fields(&live.value, body)
+}
+
+/// Returns the field managers that have written more than the status.
+fn managers(live: &Projected) -> impl Iterator<Item = &Value> {
+    let entries = live.items("/metadata/managedFields").iter();
+    entries.filter(|it| it["subresource"] != "status").map(|it| &it["manager"])
+}
+
+/// A manifest that replaces an add-on is applied only once, so a deleted object would not return.
+fn may_delete(live: &Projected) -> bool {
+    managers(live).any(|name| name == FIELD_MANAGER) && managers(live).all(|name| name != MANIFESTS_MANAGER)
+}
+
+/// Changes with the object, but not with the status of a workload.
+fn fingerprint(live: &Projected) -> String {
+    let metadata = &live.value["metadata"];
+    // Other kinds can have a generation that never changes.
+    let is_workload = matches!(live.text("/kind"), "Deployment" | "DaemonSet");
+    let version = &metadata[if is_workload { "generation" } else { "resourceVersion" }];
+    short_hash(&json!([metadata["uid"], version, metadata["labels"], metadata["annotations"]]).to_string())
+}
+
+fn reverted_event(desired: &Desired, live: &Projected, fields: &[String]) -> Warning {
+    let what = if fields.is_empty() { "this object".to_owned() } else { one_line(&fields.join(", ")) };
+    Warning {
+        object: json!({
+            "apiVersion": desired.resource.api_version(), "kind": desired.resource.kind(),
+            "namespace": desired.namespace, "name": desired.name, "uid": live.text("/metadata/uid"),
+        }),
+        reason: "Reverted",
+        message: format!(
+            "Reverted a change to {what}, which the control plane manages. Ask the control plane's operator to \
+             change the Helm values instead."
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::rc::Rc;
+
+    use net::http::Request;
+
+    use super::*;
+    use crate::bootstrap::control_plane::objects::HostedObjects;
+    use crate::bootstrap::fake_api_server::{against, rejection, unused_files};
+
+    const REJECTED: &str = "pilothouse:cluster-admins";
+
+    fn list() -> Vec<Desired> {
+        let api_server_addresses = vec!["192.0.2.1".parse().unwrap()];
+        HostedObjects {
+            api_server_addresses,
+            api_server_port: 6443,
+            anonymous_issuer_discovery: true,
+            cloud_accounts: Vec::new(),
+            admin_kubeconfig: Some(1),
+        }
+        .desired()
+    }
+
+    /// Runs one round against an empty API server that rejects one object. `accept` builds the
+    /// response for each other object from its name.
+    async fn round_with_rejection(accept: impl Fn(String) -> Value + Clone + 'static) -> ReconcileError {
+        let failure = RefCell::new(None);
+        let answer = move |request: &Request| {
+            let name = request.path.rsplit('/').next().unwrap_or_default().to_owned();
+            match request.method {
+                Method::GET => rejection(404, "NotFound"),
+                _ if name == REJECTED => rejection(403, "rejected by a webhook"),
+                _ => (200, accept(name)),
+            }
+        };
+        Box::pin(against(answer, async |server, client| {
+            let round = Reconciler::new(server, unused_files()).round_with(&client, &list()).await;
+            *failure.borrow_mut() = round.err();
+        }))
+        .await;
+        failure.into_inner().unwrap()
+    }
+
+    #[test]
+    fn an_object_that_a_manifest_has_replaced_is_not_deleted() {
+        let shared_with = |other: &str| {
+            let entries = json!([{"manager": FIELD_MANAGER}, {"manager": other}]);
+            Projected { value: json!({"metadata": {"managedFields": entries}}), is_complete: true }
+        };
+        assert!(may_delete(&shared_with("kubectl")));
+        assert!(!may_delete(&shared_with(MANIFESTS_MANAGER)));
+    }
+
+    #[test]
+    fn only_a_workload_is_compared_by_its_generation() {
+        let of = |kind: &str, version: &str| {
+            let value = json!({"kind": kind, "metadata": {"generation": 1, "resourceVersion": version}});
+            fingerprint(&Projected { value, is_complete: true })
+        };
+        assert_eq!(of("Deployment", "1"), of("Deployment", "2"));
+        assert_ne!(of("ConfigMap", "1"), of("ConfigMap", "2"));
+    }
+
+    #[tokio::test]
+    async fn a_rejected_object_does_not_block_the_others() {
+        let written = Rc::new(RefCell::new(Vec::new()));
+        let seen = Rc::clone(&written);
+        let error = round_with_rejection(move |name| {
+            let object = json!({"apiVersion": "v1", "kind": "Any", "metadata": {"name": name}});
+            seen.borrow_mut().push(name);
+            object
+        })
+        .await;
+        assert!(error.is_rejection() && error.to_string().ends_with(REJECTED), "{error}");
+        let others = list().into_iter().filter(|desired| desired.exists && desired.name != REJECTED);
+        assert_eq!(*written.borrow(), others.map(|desired| desired.name).collect::<Vec<_>>());
+    }
+
+    #[tokio::test]
+    async fn a_rejection_is_reported_even_if_the_round_fails_later() {
+        let list = list();
+        let rejected = list.iter().position(|desired| desired.name == REJECTED).unwrap();
+        let before: Vec<String> = list[..rejected].iter().map(|desired| desired.name.clone()).collect();
+        let error = round_with_rejection(move |name| {
+            // After the rejection, respond with something that is too large to read.
+            if before.contains(&name) {
+                json!({"metadata": {"name": name}})
+            } else {
+                json!("x".repeat(5 << 20))
+            }
+        })
+        .await;
+        assert!(error.to_string().ends_with(REJECTED), "{error}");
+    }
+}

@@ -1,0 +1,140 @@
+//! The API server checks of a component: readiness and version skew. All requests use the
+//! component's own certificate, because an API server that rejects it is of no use. If the hosted
+//! cluster's RBAC or flow control blocks such a request, the API servers' supervisors answer instead.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use base_wait::{CheckResult, Condition};
+use net::health::{Problem, StatusRegistry};
+use net::proxy::ProxyWatch;
+use net::tls::TlsFiles;
+use supervisor_flags::Release;
+use supervisor_flags::skew::SkewCheck;
+use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
+use supervisor_runtime::probes::health::{HealthResponse, get_health};
+use supervisor_runtime::PodEvents;
+use tokio::task::JoinSet;
+
+/// /readyz takes 4 s on an API server that has just lost etcd.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// A request that takes longer may be waiting in a flow control queue.
+pub(crate) const QUEUED_AFTER: Duration = Duration::from_millis(1300);
+
+/// The condition that an API server is ready, over the same path that the child uses.
+pub(crate) struct ReadyApiServer<'a> {
+    pub(crate) server: &'a ApiServer,
+    pub(crate) supervisors: &'a ApiServerSupervisors,
+    /// The proxy, if there is one.
+    pub(crate) proxy: Option<ProxyWatch>,
+    /// The address for status messages.
+    pub(crate) display_name: &'a str,
+    pub(crate) files: &'a TlsFiles,
+}
+
+impl Condition for ReadyApiServer<'_> {
+    type Output = ();
+
+    fn awaits(&self) -> String {
+        format!("the API server at {} to be ready", self.display_name)
+    }
+
+    async fn check(&mut self) -> CheckResult<()> {
+        if let Some(why) = self.proxy.as_mut().and_then(ProxyWatch::unavailable_reason) {
+            return CheckResult::NotYet(why);
+        }
+        let mut request = pin!(async {
+            match self.server.client(self.files, REQUEST_TIMEOUT) {
+                Ok(client) => get_health(&client, &format!("{}/readyz", self.server.url())).await,
+                Err(error) => HealthResponse::Unreachable(base_telemetry::error_chain(&error)),
+            }
+        });
+        let prompt = tokio::time::timeout(QUEUED_AFTER, &mut request).await.ok();
+        if prompt.as_ref().is_none_or(HealthResponse::is_denied) && self.supervisors.any_is_responsive().await
+        {
+            return CheckResult::Met(());
+        }
+        let response = match prompt {
+            Some(response) => response,
+            None => request.await,
+        };
+        match response.healthy() {
+            Ok(()) => CheckResult::Met(()),
+            Err(why) => CheckResult::NotYet(why),
+        }
+    }
+
+    async fn changed(&mut self) {
+        match &mut self.proxy {
+            Some(proxy) => proxy.changed().await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// The condition that the version skew rules allow this component to start.
+pub(crate) struct NewEnoughApiServers<'a> {
+    pub(crate) servers: &'a ServingApiServers,
+    pub(crate) supervisors: &'a ApiServerSupervisors,
+    /// The proxy, if there is one. Backends that it has lost are skipped.
+    pub(crate) proxy: Option<ProxyWatch>,
+    pub(crate) files: &'a TlsFiles,
+    pub(crate) events: &'a PodEvents,
+    pub(crate) registry: &'a StatusRegistry,
+    pub(crate) own: Release,
+}
+
+impl Condition for NewEnoughApiServers<'_> {
+    type Output = ();
+
+    fn awaits(&self) -> String {
+        format!("every serving API server to be {} or newer", self.own.series())
+    }
+
+    async fn check(&mut self) -> CheckResult<()> {
+        // Unresponsive API servers serve no clients, so they do not count.
+        let lost = self.proxy.as_ref().map(ProxyWatch::lost).unwrap_or_default();
+        let serving = match self
+            .servers
+            .versions_of_ready(&lost, self.supervisors, self.files, REQUEST_TIMEOUT)
+            .await
+        {
+            Ok(found) => found.versions,
+            Err(error) => return CheckResult::NotYet(base_telemetry::error_chain(&error)),
+        };
+        let skew = supervisor_flags::skew::controller(self.own, &serving);
+        let problem = if let SkewCheck::Rejected(why) = &skew { Some(Problem::rejected(why)) } else { None };
+        self.registry.problem("version", problem);
+        match skew {
+            SkewCheck::Allowed => CheckResult::Met(()),
+            SkewCheck::Wait(why) => CheckResult::NotYet(why),
+            SkewCheck::Rejected(why) => {
+                self.events.report_rejection(&why);
+                CheckResult::NotYet(why)
+            }
+        }
+    }
+}
+
+/// Checks that at least one API server is serving and not shutting down. The error is the last
+/// response. etcd checks are excluded, because an etcd outage may be brief. An API server that
+/// denies the request may still accept the release of a Lease.
+pub(crate) async fn any_remains(servers: &ServingApiServers, files: &TlsFiles) -> Result<(), String> {
+    let mut responses = JoinSet::new();
+    for server in servers.list().await.map_err(|error| base_telemetry::error_chain(&error))? {
+        let client =
+            server.client(files, REQUEST_TIMEOUT).map_err(|error| base_telemetry::error_chain(&error))?;
+        let url = format!("{}/readyz?exclude=etcd&exclude=etcd-readiness", server.url());
+        responses.spawn(async move {
+            match get_health(&client, &url).await {
+                HealthResponse::Other(403) => Ok(()),
+                response => response.healthy(),
+            }
+        });
+    }
+    let mut last = Err("there are no API servers".to_owned());
+    while let (Err(_), Some(response)) = (&last, responses.join_next().await) {
+        last = response.unwrap_or_else(|error| Err(error.to_string()));
+    }
+    last
+}

@@ -1,0 +1,294 @@
+//! The lifecycle hooks of a leader-elected component.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::controllers::lease::LeaderLease;
+use base_fs::{FileError, write_private};
+use base_names::Component;
+use base_names::environment::NO_PROXY;
+use base_wait::{CheckResult, Condition as _, Pace, Progress, Silent, wait_for};
+use net::proxy::Proxy;
+use net::tls::TlsFiles;
+use pki_certificates::Authority;
+use pki_certificates::kubeconfig::{CredentialPaths, Server, render_with_files};
+use supervisor_runtime::config::Config;
+use supervisor_flags::KubernetesVersion;
+use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
+use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors, url_host};
+use supervisor_runtime::probes::preflight::{
+    UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
+};
+use supervisor_runtime::{
+    Context, Credentials, Hibernation, RuntimeError, SettingsCheck, SupervisedComponent,
+};
+
+use crate::controllers::api_server::{NewEnoughApiServers, ReadyApiServer, any_remains};
+use crate::controllers::configuration::KUBECONFIG;
+use crate::controllers::health::{PROBE_WAIT, Probes};
+use crate::controllers::kind::LEASE_NAMESPACE;
+use crate::controllers::leadership::Leadership;
+use crate::controllers::proxy::{ApiServerBackends, DISCONNECT_AFTER};
+use crate::controllers::restore::RestoreDetector;
+use crate::controllers::scheduler_configuration::names_kubeconfig;
+use crate::controllers::shutdown::no_api_server_remains;
+use crate::controllers::standby::Standby;
+use crate::controllers::{ControllerConfiguration, Kind};
+
+/// Longest time that releasing the Lease may delay a start or a shutdown. An unreleased Lease
+/// blocks the standbys and the next child for 15 s.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(12);
+/// The same after a crash, where the lifecycle allows 5 s. The next start tries again.
+const RELEASE_TIMEOUT_AFTER_CRASH: Duration = Duration::from_secs(3);
+
+/// One leader-elected component.
+pub struct Controller {
+    configuration: ControllerConfiguration,
+    context: Context,
+    binary: UpstreamBinary,
+    hibernation: Hibernation,
+    settings: Option<SettingsCheck>,
+    identity: TlsFiles,
+    /// The API server, over the same path that the child uses.
+    api_server: ApiServer,
+    supervisors: ApiServerSupervisors,
+    probes: Probes,
+    leadership: Rc<Leadership>,
+    _observation: tokio_util::task::AbortOnDropHandle<()>,
+    proxy: Option<Proxy>,
+}
+
+impl SupervisedComponent for ControllerConfiguration {
+    type Supervised = Controller;
+
+    fn new(component: Component, config: &Config) -> Result<Self, RuntimeError> {
+        Self::read(component, config)
+    }
+
+    fn credentials(&self) -> Credentials {
+        self.kind.credentials()
+    }
+
+    fn policy(&self) -> supervisor_runtime::lifecycle::Configuration {
+        self.kind.policy()
+    }
+
+    fn supervised(self, context: Context) -> Result<Controller, RuntimeError> {
+        Controller::new(self, context)
+    }
+}
+
+impl Controller {
+    /// Creates the hooks and starts polling the Lease and the API servers. Must be called in a
+    /// `LocalSet`. Fails if the API server proxy cannot be started.
+    pub fn new(configuration: ControllerConfiguration, context: Context) -> Result<Self, RuntimeError> {
+        let kind = configuration.kind;
+        let identity = context.paths.tls_files(kind.client(), Authority::Cluster);
+        let bundle = context.paths.trust(Authority::Cluster);
+        let base =
+            format!("https://{}", local_address(configuration.bind_address, configuration.secure_port));
+        let supervisors = ApiServerSupervisors::new(
+            configuration.serving_api_servers.clone(),
+            configuration.api_server_health_ports.clone(),
+        )?;
+        let proxy = proxy(&configuration, &supervisors, &identity, &context)?;
+        let api_server = match &proxy {
+            Some(proxy) => ApiServer::through(proxy.address(), &configuration.api_server),
+            None => ApiServer::At(configuration.api_server.clone()),
+        };
+        let lease = LeaderLease::new(
+            api_server.dial_url(),
+            api_server.server_name().map(str::to_owned),
+            identity.clone(),
+            LEASE_NAMESPACE,
+            kind.lease(),
+        );
+        let leadership = Rc::new(Leadership::new(lease, context.registry.clone(), &context.instance));
+        // In a rollout, the old Pod's slow renewals would always look overdue.
+        let standby = Standby::new(&context)?.filter(|_| !configuration.low_power);
+        Ok(Self {
+            hibernation: Hibernation::new(&context)?,
+            settings: SettingsCheck::new(&context)?,
+            binary: UpstreamBinary::new(context.child.program.clone()),
+            probes: Probes::new(kind, &base, &bundle),
+            _observation: Rc::clone(&leadership).observe(standby),
+            leadership,
+            identity,
+            api_server,
+            supervisors,
+            configuration,
+            context,
+            proxy,
+        })
+    }
+
+    /// Returns the validated argv, and the version for Kubernetes' own binaries.
+    async fn validated(&self) -> Result<(Vec<String>, Option<KubernetesVersion>), PrepareError> {
+        let extra_arguments = &self.context.child.extra_arguments;
+        let render = |version| self.configuration.argv(version, &self.context.paths, extra_arguments);
+        if self.configuration.kind == Kind::CloudControllerManager {
+            let argv = render(KubernetesVersion::NEWEST)
+                .map_err(supervisor_runtime::probes::preflight::BinaryError::Argument)?;
+            self.binary.validate_flags(&argv, extra_arguments, &Silent).await?;
+            return Ok((argv, None));
+        }
+        let Validated { version, argv } = self
+            .binary
+            .validate(self.context.config.emulated_version(), render, extra_arguments, &Silent)
+            .await?;
+        if self.configuration.kind == Kind::Scheduler {
+            names_kubeconfig(&argv, &self.context.paths.configuration(KUBECONFIG))?;
+        }
+        Ok((argv, Some(version)))
+    }
+
+    fn ready_api_server(&self) -> ReadyApiServer<'_> {
+        ReadyApiServer {
+            server: &self.api_server,
+            supervisors: &self.supervisors,
+            proxy: self.proxy.as_ref().map(Proxy::watch),
+            display_name: &self.configuration.api_server,
+            files: &self.identity,
+        }
+    }
+
+    /// Restarts the child if a wrong clock prevents new connections to the API servers (ADR 28).
+    /// The child would keep renewing its Lease over an existing connection while its controllers
+    /// cannot connect, which blocks the standbys.
+    async fn restart_if_locked_out(&self) {
+        let Err(why) = self.context.registry.check_validity(self.configuration.kind.client().name()) else {
+            return;
+        };
+        // The next start waits for the same condition, so this restarts the child only once.
+        let check = tokio::time::timeout(PROBE_WAIT, self.ready_api_server().check()).await;
+        if let Ok(CheckResult::NotYet(_)) = check {
+            self.context
+                .restart_requester
+                .request(&format!("cannot open new connections to an API server: {why}"));
+        }
+    }
+
+    async fn write_kubeconfig(&self, progress: &dyn Progress) -> Result<(), PrepareError> {
+        let path = self.context.paths.configuration(KUBECONFIG);
+        let credentials = CredentialPaths {
+            certificate_authority: &self.identity.authority,
+            client_certificate: &self.identity.certificate,
+            client_key: &self.identity.key,
+        };
+        let url = self.api_server.dial_url();
+        let server = Server { url: &url, name: self.api_server.server_name() };
+        let rendered =
+            render_with_files("hosted", server, self.configuration.kind.client().name(), &credentials);
+        let write = || write_private(&path, rendered.as_bytes());
+        retry_while_disk_full(progress, write, FileError::is_disk_full).await.map_err(|error| PrepareError {
+            what: "cannot write the kubeconfig".to_owned(),
+            remedy: "make the runtime directory writable for this user".to_owned(),
+            source: Some(Box::new(error)),
+        })
+    }
+}
+
+/// Starts a proxy to the ready API servers if there can be several. A Service would keep sending
+/// connections to a dead one until Kubernetes notices that its node is gone.
+fn proxy(
+    configuration: &ControllerConfiguration,
+    supervisors: &ApiServerSupervisors,
+    identity: &TlsFiles,
+    context: &Context,
+) -> Result<Option<Proxy>, RuntimeError> {
+    if !configuration.serving_api_servers.may_be_several() {
+        return Ok(None);
+    }
+    let servers = ApiServerBackends {
+        servers: configuration.serving_api_servers.clone(),
+        supervisors: supervisors.clone(),
+        files: identity.clone(),
+        registry: context.registry.clone(),
+    };
+    let registry = context.registry.clone();
+    let report = move |line: &str| registry.detail("apiServers", line);
+    Proxy::start("API server", servers, DISCONNECT_AFTER, report).map(Some).map_err(RuntimeError::proxy_port)
+}
+
+impl Supervised for Controller {
+    async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
+        self.probes.reset();
+        if let Some(settings) = &self.settings {
+            let Context { config, child, .. } = &self.context;
+            settings
+                .until_accepted(self.configuration.kind.component(), config, &child.extra_arguments)
+                .await;
+        }
+        self.write_kubeconfig(progress).await?;
+        let mut api_server = self.ready_api_server();
+        // A proxy runs the same check more cheaply and wakes this wait on a change.
+        let pace = if self.proxy.is_some() { Pace::DEFAULT } else { Pace::EAGER };
+        let ready = async {
+            wait_for(&mut api_server, pace, progress).await;
+            // No child is running. The Lease may still be held, if the supervisor was OOM-killed or
+            // no API server was available after a crash.
+            self.leadership.release(RELEASE_TIMEOUT, progress).await;
+            Ok(())
+        };
+        let ((arguments, version), ()) = tokio::try_join!(self.validated(), ready)?;
+        if let Some(version) = version {
+            let own = version.effective();
+            self.context.registry.signal(|it| {
+                it.kubernetes_version = Some(own.to_string());
+                it.binary_version = version.emulated().map(|_| version.to_string());
+            });
+            let mut servers = NewEnoughApiServers {
+                servers: &self.configuration.serving_api_servers,
+                supervisors: &self.supervisors,
+                proxy: self.proxy.as_ref().map(Proxy::watch),
+                files: &self.identity,
+                events: &self.context.events,
+                registry: &self.context.registry,
+                own,
+            };
+            wait_for(&mut servers, Pace::EAGER, progress).await;
+        }
+        wait_for_port(self.configuration.listen_address(), progress).await?;
+        let mut environment =
+            supervisor_flags::client_go_environment(|name| std::env::var_os(name).is_some());
+        environment.extend(url_host(&self.api_server.dial_url()).map(|host| (NO_PROXY.to_owned(), host)));
+        self.leadership.restore.take();
+        Ok(ChildCommand { program: self.context.child.program.clone(), arguments, environment })
+    }
+
+    async fn health(&self) -> Health {
+        if self.leadership.restore.get() == RestoreDetector::Restored {
+            self.context.restart_requester.request("etcd was restored, so the child's caches are stale");
+        }
+        tokio::join!(self.probes.poll(), self.restart_if_locked_out()).0
+    }
+
+    fn leader_restart_delay(&self) -> Duration {
+        self.configuration.leader_shutdown_delay
+    }
+
+    async fn delay_shutdown(&self, progress: &dyn Progress) {
+        self.leadership.delay_if_leader(self.configuration.leader_shutdown_delay, progress).await;
+    }
+
+    async fn until_sleep(&self) -> String {
+        self.hibernation.until_sleep(|| false).await
+    }
+
+    async fn until_wake(&self) -> String {
+        self.hibernation.until_wake(|| false).await
+    }
+
+    async fn on_exit(&self, _exit: ChildExit, stopping: bool) {
+        if !stopping {
+            return self.leadership.release(RELEASE_TIMEOUT_AFTER_CRASH, &Silent).await;
+        }
+        let servers = &self.configuration.serving_api_servers;
+        tokio::select! {
+            () = self.leadership.release(RELEASE_TIMEOUT, &Silent) => {}
+            why = no_api_server_remains(async || any_remains(servers, &self.identity).await) => {
+                tracing::info!(why, "no API server remains; leaving the leader Lease to expire");
+            }
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Reports the leader in the status, and releases the Lease of a child that has exited. Releasing
+//! requires a hostname that is unique to this instance.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::controllers::lease::{LeaderLease, ReleaseOutcome, holder_of, is_held_by_host, own_hostname, version_of};
+use crate::controllers::restore::RestoreDetector;
+use crate::controllers::standby::Standby;
+use base_telemetry::error_chain;
+use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+use k8s_openapi::api::coordination::v1::Lease;
+use net::health::{Problem, Reason, State, StatusRegistry};
+use tokio_util::task::AbortOnDropHandle;
+
+/// Poll interval for the Lease. A standby itself polls every 1.0 to 2.2 s.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Number of polls that are skipped in a row while the child leads. A child that loses the Lease
+/// exits, so the remaining polls only detect a restore.
+const SKIPPED_WHILE_LEADING: u32 = 4;
+/// Fast, because a standby is waiting and failures must be logged before the timeout.
+const RELEASE_PACE: Pace =
+    Pace { longest: Duration::from_millis(500), report_every: Duration::from_secs(1), ..Pace::DEFAULT };
+
+/// The supervisor's view of the component's leader Lease.
+pub(crate) struct Leadership {
+    lease: LeaderLease,
+    registry: StatusRegistry,
+    /// The hostname that identifies the child, if it is unique to this instance.
+    hostname: Option<String>,
+    /// Whether etcd was restored under the current child.
+    pub(crate) restore: Cell<RestoreDetector>,
+}
+
+impl Leadership {
+    pub(crate) fn new(lease: LeaderLease, registry: StatusRegistry, instance: &str) -> Self {
+        let hostname = own_hostname(instance)
+            .inspect_err(|error| {
+                tracing::info!(%error, "lease release is off");
+                let problem = Problem::new(
+                    Reason::SlowFailover,
+                    "lease release is off, so a failover takes 15 s instead of 3 s",
+                    "give each instance its name as its hostname; on one machine, that needs root or user \
+                     namespaces",
+                );
+                registry.problem("leaseRelease", Some(problem));
+            })
+            .ok();
+        Self { lease, registry, hostname, restore: Cell::default() }
+    }
+
+    /// Polls the Lease until the handle is dropped. Must be called in a `LocalSet`.
+    pub(crate) fn observe(self: Rc<Self>, mut standby: Option<Standby>) -> AbortOnDropHandle<()> {
+        AbortOnDropHandle::new(tokio::task::spawn_local(async move {
+            loop {
+                self.registry.until_awake().await;
+                if let Some(lease) = self.poll().await
+                    && let Some(standby) = &mut standby
+                    && let Some(pause) = standby.check(&lease, &self.lease).await
+                {
+                    tokio::time::sleep(pause).await;
+                    continue;
+                }
+                base_wait::next_tick(POLL_INTERVAL).await;
+                for _ in 0..SKIPPED_WHILE_LEADING {
+                    if self.is_settled_leader() {
+                        base_wait::next_tick(POLL_INTERVAL).await;
+                    }
+                }
+            }
+        }))
+    }
+
+    /// Returns whether the current child is ready and leads, and a restore would be detected.
+    fn is_settled_leader(&self) -> bool {
+        let document = self.registry.document();
+        let renewed = matches!(self.restore.get(), RestoreDetector::Renewed(_));
+        renewed && document.ready && document.signals.leader == Some(true)
+    }
+
+    async fn poll(&self) -> Option<Lease> {
+        match self.lease.read().await {
+            Ok(lease) => {
+                if let Some(version) = lease.as_ref().and_then(version_of) {
+                    self.restore.set(self.restore.get().observe(version));
+                }
+                self.publish(lease.as_ref().map(holder_of).filter(|holder| !holder.is_empty()));
+                lease
+            }
+            Err(error) => {
+                tracing::debug!(error = error_chain(&error), "cannot read the leader Lease");
+                // Unknown, not false: the child may still lead.
+                self.registry.signal(|it| it.leader = None);
+                None
+            }
+        }
+    }
+
+    fn publish(&self, holder: Option<&str>) {
+        let runs = self.registry.document().pid.is_some();
+        let leader = match (&self.hostname, holder) {
+            (Some(hostname), Some(holder)) => Some(runs && is_held_by_host(holder, hostname)),
+            (_, None) => Some(false),
+            // The replicas may share this hostname, so the Lease does not identify the leader.
+            (None, Some(_)) => None,
+        };
+        self.registry.signal(|it| it.leader = leader);
+        self.registry.detail("leaseHolder", holder.unwrap_or_default());
+    }
+
+    /// Sleeps for `max_wait` if the child leads and the supervisor is shutting down (ADR 24).
+    ///
+    /// A rollout stops all old replicas within seconds. If the leader stopped first, another old
+    /// replica could take over, and each new leader needs seconds to start working. A restart in
+    /// place is not delayed here: it has already waited, and it holds the restart lock.
+    pub(crate) async fn delay_if_leader(&self, max_wait: Duration, progress: &dyn Progress) {
+        let document = self.registry.document();
+        if document.state == State::Draining && document.signals.leader == Some(true) && !max_wait.is_zero() {
+            progress.waiting("the standby replicas to shut down first", None);
+            tokio::time::sleep(max_wait).await;
+        }
+    }
+
+    /// Releases the Lease if the child held it. The caller must know that the child has exited.
+    pub(crate) async fn release(&self, max_wait: Duration, progress: &dyn Progress) {
+        let Some(hostname) = &self.hostname else { return };
+        let mut condition = LeaseReleased { lease: &self.lease, hostname };
+        match tokio::time::timeout(max_wait, wait_for(&mut condition, RELEASE_PACE, progress)).await {
+            Ok(ReleaseOutcome::Released { holder }) => {
+                tracing::info!(holder, "released the leader Lease of the exited child");
+                self.publish(None);
+            }
+            Ok(ReleaseOutcome::HeldByOther { holder }) => self.publish(Some(&holder)),
+            Ok(ReleaseOutcome::Free | ReleaseOutcome::Absent) => self.publish(None),
+            Err(_elapsed) => {
+                tracing::warn!(timeout = ?max_wait, "cannot release the leader Lease in time; it may have to expire");
+            }
+        }
+    }
+}
+
+/// The condition that no exited child of this instance holds the Lease.
+struct LeaseReleased<'a> {
+    lease: &'a LeaderLease,
+    hostname: &'a str,
+}
+
+impl Condition for LeaseReleased<'_> {
+    type Output = ReleaseOutcome;
+
+    fn awaits(&self) -> String {
+        "the previous child's leader Lease to be released".to_owned()
+    }
+
+    async fn check(&mut self) -> CheckResult<ReleaseOutcome> {
+        match self.lease.release_if_held_by(self.hostname).await {
+            Ok(Some(outcome)) => CheckResult::Met(outcome),
+            Ok(None) => CheckResult::NotYet("the update conflicted with another writer".to_owned()),
+            Err(error) => CheckResult::NotYet(error_chain(&error)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base_names::Component;
+    use base_wait::Silent;
+    use net::tls::TlsFiles;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_leader_delays_its_shutdown() {
+        let files = TlsFiles { authority: "".into(), certificate: "".into(), key: "".into() };
+        let lease = LeaderLease::new("https://127.0.0.1:1".to_owned(), None, files, "kube-system", "any");
+        let registry = StatusRegistry::new("scheduler-0", Component::KubeScheduler, "1");
+        let leadership = Leadership::new(lease, registry.clone(), "scheduler-0");
+        let took = async |leads: Option<bool>, max_wait| {
+            registry.signal(|it| it.leader = leads);
+            let began = Instant::now();
+            leadership.delay_if_leader(Duration::from_secs(max_wait), &Silent).await;
+            began.elapsed().as_secs()
+        };
+        registry.enter(State::Restarting, "to load keys");
+        assert_eq!(took(Some(true), 8).await, 0);
+        registry.enter(State::Draining, "shutdown requested");
+        assert_eq!([took(Some(true), 8).await, took(Some(true), 0).await], [8, 0]);
+        assert_eq!([took(Some(false), 8).await, took(None, 8).await], [0, 0]);
+    }
+}

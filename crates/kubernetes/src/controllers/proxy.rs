@@ -1,0 +1,154 @@
+//! The API servers as proxy backends, probed with the component's own certificate. If the hosted
+//! cluster's RBAC or flow control blocks a probe, the API server's supervisor answers instead.
+
+use std::cell::Cell;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use net::health::{State, StatusDocument, StatusRegistry};
+use net::proxy::{BackendState, Backends, DisconnectAfter, LookupError, Resolved, resolve_all};
+use net::tls::TlsFiles;
+use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
+use supervisor_runtime::probes::health::{HealthProbe, HealthResponse};
+
+use crate::controllers::api_server::QUEUED_AFTER;
+
+/// An API server that reports not ready may be draining, and closes its connections itself. An
+/// unresponsive one is disconnected well within the leader's renew deadline of 10 s.
+pub(crate) const DISCONNECT_AFTER: DisconnectAfter =
+    DisconnectAfter { unresponsive: Duration::from_secs(3), not_serving: None, terminating: None };
+/// A request outlives the probe that sent it, so that a slow API server's answer still counts.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The wait for a response once a backend is in doubt. Its supervisor's answer then arrives before
+/// the backend would be disconnected.
+const WAIT_IN_DOUBT: Duration = Duration::from_millis(200);
+
+pub(crate) struct ApiServerBackends {
+    pub(crate) servers: ServingApiServers,
+    pub(crate) supervisors: ApiServerSupervisors,
+    pub(crate) files: TlsFiles,
+    pub(crate) registry: StatusRegistry,
+}
+
+/// The probe of one API server.
+pub(crate) struct BackendProbe {
+    readyz: HealthProbe,
+    /// Whether the previous probe was denied or got no response.
+    in_doubt: Cell<bool>,
+    /// Whether the previous probe's request is still pending.
+    pending: Cell<bool>,
+}
+
+impl Backends for ApiServerBackends {
+    type Backend = ApiServer;
+    type Connection = Rc<BackendProbe>;
+
+    async fn resolve(&self) -> Result<Resolved<ApiServer>, LookupError> {
+        let servers = self.servers.list().await.map_err(Box::from)?;
+        let address = async |server: &ApiServer| server.address().await.map(|it| vec![it]);
+        resolve_all(servers.iter().map(|server| (server.clone(), address(server)))).await
+    }
+
+    async fn until_needed(&self) {
+        self.registry.until_awake().await;
+    }
+
+    async fn probe(
+        &self,
+        _: SocketAddr,
+        server: &ApiServer,
+        cached: Option<Self::Connection>,
+    ) -> (BackendState, Option<Self::Connection>) {
+        let probe = cached.unwrap_or_else(|| {
+            let readyz = HealthProbe::as_client(server.clone(), self.files.clone(), REQUEST_TIMEOUT);
+            Rc::new(BackendProbe { readyz, in_doubt: Cell::new(false), pending: Cell::new(false) })
+        });
+        let was_in_doubt = probe.in_doubt.get();
+        let response = probe.readyz.poll(if was_in_doubt { WAIT_IN_DOUBT } else { QUEUED_AFTER }).await;
+        let is_late = probe.pending.replace(response.is_none());
+        let response = response.unwrap_or(HealthResponse::TimedOut);
+        let is_silent = response == HealthResponse::TimedOut;
+        probe.in_doubt.set(is_silent || response.is_denied());
+        // After the first silent probe, the supervisor of a frozen API server may not know yet.
+        let asks = response.is_denied() || (is_silent && was_in_doubt);
+        let supervisor = if asks { self.supervisors.status(server).await } else { None };
+        (backend_state(&response, is_late, supervisor.as_ref()), Some(probe))
+    }
+}
+
+/// `is_late` means that an earlier probe sent the request. `supervisor` is given if `response` says
+/// nothing about the API server's health.
+fn backend_state(
+    response: &HealthResponse,
+    is_late: bool,
+    supervisor: Option<&StatusDocument>,
+) -> BackendState {
+    let why = response.to_string();
+    match (response, supervisor) {
+        (HealthResponse::Healthy, _) => BackendState::Serving,
+        (_, Some(supervisor)) if supervisor.is_responsive() => BackendState::Serving,
+        // It is neither starting nor draining, so it is slow or has lost etcd.
+        (_, Some(supervisor)) if supervisor.state == State::Running => {
+            BackendState::Unresponsive(format!("{why}, and its supervisor reports it as slow or unready"))
+        }
+        // A 401, for example from a wrong clock, says nothing about health. Such a server keeps
+        // existing watches open even if it has lost etcd, so it must be disconnected.
+        (HealthResponse::TimedOut | HealthResponse::Unreachable(_) | HealthResponse::Other(401), _) => {
+            BackendState::Unresponsive(why)
+        }
+        // The same holds for a server whose etcd checks time out.
+        (HealthResponse::Failing(_), _) if is_late => BackendState::Unresponsive(why),
+        (HealthResponse::Failing(_) | HealthResponse::Other(_), _) => BackendState::NotServing(why),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base_names::Component;
+    use net::health::StatusRegistry;
+
+    use super::*;
+
+    #[test]
+    fn a_401_and_a_lost_etcd_disconnect_and_a_drain_does_not() {
+        let of = |status, body, is_late| backend_state(&HealthResponse::parse(status, body), is_late, None);
+        assert_eq!(of(401, "", false), BackendState::Unresponsive("HTTP 401".to_owned()));
+        assert!(matches!(of(500, "[-]etcd failed: reason withheld", true), BackendState::Unresponsive(_)));
+        assert!(matches!(of(429, "", false), BackendState::NotServing(_)));
+        assert!(matches!(of(500, "[-]shutdown failed: reason withheld", false), BackendState::NotServing(_)));
+        assert_eq!(of(200, "ok", true), BackendState::Serving);
+    }
+
+    #[test]
+    fn the_supervisor_answers_for_a_blocked_probe() {
+        let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
+        let of = |response| backend_state(&response, false, Some(&registry.document()));
+        registry.enter(State::Running, "ready");
+        registry.readiness(Ok(()));
+        assert_eq!(of(HealthResponse::Other(403)), BackendState::Serving);
+        assert_eq!(of(HealthResponse::TimedOut), BackendState::Serving);
+        registry.signal(|it| it.slow = true);
+        assert!(matches!(of(HealthResponse::Other(403)), BackendState::Unresponsive(_)));
+        registry.enter(State::Draining, "stop requested");
+        assert!(matches!(of(HealthResponse::Other(403)), BackendState::NotServing(_)));
+    }
+
+    #[tokio::test]
+    async fn an_api_server_without_an_address_does_not_hide_the_others() {
+        let find = async |urls: &[&str]| {
+            let servers = ServingApiServers::Listed(urls.iter().map(ToString::to_string).collect());
+            let files = TlsFiles { authority: "a".into(), certificate: "c".into(), key: "k".into() };
+            net::tls::install_provider();
+            let supervisors = ApiServerSupervisors::new(servers.clone(), Vec::new()).unwrap();
+            let registry = StatusRegistry::new("kube-scheduler-0", Component::KubeScheduler, "1");
+            ApiServerBackends { servers, supervisors, files, registry }.resolve().await
+        };
+        // A label of 64 characters fails without a DNS query.
+        let gone = format!("https://{}.invalid:6443", "n".repeat(64));
+        let there = "https://127.0.0.1:6443";
+        let expected = ("127.0.0.1:6443".parse().unwrap(), ApiServer::At(there.into()));
+        assert_eq!(find(&[&gone, there]).await.unwrap().replicas, [expected]);
+        assert!(find(&[&gone, &gone]).await.unwrap_err().to_string().contains("has no address"));
+    }
+}

@@ -1,0 +1,216 @@
+//! The lifecycle hooks of the konnectivity server.
+//!
+//! The server starts without waiting for an API server. It needs one only to admit agents, and
+//! agents retry.
+
+use std::cell::Cell;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use base_fs::{FileError, write_private};
+use base_names::Component;
+use base_names::environment::NO_PROXY;
+use base_names::ports;
+use base_wait::{CheckResult, Condition, Pace, Progress, Silent, wait_for};
+use futures_util::future::join_all;
+use net::health::{HealthClient, State};
+use pki_certificates::kubeconfig::{CredentialPaths, Server, render_with_files};
+use pki_certificates::{Authority, Profile};
+use supervisor_runtime::config::Config;
+use supervisor_flags::{KonnectivityFlags, TlsServerFiles, client_go_environment, konnectivity_server};
+use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
+use supervisor_runtime::probes::preflight::{
+    BinaryError, UpstreamBinary, local_address, retry_while_disk_full, wait_for_port,
+};
+use supervisor_runtime::{
+    Context, Credentials, Hibernation, ReplicaService, RuntimeError, SupervisedComponent,
+};
+
+use crate::konnectivity::agents::AgentCounter;
+use crate::konnectivity::configuration::{CREDENTIALS, KonnectivityConfiguration, policy};
+use crate::konnectivity::handover::{Schedule, can_take_over};
+
+const KUBECONFIG: &str = "kubeconfig";
+/// A supervisor serves its status from memory.
+const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// One konnectivity server.
+#[derive(Debug)]
+pub struct Konnectivity {
+    configuration: KonnectivityConfiguration,
+    context: Context,
+    binary: UpstreamBinary,
+    hibernation: Hibernation,
+    counter: AgentCounter,
+    supervisors: HealthClient,
+    /// The number of connected agents at the last successful probe.
+    agents: Cell<u32>,
+}
+
+impl SupervisedComponent for KonnectivityConfiguration {
+    type Supervised = Konnectivity;
+
+    fn new(component: Component, config: &Config) -> Result<Self, RuntimeError> {
+        let supervisors = config.peer(component).supervisors().into_iter().map(Into::into).collect();
+        Ok(Self { api_server: config.url_of(Component::KubeApiserver)?, supervisors })
+    }
+
+    fn credentials(&self) -> Credentials {
+        CREDENTIALS
+    }
+
+    fn policy(&self) -> supervisor_runtime::lifecycle::Configuration {
+        policy()
+    }
+
+    fn supervised(self, context: Context) -> Result<Konnectivity, RuntimeError> {
+        Konnectivity::new(self, context)
+    }
+}
+
+impl Konnectivity {
+    /// Creates the hooks. Fails if no HTTP client can be created.
+    pub fn new(configuration: KonnectivityConfiguration, context: Context) -> Result<Self, RuntimeError> {
+        Ok(Self {
+            hibernation: Hibernation::new(&context)?,
+            binary: UpstreamBinary::new(context.child.program.clone()),
+            counter: AgentCounter::new(local_address(
+                context.config.listen_address,
+                ports::KONNECTIVITY_HTTP,
+            ))?,
+            supervisors: HealthClient::new(SUPERVISOR_TIMEOUT)?,
+            agents: Cell::new(0),
+            configuration,
+            context,
+        })
+    }
+
+    fn flags(&self) -> KonnectivityFlags {
+        let paths = &self.context.paths;
+        let tunnel = paths.tls_files(Profile::KonnectivityTunnelServing, Authority::FrontProxy);
+        let agents = paths.tls_files(Profile::KonnectivityAgentServing, Authority::Cluster);
+        let bind_address = self.context.config.listen_address;
+        KonnectivityFlags {
+            bind_address,
+            admin_address: local_address(bind_address, 0).ip(),
+            tunnel: TlsServerFiles {
+                trusted_authority: tunnel.authority,
+                certificate: tunnel.certificate,
+                key: tunnel.key,
+            },
+            agent_certificate: agents.certificate,
+            agent_key: agents.key,
+            kubeconfig: paths.configuration(KUBECONFIG),
+            replicas: self.context.config.konnectivity.replicas,
+        }
+    }
+
+    async fn write_kubeconfig(&self, progress: &dyn Progress) -> Result<(), PrepareError> {
+        let identity = self.context.paths.tls_files(Profile::KonnectivityClient, Authority::Cluster);
+        let credentials = CredentialPaths {
+            certificate_authority: &identity.authority,
+            client_certificate: &identity.certificate,
+            client_key: &identity.key,
+        };
+        let server = Server { url: &self.configuration.api_server, name: None };
+        let rendered = render_with_files("hosted", server, Profile::KonnectivityClient.name(), &credentials);
+        let path = self.context.paths.configuration(KUBECONFIG);
+        let write = || write_private(&path, rendered.as_bytes());
+        retry_while_disk_full(progress, write, FileError::is_disk_full).await.map_err(|error| PrepareError {
+            what: "cannot write the kubeconfig".to_owned(),
+            remedy: "make the runtime directory writable for this user".to_owned(),
+            source: Some(Box::new(error)),
+        })
+    }
+
+    fn set_agents(&self, agents: u32) {
+        if (self.agents.replace(agents) == 0) != (agents == 0) {
+            tracing::info!(
+                agents,
+                "{}",
+                if agents == 0 { "no agent is connected" } else { "agents are connected" }
+            );
+        }
+        self.context.registry.signal(|it| it.agents = Some(agents));
+    }
+
+    /// Returns the agent count of each other server that is not stopping.
+    async fn other_servers(&self) -> Vec<u32> {
+        let resolved = join_all(self.configuration.supervisors.iter().map(ReplicaService::resolve)).await;
+        let status = async |address| self.supervisors.status(&format!("http://{address}")).await;
+        let documents = join_all(resolved.into_iter().flatten().flatten().map(status)).await;
+        let others = documents.into_iter().flatten().filter(|other| other.name != self.context.instance);
+        others
+            .filter(|other| other.state == State::Running)
+            .filter_map(|other| other.signals.agents)
+            .collect()
+    }
+}
+
+/// The condition that another server has this server's agents.
+struct Takeover<'a>(&'a Konnectivity);
+
+impl Condition for Takeover<'_> {
+    type Output = ();
+
+    fn awaits(&self) -> String {
+        "the agents to connect to another konnectivity server".to_owned()
+    }
+
+    async fn check(&mut self) -> CheckResult<()> {
+        let others = self.0.other_servers().await;
+        can_take_over(self.0.agents.get(), &others).map_or_else(CheckResult::NotYet, CheckResult::Met)
+    }
+}
+
+impl Supervised for Konnectivity {
+    async fn prepare(&self, progress: &dyn Progress) -> Result<ChildCommand, PrepareError> {
+        self.write_kubeconfig(progress).await?;
+        let extra_arguments = &self.context.child.extra_arguments;
+        let arguments = konnectivity_server(&self.flags(), extra_arguments).map_err(BinaryError::Argument)?;
+        self.binary.validate_flags(&arguments, extra_arguments, &Silent).await?;
+        // The server keeps running without its tunnel or health port if that port is in use.
+        for port in [ports::KONNECTIVITY_TUNNEL, ports::KONNECTIVITY_AGENT, ports::KONNECTIVITY_HTTP] {
+            wait_for_port(SocketAddr::new(self.context.config.listen_address, port), progress).await?;
+        }
+        let mut environment = client_go_environment(|name| std::env::var_os(name).is_some());
+        // The server connects only to the API servers.
+        environment.insert(NO_PROXY.to_owned(), "*".to_owned());
+        Ok(ChildCommand { program: self.context.child.program.clone(), arguments, environment })
+    }
+
+    async fn health(&self) -> Health {
+        let responds = self.counter.poll().await.map(|agents| self.set_agents(agents));
+        Health { alive: responds.clone(), ready: responds }
+    }
+
+    async fn delay_shutdown(&self, progress: &dyn Progress) {
+        if self.agents.get() == 0 {
+            return;
+        }
+        let schedule = Schedule::within(self.context.max_shutdown_delay);
+        let mut takeover = Takeover(self);
+        if tokio::time::timeout(schedule.takeover, wait_for(&mut takeover, Pace::DEFAULT, progress))
+            .await
+            .is_err()
+        {
+            tracing::warn!(waited = ?schedule.takeover, "no other konnectivity server has taken over; stopping anyway");
+        }
+        self.context.registry.signal(|it| it.draining = true);
+        progress.waiting("the API servers to move their connections to another konnectivity server", None);
+        tokio::time::sleep(schedule.drain).await;
+    }
+
+    async fn until_sleep(&self) -> String {
+        self.hibernation.until_sleep(|| false).await
+    }
+
+    async fn until_wake(&self) -> String {
+        self.hibernation.until_wake(|| false).await
+    }
+
+    async fn on_exit(&self, _exit: ChildExit, _stopping: bool) {
+        self.set_agents(0);
+        self.context.registry.signal(|it| it.draining = false);
+    }
+}

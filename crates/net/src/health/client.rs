@@ -1,0 +1,159 @@
+//! A client for the health endpoints of another instance. Each call sends one request and does not
+//! retry.
+
+use std::time::Duration;
+
+use crate::health::StatusDocument;
+use crate::health::server::{MAX_WAIT, WAIT_QUERY};
+
+/// The maximum response size. A status document has a few KiB, but a Pod's former address may now
+/// belong to any server.
+const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
+
+/// A client for health endpoints. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct HealthClient {
+    http: reqwest::Client,
+}
+
+/// A status document could not be fetched.
+#[derive(Debug, thiserror::Error)]
+pub enum HealthClientError {
+    /// The HTTP client could not be created.
+    #[error("cannot create an HTTP client")]
+    Client(#[source] reqwest::Error),
+    /// The request failed or timed out.
+    #[error("no answer from {url}")]
+    Unreachable {
+        /// The requested URL.
+        url: String,
+        /// The HTTP client's error.
+        #[source]
+        source: reqwest::Error,
+    },
+    /// The server is not a Pilothouse instance.
+    #[error("the response from {url} is not a status document")]
+    InvalidResponse {
+        /// The requested URL.
+        url: String,
+        /// The parser's error.
+        #[source]
+        source: serde_json::Error,
+    },
+    /// The response is too large to be a status document.
+    #[error("the response from {url} is not a status document: it exceeds {MAX_RESPONSE_BYTES} bytes")]
+    TooLong {
+        /// The requested URL.
+        url: String,
+    },
+}
+
+impl HealthClient {
+    /// Creates a client whose requests time out after `timeout`.
+    pub fn new(timeout: Duration) -> Result<Self, HealthClientError> {
+        reqwest::Client::builder()
+            // The endpoints are plain HTTP, and a `FROM scratch` image has no system roots to load.
+            .tls_certs_only([])
+            .timeout(timeout)
+            .no_proxy()
+            .redirect(reqwest::redirect::Policy::none())
+            .build()
+            .map(|http| Self { http })
+            .map_err(HealthClientError::Client)
+    }
+
+    /// Fetches the status document from `endpoint` (`http://host:port`).
+    pub async fn status(&self, endpoint: &str) -> Result<StatusDocument, HealthClientError> {
+        let url = url(endpoint, "statusz");
+        let unreachable = |source| HealthClientError::Unreachable { url: url.clone(), source };
+        let mut result = self.http.get(&url).send().await.map_err(unreachable)?;
+        let mut body = Vec::new();
+        while let Some(part) = result.chunk().await.map_err(unreachable)? {
+            if body.len() + part.len() > MAX_RESPONSE_BYTES {
+                return Err(HealthClientError::TooLong { url });
+            }
+            body.extend_from_slice(&part);
+        }
+        serde_json::from_slice(&body).map_err(|source| HealthClientError::InvalidResponse { url, source })
+    }
+
+    /// Returns whether one of the instances at `endpoints` is ready and not slow. They are queried
+    /// concurrently, so that an unreachable one causes no delay.
+    pub async fn any_is_responsive(&self, endpoints: Vec<String>) -> bool {
+        let query = |endpoint: String| {
+            let client = self.clone();
+            async move { client.status(&endpoint).await.is_ok_and(|document| document.is_responsive()) }
+        };
+        let mut queries: tokio::task::JoinSet<bool> = endpoints.into_iter().map(query).collect();
+        while let Some(result) = queries.join_next().await {
+            if result.unwrap_or(false) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns when the instance at `endpoint` wakes, or after at most 13 s. It can also return at
+    /// once, so the caller must read the status afterward, and limit its rate.
+    pub async fn wait_while_asleep(&self, endpoint: &str) {
+        let request = self.http.head(url(endpoint, &format!("livez?{WAIT_QUERY}")));
+        let _any_result = request.timeout(MAX_WAIT + Duration::from_secs(1)).send().await;
+    }
+
+    /// Returns whether `/readyz` at `endpoint` succeeds.
+    pub async fn is_ready(&self, endpoint: &str) -> bool {
+        self.succeeds(endpoint, "readyz").await
+    }
+
+    /// Returns whether `/livez` at `endpoint` succeeds.
+    pub async fn is_alive(&self, endpoint: &str) -> bool {
+        self.succeeds(endpoint, "livez").await
+    }
+
+    async fn succeeds(&self, endpoint: &str, path: &str) -> bool {
+        let result = self.http.get(url(endpoint, path)).send().await;
+        result.is_ok_and(|result| result.status().is_success())
+    }
+}
+
+fn url(endpoint: &str, path: &str) -> String {
+    format!("{}/{path}", endpoint.trim_end_matches('/'))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    /// Serves `body` to one request and returns the server's URL.
+    async fn serve_once(body: Vec<u8>) -> String {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = [0; 1024];
+            let _read = stream.read(&mut request).await.unwrap();
+            let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
+            stream.write_all(head.as_bytes()).await.unwrap();
+            // The client may close the connection early.
+            let _closed = stream.write_all(&body).await;
+        });
+        format!("http://{address}")
+    }
+
+    #[tokio::test]
+    async fn invalid_and_oversized_responses_are_rejected() {
+        crate::tls::install_provider();
+        let client = HealthClient::new(Duration::from_secs(10)).unwrap();
+        let foreign = serve_once(b"<html>".to_vec()).await;
+        let error = client.status(&foreign).await.unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            format!("the response from {foreign}/statusz is not a status document")
+        );
+        let endless = serve_once(vec![b' '; 4 * MAX_RESPONSE_BYTES]).await;
+        let error = client.status(&endless).await.unwrap_err();
+        assert!(matches!(error, HealthClientError::TooLong { .. }), "{error}");
+    }
+}

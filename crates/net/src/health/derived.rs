@@ -1,0 +1,104 @@
+//! The problems that follow from the typed fields of a status document. No I/O.
+//!
+//! The reader derives them, so they also appear for instances of the previous version.
+
+use time::OffsetDateTime;
+
+use crate::health::document::{ALARM_DETAIL, NodeCount, NodeOutage, RESTART_DETAIL, State, StatusDocument};
+use crate::health::problem::{Problem, Reason};
+
+const CHECK_ADDRESS: &str = "check that the nodes run, and the load balancer, DNS name and network through \
+                             which they reach the API";
+
+impl StatusDocument {
+    /// Returns `problems`, and those that the other fields imply. The metrics and all commands use this.
+    #[must_use]
+    pub fn all_problems(&self, now: OffsetDateTime) -> Vec<Problem> {
+        let mut problems = self.problems.clone();
+        problems.extend(self.credential_problems(now));
+        problems.extend(self.backup_problems());
+        problems.extend([self.alarm(), self.unreachable_nodes(), self.emulation()].into_iter().flatten());
+        if self.signals.restart_pending {
+            let detail = self.details.get(RESTART_DETAIL).map_or("", String::as_str);
+            let message = format!("a restart is pending {detail}");
+            problems.push(Problem::new(Reason::RestartPending, message.trim_end(), ""));
+        }
+        problems
+    }
+
+    /// Returns the nodes of the hosted cluster. Only those that send heartbeats count as ready.
+    #[must_use]
+    pub fn reachable_nodes(&self) -> Option<NodeCount> {
+        let NodeCount { ready, total } = self.signals.nodes?;
+        let outage = self.signals.node_outage.unwrap_or_default();
+        // Nodes also stay ready for a minute after the guard has ended.
+        let reachable = ready.saturating_sub(outage.guarded).min(total.saturating_sub(outage.unreachable));
+        // A kubelet that reaches the API keeps the control plane awake.
+        Some(NodeCount { ready: if self.state == State::Asleep { 0 } else { reachable }, total })
+    }
+
+    fn credential_problems(&self, now: OffsetDateTime) -> impl Iterator<Item = Problem> {
+        let files = self.rejected_files.values().map(|why| {
+            Problem::new(
+                Reason::CredentialsRejected,
+                why,
+                "replace the file; the last valid copy stays in use",
+            )
+        });
+        let due = self.certificates.iter().filter(move |certificate| certificate.renew_at <= now);
+        files.chain(due.filter_map(|certificate| {
+            let why = certificate.last_failure.as_ref()?;
+            let message = format!("cannot renew certificate {}: {why}", certificate.profile);
+            let remedy = "check the certificate authority before the certificate expires";
+            Some(Problem::new(Reason::CertificateNotRenewed, message, remedy))
+        }))
+    }
+
+    fn backup_problems(&self) -> Vec<Problem> {
+        let Some(backup) = &self.backup else { return Vec::new() };
+        let damaged = backup.verification_failure.iter().map(|damage| {
+            let remedy = "run `pilothouse backup verify`, and find out what changes objects in the store";
+            Problem::new(Reason::BackupDamaged, format!("verification failed: {damage}"), remedy)
+        });
+        let remedy = "check the object store, its credentials and the log of etcd-backup";
+        let failing = backup.failure.iter().map(|why| Problem::new(Reason::BackupFailing, why, remedy));
+        damaged.chain(failing).collect()
+    }
+
+    fn alarm(&self) -> Option<Problem> {
+        let alarm = self.details.get(ALARM_DETAIL).map_or("an alarm is raised", String::as_str);
+        let remedy = if alarm.starts_with("NOSPACE") {
+            "if the alarm does not clear by itself, increase etcd.quota"
+        } else {
+            "follow the steps in the message before you restart a member"
+        };
+        let problem =
+            || Problem::new(Reason::EtcdRejectsWrites, format!("etcd rejects writes: {alarm}"), remedy);
+        self.signals.rejects_writes.then(problem)
+    }
+
+    fn unreachable_nodes(&self) -> Option<Problem> {
+        if self.state == State::Asleep {
+            let ready = self.signals.nodes.map(|nodes| nodes.ready).filter(|ready| *ready > 0)?;
+            let message = format!("{ready} nodes were ready, but none has connected to keep the API awake");
+            return Some(Problem::new(Reason::NodesUnreachable, message, CHECK_ADDRESS));
+        }
+        let NodeOutage { unreachable, guarded, seconds_left } = self.signals.node_outage?;
+        let guard = match (guarded, seconds_left.div_ceil(60)) {
+            (0, _) => "is not keeping them ready".to_owned(),
+            (_, minutes) => format!("keeps {guarded} ready for up to {minutes} more minutes"),
+        };
+        let message = format!("{unreachable} nodes are unreachable; the outage guard {guard}");
+        Some(Problem::new(Reason::NodesUnreachable, message, CHECK_ADDRESS))
+    }
+
+    fn emulation(&self) -> Option<Problem> {
+        // An unready instance may have a rejected version.
+        let binary = self.signals.binary_version.as_ref().filter(|_| self.ready)?;
+        Some(Problem::new(
+            Reason::EmulatingVersion,
+            format!("Kubernetes {binary} emulates {}", self.signals.kubernetes_version.as_ref()?),
+            "remove emulatedVersion to finish the upgrade; after that, you cannot roll back",
+        ))
+    }
+}

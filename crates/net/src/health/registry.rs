@@ -1,0 +1,560 @@
+//! The status registry, in which the tasks of a process record its status.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use base_names::Component;
+use time::OffsetDateTime;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::health::document::{
+    AuthorityInUse, BackupStatus, CertificateStatus, RotationStatus, Signals, State, StatusDocument,
+};
+use crate::health::problem::{Effect, OnWait, Problem};
+
+/// A readiness result that is older than this counts as not ready. Low power adds [`SLOW_INTERVAL`].
+pub const MAX_READINESS_AGE: Duration = Duration::from_secs(2);
+
+/// The shortest interval of [`StatusRegistry::next_check`] while an instance is asleep or saves
+/// power. A health server closes a connection that is idle for 5 s.
+pub const SLOW_INTERVAL: Duration = Duration::from_secs(4);
+
+/// How long an instance must be healthy before it saves power. An install settles in this time.
+const SLOW_AFTER: Duration = Duration::from_secs(30);
+
+/// How long a waking instance still counts as ready. A Service without ready Pods would refuse the
+/// connections that wait for the wake, which takes a few seconds.
+const MAX_WAKE_TIME: Duration = Duration::from_secs(30);
+
+/// How long a failure that is retried counts as progress. It covers the restart of an API server.
+const RETRY_GRACE: Duration = Duration::from_secs(20);
+
+/// A shared handle to the status document of this process. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct StatusRegistry {
+    inner: Arc<Mutex<Inner>>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    document: StatusDocument,
+    /// The current problems, by the check that found them.
+    problems: BTreeMap<String, Reported>,
+    /// When the last readiness result was recorded, and how long it is valid.
+    readiness: (Instant, Duration),
+    healthy_since: Option<Instant>,
+    low_power: bool,
+    checks_slowly: watch::Sender<bool>,
+    alive: Result<(), String>,
+    is_asleep: watch::Sender<bool>,
+    /// When the instance left `Asleep`, until the wake has succeeded or failed.
+    woken_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Reported {
+    problem: Problem,
+    /// When the check began to fail, if it is retried.
+    failing_since: Option<Instant>,
+}
+
+impl Reported {
+    fn is_in_grace(&self) -> bool {
+        self.failing_since.is_some_and(|at| at.elapsed() < RETRY_GRACE)
+    }
+
+    fn current(&self) -> Problem {
+        let problem = self.problem.clone();
+        if self.is_in_grace() {
+            Problem { effect: Effect::Progressing, on_wait: OnWait::Wait, ..problem }
+        } else {
+            problem
+        }
+    }
+}
+
+impl Inner {
+    /// Decides whether periodic checks slow down, and returns that decision.
+    fn update_pace(&mut self, is_healthy: bool) -> bool {
+        self.healthy_since = is_healthy.then(|| self.healthy_since.unwrap_or_else(Instant::now));
+        let saves_power = self.low_power && self.healthy_since.is_some_and(|at| at.elapsed() >= SLOW_AFTER);
+        let slow = saves_power || self.document.state == State::Asleep;
+        self.checks_slowly.send_if_modified(|it| std::mem::replace(it, slow) != slow);
+        slow
+    }
+}
+
+impl StatusRegistry {
+    /// Creates the registry of an instance in the state `Bootstrapping`.
+    #[must_use]
+    pub fn new(name: &str, component: Component, version: &str) -> Self {
+        let document = StatusDocument {
+            name: name.to_owned(),
+            component,
+            version: version.to_owned(),
+            state: State::Bootstrapping,
+            reason: "just started".to_owned(),
+            since: OffsetDateTime::now_utc(),
+            last_observation: None,
+            ready: false,
+            not_ready_reason: "just started".to_owned(),
+            pid: None,
+            supervisor_pid: std::process::id(),
+            restarts: 0,
+            wake_timeouts: 0,
+            rejected_files: BTreeMap::new(),
+            signals: Signals { version: Signals::VERSION, ..Signals::default() },
+            certificates: Vec::new(),
+            key_generations: BTreeMap::new(),
+            authorities: BTreeMap::new(),
+            rotations: Vec::new(),
+            details: BTreeMap::new(),
+            backup: None,
+            problems: Vec::new(),
+            peer: None,
+        };
+        let inner = Inner {
+            document,
+            problems: BTreeMap::new(),
+            readiness: (Instant::now(), MAX_READINESS_AGE),
+            healthy_since: None,
+            low_power: false,
+            checks_slowly: watch::Sender::new(false),
+            alive: Ok(()),
+            is_asleep: watch::Sender::new(false),
+            woken_at: None,
+        };
+        Self { inner: Arc::new(Mutex::new(inner)) }
+    }
+
+    /// Sets the state and its reason, and logs the change.
+    ///
+    /// Clears the last observation, which belonged to the previous reason. A change to any state
+    /// but `Running` also clears readiness.
+    pub fn enter(&self, state: State, reason: &str) {
+        let mut inner = self.lock();
+        inner.document.last_observation = None;
+        if inner.document.state == state && inner.document.reason == reason {
+            return;
+        }
+        let from = inner.document.state;
+        if from != state {
+            inner.document.since = OffsetDateTime::now_utc();
+            inner.is_asleep.send_replace(state == State::Asleep);
+            inner.woken_at = match (from, state) {
+                (State::Asleep, State::Waiting) => Some(Instant::now()),
+                (State::Waiting, State::Starting) => inner.woken_at,
+                _ => None,
+            };
+        }
+        if state == State::Asleep {
+            // Requests fail while the API servers fall asleep, and nothing retries them during sleep.
+            inner.problems.retain(|_, reported| !reported.is_in_grace());
+        }
+        inner.document.state = state;
+        reason.clone_into(&mut inner.document.reason);
+        if !matches!(state, State::Running) {
+            inner.update_pace(false);
+            inner.document.ready = false;
+            reason.clone_into(&mut inner.document.not_ready_reason);
+        }
+        drop(inner);
+        if from == state && matches!(state, State::Bootstrapping | State::Waiting) {
+            // `/statusz` shows each step of a wait. The wait itself logs every ten seconds.
+            tracing::debug!(%state, reason, "reason");
+        } else {
+            tracing::info!(%from, to = %state, reason, "state");
+        }
+    }
+
+    /// Records the latest observation of the current wait or probe.
+    pub fn observed(&self, seen: &str) {
+        self.lock().document.last_observation = Some(seen.to_owned());
+    }
+
+    /// Records the result of a readiness probe, and logs it if readiness has changed.
+    pub fn readiness(&self, result: Result<(), String>) {
+        let mut inner = self.lock();
+        let ready = result.is_ok();
+        let StatusDocument { state, signals, .. } = &inner.document;
+        let is_healthy = ready && *state == State::Running && !signals.slow && !signals.suspects_etcd;
+        let delay = if inner.update_pace(is_healthy) { SLOW_INTERVAL } else { Duration::ZERO };
+        inner.readiness = (Instant::now(), MAX_READINESS_AGE + delay);
+        // Clear the observation only if it was the reason for not being ready. Others still apply,
+        // such as what a delayed restart is waiting for.
+        if ready && inner.document.last_observation.as_ref() == Some(&inner.document.not_ready_reason) {
+            inner.document.last_observation = None;
+        }
+        let reason = result.err().unwrap_or_default();
+        let changed = inner.document.ready != ready;
+        inner.document.ready = ready;
+        inner.document.not_ready_reason.clone_from(&reason);
+        drop(inner);
+        if changed {
+            tracing::info!(ready, reason, "readiness");
+        }
+    }
+
+    /// Records whether the supervisor can still manage its child. An error fails `/livez`.
+    pub fn liveness(&self, result: Result<(), String>) {
+        self.lock().alive = result;
+    }
+
+    /// Records the child's process ID, or `None` after it has exited.
+    pub fn child(&self, pid: Option<u32>) {
+        self.lock().document.pid = pid;
+    }
+
+    /// Counts a restart of the child.
+    pub fn restarted(&self) {
+        self.lock().document.restarts += 1;
+    }
+
+    /// Counts a connection that was closed because the API server did not wake in time.
+    pub fn wake_timed_out(&self) {
+        let timeouts = &mut self.lock().document.wake_timeouts;
+        *timeouts = timeouts.saturating_add(1);
+    }
+
+    /// Sets the status of the certificate with the same profile.
+    pub fn certificate(&self, status: CertificateStatus) {
+        let mut inner = self.lock();
+        let certificates = &mut inner.document.certificates;
+        match certificates.iter_mut().find(|known| known.profile == status.profile) {
+            Some(known) => *known = status,
+            None => certificates.push(status),
+        }
+    }
+
+    /// Checks that the certificate of `profile` is valid by the local clock. An unknown profile
+    /// passes.
+    pub fn check_validity(&self, profile: &str) -> Result<(), String> {
+        let inner = self.lock();
+        let leaf = inner.document.certificates.iter().find(|leaf| leaf.profile == profile);
+        leaf.map_or(Ok(()), |leaf| leaf.check_validity(OffsetDateTime::now_utc()))
+    }
+
+    /// Sets or clears the problem of the files for the credential `name`, and logs a new one.
+    pub fn rejected_file(&self, name: &str, problem: Option<&str>) {
+        let Some(problem) = problem else { return drop(self.lock().document.rejected_files.remove(name)) };
+        let previous = self.lock().document.rejected_files.insert(name.to_owned(), problem.to_owned());
+        if previous.as_deref() != Some(problem) {
+            tracing::warn!(name, problem, "a credential file is not used");
+        }
+    }
+
+    /// Sets or clears the problem that one check has found, and logs a new one. `check` is any name
+    /// that is unique in this process. The state and readiness do not change.
+    pub fn problem(&self, check: &str, problem: Option<Problem>) {
+        self.report(check, problem, false);
+    }
+
+    /// Like [`Self::problem`], for a check that is retried and often succeeds later. The problem counts
+    /// as `Progressing` until the check has failed for 20 s.
+    pub fn failure(&self, check: &str, problem: Option<Problem>) {
+        self.report(check, problem, true);
+    }
+
+    fn report(&self, check: &str, problem: Option<Problem>, is_retried: bool) {
+        let mut inner = self.lock();
+        let previous = inner.problems.remove(check);
+        let Some(problem) = problem else { return };
+        let failed_before = previous.as_ref().and_then(|previous| previous.failing_since);
+        let failing_since = is_retried.then(|| failed_before.unwrap_or_else(Instant::now));
+        inner.problems.insert(check.to_owned(), Reported { problem: problem.clone(), failing_since });
+        drop(inner);
+        if problem.effect != Effect::Progressing && previous.is_none_or(|it| it.problem != problem) {
+            tracing::warn!(reason = %problem.reason, remedy = %problem.remedy, "{}", problem.message);
+        }
+    }
+
+    /// Changes the facts on which other processes act. `change` must not use the registry.
+    pub fn signal(&self, change: impl FnOnce(&mut Signals)) {
+        change(&mut self.lock().document.signals);
+    }
+
+    /// Records which generation of a shared key set is in use.
+    pub fn key_generation(&self, name: &str, generation: u64) {
+        self.lock().document.key_generations.insert(name.to_owned(), generation);
+    }
+
+    /// Records which certificates of a CA are in use.
+    pub fn authority(&self, name: &str, in_use: AuthorityInUse) {
+        self.lock().document.authorities.insert(name.to_owned(), in_use);
+    }
+
+    /// Sets the status of the rotation with the same key set.
+    pub fn rotation(&self, status: RotationStatus) {
+        let mut inner = self.lock();
+        let rotations = &mut inner.document.rotations;
+        match rotations.iter_mut().find(|known| known.key_set == status.key_set) {
+            Some(known) => *known = status,
+            None => rotations.push(status),
+        }
+    }
+
+    /// Replaces the state of the backup.
+    pub fn backup(&self, status: BackupStatus) {
+        self.lock().document.backup = Some(status);
+    }
+
+    /// Changes the reason without changing the state or logging.
+    pub fn reason(&self, reason: &str) {
+        reason.clone_into(&mut self.lock().document.reason);
+    }
+
+    /// Sets a detail for people to read. An empty value removes it.
+    pub fn detail(&self, name: &str, value: &str) {
+        let mut inner = self.lock();
+        if value.is_empty() {
+            inner.document.details.remove(name);
+        } else {
+            inner.document.details.insert(name.to_owned(), value.to_owned());
+        }
+    }
+
+    /// Replaces the document that other replicas of this component read.
+    pub fn peer(&self, document: serde_json::Value) {
+        self.lock().document.peer = Some(document);
+    }
+
+    /// Returns the current document. Readiness expires after [`MAX_READINESS_AGE`]. An instance that
+    /// is asleep or has just been woken is ready while its certificates are valid.
+    #[must_use]
+    pub fn document(&self) -> StatusDocument {
+        let inner = self.lock();
+        let mut document = inner.document.clone();
+        document.problems = inner.problems.values().map(Reported::current).collect();
+        let (probed_at, max_age) = inner.readiness;
+        if document.ready && probed_at.elapsed() > max_age {
+            document.ready = false;
+            document.not_ready_reason = format!("no probe result within {max_age:?}");
+        }
+        if document.state == State::Asleep || inner.woken_at.is_some_and(|at| at.elapsed() < MAX_WAKE_TIME) {
+            let now = OffsetDateTime::now_utc();
+            let valid = document.certificates.iter().try_for_each(|leaf| leaf.check_validity(now));
+            document.ready = valid.is_ok();
+            document.not_ready_reason = valid.err().unwrap_or_default();
+        }
+        document
+    }
+
+    /// Resolves once the state is not `Asleep`. Background work that serves only the child waits here.
+    pub async fn until_awake(&self) {
+        let mut is_asleep = self.lock().is_asleep.subscribe();
+        // `self` owns the sender, so this wait cannot fail.
+        drop(is_asleep.wait_for(|is_asleep| !is_asleep).await);
+    }
+
+    /// Sets whether periodic checks may slow down while this instance is healthy (ADR 66).
+    pub fn set_low_power(&self, low_power: bool) {
+        let mut inner = self.lock();
+        inner.low_power = low_power;
+        if !low_power {
+            inner.update_pace(false);
+        }
+    }
+
+    /// Waits for the next tick of `interval`, like [`base_wait::next_tick`].
+    ///
+    /// While the instance is asleep or saves power, the interval is at least [`SLOW_INTERVAL`]. A
+    /// wake, a failed probe or a change of state ends that longer wait at once.
+    pub async fn next_check(&self, interval: Duration) {
+        let mut checks_slowly = self.lock().checks_slowly.subscribe();
+        if !*checks_slowly.borrow() {
+            return base_wait::next_tick(interval).await;
+        }
+        tokio::select! {
+            () = base_wait::next_tick(interval.max(SLOW_INTERVAL)) => {}
+            _ = checks_slowly.changed() => {}
+        }
+    }
+
+    /// Returns the result that `/livez` reports.
+    pub fn alive(&self) -> Result<(), String> {
+        self.lock().alive.clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        // A panic under the lock can leave at most one field stale, so the rest is still usable.
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::Reason;
+
+    fn seen(registry: &StatusRegistry) -> Option<String> {
+        registry.document().last_observation
+    }
+
+    #[test]
+    fn an_observation_is_cleared_when_it_no_longer_applies() {
+        let registry = StatusRegistry::new("kube-apiserver-0", Component::KubeApiserver, "1");
+        registry.enter(State::Waiting, "etcd");
+        registry.observed("connection refused");
+        assert_eq!(seen(&registry).unwrap(), "connection refused");
+        registry.enter(State::Waiting, "its port");
+        assert_eq!(seen(&registry), None, "the observation belonged to the previous wait");
+
+        registry.enter(State::Running, "ready");
+        registry.observed("failed check: etcd");
+        registry.readiness(Err("failed check: etcd".to_owned()));
+        assert_eq!(seen(&registry).unwrap(), "failed check: etcd");
+        registry.readiness(Ok(()));
+        assert_eq!(seen(&registry), None, "the child is ready again");
+
+        registry.enter(State::Restarting, "delaying SIGTERM, waiting for a quorum");
+        registry.observed("2 of 3 members");
+        registry.readiness(Ok(()));
+        assert_eq!(seen(&registry).unwrap(), "2 of 3 members", "the child is ready while the restart waits");
+    }
+
+    /// Probes for a minute. Returns the last interval, and fails if readiness ever expires.
+    async fn settled_interval(registry: &StatusRegistry) -> Duration {
+        let (began, mut interval) = (Instant::now(), Duration::ZERO);
+        while began.elapsed() < SLOW_AFTER * 2 {
+            let probed = Instant::now();
+            registry.readiness(Ok(()));
+            registry.next_check(Duration::from_secs(1)).await;
+            assert!(registry.document().ready);
+            interval = probed.elapsed();
+        }
+        interval
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn low_power_slows_checks_only_while_all_is_well() {
+        let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
+        registry.enter(State::Running, "ready");
+        assert_eq!(settled_interval(&registry).await, Duration::from_secs(1));
+        let disturbances: [fn(&StatusRegistry); 4] = [
+            |it| it.readiness(Err("failed".to_owned())),
+            |it| it.enter(State::Draining, "stop requested"),
+            |it| it.set_low_power(false),
+            |it| {
+                it.signal(|it| it.suspects_etcd = true);
+                it.readiness(Ok(()));
+            },
+        ];
+        for disturb in disturbances {
+            registry.enter(State::Running, "ready");
+            registry.set_low_power(true);
+            assert_eq!(settled_interval(&registry).await, SLOW_INTERVAL);
+            let began = Instant::now();
+            tokio::join!(biased; registry.next_check(Duration::from_secs(1)), async { disturb(&registry) });
+            assert_eq!(began.elapsed(), Duration::ZERO);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn readiness_also_expires_with_low_power() {
+        let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
+        registry.enter(State::Running, "ready");
+        registry.set_low_power(true);
+        settled_interval(&registry).await;
+        tokio::time::advance(MAX_READINESS_AGE + Duration::from_millis(1)).await;
+        assert!(!registry.document().ready);
+    }
+
+    #[test]
+    fn signals_are_read_only_in_the_known_version() {
+        use serde_json::{Value, json};
+        let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
+        registry.enter(State::Running, "ready");
+        registry.readiness(Ok(()));
+        let read = |signals: Option<Value>| {
+            let mut fields = json!(registry.document()).as_object().unwrap().clone();
+            fields.remove("signals");
+            fields.extend(signals.map(|it| ("signals".to_owned(), it)));
+            serde_json::from_value::<StatusDocument>(fields.into()).unwrap()
+        };
+        let extended = read(Some(json!({"version": 1, "idle": true, "addedLater": []})));
+        assert!(extended.signals.idle && extended.is_responsive());
+        let others = [json!({"version": 2, "idle": true}), json!({"version": 1, "idle": "yes"}), json!(7)];
+        for document in others.map(Some).into_iter().chain([None]).map(read) {
+            assert_eq!(document.signals, Signals::default());
+            // A slow API server must not leave its Service because of this replica.
+            assert!(document.is_serving() && !document.is_responsive());
+        }
+    }
+
+    /// A new field needs a default, or the instances of the previous release look unresponsive.
+    #[test]
+    fn format_1_of_the_document_is_stable() {
+        let sample = serde_json::json!({
+            "name": "etcd-0", "component": "etcd", "version": "0.1.0", "state": "Running", "reason": "ready",
+            "since": "2026-12-01T12:00:00Z", "ready": true, "notReadyReason": "", "supervisorPid": 1,
+            "restarts": 0, "certificates": [], "keyGenerations": {"ca-etcd": 2}, "details": {},
+            "authorities": {"etcd": {"trusted": ["2fe2"], "signedBy": ["2fe2"]}}, "signals": {"version": 1},
+            "addedLater": true,
+        });
+        let document: StatusDocument = serde_json::from_value(sample).unwrap();
+        assert!(document.is_responsive() && document.trusted("etcd").is_some());
+    }
+
+    /// Other releases read these names and types. A change other than an addition needs a new version.
+    #[test]
+    fn version_1_of_the_signals_is_stable() {
+        let written = serde_json::json!({
+            "version": Signals::VERSION, "leader": true, "kubernetesVersion": "1.37.2", "crashed": true,
+            "restartPending": true, "claimsRestart": true, "rejectsWrites": true, "awaitsRestore": true,
+            "slow": true, "suspectsEtcd": true, "idle": true, "wakePort": 6444, "agents": 2, "draining": true,
+            "nodes": {"ready": 1, "total": 2}, "members": 3, "voters": 2,
+            "nodeOutage": {"unreachable": 2, "guarded": 2, "secondsLeft": 60},
+            "nodesOnOldAuthority": {"newAuthority": "ab", "count": 1, "names": "node-1"},
+        });
+        let signals: Signals = serde_json::from_value(written.clone()).unwrap();
+        assert_eq!(serde_json::json!(signals), written);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_counts_as_progress_at_first_and_never_affects_readiness() {
+        let registry = StatusRegistry::new("bootstrap", Component::ClusterBootstrap, "0");
+        let fail = |check, why| registry.failure(check, Some(Problem::new(Reason::AddonNotReady, why, "")));
+        let consequences =
+            || registry.document().problems.iter().map(|it| (it.effect, it.on_wait)).collect::<Vec<_>>();
+        fail("old", "one error");
+        assert_eq!(consequences(), [(Effect::Progressing, OnWait::Wait)]);
+        tokio::time::advance(RETRY_GRACE).await;
+        fail("old", "another error");
+        fail("new", "the API server falls asleep");
+        registry.enter(State::Asleep, "no clients");
+        assert_eq!(consequences(), [(Effect::Degraded, OnWait::Report)]);
+        assert!(registry.document().ready);
+        registry.failure("old", None);
+        assert_eq!(consequences(), []);
+    }
+
+    #[test]
+    fn a_slow_instance_still_serves() {
+        let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
+        registry.enter(State::Running, "ready");
+        registry.readiness(Ok(()));
+        assert!(registry.document().is_responsive());
+        registry.signal(|it| it.slow = true);
+        assert!(registry.document().is_serving() && !registry.document().is_responsive());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wake_counts_as_ready_until_it_fails_or_takes_too_long() {
+        let registry = StatusRegistry::new("api", Component::KubeApiserver, "0");
+        let ready_in = |states: &[State]| {
+            for state in states {
+                registry.enter(*state, "test");
+            }
+            assert!(!registry.document().is_serving());
+            registry.document().ready
+        };
+        assert!(ready_in(&[State::Asleep]));
+        assert!(ready_in(&[State::Waiting, State::Starting]));
+        assert!(!ready_in(&[State::Restarting, State::Waiting]));
+        assert!(ready_in(&[State::Asleep, State::Waiting]));
+        tokio::time::advance(MAX_WAKE_TIME).await;
+        assert!(!ready_in(&[]));
+    }
+}

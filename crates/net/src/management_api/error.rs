@@ -1,0 +1,141 @@
+//! Errors from the management cluster's API.
+
+use std::path::PathBuf;
+
+use crate::tls::TlsError;
+
+/// The action of an eviction.
+pub(crate) const EVICT: &str = "evict";
+
+/// A request to the management cluster could not be sent, or was rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum ManagementError {
+    /// Neither the flag nor the environment names an API server.
+    #[error("cannot find the management cluster's API server outside a Pod; set management.url")]
+    NoServer,
+    /// The credentials directory is incomplete.
+    #[error(
+        "cannot read the Pod's namespace from {}; mount a projected volume with token, ca.crt and namespace there, or set management.credentialsDirectory",
+        path.display()
+    )]
+    Namespace {
+        /// The file.
+        path: PathBuf,
+        /// The operating system's error.
+        #[source]
+        source: std::io::Error,
+    },
+    /// The client cannot be created.
+    #[error(transparent)]
+    Client(#[from] TlsError),
+    /// The request failed.
+    #[error("cannot {action} {object}")]
+    Call {
+        /// The verb, such as "read", "create" or "replace".
+        action: &'static str,
+        /// The object's kind, namespace and name.
+        object: String,
+        /// The Kubernetes client's error.
+        #[source]
+        source: Box<kube::Error>,
+    },
+    /// The API server did not respond in time.
+    #[error("cannot {action} {object}: no answer within {limit:?}")]
+    Timeout {
+        /// The verb, such as "read", "create" or "replace".
+        action: &'static str,
+        /// The object's kind, namespace and name.
+        object: String,
+        /// The timeout that expired.
+        limit: std::time::Duration,
+    },
+    /// The request was not sent, because the previous ones failed.
+    #[error("cannot {action} {object}")]
+    BackingOff {
+        /// The verb, such as "read", "create" or "replace".
+        action: &'static str,
+        /// The object's kind, namespace and name.
+        object: String,
+        /// The last failure.
+        #[source]
+        source: RecentFailure,
+    },
+}
+
+/// The summary of a failed request.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct RecentFailure(pub(crate) String);
+
+impl ManagementError {
+    /// Returns whether an RBAC permission is missing (403).
+    #[must_use]
+    pub fn is_forbidden(&self) -> bool {
+        self.code() == Some(403)
+    }
+
+    /// Returns whether another client has changed or created the object (409).
+    #[must_use]
+    pub fn is_conflict(&self) -> bool {
+        self.code() == Some(409)
+    }
+
+    /// Returns whether the token is invalid (401), as after deletion of its ServiceAccount or Pod.
+    #[must_use]
+    pub fn is_unauthorized(&self) -> bool {
+        self.code() == Some(401)
+    }
+
+    /// Returns whether the object does not exist (404).
+    #[must_use]
+    pub fn is_not_found(&self) -> bool {
+        self.code() == Some(404)
+    }
+
+    /// Returns whether the request can be retried later (429), as with an exhausted disruption
+    /// budget.
+    #[must_use]
+    pub fn is_too_many_requests(&self) -> bool {
+        self.code() == Some(429)
+    }
+
+    /// Returns a short text for status reports: the API server's message, or the connection error.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        match self {
+            Self::Call { source, .. } => match source.as_ref() {
+                kube::Error::Api(status) => {
+                    let causes = status.details.iter().flat_map(|details| &details.causes);
+                    let causes = causes.filter(|cause| !status.message.contains(&cause.message));
+                    causes.fold(format!("{} {}", status.code, status.message), |text, cause| {
+                        format!("{text} {}", cause.message)
+                    })
+                }
+                // kube's message only repeats its cause.
+                kube::Error::Service(cause) => base_telemetry::error_chain(cause.as_ref()),
+                other => base_telemetry::error_chain(other),
+            },
+            Self::BackingOff { source, .. } => source.to_string(),
+            other => base_telemetry::error_chain(other),
+        }
+    }
+
+    /// Returns whether the API server is unreachable or overloaded.
+    pub(crate) fn is_outage(&self) -> bool {
+        match self {
+            // A disruption budget also responds with 429.
+            Self::Call { action: EVICT, .. } if self.code().is_some() => false,
+            _ => self.code().is_none_or(|code| code == 429 || code >= 500),
+        }
+    }
+
+    fn code(&self) -> Option<u16> {
+        match self {
+            Self::Call { source, .. } => match source.as_ref() {
+                kube::Error::Api(status) => Some(status.code),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Accepts connections and forwards them to backends according to the current [`Routing`].
+
+use std::cell::Cell;
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use nix::sys::socket::{setsockopt, sockopt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::io::InspectReader;
+use tokio_util::sync::CancellationToken;
+
+use crate::proxy::accept::accept_connections;
+use crate::proxy::descriptors;
+use crate::proxy::failures::ConnectFailures;
+use crate::proxy::pool::{Preference, Routing};
+
+type RoutingReceiver = watch::Receiver<Routing>;
+
+/// How long a new connection waits for a usable backend.
+const BACKEND_WAIT: Duration = Duration::from_secs(5);
+/// The retry interval while the leader rejects connections or an election is in progress.
+const LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a new connection waits for a leader before it accepts any backend. Waiting is harmless:
+/// the client would otherwise be rejected, or get no response from a follower for seven seconds.
+const LEADER_WAIT: Duration = Duration::from_millis(3500);
+/// Connecting takes one round trip, unless the backend's machine is down or its backlog is full.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// TCP keepalive for clients: idle seconds, seconds between probes, and the probe count. It frees
+/// the connections of a client whose machine died.
+const CLIENT_KEEPALIVE: (u32, u32, u32) = (30, 10, 3);
+/// TCP keepalive for backends. A connection to a dead machine is closed within five seconds, even
+/// if it is idle and no health probe is running.
+const BACKEND_KEEPALIVE: (u32, u32, u32) = (2, 1, 3);
+/// `TCP_USER_TIMEOUT` for backends in milliseconds: how long data may stay unacknowledged or
+/// blocked by a zero window.
+const BACKEND_USER_TIMEOUT_MS: u32 = 5000;
+
+/// Chooses round-robin among the usable backends that were not tried yet.
+fn choose(usable: &[SocketAddr], tried: &[SocketAddr], sequence: usize) -> Option<SocketAddr> {
+    let eligible: Vec<_> = usable.iter().filter(|backend| !tried.contains(backend)).collect();
+    if eligible.is_empty() { None } else { Some(*eligible[sequence % eligible.len()]) }
+}
+
+/// Forwards connections from `listener` until `stop` is canceled, then closes all open connections.
+/// Must be called in a `LocalSet`.
+pub async fn serve(listener: TcpListener, backends: watch::Receiver<Routing>, stop: CancellationToken) {
+    serve_with(listener, backends, stop, ConnectFailures::new(Rc::default(), None)).await;
+}
+
+/// Like [`serve`], and records failed connection attempts in `failures`.
+pub(crate) async fn serve_with(
+    listener: TcpListener,
+    backends: watch::Receiver<Routing>,
+    stop: CancellationToken,
+    failures: ConnectFailures,
+) {
+    let failures = Rc::new(failures);
+    let mut sequence = 0_usize;
+    let forward = |(client, _peer)| {
+        sequence = sequence.wrapping_add(1);
+        let (backends, failures) = (backends.clone(), Rc::clone(&failures));
+        async move { forward_connection(client, backends, sequence, &failures).await }
+    };
+    let accept = async || listener.accept().await;
+    stop.run_until_cancelled(accept_connections(
+        descriptors::permits(),
+        descriptors::REMEDY,
+        accept,
+        forward,
+    ))
+    .await;
+}
+
+async fn forward_connection(
+    client: TcpStream,
+    mut backends: RoutingReceiver,
+    sequence: usize,
+    failures: &ConnectFailures,
+) -> io::Result<()> {
+    keep_alive_slowly(&client);
+    let Some((address, backend)) = connect(&mut backends, sequence, failures).await else {
+        tracing::debug!("no backend became usable in time; closed client connection");
+        return Ok(());
+    };
+    let _open = failures.spares.connected(address);
+    let last_active = Cell::new(Instant::now());
+    let [mut client, mut backend] = [client, backend]
+        .map(|stream| InspectReader::new(stream, |_: &[u8]| last_active.set(Instant::now())));
+    let lost = until_lost(&mut backends, address);
+    tokio::select! {
+        copied = tokio::io::copy_bidirectional(&mut client, &mut backend) => return copied.map(drop),
+        () = lost => tracing::debug!(backend = %address, "closed connection to lost backend"),
+        () = failures.until_idle(address, &last_active) => {
+            tracing::debug!(backend = %address, "closed idle connection to terminating backend");
+        }
+    }
+    Ok(())
+}
+
+/// Connects to a usable backend, waiting for one if necessary.
+async fn connect(
+    backends: &mut RoutingReceiver,
+    sequence: usize,
+    failures: &ConnectFailures,
+) -> Option<(SocketAddr, TcpStream)> {
+    let began = Instant::now();
+    let deadline = began + BACKEND_WAIT;
+    loop {
+        let needs_leader = began.elapsed() < LEADER_WAIT;
+        let (candidates, retry_after) = candidates(&backends.borrow_and_update(), needs_leader);
+        if let Some((backend, stream)) =
+            connect_to_any(&candidates, &mut Vec::new(), sequence, failures).await
+        {
+            if let Err(error) = setsockopt(&stream, sockopt::TcpUserTimeout, &BACKEND_USER_TIMEOUT_MS) {
+                tracing::debug!(%error, "cannot set socket option");
+            }
+            return Some((backend, stream));
+        }
+        // There was no candidate, or every attempt failed. Wait for the routing to change.
+        let until = retry_after.map_or(deadline, |pause| deadline.min(Instant::now() + pause));
+        match tokio::time::timeout_at(until, backends.changed()).await {
+            Ok(Ok(())) => {}
+            Err(_) if Instant::now() < deadline => {}
+            Ok(Err(_)) | Err(_) => return None,
+        }
+    }
+}
+
+/// Connects to one of the `candidates` that is not in `tried`, and adds each attempt to `tried`.
+pub(crate) async fn connect_to_any(
+    candidates: &[SocketAddr],
+    tried: &mut Vec<SocketAddr>,
+    sequence: usize,
+    failures: &ConnectFailures,
+) -> Option<(SocketAddr, TcpStream)> {
+    while let Some(backend) = choose(candidates, tried, sequence) {
+        tried.push(backend);
+        match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(backend)).await {
+            Ok(Ok(stream)) => {
+                failures.accepted(backend);
+                keep_alive(&stream, BACKEND_KEEPALIVE);
+                return Some((backend, stream));
+            }
+            Ok(Err(error)) => {
+                tracing::debug!(%backend, %error, "cannot connect to backend");
+                failures.refused(backend, &error);
+            }
+            Err(_elapsed) => tracing::debug!(%backend, "timed out connecting to backend"),
+        }
+    }
+    None
+}
+
+pub(crate) async fn until_lost(backends: &mut RoutingReceiver, address: SocketAddr) {
+    if backends.wait_for(|now| now.lost.contains(&address)).await.is_err() {
+        // The sender is gone, which says nothing about this backend.
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Returns the backends to try now, and when to retry even if the routing does not change.
+fn candidates(now: &Routing, needs_leader: bool) -> (Vec<SocketAddr>, Option<Duration>) {
+    match now.preference {
+        Preference::Leader(leader) if needs_leader => (vec![leader], Some(LEADER_RETRY_INTERVAL)),
+        Preference::NextLeader if needs_leader => (Vec::new(), Some(LEADER_RETRY_INTERVAL)),
+        _ => (now.usable.clone(), None),
+    }
+}
+
+/// Makes `stream` fail within a minute after its peer's machine has died, and sets `TCP_NODELAY`.
+pub fn keep_alive_slowly(stream: &TcpStream) {
+    keep_alive(stream, CLIENT_KEEPALIVE);
+}
+
+fn keep_alive(stream: &TcpStream, (idle, interval, count): (u32, u32, u32)) {
+    let set = stream
+        .set_nodelay(true)
+        .and_then(|()| Ok(setsockopt(stream, sockopt::KeepAlive, &true)?))
+        .and_then(|()| Ok(setsockopt(stream, sockopt::TcpKeepIdle, &idle)?))
+        .and_then(|()| Ok(setsockopt(stream, sockopt::TcpKeepInterval, &interval)?))
+        .and_then(|()| Ok(setsockopt(stream, sockopt::TcpKeepCount, &count)?));
+    if let Err(error) = set {
+        tracing::debug!(%error, "cannot set socket options");
+    }
+}
+
+#[cfg(test)]
+mod tests;

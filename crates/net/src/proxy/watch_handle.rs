@@ -1,0 +1,57 @@
+//! A read-only view of a proxy's backends, for tasks that wait until one is serving.
+
+use std::net::SocketAddr;
+
+use tokio::sync::watch;
+
+use crate::proxy::pool::Routing;
+
+/// While no backend is serving, callers skip this many checks between two real ones. They must
+/// still check sometimes, because a backend that exceeds the 1.5s probe timeout may be serving
+/// anyway.
+const SKIPPED_CHECKS: u32 = 7;
+
+/// Observes the backends of a [`Proxy`](crate::proxy::Proxy) without keeping the proxy alive.
+#[derive(Debug, Clone)]
+pub struct ProxyWatch {
+    routing: watch::Receiver<Routing>,
+    /// The last probe result of each backend, or the reason why no backend is known.
+    summary: watch::Receiver<String>,
+    /// The number of checks skipped since the last real one.
+    skipped: u32,
+}
+
+impl ProxyWatch {
+    pub(crate) fn new(routing: watch::Receiver<Routing>, summary: watch::Receiver<String>) -> Self {
+        Self { routing, summary, skipped: SKIPPED_CHECKS }
+    }
+
+    /// Returns why a request through the proxy is not worth trying now: no backend is known, or
+    /// none is serving. While backends are known, every eighth call returns `None` regardless.
+    pub fn unavailable_reason(&mut self) -> Option<String> {
+        let (known, serving) = {
+            let routing = self.routing.borrow_and_update();
+            (!routing.usable.is_empty(), routing.serving)
+        };
+        if serving || (known && self.skipped >= SKIPPED_CHECKS) {
+            self.skipped = 0;
+            return None;
+        }
+        self.skipped = self.skipped.saturating_add(1);
+        Some(self.summary.borrow().clone())
+    }
+
+    /// Returns the backends whose connections are closed because they fail while others serve.
+    #[must_use]
+    pub fn lost(&self) -> Vec<SocketAddr> {
+        self.routing.borrow().lost.clone()
+    }
+
+    /// Waits until the routing has changed since the last call of [`Self::unavailable_reason`].
+    /// Never resolves after the proxy is dropped.
+    pub async fn changed(&mut self) {
+        if self.routing.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! etcd clients with mutual TLS and short timeouts. They do not retry.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
+
+use crate::tls::files::{TlsError, TlsFiles};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Connects to `endpoints` (HTTPS URLs) with the identity in `files`.
+///
+/// The timeouts are 2s to connect, 5s per request and 5s for a keepalive ping.
+pub async fn etcd_client(endpoints: &[String], files: &TlsFiles) -> Result<Client, TlsError> {
+    connect(endpoints, tls(files)?, Some(REQUEST_TIMEOUT)).await
+}
+
+/// Like [`etcd_client()`], but without a request timeout, for requests that take minutes.
+pub async fn etcd_client_without_timeout(endpoints: &[String], files: &TlsFiles) -> Result<Client, TlsError> {
+    connect(endpoints, tls(files)?, None).await
+}
+
+/// Like [`etcd_client()`], but connects to `address` and verifies the certificate against `name`.
+pub async fn etcd_client_for_address(
+    name: &str,
+    address: SocketAddr,
+    files: &TlsFiles,
+) -> Result<Client, TlsError> {
+    connect(&[format!("https://{address}")], tls(files)?.domain_name(name), Some(REQUEST_TIMEOUT)).await
+}
+
+fn tls(files: &TlsFiles) -> Result<TlsOptions, TlsError> {
+    let material = files.read()?;
+    Ok(TlsOptions::new()
+        .ca_certificate(Certificate::from_pem(material.authority_pem))
+        .identity(Identity::from_pem(material.certificate_pem, material.key_pem)))
+}
+
+async fn connect(
+    endpoints: &[String],
+    tls: TlsOptions,
+    request_timeout: Option<Duration>,
+) -> Result<Client, TlsError> {
+    let mut options = ConnectOptions::new()
+        .with_tls(tls)
+        .with_connect_timeout(Duration::from_secs(2))
+        .with_keep_alive(Duration::from_secs(5), Duration::from_secs(5))
+        .with_keep_alive_while_idle(true);
+    if let Some(limit) = request_timeout {
+        options = options.with_timeout(limit);
+    }
+    Client::connect(endpoints, Some(options))
+        .await
+        .map_err(|source| TlsError::Etcd { endpoints: endpoints.join(","), source })
+}

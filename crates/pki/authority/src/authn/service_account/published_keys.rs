@@ -1,0 +1,292 @@
+//! Fetches and caches the management cluster's token issuer and signing keys.
+//!
+//! Fetches are rate limited, so that neither forged tokens nor an outage put load on the API.
+
+use std::time::Duration;
+
+use base_wait::Backoff;
+use jsonwebtoken::DecodingKey;
+use jsonwebtoken::jwk::JwkSet;
+use net::management_api::ManagementApi;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use time::OffsetDateTime;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::issuers::Issuers;
+use super::jwt::{UnverifiedToken, find_key};
+use super::timing::AUTHN_TIMEOUT;
+
+/// Path of the OIDC discovery document, which names the issuer.
+const DISCOVERY: &str = "/.well-known/openid-configuration";
+/// Path of the issuer's public keys.
+const KEYS: &str = "/openid/v1/jwks";
+/// An unknown key ID or issuer triggers a fetch at most this often.
+const UNKNOWN_KEY_TTL: Duration = Duration::from_secs(10);
+/// Maximum age of the cache, and therefore how long a withdrawn key stays accepted.
+const CACHE_TTL: Duration = Duration::from_secs(5 * 60);
+/// Minimum delay between a failed fetch and the next fetch.
+const FAILURE_TTL: Duration = Duration::from_secs(1);
+/// That delay grows up to this, before jitter.
+const MAX_FAILURE_TTL: Duration = Duration::from_secs(10);
+/// Timeout for both requests together. It is shorter than the authentication timeout, because a
+/// canceled fetch would not record its failure and the next caller would fetch again.
+const FETCH_TIMEOUT: Duration = AUTHN_TIMEOUT.saturating_sub(Duration::from_millis(500));
+
+/// A cache of the management cluster's issuer and signing keys.
+#[derive(Debug)]
+pub(super) struct PublishedKeys {
+    api: ManagementApi,
+    /// Locked during a fetch, so that concurrent callers share the result.
+    known: Mutex<Cache>,
+}
+
+#[derive(Debug, Default)]
+struct Cache {
+    published: Option<Published>,
+    /// When the next fetch is allowed, and why the last one failed.
+    failure: Option<(Instant, String)>,
+    backoff: Option<Backoff>,
+}
+
+#[derive(Debug)]
+struct Published {
+    issuers: Issuers,
+    keys: JwkSet,
+    read_at: Instant,
+}
+
+/// The known issuers, and the requested key if it is published.
+#[derive(Debug)]
+pub(super) struct FoundKey {
+    pub(super) issuers: Issuers,
+    pub(super) key: Option<DecodingKey>,
+}
+
+/// The signing keys cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum PublishedKeysError {
+    /// The request failed or was rejected.
+    #[error(
+        "cannot read {path} from the management API at {server}: {cause} (ServiceAccounts need the ClusterRole system:service-account-issuer-discovery, and the API server's --service-account-issuer must be an HTTPS URL; otherwise set certificateAuthority.tokenReview.enabled)"
+    )]
+    Unreadable {
+        /// The request path.
+        path: &'static str,
+        /// The API's URL.
+        server: String,
+        /// The cause.
+        cause: String,
+    },
+    /// A fetch failed a moment ago with this message, and was not repeated.
+    #[error("{0}")]
+    RecentFailure(String),
+}
+
+#[derive(Deserialize)]
+struct Discovery {
+    issuer: String,
+}
+
+impl PublishedKeys {
+    pub(super) fn new(api: ManagementApi) -> Self {
+        Self { api, known: Mutex::default() }
+    }
+
+    /// Returns the issuers and the key that `token` names. Refreshes the cache if needed.
+    pub(super) async fn find(
+        &self,
+        token: Option<&UnverifiedToken<'_>>,
+        now: OffsetDateTime,
+    ) -> Result<FoundKey, PublishedKeysError> {
+        let key = |published: &Published| find_key(&published.keys, &token?.key_id);
+        let mut known = self.known.lock().await;
+        let covers = |published: &Published| {
+            token.is_none_or(|token| key(published).is_some() && published.issuers.accepts(&token.claims))
+        };
+        let age_and_coverage =
+            known.published.as_ref().map(|published| (published.read_at.elapsed(), covers(published)));
+        if must_refresh(age_and_coverage) {
+            if let Some((until, cause)) = &known.failure
+                && Instant::now() < *until
+            {
+                return Err(PublishedKeysError::RecentFailure(cause.clone()));
+            }
+            match self.fetch().await {
+                Ok((issuer, keys)) => {
+                    let issuers = match known.published.take() {
+                        Some(before) => before.issuers.observe(issuer, now),
+                        None => Issuers::of(issuer),
+                    };
+                    let published = Some(Published { issuers, keys, read_at: Instant::now() });
+                    *known = Cache { published, ..Cache::default() };
+                }
+                Err(error) => {
+                    let backoff =
+                        known.backoff.get_or_insert_with(|| Backoff::new(FAILURE_TTL, MAX_FAILURE_TTL));
+                    let until = Instant::now() + backoff.next_delay();
+                    known.failure = Some((until, error.to_string()));
+                    return Err(error);
+                }
+            }
+        }
+        let published = known.published.as_ref();
+        Ok(FoundKey {
+            issuers: published.map(|published| published.issuers.clone()).unwrap_or_default(),
+            key: published.and_then(key),
+        })
+    }
+
+    async fn fetch(&self) -> Result<(String, JwkSet), PublishedKeysError> {
+        let until = Instant::now() + FETCH_TIMEOUT;
+        let Discovery { issuer } = self.read(DISCOVERY, until).await?;
+        Ok((issuer, self.read(KEYS, until).await?))
+    }
+
+    async fn read<T: DeserializeOwned>(
+        &self,
+        path: &'static str,
+        until: Instant,
+    ) -> Result<T, PublishedKeysError> {
+        let failed = |cause: String| PublishedKeysError::Unreadable {
+            path,
+            server: self.api.server().to_owned(),
+            cause,
+        };
+        let request = http::Request::get(path).body(Vec::new()).map_err(|error| failed(error.to_string()))?;
+        let answer = tokio::time::timeout_at(until, self.api.client().request_text(request))
+            .await
+            .map_err(|_elapsed| failed(format!("no response within {FETCH_TIMEOUT:?}")))?
+            .map_err(|error| failed(base_telemetry::error_chain(&error)))?;
+        serde_json::from_str(&answer).map_err(|error| failed(error.to_string()))
+    }
+}
+
+/// Whether the cache must be refreshed. `known` holds the cache's age, and whether the cache has
+/// the token's key and issuer.
+fn must_refresh(known: Option<(Duration, bool)>) -> bool {
+    known.is_none_or(|(age, covers)| age >= if covers { CACHE_TTL } else { UNKNOWN_KEY_TTL })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::{Cell, RefCell};
+    use std::path::Path;
+    use std::rc::Rc;
+
+    use jsonwebtoken::Algorithm;
+    use net::http::{Limits, Request, respond, serve};
+    use net::management_api::ManagementAccess;
+    use serde_json::json;
+    use tokio::net::TcpListener;
+    use tokio::task::LocalSet;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    #[test]
+    fn an_unknown_key_triggers_a_fetch_at_most_every_ten_seconds() {
+        let seconds = Duration::from_secs;
+        assert!(must_refresh(None));
+        assert!(!must_refresh(Some((seconds(9), false))));
+        assert!(must_refresh(Some((seconds(10), false))));
+        assert!(!must_refresh(Some((seconds(299), true))));
+        assert!(must_refresh(Some((seconds(300), true))));
+    }
+
+    fn token(issuer: &str, not_before: i64) -> UnverifiedToken<'static> {
+        let account = json!({ "name": "demo-etcd", "uid": "1" });
+        let claims = json!({
+            "iss": issuer, "sub": "s", "aud": "a", "exp": not_before + 3600, "nbf": not_before,
+            "kubernetes.io": { "namespace": "n", "serviceaccount": account },
+        });
+        UnverifiedToken {
+            algorithm: Algorithm::RS256,
+            key_id: "one".to_owned(),
+            claims: serde_json::from_value(claims).unwrap(),
+            encoded: "",
+        }
+    }
+
+    fn keys_at(listener: &TcpListener, credentials: &Path) -> PublishedKeys {
+        net::tls::install_provider();
+        for (file, content) in [("namespace", "tenants"), ("token", "t"), ("ca.crt", "")] {
+            base_fs::write_private(&credentials.join(file), content.as_bytes()).unwrap();
+        }
+        let arguments = ManagementAccess {
+            url: Some(format!("http://{}", listener.local_addr().unwrap())),
+            credentials: credentials.to_owned(),
+        };
+        PublishedKeys::new(arguments.connect().unwrap())
+    }
+
+    #[tokio::test]
+    async fn an_unresponsive_api_is_reported_before_callers_time_out() {
+        // The kernel accepts connections, but nothing reads from them.
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let credentials = tempfile::tempdir().unwrap();
+        let keys = keys_at(&listener, credentials.path());
+        let caller = || tokio::time::timeout(AUTHN_TIMEOUT, keys.find(None, OffsetDateTime::now_utc()));
+        let (first, second) = tokio::join!(caller(), caller());
+        let cause = first.expect("fails before the timeout").unwrap_err();
+        assert!(matches!(cause, PublishedKeysError::Unreadable { path: DISCOVERY, .. }), "{cause}");
+        let cause = second.expect("fails before the timeout").unwrap_err();
+        assert!(matches!(cause, PublishedKeysError::RecentFailure(_)), "{cause}");
+        let started = Instant::now();
+        let cause = caller().await.expect("fails immediately").unwrap_err();
+        assert!(matches!(cause, PublishedKeysError::RecentFailure(_)), "{cause}");
+        assert!(started.elapsed() < FAILURE_TTL, "the failure is cached");
+    }
+
+    /// Runs `test` against a fake API that publishes one key and `issuer`, and counts discovery
+    /// requests.
+    async fn with_fake_api(
+        issuer: Rc<RefCell<&'static str>>,
+        requested: Rc<Cell<usize>>,
+        test: impl AsyncFnOnce(PublishedKeys),
+    ) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let credentials = tempfile::tempdir().unwrap();
+        let keys = keys_at(&listener, credentials.path());
+        let handler = move |request: Request| {
+            let body = if request.path == DISCOVERY {
+                requested.set(requested.get() + 1);
+                json!({ "issuer": *issuer.borrow() })
+            } else {
+                json!({ "keys": [{ "use": "sig", "kty": "RSA", "kid": "one", "n": "AQAB", "e": "AQAB" }] })
+            };
+            std::future::ready(respond(http::StatusCode::OK, "application/json", body.to_string()))
+        };
+        let stop = CancellationToken::new();
+        let serving = serve(listener, None, Limits::default(), handler, stop.clone());
+        let testing = async {
+            test(keys).await;
+            stop.cancel();
+        };
+        LocalSet::new().run_until(Box::pin(async { tokio::join!(serving, testing) })).await;
+    }
+
+    #[tokio::test]
+    async fn a_new_issuer_is_discovered_and_earlier_tokens_stay_valid() {
+        let (issuer, requested) = (Rc::new(RefCell::new("old")), Rc::new(Cell::new(0)));
+        with_fake_api(Rc::clone(&issuer), Rc::clone(&requested), async |keys| {
+            let now = OffsetDateTime::now_utc();
+            let (before, after) = (now.unix_timestamp(), now.unix_timestamp() + 100);
+            let accepted = async |token: UnverifiedToken<'static>| {
+                let found = keys.find(Some(&token), now).await.unwrap();
+                found.key.is_some() && found.issuers.accepts(&token.claims)
+            };
+            assert!(accepted(token("old", before)).await && requested.get() == 1);
+            *issuer.borrow_mut() = "new";
+            assert!(!accepted(token("new", after)).await && requested.get() == 1);
+            tokio::time::pause();
+            tokio::time::advance(UNKNOWN_KEY_TTL).await;
+            tokio::time::resume();
+            assert!(accepted(token("new", after)).await && requested.get() == 2);
+            assert!(accepted(token("old", before)).await && !accepted(token("old", after)).await);
+            assert_eq!(requested.get(), 2, "fetches are rate limited");
+        })
+        .await;
+    }
+}

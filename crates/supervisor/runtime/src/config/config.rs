@@ -1,0 +1,202 @@
+//! The whole configuration, and the settings that follow from several keys. No I/O.
+#![expect(missing_docs, reason = "values.yaml and process.yaml describe each key")]
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use base_names::Component;
+use base_telemetry::Logging;
+use serde::Deserialize;
+use supervisor_flags::KubernetesVersion;
+
+use crate::config::document::Document;
+use crate::config::error::{ConfigError, required};
+use crate::config::nodes::{Addons, ManifestSource, Nodes};
+use crate::config::process::{Advertise, Credentials, Instance, Management, Peer, State};
+use crate::config::scalars::Text;
+use crate::config::values::{
+    ApiServer, Backup, CertificateAuthority, CloudControllerManager, Etcd, Grant, Hibernation, Import,
+    Network, Replicated, Restore, Supervision, Switch,
+};
+
+/// Only the hosted cluster itself verifies the tokens of this issuer.
+const INTERNAL_ISSUER: &str = "https://kubernetes.default.svc";
+/// External verifiers may cache the public keys for an hour (kube-apiserver,
+/// pkg/serviceaccount/jwt.go), and an API server publishes a new key only after its restart.
+const EXTERNAL_KEY_NOTICE: Duration = Duration::from_hours(2);
+
+/// Every setting that a process reads.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Config {
+    pub kubernetes_version: Option<String>,
+    pub emulated_version: Option<Text<KubernetesVersion>>,
+    pub allow_untested_kubernetes: bool,
+    pub allow_unknown_fields: Vec<String>,
+    pub keep_state_on_uninstall: bool,
+    pub low_power: bool,
+    pub network: Network,
+    pub feature_gates: BTreeMap<String, bool>,
+    pub logging: Logging,
+    pub listen_address: IpAddr,
+    pub etcd: Etcd,
+    pub api_server: ApiServer,
+    pub controller_manager: Replicated,
+    pub scheduler: Replicated,
+    pub cloud_controller_manager: CloudControllerManager,
+    pub konnectivity: Replicated,
+    pub certificate_authority: CertificateAuthority,
+    pub nodes: Nodes,
+    pub addons: Addons,
+    pub manifests: Vec<ManifestSource>,
+    pub kubeconfigs: BTreeMap<String, Vec<Grant>>,
+    #[serde(rename = "clusterAPI")]
+    pub cluster_api: Switch,
+    pub hibernation: Hibernation,
+    pub backup: Backup,
+    pub restore: Restore,
+    pub import: Import,
+    pub pod_monitor: Switch,
+    pub cluster_name: Option<String>,
+    pub instance: Instance,
+    pub credentials: Credentials,
+    #[serde(deserialize_with = "crate::config::scalars::by_name")]
+    pub peers: BTreeMap<Component, Peer>,
+    pub state: State,
+    pub management: Management,
+    pub advertise: Advertise,
+}
+
+impl Config {
+    /// Merges `document` with the defaults. Fails for an unknown key or a wrong type.
+    ///
+    /// Rules about ranges and combinations are in [`Self::validate`] and [`Self::validate_for`].
+    /// [`Self::check_upstream_fields`] checks the values that have an upstream format.
+    pub fn new(document: &Document) -> Result<Self, ConfigError> {
+        serde_path_to_error::deserialize(document.resolved()?).map_err(|error| {
+            let message = error.inner().to_string();
+            let problem = match message.rsplit_once(", expected ") {
+                Some((start, known)) if start.starts_with("unknown field") => {
+                    format!("unknown key; use {known}")
+                }
+                // The first part quotes the value, which could be a misplaced secret.
+                Some((_, expected)) => format!("expected {}", in_yaml_terms(expected)),
+                None => message,
+            };
+            ConfigError::new(error.path(), problem)
+        })
+    }
+
+    /// Returns `emulatedVersion`.
+    #[must_use]
+    pub fn emulated_version(&self) -> Option<KubernetesVersion> {
+        self.emulated_version.as_ref().map(|it| it.0)
+    }
+
+    /// Returns the addresses of a component, which are empty if it is not in `peers`.
+    #[must_use]
+    pub fn peer(&self, component: Component) -> Peer {
+        self.peers.get(&component).cloned().unwrap_or_default()
+    }
+
+    /// Returns the URL of a component that this process needs.
+    pub fn url_of(&self, component: Component) -> Result<String, ConfigError> {
+        required(self.peer(component).url, format_args!("peers.{component}.url"), "https://HOST:PORT")
+    }
+
+    /// Returns whether this process has a certificate authority. If not, its credentials are files.
+    #[must_use]
+    pub fn has_authority(&self) -> bool {
+        self.peer(Component::CertificateAuthority).url.is_some()
+    }
+
+    /// Returns whether the API servers sleep while they have no clients.
+    #[must_use]
+    pub fn hibernates(&self) -> bool {
+        self.hibernation.after.is_some() || self.peer(Component::KubeApiserver).hibernates
+    }
+
+    /// Returns whether the API servers' client certificate for etcd comes from files.
+    #[must_use]
+    pub fn has_etcd_client_files(&self) -> bool {
+        self.credentials.files.contains_key(pki_certificates::Profile::ApiserverEtcdClient.name())
+    }
+
+    /// Returns whether the process adopts an existing kube-apiserver, whose `arguments` are complete.
+    #[must_use]
+    pub fn adopts(&self, component: Component, arguments: &[String]) -> bool {
+        let names_etcd = supervisor_flags::flag_value(arguments, "etcd-servers").is_some();
+        component == Component::KubeApiserver && names_etcd && !self.has_authority()
+    }
+
+    /// Returns the address of this instance's health endpoints.
+    #[must_use]
+    pub fn health_address(&self) -> SocketAddr {
+        SocketAddr::new(self.listen_address, self.instance.ports.health)
+    }
+
+    /// Returns the address of this instance's HTTPS port.
+    #[must_use]
+    pub fn secure_address(&self, standard_port: u16) -> SocketAddr {
+        SocketAddr::new(self.listen_address, self.instance.ports.secure.unwrap_or(standard_port))
+    }
+
+    /// Returns the key of a supervised component's section, its `extraArgs` and its `supervision`.
+    #[must_use]
+    pub fn section(&self, component: Component) -> Option<(&'static str, &[String], &Supervision)> {
+        let Self { etcd, api_server, controller_manager: manager, scheduler, konnectivity, .. } = self;
+        let cloud = &self.cloud_controller_manager;
+        Some(match component {
+            Component::Etcd => ("etcd", &etcd.extra_args, &etcd.supervision),
+            Component::KubeApiserver => ("apiServer", &api_server.extra_args, &api_server.supervision),
+            Component::KubeControllerManager => {
+                ("controllerManager", &manager.extra_args, &manager.supervision)
+            }
+            Component::KubeScheduler => ("scheduler", &scheduler.extra_args, &scheduler.supervision),
+            Component::CloudControllerManager => {
+                ("cloudControllerManager", &cloud.extra_args, &cloud.supervision)
+            }
+            Component::Konnectivity => ("konnectivity", &konnectivity.extra_args, &konnectivity.supervision),
+            _ => return None,
+        })
+    }
+
+    /// Returns a component's `supervision`.
+    #[must_use]
+    pub fn supervision(&self, component: Component) -> Supervision {
+        self.section(component).map(|(_, _, supervision)| supervision.clone()).unwrap_or_default()
+    }
+
+    /// Returns `featureGates` and `extraArgs` as arguments of a component's upstream binary.
+    #[must_use]
+    pub fn child_arguments(&self, component: Component) -> Vec<String> {
+        let gates: Vec<_> = self.feature_gates.iter().map(|(name, on)| format!("{name}={on}")).collect();
+        let readers = [Component::KubeApiserver, Component::KubeControllerManager, Component::KubeScheduler];
+        let flag = (readers.contains(&component) && !gates.is_empty())
+            .then(|| format!("--feature-gates={}", gates.join(",")));
+        flag.iter().chain(self.section(component).iter().flat_map(|(_, extra, _)| *extra)).cloned().collect()
+    }
+
+    /// Returns the time that a new ServiceAccount key is published before it signs tokens.
+    #[must_use]
+    pub fn service_account_key_notice(&self) -> Duration {
+        let is_internal =
+            self.api_server.service_account_issuers.first().is_some_and(|it| it == INTERNAL_ISSUER);
+        let default = if is_internal { Duration::ZERO } else { EXTERNAL_KEY_NOTICE };
+        self.certificate_authority.rotation.service_account_key_notice.map_or(default, |it| it.0)
+    }
+}
+
+/// Replaces the name of a Rust type in one of serde's messages.
+fn in_yaml_terms(expected: &str) -> &str {
+    match expected {
+        "u8" => "a whole number from 0 to 255",
+        "u16" => "a whole number from 0 to 65535",
+        "u32" | "u64" | "i64" | "usize" => "a whole number that is not negative",
+        "f64" => "a number",
+        "a sequence" => "a list, written as [a, b] in YAML or as {a,b} with --set",
+        _ if expected.starts_with("struct ") => "a map",
+        _ => expected,
+    }
+}

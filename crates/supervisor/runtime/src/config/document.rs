@@ -1,0 +1,244 @@
+//! Settings as the user wrote them, and their merge with the defaults. No I/O.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::config::error::{ConfigError, ensure};
+
+/// The chart's values.yaml without its comments, which would add 45 kB to every binary.
+/// `cargo xtask chart generate` writes the file.
+const CHART_VALUES: &str = include_str!("chart-defaults.json");
+const PROCESS_VALUES: &str = include_str!("process.yaml");
+const PRIVATE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
+
+/// The values that only shape objects in the management cluster, by the key of their parent. `*` is
+/// any section. Every other value must have a field in `Config`.
+#[rustfmt::skip]
+const POD_ONLY: &[(&str, &[&str])] = &[
+    ("", &[
+        "global", "nameOverride", "images", "pods", "platformAssignedIDs", "serviceAccountAnnotations",
+        "nodeFailureToleration", "readinessProbePeriodSeconds", "ipFamilyPolicy", "clusterBootstrap",
+        "podDisruptionBudgets", "networkPolicies", "prometheusRule", "grafanaDashboard", "test",
+    ]),
+    ("*", &[
+        "image", "supervisorImage", "resources", "pod", "extraEnv", "serviceAccountAnnotations",
+        "terminationGracePeriodSeconds",
+    ]),
+    ("etcd", &["paused", "version", "storage", "metricsPort"]),
+    ("apiServer", &["endpointAddresses", "tlsRoute", "ingress"]),
+    ("apiServer.service", &[
+        "type", "labels", "ipFamilies", "additionalPorts", "annotations", "loadBalancerClass",
+        "loadBalancerSourceRanges", "nodePort", "externalTrafficPolicy",
+    ]),
+    ("konnectivity", &["enabled", "version", "externalAddress", "service"]),
+    ("certificateAuthority", &["replicas"]),
+    ("certificateAuthority.tokenReview", &["createClusterRole"]),
+    ("addons.apiServerProxy", &["externalAddress", "nodeAddress"]),
+    ("backup", &["egress"]),
+    ("clusterAPI", &["bootstrapServiceAccount"]),
+    ("podMonitor", &["labels", "interval", "metricRelabelings"]),
+];
+
+/// The keys that a user has set, without defaults.
+///
+/// `null` empties a list and removes an entry from a map of flags or resources. Anywhere else it
+/// selects the default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Document(pub Map<String, Value>);
+
+impl Document {
+    /// Parses YAML or JSON. Errors name `source`, such as the file.
+    pub fn parse(text: &str, source: &str) -> Result<Self, ConfigError> {
+        // Helm reads 0644 as octal.
+        let options = serde_saphyr::options! { legacy_octal_numbers: true };
+        let parsed = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+            // The snippet would quote lines of a file that may hold secrets.
+            ConfigError::new(source, format!("invalid YAML: {}", error.without_snippet()))
+        })?;
+        match parsed {
+            Value::Object(keys) => Ok(Self(keys)),
+            Value::Null => Ok(Self::default()),
+            _ => Err(ConfigError::new(source, "expected keys and values, as in the chart's values.yaml")),
+        }
+    }
+
+    /// Returns the default of every key.
+    pub fn defaults() -> Result<Self, ConfigError> {
+        let mut defaults = Self::parse(CHART_VALUES, "values.yaml")?;
+        defaults.merge(Self::parse(PROCESS_VALUES, "process.yaml")?);
+        Ok(defaults)
+    }
+
+    /// Returns the value of a key such as `etcd.replicas`.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<&Value> {
+        let mut names = key.split('.');
+        let section = self.0.get(names.next()?)?;
+        names.try_fold(section, |value, name| value.get(name))
+    }
+
+    /// Merges `value` into a key such as `etcd.replicas`.
+    pub fn set(&mut self, key: &str, value: impl Into<Value>) {
+        let wrap = |inner, name: &str| Map::from_iter([(name.to_owned(), inner)]).into();
+        if let Value::Object(keys) = key.rsplit('.').fold(value.into(), wrap) {
+            self.merge(Self(keys));
+        }
+    }
+
+    /// Removes a key such as `etcd.replicas`, and returns its value.
+    pub fn remove(&mut self, key: &str) -> Option<Value> {
+        let mut names = key.split('.');
+        let last = names.next_back()?;
+        names.try_fold(&mut self.0, |keys, name| keys.get_mut(name)?.as_object_mut())?.remove(last)
+    }
+
+    /// Adds the keys of `later`. Maps are merged, and all other values are replaced.
+    pub fn merge(&mut self, later: Self) {
+        merge(&mut self.0, later.0);
+    }
+
+    /// Like [`Self::merge`], but fails if that would cancel the reset of a section.
+    pub(crate) fn add(&mut self, later: Self, defaults: &Self) -> Result<(), ConfigError> {
+        for key in self.reset_sections(defaults) {
+            let problem =
+                "this section is both null and given keys; set the keys to reset to null one by one";
+            ensure(!later.get(&key).is_some_and(Value::is_object), key, problem)?;
+        }
+        self.merge(later);
+        Ok(())
+    }
+
+    /// Returns the sections that are `null`, which resets all of their keys.
+    #[must_use]
+    pub fn reset_sections(&self, defaults: &Self) -> Vec<String> {
+        reset_sections(&self.0, &defaults.0, "")
+    }
+
+    /// Returns the keys that apply only to Pods and differ from their defaults.
+    pub fn pod_only_keys(&self) -> Result<Vec<String>, ConfigError> {
+        let mut found = Vec::new();
+        resolve(&mut self.0.clone(), &Self::defaults()?.0, "", &mut found);
+        Ok(found)
+    }
+
+    /// Returns a key that is neither one of `allowed` nor below one of them.
+    #[must_use]
+    pub fn key_outside(&self, allowed: &[&str]) -> Option<String> {
+        key_outside(&self.0, "", allowed)
+    }
+
+    /// Returns the document with defaults, and without the keys that apply only to Pods.
+    pub(crate) fn resolved(&self) -> Result<Value, ConfigError> {
+        reject_private_keys(&self.0, "")?;
+        let (mut keys, defaults, mut pod_only) = (self.0.clone(), Self::defaults()?, Vec::new());
+        resolve(&mut keys, &defaults.0, "", &mut pod_only);
+        for key in pod_only {
+            reject_unknown_keys(self.get(&key), defaults.get(&key), &key)?;
+        }
+        Ok(keys.into())
+    }
+}
+
+fn merge(base: &mut Map<String, Value>, later: Map<String, Value>) {
+    for (name, value) in later {
+        match (base.entry(name).or_insert(Value::Null), value) {
+            (Value::Object(base), Value::Object(later)) => merge(base, later),
+            (slot, value) => *slot = value,
+        }
+    }
+}
+
+fn resolve(
+    given: &mut Map<String, Value>,
+    defaults: &Map<String, Value>,
+    parent: &str,
+    pod_only: &mut Vec<String>,
+) {
+    // In the configuration of an upstream component, `null` removes one of Pilothouse's own fields.
+    if defaults.is_empty() && !parent.to_lowercase().ends_with("configuration") {
+        given.retain(|_, value| !value.is_null());
+    }
+    for (name, default) in defaults {
+        let key = join(parent, name);
+        let value = given.remove(name);
+        if is_pod_only(parent, name) {
+            pod_only.extend(value.is_some_and(|it| it != *default && !it.is_null()).then_some(key));
+            continue;
+        }
+        let mut value = match value {
+            Some(Value::Null) if default.is_array() => Value::Array(Vec::new()),
+            Some(Value::Null) if key.contains(".resources") => continue,
+            Some(Value::Null) | None => default.clone(),
+            Some(value) => value,
+        };
+        match (&mut value, default) {
+            (Value::Object(given), Value::Object(defaults)) => resolve(given, defaults, &key, pod_only),
+            (value, _) if *value == "" && *default == "" => *value = Value::Null,
+            _ => {}
+        }
+        given.insert(name.clone(), value);
+    }
+    if parent.contains(".resources") {
+        given
+            .values_mut()
+            .filter_map(Value::as_object_mut)
+            .for_each(|it| it.retain(|_, value| !value.is_null()));
+        given.retain(|_, value| !value.is_null());
+    }
+}
+
+fn reset_sections(given: &Map<String, Value>, defaults: &Map<String, Value>, parent: &str) -> Vec<String> {
+    let sections = given.iter().filter(|(name, _)| *name != "resources" && !is_pod_only(parent, name));
+    sections
+        .flat_map(|(name, value)| match (value, defaults.get(name)) {
+            (Value::Null, Some(Value::Object(keys))) if !keys.is_empty() => vec![join(parent, name)],
+            (Value::Object(inner), Some(Value::Object(keys))) => {
+                reset_sections(inner, keys, &join(parent, name))
+            }
+            _ => Vec::new(),
+        })
+        .collect()
+}
+
+fn key_outside(keys: &Map<String, Value>, parent: &str, allowed: &[&str]) -> Option<String> {
+    keys.iter().find_map(|(name, value)| match (join(parent, name), value) {
+        (key, _) if allowed.contains(&key.as_str()) => None,
+        (key, Value::Object(inner)) => key_outside(inner, &key, allowed),
+        (key, _) => Some(key),
+    })
+}
+
+fn is_pod_only(parent: &str, name: &str) -> bool {
+    let matches = |pattern: &str| pattern == parent || (pattern == "*" && !parent.contains('.'));
+    POD_ONLY.iter().any(|(pattern, names)| matches(pattern) && names.contains(&name))
+}
+
+/// Finds misspelled keys in a value that has no type. Maps that take any key are not checked.
+fn reject_unknown_keys(given: Option<&Value>, default: Option<&Value>, key: &str) -> Result<(), ConfigError> {
+    let (Some(Value::Object(given)), Some(Value::Object(known))) = (given, default) else { return Ok(()) };
+    if known.is_empty() || ["global", "resources", "labels", "annotations"].iter().any(|it| key.ends_with(it))
+    {
+        return Ok(());
+    }
+    given.iter().try_for_each(|(name, value)| {
+        ensure(known.contains_key(name), join(key, name), "unknown key; see docs/reference/values.md")?;
+        reject_unknown_keys(Some(value), known.get(name), &join(key, name))
+    })
+}
+
+/// An identity is easily mistaken for a recipient or a file name. It must not reach a log or a file.
+fn reject_private_keys(keys: &Map<String, Value>, parent: &str) -> Result<(), ConfigError> {
+    keys.iter().try_for_each(|(name, value)| match value {
+        Value::Object(inner) => reject_private_keys(inner, &join(parent, name)),
+        _ => ensure(
+            !value.to_string().contains(PRIVATE_KEY_PREFIX),
+            join(parent, name),
+            "this is a private key; keep it in a file, and use `age-keygen -y FILE` to get the public key",
+        ),
+    })
+}
+
+fn join(parent: &str, name: &str) -> String {
+    if parent.is_empty() { name.to_owned() } else { format!("{parent}.{name}") }
+}

@@ -1,0 +1,320 @@
+//! Rules about the ranges and combinations of settings. No I/O.
+//!
+//! Helm cannot call this code, so the chart repeats the rules. One table in `tests/chart` checks that
+//! both agree.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use base_names::objects::MAX_RELEASE_NAME_LENGTH;
+use base_names::{Component, is_dns_label, timings};
+use supervisor_flags::{check_extra_arguments, flag_value};
+
+use crate::config::config::Config;
+use crate::config::error::{ConfigError, ensure};
+use crate::config::process::Peer;
+use crate::config::scalars::{HostPort, Period};
+use crate::config::{external_etcd, subnets};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// Smallest `etcd.quota`, in bytes, that leaves a Kubernetes cluster room for its history.
+const MIN_QUOTA: u64 = 100 * 1024 * 1024;
+
+type Checked = Result<(), ConfigError>;
+
+impl Config {
+    /// Checks the description of a whole control plane.
+    pub fn validate(&self) -> Checked {
+        sections(self)?;
+        subnets::pod_subnets(&self.network, &self.controller_manager.extra_args)?;
+        for component in Component::ALL {
+            self.validate_arguments(component, &self.child_arguments(component))?;
+        }
+        let has_policy = flag_value(&self.api_server.extra_args, "audit-policy-file").is_some();
+        let problem = "--audit-policy-file would override apiServer.audit.enabled; remove one of them";
+        ensure(!(has_policy && self.api_server.audit.enabled), "apiServer.extraArgs", problem)?;
+        ensure(
+            self.etcd.quota.0 >= MIN_QUOTA,
+            "etcd.quota",
+            "too small for a working cluster; use at least 100Mi",
+        )?;
+        let cloud = &self.cloud_controller_manager;
+        let problem = "missing; set it to the path of your provider's binary";
+        ensure(!cloud.enabled || cloud.command.is_some(), "cloudControllerManager.command", problem)?;
+        external_etcd::check_client(self, &self.api_server.extra_args)?;
+        data_sources(self)
+    }
+
+    /// Rejects extra arguments that the component's supervisor must set itself.
+    pub fn validate_arguments(&self, component: Component, arguments: &[String]) -> Checked {
+        let Some((section, ..)) = self.section(component) else { return Ok(()) };
+        let checked = check_extra_arguments(component, arguments);
+        checked.map_err(|error| ConfigError::new(format!("{section}.extraArgs"), error))
+    }
+
+    /// Checks the configuration of one process, which holds only the keys that the process reads.
+    /// `arguments` are all extra arguments of its child.
+    pub fn validate_for(&self, component: Component, arguments: &[String]) -> Checked {
+        sections(self)?;
+        if component == Component::KubeControllerManager {
+            subnets::pod_subnets(&self.network, arguments)?;
+        }
+        if component == Component::Etcd {
+            let expects_data = self.restore.url.is_some()
+                || self.import.await_snapshot
+                || self.import.snapshot_file.is_some();
+            let problem = "etcd would start empty; set it to true, and provide the data with `etcd-backup restore` or \
+                           `etcd-supervisor recover`";
+            ensure(self.restore.required || !expects_data, "restore.required", problem)?;
+        }
+        if component == Component::KubeApiserver {
+            external_etcd::check_client(self, arguments)?;
+            let problem = "missing; set it, or remove peers.kube-apiserver.hibernates";
+            ensure(self.hibernates() == self.hibernation.after.is_some(), "hibernation.after", problem)?;
+        }
+        let needs_own_etcd = matches!(component, Component::Etcd | Component::EtcdBackup);
+        let problem = "this process works only with an etcd that Pilothouse runs; remove the key";
+        ensure(!(needs_own_etcd && self.etcd.external.is_enabled()), "etcd.external", problem)?;
+        // The chart and `pilothouse up` turn these values into files.
+        let Self { api_server: api, backup, restore, .. } = self;
+        for (is_set, key, remedy) in [
+            (api.audit.enabled, "apiServer.audit", "pass it to kube-apiserver with --audit-policy-file"),
+            (
+                !api.jwt_authenticators.is_empty(),
+                "apiServer.jwtAuthenticators",
+                "set apiServer.jwtAuthenticatorsFile",
+            ),
+            (backup.ca_bundle.is_some(), "backup.caBundle", "set backup.caFile"),
+            (
+                backup.credentials_secret.is_some(),
+                "backup.credentialsSecret",
+                "set backup.credentialsDirectory",
+            ),
+            (restore.ca_bundle.is_some(), "restore.caBundle", "set restore.caFile"),
+            (
+                restore.credentials_secret.is_some(),
+                "restore.credentialsSecret",
+                "set restore.credentialsDirectory",
+            ),
+        ] {
+            ensure(
+                !is_set,
+                key,
+                format_args!("this process reads only files; mount the content, and {remedy}"),
+            )?;
+        }
+        let fits = |name: &String| name.len() <= MAX_RELEASE_NAME_LENGTH && is_dns_label(name);
+        let problem = format!("use at most {MAX_RELEASE_NAME_LENGTH} lowercase letters, digits and hyphens");
+        ensure(self.management.release.iter().all(fits), "management.release", problem)?;
+        let problem = "hibernation.after needs the API servers' supervisors; set `service` or `replicas`";
+        let sleeps =
+            !matches!(component, Component::Etcd | Component::EtcdBackup | Component::CertificateAuthority);
+        let is_blind = self.peer(Component::KubeApiserver).supervisors().is_empty();
+        ensure(!(sleeps && self.hibernates() && is_blind), "peers.kube-apiserver", problem)?;
+        self.peers.iter().try_for_each(|(component, addresses)| peer(*component, addresses))
+    }
+}
+
+/// The rules that hold for any subset of the keys, because the defaults satisfy them.
+fn sections(config: &Config) -> Checked {
+    config.logging.check().map_err(|error| ConfigError::new("logging.level", error))?;
+    subnets::service_subnets(&config.network)?;
+    domain(&config.network.dns_domain, "network.dnsDomain")?;
+    ensure([1, 3, 5].contains(&config.etcd.replicas), "etcd.replicas", "use 1, 3 or 5")?;
+    within(&config.api_server.replicas, 1..=16, "apiServer.replicas")?;
+    within(&config.controller_manager.replicas, 1..=8, "controllerManager.replicas")?;
+    within(&config.scheduler.replicas, 1..=8, "scheduler.replicas")?;
+    within(&config.cloud_controller_manager.replicas, 1..=8, "cloudControllerManager.replicas")?;
+    let mut labels = config.cloud_controller_manager.service_accounts.iter().flat_map(|it| it.split('.'));
+    let problem = "use names of ServiceAccounts, such as cloud-provider";
+    ensure(labels.all(is_dns_label), "cloudControllerManager.serviceAccounts", problem)?;
+    within(&config.konnectivity.replicas, 1..=8, "konnectivity.replicas")?;
+    for (section, _, supervision) in Component::ALL.into_iter().filter_map(|it| config.section(it)) {
+        ensure(
+            supervision.max_crashes != Some(0),
+            format_args!("{section}.supervision.maxCrashes"),
+            "use at least 1",
+        )?;
+        ensure(
+            supervision.leader_shutdown_delay.is_none()
+                || !["etcd", "apiServer", "konnectivity"].contains(&section),
+            format_args!("{section}.supervision.leaderShutdownDelay"),
+            "only the controller managers and the scheduler have this key; remove it",
+        )?;
+        positive(supervision.liveness_timeout, format_args!("{section}.supervision.livenessTimeout"))?;
+        positive(supervision.startup_timeout, format_args!("{section}.supervision.startupTimeout"))?;
+        positive(supervision.crash_window, format_args!("{section}.supervision.crashWindow"))?;
+    }
+    seconds(config.hibernation.after, SECOND, "hibernation.after")?;
+    clients(config)?;
+    etcd(config)?;
+    external_etcd::check(config)?;
+    api_server(config)?;
+    certificate_authority(config)?;
+    nodes(config)?;
+    backup(config)
+}
+
+fn clients(config: &Config) -> Checked {
+    let problem =
+        "Cluster API stays connected, so the control plane would never sleep; remove hibernation.after";
+    ensure(!(config.cluster_api.enabled && config.hibernates()), "clusterAPI.enabled", problem)?;
+    ensure(config.kubeconfigs.len() <= 16, "kubeconfigs", "use at most 16 entries")?;
+    for (name, grants) in &config.kubeconfigs {
+        // The user name must fit into the 64 characters of a certificate's common name.
+        let problem = "use names that are DNS labels of at most 30 characters";
+        ensure(is_dns_label(name) && name.len() <= 30, "kubeconfigs", problem)?;
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.:".contains(it);
+        let are_valid = grants.iter().all(|it| {
+            (1..=200).contains(&it.cluster_role.len())
+                && it.cluster_role.chars().all(is_plain)
+                && it.namespace.as_deref().is_none_or(is_dns_label)
+        });
+        ensure(
+            are_valid,
+            format_args!("kubeconfigs.{name}"),
+            "use valid names for clusterRole and namespace",
+        )?;
+    }
+    Ok(())
+}
+
+fn etcd(Config { etcd, .. }: &Config) -> Checked {
+    let defragmentation = &etcd.defragmentation;
+    within(&defragmentation.min_free_percent, 1..=99, "etcd.defragmentation.minFreePercent")?;
+    seconds(
+        defragmentation.settle_time,
+        timings::MIN_DEFRAGMENTATION_SETTLE_TIME,
+        "etcd.defragmentation.settleTime",
+    )?;
+    seconds(etcd.update_settle_time, timings::MIN_UPDATE_SETTLE_TIME, "etcd.updateSettleTime")
+}
+
+fn api_server(Config { api_server: api, .. }: &Config) -> Checked {
+    within(&api.service.port, 1..=u16::MAX, "apiServer.service.port")?;
+    within(&api.goaway_chance, 0.0..=0.02, "apiServer.goawayChance")?;
+    let issuers = &api.service_account_issuers;
+    let usable: BTreeSet<_> = issuers.iter().filter(|it| !it.is_empty() && !it.contains(',')).collect();
+    let problem = "list at least one issuer, without commas or duplicates";
+    ensure(!issuers.is_empty() && usable.len() == issuers.len(), "apiServer.serviceAccountIssuers", problem)?;
+    seconds(api.shutdown.delay, Duration::ZERO, "apiServer.shutdown.delay")?;
+    seconds(api.shutdown.watch_grace_period, Duration::ZERO, "apiServer.shutdown.watchGracePeriod")?;
+    let kms = &api.encryption.kms;
+    ensure(
+        !kms.name.is_empty() && !kms.name.contains(':'),
+        "apiServer.encryption.kms.name",
+        "use a name without colons",
+    )?;
+    ensure(kms.socket.is_absolute(), "apiServer.encryption.kms.socket", "use an absolute path")?;
+    seconds(kms.timeout, SECOND, "apiServer.encryption.kms.timeout")
+}
+
+fn certificate_authority(Config { certificate_authority: authority, .. }: &Config) -> Checked {
+    for (profile, lifetime) in &authority.lifetimes {
+        seconds(
+            *lifetime,
+            profile.row().minimum_lifetime,
+            &format!("certificateAuthority.lifetimes.{profile}"),
+        )?;
+    }
+    let (rotation, key) = (&authority.rotation, |name| format!("certificateAuthority.rotation.{name}"));
+    for (number, name) in [
+        (rotation.service_account_key, "serviceAccountKey"),
+        (rotation.encryption_key, "encryptionKey"),
+        (rotation.certificate_authorities, "certificateAuthorities"),
+        (rotation.admin_kubeconfig, "adminKubeconfig"),
+    ] {
+        within(&number, 1..=1_000_000, &key(name))?;
+    }
+    seconds(rotation.service_account_key_notice, Duration::ZERO, &key("serviceAccountKeyNotice"))?;
+    seconds(rotation.service_account_key_overlap, Duration::ZERO, &key("serviceAccountKeyOverlap"))?;
+    seconds(rotation.certificate_authority_overlap, Duration::ZERO, &key("certificateAuthorityOverlap"))
+}
+
+fn nodes(Config { nodes, addons, .. }: &Config) -> Checked {
+    for suffix in &nodes.serving_certificates.allowed_dns_suffixes {
+        domain(suffix, "nodes.servingCertificates.allowedDNSSuffixes")?;
+    }
+    for (fields, key) in [
+        (&nodes.kubelet_configuration, "nodes.kubeletConfiguration"),
+        (&addons.kube_proxy.configuration, "addons.kubeProxy.configuration"),
+    ] {
+        let has_type = fields.contains_key("apiVersion") || fields.contains_key("kind");
+        ensure(!has_type, key, "remove apiVersion and kind, which cannot be changed")?;
+    }
+    seconds(nodes.outage_guard, Duration::ZERO, "nodes.outageGuard")?;
+    within(&addons.core_dns.replicas.unwrap_or(1), 1..=1000, "addons.coreDNS.replicas")
+}
+
+fn backup(Config { backup, restore, .. }: &Config) -> Checked {
+    positive(backup.retention, "backup.retention")?;
+    positive(backup.base_interval, "backup.baseInterval")?;
+    positive(backup.verify_interval, "backup.verifyInterval")?;
+    positive(backup.max_upload_delay, "backup.maxUploadDelay")?;
+    ensure(restore.revision >= 0, "restore.revision", "use a positive revision, or 0 for none")?;
+    let problem = "a restore has one target; remove restore.time or restore.revision";
+    ensure(restore.parsed_time()?.is_none() || restore.revision == 0, "restore.revision", problem)
+}
+
+/// Backup, restore and import each need several keys, which different processes read.
+fn data_sources(Config { backup, restore, import, .. }: &Config) -> Checked {
+    let problem = "a backup needs a key; run `age-keygen`, keep its output safe, and list the public key";
+    ensure(backup.url.is_none() || !backup.recipients.is_empty(), "backup.recipients", problem)?;
+    let has_credentials = backup.credentials_secret.is_some() || backup.credentials_directory.is_some();
+    let problem = "missing; set it, or remove the other keys of this section";
+    ensure(
+        backup.url.is_some() || (backup.recipients.is_empty() && !has_credentials),
+        "backup.url",
+        problem,
+    )?;
+    let has_identity = restore.identity_secret.is_some() || restore.identity_file.is_some();
+    let has_target = restore.revision != 0
+        || [&restore.time, &restore.cluster, &restore.ignore_timeline].iter().any(|it| it.is_some());
+    ensure(restore.url.is_some() || !(has_identity || has_target), "restore.url", problem)?;
+    let problem =
+        "a restore needs the age identity; set restore.identityFile, or restore.identitySecret in the chart";
+    ensure(restore.url.is_none() || has_identity, "restore", problem)?;
+    let problem =
+        "a snapshot needs the keys of its cluster; set import.directory, or import.secretName in the chart";
+    let has_snapshot = import.await_snapshot || import.snapshot_file.is_some();
+    ensure(!has_snapshot || import.directory.is_some() || import.secret_name.is_some(), "import", problem)
+}
+
+fn peer(component: Component, peer: &Peer) -> Checked {
+    let key = format!("peers.{component}");
+    ensure(peer.service.is_none() || peer.replicas.is_empty(), &key, "set either `service` or `replicas`")?;
+    ensure(peer.stateful_set.is_none() || component == Component::Etcd, &key, "only etcd has `statefulSet`")?;
+    let is_api = component == Component::KubeApiserver;
+    ensure(peer.ready_service.is_none() || is_api, &key, "only kube-apiserver has `readyService`")?;
+    ensure(!peer.hibernates || is_api, &key, "only kube-apiserver has `hibernates`")?;
+    let names: BTreeSet<_> = peer.replicas.iter().map(|it| &it.name).collect();
+    ensure(names.len() == peer.replicas.len(), &key, "give each of the `replicas` its own name")?;
+    let mut urls = peer.replicas.iter().flat_map(|it| [&it.url, &it.peer_url]).chain([&peer.url]).flatten();
+    let is_https = |url: &String| HostPort::from_https_url(url).is_some();
+    ensure(urls.all(is_https), &key, "write each URL as https://HOST:PORT")
+}
+
+fn within<T: PartialOrd + Display>(value: &T, range: RangeInclusive<T>, key: &str) -> Checked {
+    ensure(range.contains(value), key, format_args!("use a number from {} to {}", range.start(), range.end()))
+}
+
+/// Certificates, stored records and upstream flags hold whole seconds.
+fn seconds(period: impl Into<Option<Period>>, minimum: Duration, key: &str) -> Checked {
+    let Some(Period(given)) = period.into() else { return Ok(()) };
+    ensure(given.subsec_nanos() == 0, key, "use whole seconds, such as 90s, 1h30m or 7d")?;
+    ensure(
+        given >= minimum,
+        key,
+        format_args!("too short; use at least {}", humantime::format_duration(minimum)),
+    )
+}
+
+fn positive(period: impl Into<Option<Period>>, key: impl Display) -> Checked {
+    ensure(period.into().is_none_or(|it| !it.0.is_zero()), key, "use a duration greater than zero")
+}
+
+fn domain(name: &str, key: &str) -> Checked {
+    ensure(name.split('.').all(is_dns_label), key, "use a lowercase domain, such as example.com")
+}

@@ -1,0 +1,301 @@
+//! The sections of the chart's values that processes read. An empty string is `None`. No I/O.
+#![expect(missing_docs, reason = "values.yaml and process.yaml describe each key")]
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use base_names::ResourceName;
+use ipnet::IpNet;
+use pki_certificates::{Profile, TokenAlgorithm};
+use serde::Deserialize;
+use serde_json::Value;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::config::error::ConfigError;
+use crate::config::scalars::{Bytes, CertificateName, Period, Text};
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Network {
+    pub service_subnets: Vec<IpNet>,
+    pub pod_subnets: Vec<IpNet>,
+    pub dns_domain: String,
+}
+
+/// A role of a scoped kubeconfig, in one namespace or in the whole hosted cluster.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Grant {
+    pub cluster_role: String,
+    pub namespace: Option<String>,
+}
+
+/// Overrides of a component's lifecycle timings.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Supervision {
+    pub liveness_timeout: Option<Period>,
+    pub startup_timeout: Option<Period>,
+    pub max_crashes: Option<usize>,
+    pub crash_window: Option<Period>,
+    /// Time from SIGTERM to SIGKILL. The chart derives this and the next two from the grace period.
+    pub shutdown_timeout: Option<Period>,
+    /// Longest time to delay shutdown, for example while it would break etcd's quorum.
+    pub max_shutdown_delay: Option<Period>,
+    /// Time that a leading controller delays its shutdown, so that the standby replicas exit first.
+    pub leader_shutdown_delay: Option<Period>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Etcd {
+    pub replicas: u32,
+    pub external: ExternalEtcd,
+    pub quota: Bytes,
+    pub defragmentation: Defragmentation,
+    pub update_settle_time: Period,
+    pub lost_volume_timeout: Period,
+    pub extra_args: Vec<String>,
+    pub supervision: Supervision,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct ExternalEtcd {
+    pub endpoints: Vec<String>,
+    pub prefix: Option<String>,
+    pub secret_name: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Defragmentation {
+    pub enabled: bool,
+    pub min_free_percent: u8,
+    pub min_free_bytes: Bytes,
+    pub settle_time: Period,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct ApiServer {
+    pub replicas: u32,
+    pub service: Service,
+    pub external_addresses: Vec<String>,
+    pub direct_egress: Vec<String>,
+    #[serde(rename = "certSANs")]
+    pub cert_sans: Vec<CertificateName>,
+    pub service_account_issuers: Vec<String>,
+    pub anonymous_issuer_discovery: bool,
+    pub encryption: Encryption,
+    pub jwt_authenticators: Vec<Value>,
+    pub jwt_authenticators_file: Option<PathBuf>,
+    pub audit: Audit,
+    pub shutdown: Shutdown,
+    pub min_restart_delay: Option<Period>,
+    pub goaway_chance: f64,
+    pub extra_args: Vec<String>,
+    pub supervision: Supervision,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Service {
+    pub port: u16,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Encryption {
+    pub resources: Vec<Text<ResourceName>>,
+    pub kms: Kms,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Kms {
+    pub mode: KmsMode,
+    pub name: String,
+    pub socket: PathBuf,
+    pub timeout: Period,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Audit {
+    pub enabled: bool,
+    pub rules: Vec<Value>,
+    pub omit_stages: Vec<String>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Shutdown {
+    pub delay: Option<Period>,
+    pub watch_grace_period: Period,
+    pub send_retry_after: bool,
+}
+
+/// A component without settings of its own.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Replicated {
+    pub replicas: u32,
+    pub extra_args: Vec<String>,
+    pub supervision: Supervision,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct CloudControllerManager {
+    pub enabled: bool,
+    pub replicas: u32,
+    pub command: Option<PathBuf>,
+    pub service_accounts: Vec<String>,
+    pub extra_args: Vec<String>,
+    pub supervision: Supervision,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct CertificateAuthority {
+    #[serde(deserialize_with = "crate::config::scalars::by_name")]
+    pub lifetimes: BTreeMap<Profile, Period>,
+    pub service_account_algorithm: Option<TokenAlgorithm>,
+    pub rotation: Rotation,
+    pub evict_unreachable_pods: bool,
+    pub token_review: Switch,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Rotation {
+    pub service_account_key: u64,
+    pub service_account_key_notice: Option<Period>,
+    pub service_account_key_overlap: Period,
+    pub encryption_key: u64,
+    pub certificate_authorities: u64,
+    pub certificate_authority_overlap: Period,
+    pub admin_kubeconfig: u64,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Switch {
+    pub enabled: bool,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Hibernation {
+    pub after: Option<Period>,
+}
+
+/// `backup-store` parses the URL and `pki-age` the recipients. No supervisor links those crates.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Backup {
+    pub url: Option<String>,
+    pub recipients: Vec<String>,
+    pub credentials_secret: Option<String>,
+    pub credentials_directory: Option<PathBuf>,
+    pub ca_bundle: Option<String>,
+    pub ca_file: Option<PathBuf>,
+    pub retention: Period,
+    pub base_interval: Period,
+    pub verify_interval: Period,
+    pub max_upload_delay: Period,
+}
+
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Restore {
+    pub url: Option<String>,
+    pub identity_secret: Option<String>,
+    pub identity_file: Option<PathBuf>,
+    pub time: Option<String>,
+    pub revision: i64,
+    pub cluster: Option<String>,
+    pub ignore_timeline: Option<String>,
+    pub credentials_secret: Option<String>,
+    pub credentials_directory: Option<PathBuf>,
+    pub ca_bundle: Option<String>,
+    pub ca_file: Option<PathBuf>,
+    pub required: bool,
+    pub expect: ExpectedSnapshot,
+}
+
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct ExpectedSnapshot {
+    pub service_subnet: Option<IpNet>,
+    pub kms_name: Option<String>,
+    pub values: Option<Value>,
+}
+
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Import {
+    pub secret_name: Option<String>,
+    pub directory: Option<PathBuf>,
+    pub await_snapshot: bool,
+    pub snapshot_file: Option<PathBuf>,
+    pub accepted_changes: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub enum KmsMode {
+    Disabled,
+    DecryptOnly,
+    Encrypt,
+}
+
+impl ExternalEtcd {
+    /// kube-apiserver's default.
+    const DEFAULT_PREFIX: &str = "/registry";
+
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        !self.endpoints.is_empty()
+    }
+
+    #[must_use]
+    pub fn prefix(&self) -> &str {
+        self.prefix.as_deref().unwrap_or(Self::DEFAULT_PREFIX)
+    }
+
+    /// Returns whether the prefix suggests other users of the etcd. Then the API servers do not compact it.
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        self.prefix() != Self::DEFAULT_PREFIX
+    }
+}
+
+impl Encryption {
+    /// Returns the KMS plugin, unless it is disabled.
+    #[must_use]
+    pub fn plugin(&self) -> Option<&Kms> {
+        (self.kms.mode != KmsMode::Disabled).then_some(&self.kms)
+    }
+}
+
+impl Restore {
+    /// Parses `time`.
+    pub fn parsed_time(&self) -> Result<Option<OffsetDateTime>, ConfigError> {
+        let parsed = self.time.as_ref().map(|text| OffsetDateTime::parse(text, &Rfc3339)).transpose();
+        let problem = "expected a time with seconds and a zone, such as 2026-12-24T18:30:00Z";
+        parsed.map_err(|_| ConfigError::new("restore.time", problem))
+    }
+
+    /// Identifies the restore, if there is one. The key Secrets record this text, so that a changed
+    /// value is rejected instead of ignored. The query of the URL only says how to reach the store.
+    #[must_use]
+    pub fn request(&self) -> Option<String> {
+        let mut words = vec![self.url.as_ref()?.split('?').next()?.to_owned()];
+        words.extend(self.cluster.iter().map(|cluster| format!("({cluster})")));
+        words.extend(self.time.iter().map(|time| format!("at {time}")));
+        words.extend((self.revision != 0).then(|| format!("at revision {}", self.revision)));
+        Some(words.join(" "))
+    }
+}

@@ -1,0 +1,14 @@
+#![doc = include_str!("lifecycle/README.md")]
+
+mod driver;
+mod exit;
+mod last_error;
+mod machine;
+mod supervised;
+mod timings;
+
+pub use base_process::ChildExit;
+pub use driver::{Configuration, ExitReport, RestartReason, run};
+pub use exit::{CleanExits, EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED};
+pub use supervised::{ChildCommand, Health, PrepareError, Supervised};
+pub use timings::Timings;

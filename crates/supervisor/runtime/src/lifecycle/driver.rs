@@ -1,0 +1,509 @@
+//! Executes the state machine's actions: spawns, probes and signals the child, and reports status.
+
+use std::cell::Cell;
+use std::fs::OpenOptions;
+use std::future::{Future, pending};
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base_names::environment;
+use base_process::{Child, ChildExit, Output, Relay, Signal, Signals, Spawn, SpawnError, kill_orphans};
+use base_telemetry::error_chain;
+use base_wait::Progress;
+use net::health::{LAST_CRASH_DETAIL, State, StatusRegistry};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::lifecycle::exit::{EXIT_CODE_CANNOT_EXECUTE, EXIT_CODE_NOT_FOUND, describe};
+use crate::lifecycle::last_error::LastError;
+use crate::lifecycle::machine::{Action, Machine, Observation, SpawnFailure};
+use crate::lifecycle::{ChildCommand, CleanExits, Health, PrepareError, Supervised, Timings};
+
+/// The kubelet reads at most this many bytes of a termination message.
+const MAX_TERMINATION_MESSAGE: usize = 4096;
+/// The longest wait for the last lines of a child that has exited. They normally arrive at once.
+const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The settings of [`run`].
+#[derive(Debug, Clone)]
+pub struct Configuration {
+    /// The child exits that count as success after a requested stop.
+    pub clean_exits: CleanExits,
+    /// The timeouts and intervals.
+    pub timings: Timings,
+    /// The destination of the child's output.
+    pub output: Output,
+    /// The kubelet's termination log. The reason for a nonzero exit code is written there.
+    pub termination_message: Option<PathBuf>,
+    /// Allows spawning from a thread other than the main thread. For tests, whose threads outlive
+    /// their children.
+    pub any_thread: bool,
+}
+
+impl Configuration {
+    /// Uses the default timings and inherited output, and writes no termination message.
+    #[must_use]
+    pub fn new(clean_exits: CleanExits) -> Self {
+        Self {
+            clean_exits,
+            timings: Timings::default(),
+            output: Output::Inherit,
+            termination_message: None,
+            any_thread: false,
+        }
+    }
+}
+
+/// Why the child must restart, such as "the certificate apiserver-etcd-client was renewed".
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestartReason(pub String);
+
+/// The result of [`run`]. The child has been reaped.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ExitReport {
+    /// The supervisor's exit code.
+    pub code: u8,
+    /// The reason for the exit.
+    pub reason: String,
+    /// The number of child restarts.
+    pub restarts: u32,
+    /// The exit status of the last child, if one was started.
+    pub last_exit: Option<ChildExit>,
+}
+
+/// Supervises a child until a requested stop has finished or the child cannot be kept running.
+///
+/// Dropping the future kills the child. This must run on the main thread in a `current_thread`
+/// runtime, because the child's death signal is tied to the spawning thread.
+pub async fn run<S: Supervised>(
+    supervised: &S,
+    configuration: Configuration,
+    registry: &StatusRegistry,
+    signals: &Signals,
+    restarts: mpsc::Receiver<RestartReason>,
+) -> ExitReport {
+    let reporter = Reporter { registry, state: Cell::new(State::Bootstrapping) };
+    let driver = Driver::new(supervised, &configuration, &reporter);
+    let report = driver.drive(signals, restarts).await;
+    if let Some(path) = configuration.termination_message.as_ref().filter(|_| report.code != 0) {
+        let message =
+            format!("exit code {} after {} restarts: {}\n", report.code, report.restarts, report.reason);
+        if let Err(error) = write_termination_message(path, &message) {
+            tracing::warn!(path = %path.display(), %error, "cannot write the termination message");
+        }
+    }
+    report
+}
+
+/// Writes in place instead of replacing the file, because the kubelet bind-mounts it.
+fn write_termination_message(path: &Path, message: &str) -> io::Result<()> {
+    let end = message.floor_char_boundary(MAX_TERMINATION_MESSAGE);
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).open(path)?;
+    file.write_all(&message.as_bytes()[..end])
+}
+
+/// Records state changes and the progress of the component's waits in the status registry.
+struct Reporter<'a> {
+    registry: &'a StatusRegistry,
+    state: Cell<State>,
+}
+
+impl Reporter<'_> {
+    fn enter(&self, state: State, reason: &str) {
+        self.state.set(state);
+        if state == State::Running {
+            self.registry.detail(LAST_CRASH_DETAIL, "");
+            self.registry.signal(|it| it.crashed = false);
+        }
+        self.registry.enter(state, reason);
+    }
+}
+
+impl Progress for Reporter<'_> {
+    fn waiting(&self, awaits: &str, last_seen: Option<&str>) {
+        match self.state.get() {
+            State::Waiting => self.registry.enter(State::Waiting, awaits),
+            state => self.registry.enter(state, &format!("delaying SIGTERM, waiting for {awaits}")),
+        }
+        if let Some(seen) = last_seen {
+            self.registry.observed(seen);
+        }
+    }
+}
+
+struct Driver<'a, S> {
+    supervised: &'a S,
+    configuration: &'a Configuration,
+    reporter: &'a Reporter<'a>,
+    machine: Machine,
+    began: Instant,
+    preparing: OptionalFuture<'a, Result<ChildCommand, PrepareError>>,
+    command: Option<ChildCommand>,
+    child: Option<Child>,
+    /// The child's standard error, and the error found in it so far.
+    stderr: Option<(Relay, Arc<Mutex<LastError>>)>,
+    /// Whether the child was sent a signal.
+    signaled: bool,
+    probing: OptionalFuture<'a, Option<Health>>,
+    last_probe: Instant,
+    /// Whether the last observation was a probe that found the child alive and ready.
+    probe_passed: bool,
+    delaying: OptionalFuture<'a, ()>,
+    draining: OptionalFuture<'a, String>,
+    cleanup: OptionalFuture<'a, ()>,
+    until_sleep: OptionalFuture<'a, String>,
+    until_wake: OptionalFuture<'a, String>,
+    spawned_before: bool,
+    restarts: u32,
+    last_exit: Option<ChildExit>,
+}
+
+impl<'a, S: Supervised> Driver<'a, S> {
+    fn new(supervised: &'a S, configuration: &'a Configuration, reporter: &'a Reporter<'a>) -> Self {
+        let seed = RandomState::new().hash_one(std::process::id());
+        Self {
+            supervised,
+            configuration,
+            reporter,
+            machine: Machine::new(configuration.timings, configuration.clean_exits, seed),
+            began: Instant::now(),
+            preparing: OptionalFuture::default(),
+            command: None,
+            child: None,
+            stderr: None,
+            signaled: false,
+            probing: OptionalFuture::default(),
+            last_probe: Instant::now(),
+            probe_passed: false,
+            delaying: OptionalFuture::default(),
+            draining: OptionalFuture::default(),
+            cleanup: OptionalFuture::default(),
+            until_sleep: OptionalFuture::default(),
+            until_wake: OptionalFuture::default(),
+            spawned_before: false,
+            restarts: 0,
+            last_exit: None,
+        }
+    }
+
+    async fn drive(mut self, signals: &Signals, mut restarts: mpsc::Receiver<RestartReason>) -> ExitReport {
+        let mut stop_seen = signals.stop().is_some();
+        let mut actions =
+            if stop_seen { self.observe(Observation::StopRequested) } else { self.machine.begin() };
+        let mut ready = None;
+        loop {
+            if let Some(report) = self.execute(actions) {
+                return report;
+            }
+            // Report readiness after the actions, because a state change clears it.
+            if let Some(ready) = ready.take() {
+                self.report_readiness(ready);
+            }
+            let observation = self.next(signals, stop_seen, &mut restarts).await;
+            stop_seen |= observation == Observation::StopRequested;
+            ready = match &observation {
+                Observation::Probed(health) => Some(health.ready.clone()),
+                Observation::ProbeTimedOut => {
+                    Some(Err(format!("no answer within {:?}", self.configuration.timings.probe_timeout)))
+                }
+                _ => None,
+            };
+            self.probe_passed =
+                matches!(observation, Observation::Probed(Health { alive: Ok(()), ready: Ok(()) }));
+            actions = self.observe(observation);
+        }
+    }
+
+    fn observe(&mut self, observation: Observation) -> Vec<Action> {
+        self.machine.observe(self.began.elapsed(), observation)
+    }
+
+    /// Waits for the next event. If several are ready, a stop request wins, and a child's exit
+    /// comes before a deadline.
+    async fn next(
+        &mut self,
+        signals: &Signals,
+        stop_seen: bool,
+        restarts: &mut mpsc::Receiver<RestartReason>,
+    ) -> Observation {
+        self.schedule_probe();
+        let supervised = self.supervised;
+        self.until_sleep.keep_while(self.machine.may_sleep(), || supervised.until_sleep());
+        self.until_wake.keep_while(self.machine.may_wake(), || supervised.until_wake());
+        let wakes_at = self.machine.wakes_at().map(|moment| self.began + moment);
+        tokio::select! {
+            biased;
+            _signal = signals.stop_requested(), if !stop_seen => Observation::StopRequested,
+            exit = wait_for_exit(&mut self.child) => {
+                self.child = None;
+                let was_delayed = self.delaying.is_pending();
+                self.probing.cancel();
+                self.delaying.cancel();
+                self.draining.cancel();
+                self.child_exited(exit, was_delayed).await
+            }
+            () = sleep_until(wakes_at.unwrap_or(self.began)), if wakes_at.is_some() => Observation::TimePassed,
+            prepared = self.preparing.result() => match prepared {
+                Ok(command) => {
+                    self.command = Some(command);
+                    Observation::Prepared
+                }
+                Err(error) => Observation::PrepareFailed(error_chain(&error)),
+            },
+            health = self.probing.result() => health.map_or(Observation::ProbeTimedOut, Observation::Probed),
+            () = self.delaying.result() => Observation::DelayFinished,
+            why = self.draining.result() => Observation::ShutdownFutile(why),
+            () = self.cleanup.result() => Observation::CleanedUp,
+            Some(RestartReason(why)) = restarts.recv() => Observation::RestartRequested(why),
+            why = self.until_sleep.result() => Observation::SleepRequested(why),
+            why = self.until_wake.result() => {
+                // The next start is not a restart.
+                self.spawned_before = false;
+                Observation::WakeRequested(why)
+            }
+        }
+    }
+
+    /// Returns the report if one of the actions is [`Action::Exit`].
+    fn execute(&mut self, actions: Vec<Action>) -> Option<ExitReport> {
+        let mut queue = std::collections::VecDeque::from(actions);
+        while let Some(action) = queue.pop_front() {
+            match action {
+                Action::Prepare => self.preparing.begin(self.supervised.prepare(self.reporter)),
+                Action::CancelPrepare => self.preparing.cancel(),
+                Action::Spawn => {
+                    let outcome = self.spawn();
+                    queue.extend(self.observe(outcome));
+                }
+                Action::BeginDelay => self.delaying.begin(self.supervised.delay_shutdown(self.reporter)),
+                Action::CancelDelay => self.delaying.cancel(),
+                Action::SendTerminate => {
+                    self.delaying.cancel();
+                    self.probing.cancel();
+                    self.send(Signal::SIGTERM);
+                    self.draining.begin(self.supervised.shutdown_is_futile());
+                }
+                Action::SendKill => {
+                    self.delaying.cancel();
+                    self.probing.cancel();
+                    self.draining.cancel();
+                    self.send(Signal::SIGKILL);
+                }
+                Action::CleanUp { exit, stopping } => {
+                    self.cleanup.begin(self.supervised.on_exit(exit, stopping));
+                }
+                Action::CancelCleanup => {
+                    tracing::warn!("cleanup after the child's exit timed out and was canceled");
+                    self.cleanup.cancel();
+                }
+                Action::FailLiveness(after) => self.fail_liveness(after),
+                Action::RestoreLiveness => self.reporter.registry.liveness(Ok(())),
+                Action::EnterState(state, reason) => self.reporter.enter(state, &reason),
+                Action::Exit { code, reason } => {
+                    let (restarts, last_exit) = (self.restarts, self.last_exit);
+                    return Some(ExitReport { code, reason, restarts, last_exit });
+                }
+            }
+        }
+        None
+    }
+
+    fn spawn(&mut self) -> Observation {
+        let Some(command) = self.command.take() else {
+            let reason = "no command was prepared".to_owned();
+            return Observation::SpawnFailed(SpawnFailure {
+                code: EXIT_CODE_CANNOT_EXECUTE,
+                permanent: true,
+                reason,
+            });
+        };
+        let mut spawn = Spawn::new(command.program)
+            .arguments(&command.arguments)
+            .withhold_environment(environment::PREFIX)
+            .output(self.configuration.output.clone());
+        for (name, value) in &command.environment {
+            spawn = spawn.environment(name, value);
+        }
+        if self.configuration.any_thread {
+            spawn = spawn.allow_any_thread();
+        }
+        let last_error = Arc::<Mutex<LastError>>::default();
+        let observer = Arc::clone(&last_error);
+        let observe = move |line: &[u8]| {
+            if let Ok(mut last_error) = observer.lock() {
+                last_error.observe(line);
+            }
+        };
+        match spawn.start_observed(observe) {
+            Ok((child, relay)) => {
+                (self.stderr, self.signaled) = (Some((relay, last_error)), false);
+                self.reporter.registry.child(Some(child.pid()));
+                if std::mem::replace(&mut self.spawned_before, true) {
+                    self.reporter.registry.restarted();
+                    self.restarts += 1;
+                }
+                self.last_probe = Instant::now();
+                self.child = Some(child);
+                Observation::Spawned
+            }
+            Err(error) => Observation::SpawnFailed(spawn_failure(&error)),
+        }
+    }
+
+    async fn child_exited(&mut self, exit: ChildExit, was_delayed: bool) -> Observation {
+        self.reporter.registry.child(None);
+        self.last_exit = Some(exit);
+        match kill_orphans() {
+            Ok(0) => {}
+            Ok(orphans) => tracing::info!(orphans, "killed the child's orphaned processes"),
+            Err(error) => tracing::warn!(%error, "cannot list the child's orphaned processes"),
+        }
+        // A signal comes from outside, and after a clean stop the last error is unrelated.
+        let has_failed = matches!(exit, ChildExit::Exited(_))
+            && !(self.signaled && self.configuration.clean_exits.contain(exit));
+        let error = self.last_error().await.filter(|_| has_failed);
+        let description = describe(exit, error.as_deref());
+        if self.signaled {
+            self.supervised.record_exit(&format!("stopped by the supervisor, {description}"));
+        } else {
+            self.supervised.record_exit(&description);
+            self.reporter.registry.detail(LAST_CRASH_DETAIL, &description);
+            self.reporter.registry.signal(|it| it.crashed = true);
+        }
+        self.machine.explain_exit(error);
+        if was_delayed && self.supervised.restart_after_crash(exit) {
+            return Observation::CrashedDuringDelay(exit);
+        }
+        Observation::ChildExited(exit)
+    }
+
+    /// Waits until the exited child's last lines are in the log, and returns its error.
+    async fn last_error(&mut self) -> Option<String> {
+        let (relay, last_error) = self.stderr.take()?;
+        let _log_is_stalled = timeout(LAST_LINES_TIMEOUT, relay.finished()).await;
+        last_error.lock().ok()?.message()
+    }
+
+    fn send(&mut self, signal: Signal) {
+        let Some(child) = &self.child else { return };
+        self.signaled = true;
+        // A child that has already exited is not an error. The next observation reports its exit.
+        if let Err(error) = child.signal(signal) {
+            tracing::error!(pid = child.pid(), %signal, %error, "cannot signal the child");
+        }
+    }
+
+    /// Fails `/livez`, so that the container or the machine can be replaced.
+    fn fail_liveness(&self, after: Duration) {
+        let pid = self.child.as_ref().map_or(0, Child::pid);
+        let why = format!(
+            "the child (pid {pid}) is still running {}s after SIGKILL: it is stuck in the kernel, probably on disk I/O",
+            after.as_secs_f32()
+        );
+        tracing::error!(pid, ?after, "the child survived SIGKILL; failing /livez");
+        self.reporter.registry.liveness(Err(why));
+    }
+
+    /// Schedules the next probe. The interval runs from start to start, and probes never overlap.
+    fn schedule_probe(&mut self) {
+        let Some(every) = self.machine.probe_interval(self.began.elapsed()) else {
+            self.probing.cancel();
+            return;
+        };
+        if !self.probing.is_pending() {
+            let (passed, registry) = (self.probe_passed, self.reporter.registry.clone());
+            let begins = if passed { Instant::now() } else { (self.last_probe + every).max(Instant::now()) };
+            self.last_probe = begins;
+            let (supervised, limit) = (self.supervised, self.configuration.timings.probe_timeout);
+            self.probing.begin(async move {
+                // A healthy child is probed together with the process's other checks.
+                if passed {
+                    registry.next_check(every).await;
+                } else {
+                    sleep_until(begins).await;
+                }
+                timeout(limit, supervised.health()).await.ok()
+            });
+        }
+    }
+
+    fn report_readiness(&self, ready: Result<(), String>) {
+        // Skip the result if the actions just began to terminate the child.
+        if self.machine.probe_interval(self.began.elapsed()).is_some() {
+            if let Err(why) = &ready {
+                self.reporter.registry.observed(why);
+            }
+            self.reporter.registry.readiness(ready);
+        }
+    }
+}
+
+async fn wait_for_exit(child: &mut Option<Child>) -> ChildExit {
+    let Some(child) = child else { return pending().await };
+    match child.wait().await {
+        Ok(exit) => exit,
+        Err(error) => {
+            tracing::error!(
+                error = error_chain(&error),
+                "cannot get the child's exit status; assuming exit code 1"
+            );
+            ChildExit::Exited(1)
+        }
+    }
+}
+
+fn spawn_failure(error: &SpawnError) -> SpawnFailure {
+    SpawnFailure {
+        code: if error.is_missing() { EXIT_CODE_NOT_FOUND } else { EXIT_CODE_CANNOT_EXECUTE },
+        permanent: error.is_permanent(),
+        reason: error_chain(error),
+    }
+}
+
+/// An optional future, so that one `select!` can cover every operation that may be in progress.
+struct OptionalFuture<'a, T>(Option<Pin<Box<dyn Future<Output = T> + 'a>>>);
+
+impl<T> Default for OptionalFuture<'_, T> {
+    fn default() -> Self {
+        Self(None)
+    }
+}
+
+impl<'a, T> OptionalFuture<'a, T> {
+    fn begin(&mut self, future: impl Future<Output = T> + 'a) {
+        self.0 = Some(Box::pin(future));
+    }
+
+    /// Begins the future if it is `wanted` and not running, and cancels it if it is not wanted.
+    fn keep_while<F: Future<Output = T> + 'a>(&mut self, wanted: bool, future: impl FnOnce() -> F) {
+        if !wanted {
+            self.cancel();
+        } else if !self.is_pending() {
+            self.begin(future());
+        }
+    }
+
+    fn cancel(&mut self) {
+        self.0 = None;
+    }
+
+    fn is_pending(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Resolves once with the future's output. Stays pending while there is no future. Cancel-safe.
+    async fn result(&mut self) -> T {
+        match &mut self.0 {
+            Some(future) => {
+                let result = future.await;
+                self.0 = None;
+                result
+            }
+            None => pending().await,
+        }
+    }
+}

@@ -1,0 +1,647 @@
+//! The state machine that turns observations into actions. No I/O.
+//!
+//! Times are passed in as durations since the machine started. Jitter comes from a seed.
+
+mod crashes;
+#[cfg(test)]
+mod properties;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use base_process::ChildExit;
+use net::health::State;
+
+use self::crashes::Crashes;
+use crate::lifecycle::exit::{EXIT_CODE_CONFIG, describe, exit_code};
+use crate::lifecycle::{CleanExits, Health, Timings};
+
+/// During startup, the probe interval is the elapsed time divided by this. A slow start usually
+/// means a busy CPU, and frequent probes would make it worse.
+const STARTUP_PROBE_DIVISOR: u32 = 32;
+
+/// An event that the driver observed. An event that does not fit the current phase is ignored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Observation {
+    /// A stop signal arrived. Repeats are ignored.
+    StopRequested,
+    /// The child's dependencies are ready.
+    Prepared,
+    /// The settings are invalid. The text gives the reason and the remedy.
+    PrepareFailed(String),
+    /// The child was spawned.
+    Spawned,
+    /// The child could not be spawned.
+    SpawnFailed(SpawnFailure),
+    /// A health probe finished.
+    Probed(Health),
+    /// A health probe timed out.
+    ProbeTimedOut,
+    /// The child exited and was reaped.
+    ChildExited(ChildExit),
+    /// The child crashed during the shutdown delay, and the component asked for another.
+    CrashedDuringDelay(ChildExit),
+    /// A restart was requested for this reason.
+    RestartRequested(String),
+    /// The child is not needed for this reason. Valid only while [`Machine::may_sleep`].
+    SleepRequested(String),
+    /// The child is needed again for this reason.
+    WakeRequested(String),
+    /// The component no longer delays SIGTERM.
+    DelayFinished,
+    /// Waiting for the child to exit is futile for this reason.
+    ShutdownFutile(String),
+    /// The component has finished its cleanup after the child's exit.
+    CleanedUp,
+    /// The time of [`Machine::wakes_at`] was reached.
+    TimePassed,
+}
+
+/// Why a spawn failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SpawnFailure {
+    /// The supervisor's exit code if it gives up.
+    pub(crate) code: u8,
+    /// Whether a retry would fail again.
+    pub(crate) permanent: bool,
+    /// The error message with its causes.
+    pub(crate) reason: String,
+}
+
+/// A command for the driver. Actions are executed in order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Start waiting for the child's dependencies.
+    Prepare,
+    /// Cancel the wait for dependencies.
+    CancelPrepare,
+    /// Spawn the child.
+    Spawn,
+    /// Let the component delay SIGTERM.
+    BeginDelay,
+    /// Cancel the delay and leave the child running.
+    CancelDelay,
+    /// Send SIGTERM, and start checking whether waiting is futile.
+    SendTerminate,
+    /// Send SIGKILL.
+    SendKill,
+    /// Start the component's cleanup. `stopping` means that no child follows because of a stop.
+    CleanUp { exit: ChildExit, stopping: bool },
+    /// Cancel the cleanup after its timeout.
+    CancelCleanup,
+    /// Fail `/livez`, because the child still exists this long after SIGKILL.
+    FailLiveness(Duration),
+    /// Let `/livez` pass again, because the child is gone.
+    RestoreLiveness,
+    /// Report a state and its reason.
+    EnterState(State, String),
+    /// Exit the supervisor. This is always the last action.
+    Exit { code: u8, reason: String },
+}
+
+/// The internal state, which is more detailed than the reported [`State`].
+#[derive(Debug, Clone, PartialEq)]
+enum Phase {
+    /// The machine has not begun.
+    Fresh,
+    /// The component is waiting for the child's dependencies.
+    Preparing,
+    /// The result of the spawn is pending.
+    Spawning,
+    /// The child is running and has not been ready yet.
+    Starting { spawned: Duration, last_alive: Duration },
+    /// The child is running and has been ready at least once.
+    Running { spawned: Duration, failing: Option<Failing> },
+    /// The component is delaying SIGTERM.
+    Delaying { spawned: Duration, was_ready: bool, failing: Option<Failing>, until: Duration },
+    /// SIGTERM was sent.
+    Draining { until: Duration },
+    /// SIGKILL was sent. This phase has no deadline, because a surviving process may still hold a
+    /// lease, a port or a data directory. `fail_liveness_at` is `None` once liveness has failed.
+    Killed { spawned: Duration, fail_liveness_at: Option<Duration> },
+    /// The child was reaped, and the component is cleaning up.
+    CleaningUp { until: Duration, then: Then },
+    /// The machine is waiting for the backoff to elapse.
+    BackingOff { until: Duration },
+    /// No child runs, and none is needed.
+    Asleep,
+    /// The exit code was decided.
+    Finished,
+}
+
+/// A run of consecutive liveness failures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Failing {
+    since: Duration,
+    times: u32,
+}
+
+/// What follows the cleanup.
+#[derive(Debug, Clone, PartialEq)]
+enum Then {
+    Start { not_before: Duration },
+    Exit { code: u8, reason: String },
+}
+
+/// Why a child is being terminated without a stop request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Replacement {
+    /// A requested restart, which is not a crash and has no backoff.
+    Requested(String),
+    /// The child is hung, which counts as a crash.
+    Hung(String),
+    /// The child is not needed for this reason. The next one starts at a wake.
+    Sleep(String),
+    /// The next child is needed for this reason, before the one that was put to sleep is gone.
+    Wake(String),
+}
+
+/// The state machine of one supervisor. The times passed to it must not decrease.
+#[derive(Debug)]
+pub(crate) struct Machine {
+    timings: Timings,
+    clean_exits: CleanExits,
+    phase: Phase,
+    stop_requested: bool,
+    /// The deadline of the shutdown delay, kept while a child that crashed during it is restarted.
+    delay_deadline: Option<Duration>,
+    replacement: Option<Replacement>,
+    /// The error that the child logged before the exit that is observed next.
+    child_error: Option<String>,
+    crashes: Crashes,
+    actions: Vec<Action>,
+}
+
+impl Machine {
+    /// Creates a machine. The seed determines the jitter of its backoff.
+    pub(crate) fn new(timings: Timings, clean_exits: CleanExits, jitter_seed: u64) -> Self {
+        Self {
+            timings,
+            clean_exits,
+            phase: Phase::Fresh,
+            stop_requested: false,
+            delay_deadline: None,
+            replacement: None,
+            child_error: None,
+            crashes: Crashes::new(jitter_seed),
+            actions: Vec::new(),
+        }
+    }
+
+    /// Starts preparing the first child, unless a stop was already requested.
+    pub(crate) fn begin(&mut self) -> Vec<Action> {
+        if self.phase == Phase::Fresh {
+            self.prepare("checking dependencies");
+        }
+        std::mem::take(&mut self.actions)
+    }
+
+    /// Processes one observation and returns the actions to execute.
+    pub(crate) fn observe(&mut self, now: Duration, observation: Observation) -> Vec<Action> {
+        match observation {
+            Observation::StopRequested => self.stop(now),
+            Observation::Prepared => self.prepared(),
+            Observation::PrepareFailed(why) => self.prepare_failed(why),
+            Observation::Spawned => self.spawned(now),
+            Observation::SpawnFailed(failure) => self.spawn_failed(now, failure),
+            Observation::Probed(health) => self.probed(now, health),
+            Observation::ProbeTimedOut => {
+                let timed_out = || Err(format!("no answer within {:?}", self.timings.probe_timeout));
+                self.probed(now, Health { alive: timed_out(), ready: timed_out() });
+            }
+            Observation::ChildExited(exit) => self.exited(now, exit),
+            Observation::CrashedDuringDelay(exit) => {
+                self.keep_delay_deadline();
+                self.exited(now, exit);
+            }
+            Observation::RestartRequested(why) => self.restart(now, why),
+            Observation::SleepRequested(why) => self.sleep(now, why),
+            Observation::WakeRequested(why) => self.wake(now, why),
+            Observation::DelayFinished => self.delay_finished(now),
+            Observation::ShutdownFutile(why) => self.shutdown_futile(now, &why),
+            Observation::CleanedUp => self.cleaned_up(now),
+            Observation::TimePassed => self.time_passed(now),
+        }
+        std::mem::take(&mut self.actions)
+    }
+
+    /// Adds the child's own error to the description of the exit that is observed next.
+    pub(crate) fn explain_exit(&mut self, error: Option<String>) {
+        self.child_error = error;
+    }
+
+    /// Returns when [`Observation::TimePassed`] is due.
+    pub(crate) fn wakes_at(&self) -> Option<Duration> {
+        match &self.phase {
+            Phase::Starting { last_alive, .. } => Some(*last_alive + self.timings.startup_timeout),
+            Phase::Delaying { until, .. }
+            | Phase::Draining { until }
+            | Phase::CleaningUp { until, .. }
+            | Phase::BackingOff { until } => Some(*until),
+            Phase::Killed { fail_liveness_at, .. } => *fail_liveness_at,
+            Phase::Preparing => self.delay_deadline,
+            Phase::Fresh | Phase::Spawning | Phase::Running { .. } | Phase::Asleep | Phase::Finished => None,
+        }
+    }
+
+    /// Returns whether [`Observation::SleepRequested`] would take effect.
+    pub(crate) fn may_sleep(&self) -> bool {
+        !self.stop_requested
+            && matches!(self.phase, Phase::Preparing | Phase::Starting { .. } | Phase::Running { .. })
+    }
+
+    /// Returns whether [`Observation::WakeRequested`] would take effect.
+    pub(crate) fn may_wake(&self) -> bool {
+        !self.stop_requested && matches!(self.replacement, Some(Replacement::Sleep(_)))
+    }
+
+    /// Returns the probe interval, or `None` while the child must not be probed.
+    pub(crate) fn probe_interval(&self, now: Duration) -> Option<Duration> {
+        let Timings { startup_probe_interval, probe_interval, .. } = self.timings;
+        match self.phase {
+            Phase::Starting { spawned, .. } => {
+                let part = now.saturating_sub(spawned) / STARTUP_PROBE_DIVISOR;
+                Some(part.clamp(startup_probe_interval, probe_interval.max(startup_probe_interval)))
+            }
+            Phase::Running { .. } | Phase::Delaying { .. } => Some(self.timings.probe_interval),
+            _ => None,
+        }
+    }
+
+    fn stop(&mut self, now: Duration) {
+        if std::mem::replace(&mut self.stop_requested, true) {
+            return;
+        }
+        match &mut self.phase {
+            Phase::Fresh => self.exit(0, "stop requested before the child started"),
+            Phase::Preparing => {
+                self.act(Action::CancelPrepare);
+                self.exit(0, "stop requested before the child started");
+            }
+            Phase::BackingOff { .. } | Phase::Asleep => {
+                self.exit(0, "stop requested while no child was running");
+            }
+            Phase::CleaningUp { then, .. } => {
+                if matches!(then, Then::Start { .. }) {
+                    let reason = "stop requested while no child was running".to_owned();
+                    *then = Then::Exit { code: 0, reason: reason.clone() };
+                    self.enter(State::Stopped, reason);
+                }
+            }
+            Phase::Starting { .. } | Phase::Running { .. } => {
+                self.enter(State::Draining, "stop requested");
+                self.delay_shutdown(now);
+            }
+            Phase::Delaying { until, .. } => {
+                // The delay so far belonged to a restart. The stop gets the full delay.
+                *until = now + self.timings.max_shutdown_delay;
+                self.enter(State::Draining, "stop requested; delaying SIGTERM");
+            }
+            Phase::Draining { .. } => {
+                self.enter(State::Draining, "stop requested; the child is already shutting down");
+            }
+            Phase::Killed { .. } => self.enter(State::Draining, "stop requested; the child is being killed"),
+            // The result of the spawn arrives next, and its handler checks `stop_requested`.
+            Phase::Spawning | Phase::Finished => {}
+        }
+    }
+
+    fn prepare(&mut self, why: &str) {
+        self.phase = Phase::Preparing;
+        self.replacement = None;
+        self.enter(if self.stop_requested { State::Draining } else { State::Waiting }, why);
+        self.act(Action::Prepare);
+    }
+
+    fn prepared(&mut self) {
+        if self.phase == Phase::Preparing {
+            self.phase = Phase::Spawning;
+            self.act(Action::Spawn);
+        }
+    }
+
+    fn prepare_failed(&mut self, why: String) {
+        if self.phase == Phase::Preparing {
+            self.exit(EXIT_CODE_CONFIG, why);
+        }
+    }
+
+    fn spawned(&mut self, now: Duration) {
+        if self.phase != Phase::Spawning {
+            return;
+        }
+        if let Some(until) = self.delay_deadline.take() {
+            self.phase = Phase::Delaying { spawned: now, was_ready: false, failing: None, until };
+            self.enter(State::Draining, "the child was restarted; delaying SIGTERM");
+            return self.act(Action::BeginDelay);
+        }
+        self.phase = Phase::Starting { spawned: now, last_alive: now };
+        self.enter(State::Starting, "started; waiting for the readiness probe to pass");
+        if self.stop_requested {
+            self.enter(State::Draining, "stop requested while the child was being spawned");
+            self.delay_shutdown(now);
+        }
+    }
+
+    fn spawn_failed(&mut self, now: Duration, failure: SpawnFailure) {
+        if self.phase != Phase::Spawning {
+            return;
+        }
+        if self.stop_requested {
+            self.exit(0, "stop requested before the child started");
+        } else if failure.permanent {
+            self.exit(failure.code, failure.reason);
+        } else if let Some(pause) = self.crashes.count(now, None, &self.timings) {
+            self.enter(State::Restarting, format!("{}; retrying in {pause:?}", failure.reason));
+            self.phase = Phase::BackingOff { until: now + pause };
+        } else {
+            self.exit(failure.code, self.crashes.describe(&failure.reason, &self.timings));
+        }
+    }
+
+    fn probed(&mut self, now: Duration, health: Health) {
+        match &mut self.phase {
+            Phase::Starting { spawned, last_alive } => {
+                if health.alive.is_ok() {
+                    *last_alive = now;
+                }
+                if health.ready.is_ok() {
+                    let failing = health.alive.is_err().then_some(Failing { since: now, times: 1 });
+                    self.phase = Phase::Running { spawned: *spawned, failing };
+                    self.enter(State::Running, "ready");
+                }
+            }
+            // A stop proceeds at the end of its delay, whatever the child's health.
+            Phase::Delaying { .. } if self.stop_requested => {}
+            Phase::Running { spawned, failing }
+            | Phase::Delaying { spawned, failing, was_ready: true, .. } => {
+                let Err(why) = health.alive else {
+                    *failing = None;
+                    return;
+                };
+                let failing = failing.get_or_insert(Failing { since: now, times: 0 });
+                failing.times += 1;
+                let (spawned, Failing { since, times }) = (*spawned, *failing);
+                if times >= self.timings.liveness_failures && now >= since + self.timings.liveness_timeout {
+                    let why =
+                        format!("{times} liveness probes failed in {:?}: {why}", now.saturating_sub(since));
+                    self.hung(now, spawned, why);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn hung(&mut self, now: Duration, spawned: Duration, why: String) {
+        self.phase = Phase::Killed { spawned, fail_liveness_at: Some(now + self.timings.kill_timeout) };
+        self.enter(State::Restarting, format!("killing the hung child: {why}"));
+        self.replacement = Some(Replacement::Hung(why));
+        self.act(Action::SendKill);
+    }
+
+    fn restart(&mut self, now: Duration, why: String) {
+        // In every other phase, the next child is a new process anyway.
+        if matches!(self.phase, Phase::Starting { .. } | Phase::Running { .. }) {
+            self.enter(State::Restarting, format!("restart requested: {why}"));
+            self.replacement = Some(Replacement::Requested(why));
+            self.delay_shutdown(now);
+        }
+    }
+
+    /// SIGTERM is not delayed, because nothing depends on an idle child.
+    fn sleep(&mut self, now: Duration, why: String) {
+        if !self.may_sleep() {
+            return;
+        }
+        if self.phase == Phase::Preparing {
+            self.phase = Phase::Asleep;
+            self.act(Action::CancelPrepare);
+        } else {
+            self.phase = Phase::Draining { until: now + self.timings.shutdown_timeout };
+            self.act(Action::SendTerminate);
+        }
+        self.enter(State::Asleep, why.clone());
+        self.replacement = Some(Replacement::Sleep(why));
+    }
+
+    /// A child that is still shutting down is killed. It has no clients, and a new client cannot wait
+    /// for kube-apiserver's shutdown delay.
+    fn wake(&mut self, now: Duration, why: String) {
+        if !self.may_wake() {
+            return;
+        }
+        self.replacement = Some(Replacement::Wake(why));
+        match self.phase {
+            Phase::Asleep => self.start_next(),
+            Phase::Draining { .. } => self.kill(now, "the child is needed again before it has stopped"),
+            _ => {}
+        }
+    }
+
+    fn start_next(&mut self) {
+        match self.replacement.clone() {
+            Some(Replacement::Sleep(_)) => self.phase = Phase::Asleep,
+            Some(Replacement::Wake(why)) => self.prepare(&format!("waking: {why}")),
+            _ => self.prepare("checking dependencies"),
+        }
+    }
+
+    fn delay_shutdown(&mut self, now: Duration) {
+        if let Phase::Starting { spawned, .. } | Phase::Running { spawned, .. } = self.phase {
+            let was_ready = matches!(self.phase, Phase::Running { .. });
+            let failing = if let Phase::Running { failing, .. } = self.phase { failing } else { None };
+            self.phase =
+                Phase::Delaying { spawned, was_ready, failing, until: now + self.timings.max_shutdown_delay };
+            self.act(Action::BeginDelay);
+        }
+    }
+
+    /// A stop proceeds, because its grace period is limited. A restart is postponed until it is
+    /// requested again, and the child is supervised as before.
+    fn delay_expired(&mut self, now: Duration) {
+        let Phase::Delaying { spawned, was_ready, failing, .. } = self.phase else { return };
+        let (false, Some(Replacement::Requested(why))) = (self.stop_requested, self.replacement.take())
+        else {
+            return self.delay_finished(now);
+        };
+        let delay = self.timings.max_shutdown_delay;
+        let reason = format!("restart postponed after waiting {delay:?}: {why}");
+        self.act(Action::CancelDelay);
+        if was_ready {
+            self.phase = Phase::Running { spawned, failing };
+            self.enter(State::Running, reason);
+        } else {
+            self.phase = Phase::Starting { spawned, last_alive: now };
+            self.enter(State::Starting, reason);
+        }
+    }
+
+    fn delay_finished(&mut self, now: Duration) {
+        if matches!(self.phase, Phase::Delaying { .. }) {
+            self.phase = Phase::Draining { until: now + self.timings.shutdown_timeout };
+            let timeout = self.timings.shutdown_timeout;
+            self.enter(self.terminating_state(), format!("SIGTERM sent; the child has {timeout:?} to exit"));
+            self.act(Action::SendTerminate);
+        }
+    }
+
+    /// Carries the deadline of a stop's delay over to the next child, so the stop takes no longer.
+    fn keep_delay_deadline(&mut self) {
+        if let Phase::Delaying { until, .. } = self.phase {
+            self.delay_deadline = self.stop_requested.then_some(until);
+        }
+    }
+
+    fn shutdown_futile(&mut self, now: Duration, why: &str) {
+        if matches!(self.phase, Phase::Draining { .. }) {
+            self.kill(now, &format!("further waiting is futile: {why}"));
+        }
+    }
+
+    fn kill(&mut self, now: Duration, why: &str) {
+        // The spawn time is irrelevant, because this exit was requested and is not a crash.
+        let fail_liveness_at = Some(now + self.timings.kill_timeout);
+        self.phase = Phase::Killed { spawned: Duration::ZERO, fail_liveness_at };
+        self.enter(self.terminating_state(), format!("SIGKILL sent: {why}"));
+        self.act(Action::SendKill);
+    }
+
+    fn exited(&mut self, now: Duration, exit: ChildExit) {
+        let (spawned, terminate_sent) = match self.phase {
+            Phase::Starting { spawned, .. }
+            | Phase::Running { spawned, .. }
+            | Phase::Delaying { spawned, .. } => (spawned, false),
+            Phase::Draining { .. } => (now, true),
+            Phase::Killed { spawned, fail_liveness_at } => {
+                if fail_liveness_at.is_none() {
+                    self.act(Action::RestoreLiveness);
+                }
+                (spawned, true)
+            }
+            _ => return,
+        };
+        let how = describe(exit, self.child_error.take().as_deref());
+        let stopping = self.stop_requested && self.delay_deadline.is_none_or(|until| now >= until);
+        let then = if stopping {
+            self.after_stop(exit, &how)
+        } else if self.stop_requested {
+            self.enter(
+                State::Draining,
+                format!("the child exited ({how}) during the shutdown delay; restarting it"),
+            );
+            Then::Start { not_before: now }
+        } else if let Some(Replacement::Sleep(why) | Replacement::Wake(why)) = self.replacement.clone() {
+            self.enter(State::Asleep, why);
+            Then::Start { not_before: now }
+        } else {
+            match self.replacement.take() {
+                Some(Replacement::Requested(why)) if terminate_sent => {
+                    self.enter(State::Restarting, format!("the child exited ({how}) for a restart: {why}"));
+                    Then::Start { not_before: now }
+                }
+                Some(Replacement::Hung(why)) => {
+                    self.after_crash(now, spawned, exit, &format!("the child hung ({why}) and was killed"))
+                }
+                _ => self.after_crash(now, spawned, exit, &format!("the child exited unexpectedly: {how}")),
+            }
+        };
+        let until = now + self.timings.cleanup_timeout;
+        let until = match self.phase {
+            Phase::Draining { until: deadline } if stopping => until.max(deadline),
+            _ => until,
+        };
+        self.phase = Phase::CleaningUp { until, then };
+        self.act(Action::CleanUp { exit, stopping });
+    }
+
+    fn after_stop(&mut self, exit: ChildExit, how: &str) -> Then {
+        let (code, reason) = if self.clean_exits.contain(exit) {
+            (0, format!("stopped as requested ({how})"))
+        } else {
+            (exit_code(exit), format!("the child did not stop cleanly: {how}"))
+        };
+        self.enter(State::Stopped, reason.clone());
+        Then::Exit { code, reason }
+    }
+
+    fn after_crash(&mut self, now: Duration, spawned: Duration, exit: ChildExit, what: &str) -> Then {
+        if let Some(pause) = self.crashes.count(now, Some(now.saturating_sub(spawned)), &self.timings) {
+            self.enter(State::Restarting, format!("{what}; restarting in {pause:?}"));
+            Then::Start { not_before: now + pause }
+        } else {
+            let reason = self.crashes.describe(what, &self.timings);
+            self.enter(State::Stopped, reason.clone());
+            Then::Exit { code: exit_code(exit), reason }
+        }
+    }
+
+    fn cleaned_up(&mut self, now: Duration) {
+        let Phase::CleaningUp { then, .. } = &self.phase else { return };
+        match then.clone() {
+            Then::Exit { code, reason } => {
+                self.phase = Phase::Finished;
+                self.act(Action::Exit { code, reason });
+            }
+            Then::Start { not_before } if now < not_before => {
+                self.phase = Phase::BackingOff { until: not_before }
+            }
+            Then::Start { .. } => self.start_next(),
+        }
+    }
+
+    fn time_passed(&mut self, now: Duration) {
+        if self.wakes_at().is_none_or(|moment| now < moment) {
+            return;
+        }
+        match &mut self.phase {
+            Phase::Starting { spawned, .. } => {
+                let spawned = *spawned;
+                let why = format!("liveness failed for {:?} during startup", self.timings.startup_timeout);
+                self.hung(now, spawned, why);
+            }
+            Phase::Delaying { .. } => self.delay_expired(now),
+            Phase::Draining { .. } => {
+                self.kill(now, &format!("the child did not exit within {:?}", self.timings.shutdown_timeout));
+            }
+            Phase::Killed { fail_liveness_at, .. } => {
+                *fail_liveness_at = None;
+                self.act(Action::FailLiveness(self.timings.kill_timeout));
+            }
+            Phase::CleaningUp { .. } => {
+                self.act(Action::CancelCleanup);
+                self.cleaned_up(now);
+            }
+            Phase::BackingOff { .. } => self.prepare("checking dependencies"),
+            Phase::Preparing => {
+                self.act(Action::CancelPrepare);
+                self.exit(0, "stop requested; the shutdown delay ended before the child could restart");
+            }
+            _ => {}
+        }
+    }
+
+    /// Only a stop uses `Draining`, because peers treat a draining instance as leaving.
+    fn terminating_state(&self) -> State {
+        match self.replacement {
+            _ if self.stop_requested => State::Draining,
+            Some(Replacement::Sleep(_) | Replacement::Wake(_)) => State::Asleep,
+            _ => State::Restarting,
+        }
+    }
+
+    fn exit(&mut self, code: u8, reason: impl Into<String>) {
+        let reason = reason.into();
+        self.phase = Phase::Finished;
+        self.enter(State::Stopped, reason.clone());
+        self.act(Action::Exit { code, reason });
+    }
+
+    fn enter(&mut self, state: State, reason: impl Into<String>) {
+        self.act(Action::EnterState(state, reason.into()));
+    }
+
+    fn act(&mut self, action: Action) {
+        self.actions.push(action);
+    }
+}

@@ -1,0 +1,76 @@
+//! Asks an API server's supervisor about the API server's health.
+//!
+//! The hosted cluster's RBAC and flow control apply to a client's own probes. They do not apply to
+//! the supervisor's probes, whose result the supervisor serves from memory.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use net::health::{HealthClient, StatusDocument};
+use crate::RuntimeError;
+
+use crate::probes::api_servers::{ApiServer, ServingApiServers};
+
+/// A supervisor responds within milliseconds.
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The supervisors of a control plane's API servers. Each one listens on its API server's host.
+#[derive(Debug, Clone)]
+pub struct ApiServerSupervisors {
+    servers: ServingApiServers,
+    ports: Vec<u16>,
+    client: HealthClient,
+}
+
+impl ApiServerSupervisors {
+    /// `ports` has one health port for all `servers`, or one per listed server. If it is empty, no
+    /// supervisor is known.
+    pub fn new(servers: ServingApiServers, ports: Vec<u16>) -> Result<Self, RuntimeError> {
+        Ok(Self { servers, ports, client: HealthClient::new(TIMEOUT)? })
+    }
+
+    /// Returns the status of `server`'s supervisor, or `None` if it is unknown or does not respond.
+    pub async fn status(&self, server: &ApiServer) -> Option<StatusDocument> {
+        self.client.status(&self.url(server).await?).await.ok()
+    }
+
+    /// Returns whether a supervisor reports that its API server is ready and not slow.
+    pub async fn any_is_responsive(&self) -> bool {
+        let mut urls = Vec::new();
+        for server in self.servers.list().await.unwrap_or_default() {
+            urls.extend(self.url(&server).await);
+        }
+        self.client.any_is_responsive(urls).await
+    }
+
+    async fn url(&self, server: &ApiServer) -> Option<String> {
+        let port = match (&self.servers, server) {
+            (ServingApiServers::Listed(urls), ApiServer::At(url)) if self.ports.len() > 1 => {
+                self.ports.get(urls.iter().position(|listed| listed == url)?)
+            }
+            _ => self.ports.first(),
+        };
+        let port = *port?;
+        Some(format!("http://{}", SocketAddr::new(server.address().await.ok()?.ip(), port)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn there_is_one_port_for_all_api_servers_or_one_for_each() {
+        net::tls::install_provider();
+        let urls = ["https://127.0.0.1:1", "https://[::1]:2"].map(str::to_owned);
+        let with = |ports: &[u16]| {
+            ApiServerSupervisors::new(ServingApiServers::Listed(urls.to_vec()), ports.to_vec())
+        };
+        let second = ApiServer::At(urls[1].clone());
+        for (ports, expected) in
+            [(&[][..], None), (&[7], Some("http://[::1]:7")), (&[7, 8], Some("http://[::1]:8"))]
+        {
+            assert_eq!(with(ports).unwrap().url(&second).await.as_deref(), expected);
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Polls the health endpoints of upstream components.
+
+mod response;
+
+use std::cell::{Cell, RefCell};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use net::tls::{CachedClient, TlsFiles, http_client, unverified_probe_client};
+use reqwest::RequestBuilder;
+use tokio_util::task::AbortOnDropHandle;
+
+pub use response::HealthResponse;
+
+use crate::probes::api_servers::ApiServer;
+
+/// The default liveness timeout. Any earlier response shows that the child is slow and not hung.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// One HTTPS health endpoint. At most one request is in flight.
+#[derive(Debug)]
+pub struct HealthProbe {
+    url: String,
+    caller: Caller,
+    /// Cached even while connections are refused, because a starting child is polled ten times a
+    /// second.
+    client: RefCell<Option<CachedClient<reqwest::Client>>>,
+    in_progress: RefCell<Option<AbortOnDropHandle<HealthResponse>>>,
+}
+
+/// How a probe authenticates.
+#[derive(Debug)]
+enum Caller {
+    Anonymous {
+        authority: PathBuf,
+    },
+    Privileged(TlsFiles),
+    /// `next` is the index of the identity to use. One past the end is anonymous.
+    Adopted {
+        identities: Vec<TlsFiles>,
+        next: Cell<usize>,
+    },
+    Client {
+        files: TlsFiles,
+        server: ApiServer,
+        timeout: Duration,
+    },
+}
+
+impl HealthProbe {
+    /// Returns an anonymous probe of `url` that verifies the server with the trust bundle
+    /// `authority`.
+    #[must_use]
+    pub fn new(url: String, authority: PathBuf) -> Self {
+        Self::of(url, Caller::Anonymous { authority })
+    }
+
+    /// Returns a probe of the local API server that sends [`privileged`] requests.
+    #[must_use]
+    pub fn privileged(url: String, front_proxy: TlsFiles) -> Self {
+        Self::of(url, Caller::Privileged(front_proxy))
+    }
+
+    /// Returns a probe of a local API server whose CA, names and authentication are unknown. After
+    /// each 401, it tries the next of `identities`, or none.
+    #[must_use]
+    pub fn adopted(url: String, identities: Vec<TlsFiles>) -> Self {
+        Self::of(url, Caller::Adopted { identities, next: Cell::new(0) })
+    }
+
+    /// Returns a probe of `server`'s /readyz with a client certificate and a request `timeout`.
+    #[must_use]
+    pub fn as_client(server: ApiServer, files: TlsFiles, timeout: Duration) -> Self {
+        Self::of(format!("{}/readyz", server.url()), Caller::Client { files, server, timeout })
+    }
+
+    fn of(url: String, caller: Caller) -> Self {
+        Self { url, caller, client: RefCell::new(None), in_progress: RefCell::new(None) }
+    }
+
+    /// Waits up to `wait` for a response. If none arrives, returns `None`, and the next call
+    /// continues to wait for the same request. Dropping the future loses at most one response.
+    pub async fn poll(&self, wait: Duration) -> Option<HealthResponse> {
+        let earlier = self.in_progress.borrow_mut().take();
+        let mut in_progress = match earlier {
+            Some(in_progress) => in_progress,
+            None => match self.client().await {
+                Ok(client) => {
+                    let request = match self.caller {
+                        Caller::Privileged(_) | Caller::Adopted { .. } => privileged(client.get(&self.url)),
+                        Caller::Anonymous { .. } | Caller::Client { .. } => client.get(&self.url),
+                    };
+                    AbortOnDropHandle::new(tokio::spawn(send(request)))
+                }
+                Err(response) => return Some(response),
+            },
+        };
+        match tokio::time::timeout(wait, &mut in_progress).await {
+            Ok(Ok(response)) => {
+                if let (Caller::Adopted { identities, next }, HealthResponse::Other(401)) =
+                    (&self.caller, &response)
+                {
+                    next.set((next.get() + 1) % (identities.len() + 1));
+                    self.client.take();
+                }
+                Some(response)
+            }
+            Ok(Err(_canceled)) => Some(HealthResponse::Unreachable("the request was canceled".to_owned())),
+            Err(_elapsed) => {
+                *self.in_progress.borrow_mut() = Some(in_progress);
+                None
+            }
+        }
+    }
+
+    /// Drops the request in flight and all connections. Call this when the child has exited.
+    pub fn reset(&self) {
+        self.in_progress.borrow_mut().take();
+        self.client.borrow_mut().take();
+    }
+
+    async fn client(&self) -> Result<reqwest::Client, HealthResponse> {
+        let cached = self.client.take();
+        let files = match &self.caller {
+            Caller::Anonymous { authority } => vec![authority.as_path()],
+            Caller::Adopted { identities, .. } => identities.iter().flat_map(TlsFiles::paths).collect(),
+            Caller::Privileged(files) | Caller::Client { files, .. } => files.paths().to_vec(),
+        };
+        let make = async || match &self.caller {
+            Caller::Anonymous { authority } => http_client(authority, None, REQUEST_TIMEOUT),
+            Caller::Adopted { identities, next } => {
+                unverified_probe_client(identities.get(next.get()), REQUEST_TIMEOUT)
+            }
+            Caller::Privileged(files) => http_client(&files.authority, Some(files), REQUEST_TIMEOUT),
+            Caller::Client { files, server, timeout } => server.client(files, *timeout),
+        };
+        let cached = CachedClient::or_new(cached, &files, make).await;
+        let cached =
+            cached.map_err(|error| HealthResponse::Unreachable(base_telemetry::error_chain(&error)))?;
+        Ok(self.client.borrow_mut().insert(cached).client.clone())
+    }
+}
+
+/// Puts a request to an API server beyond the reach of RBAC, authorization webhooks and flow
+/// control. Only the group `system:masters` is exempt from all three, whatever objects exist.
+///
+/// The client must present the front-proxy certificate, which may name any user. Only API servers
+/// hold that certificate, so this grants them nothing new.
+pub fn privileged(request: RequestBuilder) -> RequestBuilder {
+    request
+        .header("X-Remote-User", "pilothouse:apiserver-supervisor")
+        .header("X-Remote-Group", "system:masters")
+}
+
+/// Requests a health endpoint once.
+pub async fn get_health(client: &reqwest::Client, url: &str) -> HealthResponse {
+    send(client.get(url)).await
+}
+
+async fn send(request: RequestBuilder) -> HealthResponse {
+    match request.send().await {
+        Ok(response) => {
+            let status = response.status().as_u16();
+            HealthResponse::parse(status, &crate::probes::body::beginning(response).await.unwrap_or_default())
+        }
+        Err(error) if error.is_timeout() => HealthResponse::TimedOut,
+        Err(error) => HealthResponse::Unreachable(describe_request_error(&error)),
+    }
+}
+
+/// Returns the root cause of a failed request. reqwest's own message shows only the URL.
+#[must_use]
+pub fn describe_request_error(error: &reqwest::Error) -> String {
+    if error.is_timeout() {
+        return "request timed out".to_owned();
+    }
+    let mut cause: &dyn std::error::Error = error;
+    while let Some(deeper) = cause.source() {
+        cause = deeper;
+    }
+    let cause = cause.to_string();
+    // rustls describes an abrupt close with a link that does not help in a status message.
+    if cause.contains("close_notify") {
+        "connection closed".to_owned()
+    } else {
+        format!("request failed: {cause}")
+    }
+}

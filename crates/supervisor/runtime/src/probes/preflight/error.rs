@@ -1,0 +1,91 @@
+//! Permanent problems with an upstream binary, and their remedies.
+
+use std::path::PathBuf;
+
+use supervisor_flags::{ArgumentError, KubernetesVersion, VersionError};
+use crate::lifecycle::PrepareError;
+
+/// A problem that a retry would not fix.
+#[derive(Debug, thiserror::Error)]
+pub enum BinaryError {
+    /// The binary cannot be executed.
+    #[error("cannot run {}", program.display())]
+    Run {
+        /// The binary.
+        program: PathBuf,
+        /// The operating system's error.
+        #[source]
+        source: base_process::CaptureError,
+    },
+    /// The binary runs but does not print a version.
+    #[error("{} --version failed: {message}", program.display())]
+    NoVersion {
+        /// The binary.
+        program: PathBuf,
+        /// The binary's error message.
+        message: String,
+    },
+    /// The binary's version is not supported.
+    #[error("{} is not a supported binary", program.display())]
+    Version {
+        /// The binary.
+        program: PathBuf,
+        /// The version found and the supported versions.
+        #[source]
+        source: VersionError,
+    },
+    /// `emulatedVersion` does not fit the binary.
+    #[error("invalid emulatedVersion")]
+    Emulation(#[source] VersionError),
+    /// The supervisor rejects an extra argument.
+    #[error("invalid extra argument after --")]
+    Argument(#[source] ArgumentError),
+    /// The binary rejects its flags.
+    #[error("{}{} rejected its flags: {message}", program.display(), in_version(*version))]
+    Flags {
+        /// The binary.
+        program: PathBuf,
+        /// The binary's version, for Kubernetes components.
+        version: Option<KubernetesVersion>,
+        /// The binary's error message.
+        message: String,
+        /// Whether the flag was among the operator's extra arguments.
+        from_operator: bool,
+    },
+}
+
+fn in_version(version: Option<KubernetesVersion>) -> String {
+    version.map(|version| format!(" {version}")).unwrap_or_default()
+}
+
+impl BinaryError {
+    fn remedy(&self) -> &'static str {
+        match self {
+            Self::Run { .. } => {
+                "pass the path of the upstream binary after --, and make it executable for this user"
+            }
+            Self::NoVersion { .. } => "pass the path of the upstream binary after --",
+            Self::Version { .. } => "use a supported release",
+            Self::Emulation(_) => "correct that value or the binary",
+            Self::Argument(_) => "correct the arguments after --",
+            Self::Flags { from_operator: true, .. } => "correct or remove that argument after --",
+            Self::Flags { from_operator: false, .. } => {
+                "the supervisor sets this flag; use an unmodified upstream binary of a supported release"
+            }
+        }
+    }
+}
+
+impl From<BinaryError> for PrepareError {
+    fn from(error: BinaryError) -> Self {
+        let remedy = error.remedy().to_owned();
+        let what = error.to_string();
+        let source: Option<Box<dyn std::error::Error + Send + Sync>> = match error {
+            BinaryError::Run { source, .. } => Some(Box::new(source)),
+            BinaryError::Version { source, .. } | BinaryError::Emulation(source) => Some(Box::new(source)),
+            BinaryError::Argument(source) => Some(Box::new(source)),
+            BinaryError::NoVersion { .. } | BinaryError::Flags { .. } => None,
+        };
+        Self { what, remedy, source }
+    }
+}

@@ -1,0 +1,52 @@
+//! The settings record: the values that a running cluster depends on, and the changes that they
+//! allow (ADR 70).
+
+mod format;
+mod rules;
+#[cfg(test)]
+mod tests;
+
+use base_names::objects::SETTINGS_RECORD_KEY;
+use base_names::{Component, ReleaseObjects};
+
+pub use self::format::{ApiServerSettings, KmsSettings, NodeSettings, RecordedSettings, cloud_cluster_name};
+pub use self::rules::{RejectedChange, check_service_subnets};
+use crate::store::{Record, Store};
+
+/// The store of the settings record.
+pub type SettingsRecord = Store<RecordedSettings>;
+
+/// The stored text is not a settings record.
+#[derive(Debug, thiserror::Error)]
+pub enum NotSettings {
+    /// The text is not JSON of the right shape.
+    #[error("{0}; delete it, and Pilothouse will create it again from the running values")]
+    Damaged(#[from] serde_json::Error),
+    /// The record has the given `formatVersion`.
+    #[error("it has format {0} and this version reads format 1; use a newer version of Pilothouse")]
+    Newer(u64),
+}
+
+impl Record for RecordedSettings {
+    const NAME: &'static str = "settings record";
+    const KEY: &'static str = SETTINGS_RECORD_KEY;
+    const COMPONENT: Component = Component::CertificateAuthority;
+    type Error = NotSettings;
+
+    fn release(config_map: &str) -> Option<ReleaseObjects> {
+        ReleaseObjects::of_settings_record(config_map)
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, NotSettings> {
+        let fields: serde_json::Value = serde_json::from_slice(bytes)?;
+        // Format 1 has no version field.
+        match fields["formatVersion"].as_u64() {
+            Some(found @ 2..) => Err(NotSettings::Newer(found)),
+            _ => Ok(serde_json::from_value(fields)?),
+        }
+    }
+
+    fn render(&self) -> Result<String, NotSettings> {
+        Ok(serde_json::to_string_pretty(self)?)
+    }
+}

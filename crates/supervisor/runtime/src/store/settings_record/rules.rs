@@ -1,0 +1,232 @@
+//! Decides whether a process may start with its values, given the recorded ones (ADR 70). No I/O.
+
+use std::fmt::Display;
+
+use base_names::Component;
+use ipnet::IpNet;
+use crate::config::Config;
+use crate::config::process::Location;
+use time::OffsetDateTime;
+
+use super::format::{ApiServerSettings, NodeSettings, RecordedSettings, cloud_cluster_name};
+
+/// A change of a value that would damage the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}; {remedy}")]
+pub struct RejectedChange {
+    /// Names the value, what it was, and what depends on it.
+    pub message: String,
+    /// The way back.
+    pub remedy: String,
+}
+
+type Checked = Result<(), RejectedChange>;
+
+impl RecordedSettings {
+    /// Checks the values that `component` receives. In a Pod, all other keys of `config` have their
+    /// defaults. `arguments` are all extra arguments of the component's child.
+    pub fn check(
+        &self,
+        component: Component,
+        config: &Config,
+        arguments: &[String],
+        now: OffsetDateTime,
+    ) -> Checked {
+        match component {
+            Component::CertificateAuthority => {
+                self.check_service_subnets(config)?;
+                self.check_dns_domain(config)
+            }
+            Component::KubeApiserver => {
+                self.check_service_subnets(config)?;
+                self.check_api_server(config, arguments, now)
+            }
+            Component::KubeControllerManager => {
+                self.check_service_subnets(config)?;
+                self.check_pod_subnets(config)
+            }
+            Component::CloudControllerManager => self.check_cloud_cluster_name(config, arguments),
+            Component::ClusterBootstrap => {
+                self.check_service_subnets(config)?;
+                self.check_dns_domain(config)?;
+                self.check_pod_subnets(config)?;
+                let cloud = &config.cloud_controller_manager;
+                if cloud.enabled { self.check_cloud_cluster_name(config, &cloud.extra_args) } else { Ok(()) }
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_service_subnets(&self, config: &Config) -> Checked {
+        let Some(recorded) = &self.api_server else { return Ok(()) };
+        check_service_subnets(&recorded.service_subnets, &config.network.service_subnets)
+    }
+
+    fn check_dns_domain(&self, config: &Config) -> Checked {
+        let given = &config.network.dns_domain;
+        match &self.nodes {
+            Some(NodeSettings { dns_domain, .. }) if dns_domain != given => Err(changed(
+                "network.dnsDomain",
+                dns_domain,
+                given,
+                "the nodes give that domain to their Pods",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// kube-controller-manager exits if a Node's range is not inside the subnet at the same position.
+    /// Without any subnets, it does not look at the ranges.
+    fn check_pod_subnets(&self, config: &Config) -> Checked {
+        let Some(NodeSettings { pod_subnets: used, .. }) = &self.nodes else { return Ok(()) };
+        let given = &config.network.pod_subnets;
+        let contains_all =
+            given.len() >= used.len() && given.iter().zip(used).all(|(subnet, range)| subnet.contains(range));
+        if given.is_empty() || contains_all {
+            return Ok(());
+        }
+        Err(RejectedChange {
+            message: format!(
+                "network.podSubnets cannot change to {}, because the nodes have Pod CIDRs in {}",
+                list(given),
+                list(used)
+            ),
+            remedy: format!("set network.podSubnets to ranges that contain {}, in that order", list(used)),
+        })
+    }
+
+    fn check_cloud_cluster_name(&self, config: &Config, arguments: &[String]) -> Checked {
+        let given = cloud_cluster_name(config, arguments).unwrap_or_default();
+        match &self.cloud_cluster_name {
+            Some(recorded) if *recorded != given => Err(changed(
+                "clusterName",
+                recorded,
+                given,
+                "the cloud provider finds its load balancers by that name",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_api_server(&self, config: &Config, arguments: &[String], now: OffsetDateTime) -> Checked {
+        let Some(recorded) = &self.api_server else { return Ok(()) };
+        let given = ApiServerSettings::of(config, arguments);
+        check_storage(recorded, &given)?;
+        check_tokens(recorded, &given, &config.api_server.service_account_issuers)?;
+        check_retiring_issuers(recorded, &config.api_server.service_account_issuers, now)?;
+        // On one machine, all API servers stop before the first one starts with new values.
+        let old_replicas_serve = matches!(config.state.settings_record, Some(Location::Object(_)));
+        check_kms(recorded, &given, old_replicas_serve)
+    }
+}
+
+/// Checks `given` against the Service subnets that are in use. Kubernetes can add a second IP family.
+pub fn check_service_subnets(used: &[IpNet], given: &[IpNet]) -> Checked {
+    if given.starts_with(used) {
+        return Ok(());
+    }
+    Err(changed("network.serviceSubnets", list(used), list(given), "Services have addresses in these ranges"))
+}
+
+fn check_storage(recorded: &ApiServerSettings, given: &ApiServerSettings) -> Checked {
+    if given.etcd_prefix != recorded.etcd_prefix {
+        let key = "--etcd-prefix in apiServer.extraArgs";
+        return Err(changed(key, &recorded.etcd_prefix, &given.etcd_prefix, "all objects are stored there"));
+    }
+    if given.resources_in_other_etcd != recorded.resources_in_other_etcd {
+        return Err(changed(
+            "the resources of --etcd-servers-overrides in apiServer.extraArgs",
+            list(&recorded.resources_in_other_etcd),
+            list(&given.resources_in_other_etcd),
+            "their objects would not move",
+        ));
+    }
+    Ok(())
+}
+
+fn check_tokens(recorded: &ApiServerSettings, given: &ApiServerSettings, issuers: &[String]) -> Checked {
+    let issuer = &recorded.token_issuer;
+    if !issuers.contains(issuer) {
+        return Err(RejectedChange {
+            message: format!(
+                "apiServer.serviceAccountIssuers cannot drop {issuer}, because the tokens of all Pods name that issuer"
+            ),
+            remedy: format!(
+                "keep {issuer} in the list. To replace it, put the new issuer first, and remove the old one a day later"
+            ),
+        });
+    }
+    if !given.token_audiences.iter().any(|audience| recorded.token_audiences.contains(audience)) {
+        let audiences = list(&recorded.token_audiences);
+        return Err(RejectedChange {
+            message: format!(
+                "--api-audiences in apiServer.extraArgs cannot drop all of {audiences}, because the tokens of all \
+                 Pods have these audiences"
+            ),
+            remedy: format!("include one of {audiences} in --api-audiences"),
+        });
+    }
+    Ok(())
+}
+
+fn check_retiring_issuers(recorded: &ApiServerSettings, issuers: &[String], now: OffsetDateTime) -> Checked {
+    for (issuer, until) in &recorded.retiring_issuers {
+        let hours = u64::try_from(until.saturating_sub(now.unix_timestamp())).unwrap_or(0).div_ceil(3600);
+        if hours > 0 && !issuers.contains(issuer) {
+            return Err(RejectedChange {
+                message: format!(
+                    "apiServer.serviceAccountIssuers cannot drop {issuer} yet, because Pods still have its tokens"
+                ),
+                remedy: format!("keep {issuer} in the list for another {hours} h"),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// The API server also searches etcd before it gives up a plugin that only decrypts.
+fn check_kms(recorded: &ApiServerSettings, given: &ApiServerSettings, old_replicas_serve: bool) -> Checked {
+    if recorded.encrypts_with_kms() && !given.can_read_kms_objects_of(recorded) {
+        return Err(recorded.kms_is_needed("objects in etcd"));
+    }
+    if old_replicas_serve && given.encrypts_with_kms() && !recorded.can_read_kms_objects_of(given) {
+        return Err(RejectedChange {
+            message:
+                "apiServer.encryption cannot start to encrypt with this KMS plugin and these resources, \
+                      because the running API servers could not read the objects"
+                    .to_owned(),
+            remedy: "apply the values with kms.mode DecryptOnly first, and then set Encrypt".to_owned(),
+        });
+    }
+    Ok(())
+}
+
+impl ApiServerSettings {
+    /// Returns the rejection of values that cannot decrypt `objects` of the recorded KMS plugin.
+    #[must_use]
+    pub fn kms_is_needed(&self, objects: &str) -> RejectedChange {
+        let name = self.kms.as_ref().map_or("", |kms| &kms.name);
+        let resources = list(self.kms.iter().flat_map(|kms| &kms.resources));
+        RejectedChange {
+            message: format!(
+                "apiServer.encryption could not decrypt {objects}, which the KMS plugin {name} encrypted"
+            ),
+            remedy: format!(
+                "set kms.name to {name}, resources to {resources} and kms.mode to DecryptOnly. Then rotate the \
+                 encryption key before you change them"
+            ),
+        }
+    }
+}
+
+fn changed(key: &str, recorded: impl Display, given: impl Display, reason: &str) -> RejectedChange {
+    RejectedChange {
+        message: format!("{key} cannot change from {recorded} to {given}, because {reason}"),
+        remedy: format!("set {key} to {recorded}"),
+    }
+}
+
+fn list<T: Display>(items: impl IntoIterator<Item = T>) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    format!("[{}]", items.join(", "))
+}

@@ -1,0 +1,208 @@
+//! Tests of the format and of the rules.
+
+use std::time::Duration;
+
+use proptest::prelude::*;
+use serde_json::{Value, json};
+use crate::config::{Config, Document};
+use time::OffsetDateTime;
+
+use super::*;
+
+const NOW: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
+const IN_PODS: &str = "state: {settingsRecord: {object: demo-settings-record}}";
+
+fn config(yaml: &str) -> Config {
+    let mut document = Document::parse(IN_PODS, "test").unwrap();
+    document.merge(Document::parse(yaml, "test").unwrap());
+    Config::new(&document).unwrap()
+}
+
+/// The record of a control plane with nodes that runs with `config`.
+fn record_of(config: &Config) -> RecordedSettings {
+    let cloud = &config.cloud_controller_manager;
+    let mut record = RecordedSettings {
+        cloud_cluster_name: cloud_cluster_name(config, &cloud.extra_args).filter(|_| cloud.enabled),
+        ..RecordedSettings::default()
+    };
+    record.assume_api_server(config, &config.api_server.extra_args);
+    record.assume_nodes(config);
+    record
+}
+
+/// Returns the components that reject `config`, and the last rejection.
+fn rejections(record: &RecordedSettings, config: &Config) -> (Vec<&'static str>, String) {
+    let (mut components, mut text) = (Vec::new(), String::new());
+    for component in Component::ALL {
+        if let Err(rejection) = record.check(component, config, &config.child_arguments(component), NOW) {
+            components.push(component.name());
+            text = rejection.to_string();
+        }
+    }
+    components.sort_unstable();
+    (components, text)
+}
+
+#[test]
+fn format_1_is_stable_and_a_newer_format_is_rejected() {
+    let sample = json!({
+        "apiServer": {
+            "serviceSubnets": ["10.96.0.0/16"], "unverified": true, "etcdPrefix": "/registry",
+            "resourcesInOtherEtcd": ["/pods"], "tokenIssuer": "a", "retiringIssuers": {"b": 1_800_000_000},
+            "tokenAudiences": ["a", "b"],
+            "kms": {"name": "vault", "resources": ["configmaps"], "encrypts": true},
+        },
+        "nodes": {
+            "dnsDomain": "cluster.local", "podSubnets": ["10.244.0.0/23"], "addresses": ["a.example:443"],
+            "joinAddress": "b.example:443",
+        },
+        "cloudClusterName": "demo",
+    });
+    for sample in [sample, json!({})] {
+        let record = RecordedSettings::parse(sample.to_string().as_bytes()).unwrap();
+        assert_eq!(serde_json::from_str::<Value>(&record.render().unwrap()).unwrap(), sample);
+    }
+    assert!(matches!(RecordedSettings::parse(br#"{"formatVersion": 2}"#), Err(NotSettings::Newer(2))));
+}
+
+#[test]
+fn every_component_that_receives_a_harmful_change_rejects_it_and_names_the_way_back() {
+    const API: &str = "kube-apiserver";
+    const AUTHORITY: &str = "certificate-authority";
+    const BOOTSTRAP: &str = "cluster-bootstrap";
+    const MANAGER: &str = "kube-controller-manager";
+    let cloud = "cloudControllerManager: {enabled: true}";
+    let kms = |kms: &str| format!("apiServer: {{encryption: {{resources: [pods], kms: {kms}}}}}");
+    for (before, after, components, remedy) in [
+        (
+            "network: {serviceSubnets: [10.100.0.0/16]}",
+            "{}",
+            &[AUTHORITY, BOOTSTRAP, API, MANAGER][..],
+            "set network.serviceSubnets to [10.100.0.0/16]",
+        ),
+        (
+            "network: {serviceSubnets: [10.96.0.0/16, 'fd00::/112']}",
+            "{}",
+            &[AUTHORITY, BOOTSTRAP, API, MANAGER],
+            "set network.serviceSubnets to [10.96.0.0/16, fd00::/112]",
+        ),
+        (
+            "network: {dnsDomain: shop.local}",
+            "{}",
+            &[AUTHORITY, BOOTSTRAP],
+            "set network.dnsDomain to shop.local",
+        ),
+        ("{}", "network: {podSubnets: [10.244.0.0/17]}", &[BOOTSTRAP, MANAGER], "contain [10.244.0.0/16]"),
+        ("{}", "network: {podSubnets: ['fd00::/56', 10.244.0.0/16]}", &[BOOTSTRAP, MANAGER], "in that order"),
+        (
+            &format!("{{clusterName: one, {cloud}}}"),
+            &format!("{{clusterName: two, {cloud}}}"),
+            &["cloud-controller-manager", BOOTSTRAP],
+            "set clusterName to one",
+        ),
+        ("apiServer: {extraArgs: [--etcd-prefix=/a]}", "{}", &[API], "extraArgs to /a"),
+        (
+            "{}",
+            "apiServer: {extraArgs: ['--etcd-servers-overrides=/pods#https://a']}",
+            &[API],
+            "extraArgs to []",
+        ),
+        (
+            "apiServer: {serviceAccountIssuers: [new, old]}",
+            "apiServer: {serviceAccountIssuers: [old]}",
+            &[API],
+            "keep new",
+        ),
+        (
+            "{}",
+            "apiServer: {extraArgs: [--api-audiences=a]}",
+            &[API],
+            "one of [https://kubernetes.default.svc]",
+        ),
+        (&kms("{mode: Encrypt}"), "{}", &[API], "set kms.name to kms, resources to [pods]"),
+        (&kms("{mode: Encrypt}"), &kms("{mode: DecryptOnly, name: other}"), &[API], "set kms.name to kms"),
+        (
+            &kms("{mode: Encrypt}"),
+            "apiServer: {encryption: {kms: {mode: Encrypt}}}",
+            &[API],
+            "resources to [pods]",
+        ),
+        ("{}", &kms("{mode: Encrypt}"), &[API], "DecryptOnly first"),
+    ] {
+        let (rejecting, text) = rejections(&record_of(&config(before)), &config(after));
+        assert_eq!(rejecting, components, "from {before} to {after}");
+        assert!(text.contains(remedy), "from {before} to {after}: {text}");
+    }
+}
+
+#[test]
+fn the_documented_steps_are_accepted() {
+    let kms = |mode: &str| format!("apiServer: {{encryption: {{kms: {{mode: {mode}}}}}}}");
+    let steps = [
+        "{}",
+        &kms("DecryptOnly"),
+        &kms("Encrypt"),
+        &kms("DecryptOnly"),
+        "apiServer: {serviceAccountIssuers: [new, https://kubernetes.default.svc]}",
+        "apiServer: {serviceAccountIssuers: [new], extraArgs: ['--etcd-servers-overrides=/events#https://a']}",
+        "apiServer: {serviceAccountIssuers: [https://kubernetes.default.svc, new], extraArgs: [--etcd-prefix=registry/]}",
+        "network: {serviceSubnets: [10.96.0.0/16, 'fd00::/112'], podSubnets: [10.244.0.0/15, 'fd01::/56']}",
+        "network: {serviceSubnets: [10.96.0.0/16, 'fd00::/112'], podSubnets: []}",
+    ];
+    for pair in steps.windows(2) {
+        assert_eq!(rejections(&record_of(&config(pair[0])), &config(pair[1])).1, "", "{pair:?}");
+    }
+}
+
+#[test]
+fn a_replaced_issuer_stays_until_its_tokens_are_renewed() {
+    let with = |issuers: &str| config(&format!("apiServer: {{serviceAccountIssuers: {issuers}}}"));
+    let after = |hours| NOW + Duration::from_hours(hours);
+    let mut record = record_of(&with("[old]"));
+    // The second replica records the same values later.
+    for hours in [0, 1] {
+        record.record_api_server(ApiServerSettings::of(&with("[new, old]"), &[]), after(hours));
+    }
+    let check = |hours| record.check(Component::KubeApiserver, &with("[new]"), &[], after(hours));
+    assert_eq!(check(2).unwrap_err().remedy, "keep old in the list for another 23 h");
+    check(25).unwrap();
+}
+
+fn any_values() -> impl Strategy<Value = Config> {
+    let pick = |choices: &'static [&'static str]| prop::sample::select(choices);
+    let network = (pick(&["10.96.0.0/16", "10.100.0.0/16"]), pick(&["10.244.0.0/16", "10.32.0.0/12"]));
+    let kms = (pick(&["Disabled", "DecryptOnly", "Encrypt"]), pick(&["a", "b"]), pick(&["[]", "[pods]"]));
+    (network, kms, pick(&["[a]", "[a, b]", "[b, a]"])).prop_map(|(network, kms, issuers)| {
+        let ((services, pods), (mode, name, resources)) = (network, kms);
+        config(&format!(
+            "{{network: {{serviceSubnets: [{services}], podSubnets: [{pods}]}}, apiServer: {{
+             serviceAccountIssuers: {issuers},
+             encryption: {{resources: {resources}, kms: {{mode: {mode}, name: {name}}}}}}}}}"
+        ))
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    /// A replacement of a running Pod must always start, and so must the first Pod of a new cluster.
+    #[test]
+    fn the_running_values_and_the_first_values_are_accepted(values in any_values()) {
+        prop_assert_eq!(rejections(&record_of(&values), &values).1, "");
+        prop_assert_eq!(rejections(&RecordedSettings::default(), &values).1, "");
+    }
+
+    #[test]
+    fn old_and_new_api_servers_can_read_what_the_other_encrypts(old in any_values(), mut new in any_values()) {
+        new.network = old.network.clone();
+        if record_of(&old).check(Component::KubeApiserver, &new, &[], NOW).is_ok() {
+            for (writer, reader) in [(&old, &new), (&new, &old)] {
+                let (written, read) = (&writer.api_server.encryption, &reader.api_server.encryption);
+                if written.kms.mode == crate::config::values::KmsMode::Encrypt {
+                    prop_assert_eq!(read.plugin().map(|kms| &kms.name), Some(&written.kms.name));
+                    prop_assert!(written.resources.iter().all(|name| read.resources.contains(name)));
+                }
+            }
+        }
+    }
+}

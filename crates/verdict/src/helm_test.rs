@@ -1,0 +1,70 @@
+//! Judges a release from a Pod in its namespace, for `helm test`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base_names::labels;
+use base_telemetry::error_chain;
+use futures_util::future::join_all;
+use k8s_openapi::api::core::v1::Pod;
+use net::health::HealthClient;
+use net::management_api::{ManagementApi, ManagementError, list};
+use time::OffsetDateTime;
+use tokio::time::{Instant, sleep};
+
+use crate::release::{Answer, Observation, status_port};
+use crate::table::table;
+use crate::verdict::Verdict;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Polls until the release is healthy and only rotations are outstanding, or until `timeout`. Returns
+/// the last output of `pilothouse status`, as an error after the timeout.
+pub async fn check_release(
+    api: &ManagementApi,
+    health: &HealthClient,
+    release: &str,
+    timeout: Duration,
+) -> Result<String, String> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        let result = match Box::pin(observe(api, health, release)).await {
+            Ok(observation) => judge(observation),
+            Err(error) => Err(error_chain(&error) + "\n"),
+        };
+        if result.is_ok() || Instant::now() >= deadline {
+            return result;
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+fn judge(observation: Observation) -> Result<String, String> {
+    let now = OffsetDateTime::now_utc();
+    let status = observation.status(now);
+    let verdict = Verdict::of(&status, now);
+    let text = table(&status, &verdict, now);
+    if verdict.is_healthy() && verdict.outstanding(false).next().is_none() { Ok(text) } else { Err(text) }
+}
+
+async fn observe(
+    api: &ManagementApi,
+    health: &HealthClient,
+    release: &str,
+) -> Result<Observation, ManagementError> {
+    let selector = format!("{}={release}", labels::INSTANCE);
+    let deployments = list(api, &selector).await?;
+    let stateful_sets = list(api, &selector).await?;
+    let pods: Vec<Pod> = list(api, &selector).await?;
+    let answers = join_all(pods.iter().map(|pod| request_status(health, pod))).await;
+    let answers: BTreeMap<_, _> = answers.into_iter().flatten().collect();
+    Ok(Observation { pods, deployments, stateful_sets, answers })
+}
+
+/// Returns the Pod's name with its answer, if its supervisor runs.
+async fn request_status(health: &HealthClient, pod: &Pod) -> Option<(String, Answer)> {
+    let host = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
+    let address = std::net::SocketAddr::new(host, status_port(pod)?);
+    let answer = health.status(&format!("http://{address}")).await;
+    Some((pod.metadata.name.clone()?, answer.map(Box::new).map_err(|error| error_chain(&error))))
+}

@@ -1,0 +1,119 @@
+//! Explains why a Pod's containers are not running, from their Kubernetes status.
+
+use base_names::Component;
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
+use net::health::Problem;
+use time::OffsetDateTime;
+
+use super::fields::{condition, main_status, name_of, node, since, timestamp};
+
+/// `EX_CONFIG`, with which a Pilothouse process rejects its settings.
+const EXIT_CODE_CONFIG: i32 = 78;
+
+/// Returns the problem of a Pod whose process has last exited because of its settings.
+pub(super) fn rejection(pod: &Pod, component: Component) -> Option<Problem> {
+    // A container that runs again reports for itself.
+    let status = main_status(pod).filter(|it| it.state.as_ref().is_none_or(|it| it.running.is_none()))?;
+    let exit =
+        [&status.state, &status.last_state].into_iter().flatten().find_map(|it| it.terminated.as_ref());
+    let exit = exit.filter(|exit| exit.exit_code == EXIT_CODE_CONFIG)?;
+    let line = last_line(exit).unwrap_or("the settings are invalid; see the Pod's log");
+    // Without the program's name, the same mistake in several components is one problem.
+    let prefix = format!("{}: ", component.supervisor());
+    Some(Problem::rejected(line.strip_prefix(&prefix).unwrap_or(line)))
+}
+
+/// The termination message can be a log, so only its last line is used.
+fn last_line(terminated: &ContainerStateTerminated) -> Option<&str> {
+    terminated.message.as_deref()?.trim_end().lines().next_back()
+}
+
+pub(super) fn in_an_init_container(pod: &Pod) -> Option<PodState> {
+    let status = pod.status.as_ref()?;
+    let unfinished = status.init_container_statuses.iter().flatten().find(|container| !is_done(container))?;
+    let running = unfinished.state.as_ref()?.running.as_ref();
+    Some(match running {
+        Some(running) => PodState::new(
+            "Pending",
+            format!("init container {} is running", unfinished.name),
+            running.started_at.as_ref().and_then(timestamp),
+        ),
+        None => not_running(pod, unfinished, "init container")?,
+    })
+}
+
+/// Returns whether an init container has succeeded or is a sidecar that has started.
+fn is_done(container: &ContainerStatus) -> bool {
+    let state = container.state.as_ref();
+    let terminated = state.and_then(|state| state.terminated.as_ref());
+    terminated.is_some_and(|terminated| terminated.exit_code == 0)
+        || (container.started == Some(true) && state.is_some_and(|state| state.running.is_some()))
+}
+
+pub(super) fn in_its_container(pod: &Pod) -> Option<PodState> {
+    match main_status(pod) {
+        Some(status) => not_running(pod, status, "container"),
+        None => Some(PodState::new(
+            "Pending",
+            format!("the kubelet on {} has not started the Pod yet", node(pod)),
+            condition(pod, "PodScheduled").and_then(since),
+        )),
+    }
+}
+
+/// Explains why a container is not running.
+fn not_running(pod: &Pod, container: &ContainerStatus, kind: &str) -> Option<PodState> {
+    let state = container.state.clone().unwrap_or_default();
+    let since_not_ready = condition(pod, "Ready").and_then(since);
+    if let Some(terminated) = state.terminated {
+        let text = format!("{kind} {} {}", container.name, describe_exit(&terminated));
+        let word = terminated.reason.clone().unwrap_or_else(|| "Error".to_owned());
+        return Some(PodState::new(word, text, terminated.finished_at.as_ref().and_then(timestamp)));
+    }
+    let waiting = state.waiting?;
+    let word = waiting.reason.unwrap_or_else(|| "Pending".to_owned());
+    if matches!(word.as_str(), "ContainerCreating" | "PodInitializing" | "Pending") {
+        let text = format!(
+            "{} is preparing volumes, network and images; see `kubectl describe pod {}`",
+            node(pod),
+            name_of(&pod.metadata)
+        );
+        return Some(PodState::new("Pending", text, since_not_ready));
+    }
+    let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
+    let text = match (last, waiting.message) {
+        // The kubelet's message gives only the backoff time, not the cause.
+        (Some(last), _) => format!("{kind} {} {}", container.name, describe_exit(last)),
+        (None, Some(message)) => format!("{kind} {}: {message}", container.name),
+        (None, None) => format!("{kind} {} is not starting", container.name),
+    };
+    let since = last.and_then(|last| timestamp(last.finished_at.as_ref()?)).or(since_not_ready);
+    Some(PodState::new(word, text, since))
+}
+
+/// Describes a container's exit.
+pub(super) fn describe_exit(terminated: &ContainerStateTerminated) -> String {
+    let how = match terminated.signal {
+        Some(signal) if signal != 0 => format!("was killed by signal {signal}"),
+        _ => format!("exited with code {}", terminated.exit_code),
+    };
+    let why = terminated.reason.as_deref().filter(|reason| !matches!(*reason, "Error" | "Completed"));
+    [why, last_line(terminated)].into_iter().flatten().fold(how, |text, more| text + ": " + more)
+}
+
+/// A Pod's state according to Kubernetes.
+pub(super) struct PodState {
+    pub(super) state: String,
+    pub(super) reason: String,
+    pub(super) since: Option<OffsetDateTime>,
+}
+
+impl PodState {
+    pub(super) fn new(
+        state: impl Into<String>,
+        reason: impl Into<String>,
+        since: Option<OffsetDateTime>,
+    ) -> Self {
+        Self { state: state.into(), reason: reason.into(), since }
+    }
+}

@@ -1,0 +1,179 @@
+//! Builds the row of one Pod.
+//!
+//! The supervisor's status takes precedence, and the Pod's Kubernetes status fills in when the
+//! supervisor does not respond. A row is ready only if both agree that the Pod is ready.
+
+use base_names::Component;
+use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use net::health::StatusDocument;
+use time::{Duration, OffsetDateTime};
+
+use super::container::{PodState, describe_exit, in_an_init_container, in_its_container, rejection};
+use super::fields::{
+    condition, health_port, main_container, main_status, name_of, node, since, status, timestamp,
+};
+use crate::row::InstanceStatus;
+
+/// How long a Pod may outlast its grace period. A kubelet confirms a termination within seconds.
+const DELETION_MARGIN: Duration = Duration::seconds(30);
+
+pub(super) fn row(
+    pod: &Pod,
+    component: Component,
+    answer: Option<Answer>,
+    now: OffsetDateTime,
+) -> InstanceStatus {
+    let (document, failure) = match answer {
+        Some(Ok(document)) => (Some(document), None),
+        Some(Err(failure)) => (None, Some(failure)),
+        None => (None, None),
+    };
+    let PodState { state, reason, since } = pod_state(pod, component, failure, now);
+    let known = InstanceStatus {
+        since,
+        node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+        endpoint: endpoint(pod),
+        data_directory: data_directory(pod).filter(|_| component == Component::Etcd).map(Into::into),
+        supervisor_restarts: main_status(pod).map_or(0, |status| status.restart_count.max(0).cast_unsigned()),
+        ..InstanceStatus::new(name_of(&pod.metadata), component, state, reason)
+    };
+    let Some(document) = document else {
+        return InstanceStatus { problems: rejection(pod, component).into_iter().collect(), ..known };
+    };
+    let reported = known.reported_by(*document, now);
+    match unready_reason(pod, component, now) {
+        // The observation of an earlier wait is unrelated to this reason.
+        Some(unready_reason) if reported.ready => {
+            InstanceStatus { ready: false, reason: unready_reason, last_observation: None, ..reported }
+        }
+        _ => reported,
+    }
+}
+
+/// Returns whether the Pod is neither finished nor terminating.
+pub(super) fn is_alive(pod: &Pod) -> bool {
+    !is_finished(pod) && pod.metadata.deletion_timestamp.is_none()
+}
+
+/// Returns whether the Pod has finished permanently, for example after an eviction.
+pub(super) fn is_finished(pod: &Pod) -> bool {
+    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+    matches!(phase, Some("Failed" | "Succeeded"))
+}
+
+/// Returns whether the kubelet reports the main container as running.
+pub(super) fn is_running(pod: &Pod) -> bool {
+    main_status(pod).is_some_and(|status| status.state.as_ref().is_some_and(|state| state.running.is_some()))
+}
+
+/// Explains why a Pod receives no traffic although its supervisor is ready.
+fn unready_reason(pod: &Pod, component: Component, now: OffsetDateTime) -> Option<String> {
+    let kubernetes = terminating(pod, now).or_else(|| on_lost_node(pod, component));
+    if let Some(pod_state) = kubernetes {
+        return Some(pod_state.reason);
+    }
+    let ready = condition(pod, "Ready");
+    if ready.is_some_and(|ready| ready.status == "True") {
+        return None;
+    }
+    let reason = ready.and_then(|ready| ready.message.as_deref()).unwrap_or("not probed yet");
+    Some(format!("the supervisor is ready, but the Pod is not: {reason}"))
+}
+
+/// Returns the first applicable explanation for a Pod that does not respond.
+fn pod_state(pod: &Pod, component: Component, failure: Option<String>, now: OffsetDateTime) -> PodState {
+    terminating(pod, now)
+        .or_else(|| finished(pod))
+        .or_else(|| unscheduled(pod))
+        .or_else(|| on_lost_node(pod, component))
+        .or_else(|| in_an_init_container(pod))
+        .or_else(|| in_its_container(pod))
+        .unwrap_or_else(|| {
+            let failure = failure.unwrap_or_else(|| "no request was sent".to_owned());
+            let began = main_status(pod).and_then(|status| status.state.as_ref()?.running.as_ref());
+            let began = began.and_then(|running| running.started_at.as_ref()).and_then(timestamp);
+            PodState::new("Unresponsive", format!("its health endpoints do not respond: {failure}"), began)
+        })
+}
+
+fn terminating(pod: &Pod, now: OffsetDateTime) -> Option<PodState> {
+    // The deletion timestamp is the end of the grace period.
+    let due = timestamp(pod.metadata.deletion_timestamp.as_ref()?)?;
+    let grace = Duration::seconds(pod.metadata.deletion_grace_period_seconds.unwrap_or(0));
+    let reason = if now > due + DELETION_MARGIN {
+        format!(
+            "{} has not confirmed the deletion; if the node is dead, delete the Node object, or taint it \
+             node.kubernetes.io/out-of-service",
+            node(pod)
+        )
+    } else if lost_node_condition(pod).is_some() {
+        format!("is being deleted, and {} has stopped reporting", node(pod))
+    } else {
+        "is being deleted".to_owned()
+    };
+    Some(PodState::new("Terminating", reason, Some(due - grace)))
+}
+
+fn finished(pod: &Pod) -> Option<PodState> {
+    let status = pod.status.as_ref().filter(|_| is_finished(pod))?;
+    let terminated = main_status(pod).and_then(|status| status.state.as_ref()?.terminated.as_ref());
+    let reported = status.message.clone().or_else(|| terminated.map(describe_exit));
+    let phase = status.phase.clone().unwrap_or_default();
+    Some(PodState::new(
+        status.reason.clone().unwrap_or(phase),
+        reported.unwrap_or_else(|| "has terminated".to_owned()),
+        terminated.and_then(|terminated| timestamp(terminated.finished_at.as_ref()?)),
+    ))
+}
+
+fn unscheduled(pod: &Pod) -> Option<PodState> {
+    if pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some()) {
+        return None;
+    }
+    let scheduled = condition(pod, "PodScheduled");
+    let state = scheduled.and_then(|condition| condition.reason.clone());
+    let reason = scheduled.and_then(|condition| condition.message.clone());
+    Some(PodState::new(
+        state.unwrap_or_else(|| "Pending".to_owned()),
+        reason.unwrap_or_else(|| "not scheduled yet".to_owned()),
+        scheduled.and_then(since),
+    ))
+}
+
+fn on_lost_node(pod: &Pod, component: Component) -> Option<PodState> {
+    let lost = lost_node_condition(pod)?;
+    let consequence = if component == Component::Etcd {
+        "the Pod's volume ties it to that node; if the node is dead, delete the Node object, or taint it \
+         node.kubernetes.io/out-of-service"
+    } else {
+        "another Pod will replace this one soon"
+    };
+    let reason = format!("{} has stopped reporting; {consequence}", node(pod));
+    Some(PodState::new("NodeLost", reason, since(lost)))
+}
+
+/// Detects a lost node by the mark of the node controller: the Pod is not ready, has no reason, and
+/// its containers are ready. A kubelet never reports that combination.
+fn lost_node_condition(pod: &Pod) -> Option<&PodCondition> {
+    condition(pod, "ContainersReady").filter(|containers| containers.status == "True")?;
+    condition(pod, "Ready").filter(|ready| ready.status != "True" && ready.reason.is_none())
+}
+
+fn endpoint(pod: &Pod) -> Option<String> {
+    let address = status(pod)?.pod_ip.as_ref()?;
+    let port = health_port(main_container(pod.spec.as_ref()?)?)?;
+    Some(if address.contains(':') {
+        format!("http://[{address}]:{port}")
+    } else {
+        format!("http://{address}:{port}")
+    })
+}
+
+/// Returns an etcd member's data directory inside its container.
+fn data_directory(pod: &Pod) -> Option<&str> {
+    let mut mounts = main_container(pod.spec.as_ref()?)?.volume_mounts.iter().flatten();
+    mounts.find(|mount| mount.name == "data").map(|mount| mount.mount_path.as_str())
+}
+
+/// A Pod's status document, or the text that its row shows instead.
+pub type Answer = Result<Box<StatusDocument>, String>;

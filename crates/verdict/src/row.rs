@@ -1,0 +1,251 @@
+//! The status of one instance, merged with its supervisor's status document. No I/O.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use base_names::Component;
+use net::health::{
+    AuthorityInUse, BackupStatus, CertificateStatus, Effect, LAST_CRASH_DETAIL, NodeCount, Problem,
+    RotationStatus, Signals, State, StatusDocument,
+};
+use pki_certificates::{DesiredKeys, PublishedGenerations};
+use serde::Serialize;
+use time::OffsetDateTime;
+
+/// The state in the row of a workload that is rolling out.
+pub(crate) const UPDATING: &str = "Updating";
+
+/// The status of all instances of a control plane.
+#[derive(Debug, Default)]
+pub struct ControlPlaneStatus {
+    /// A row for each existing or missing instance, and for each workload that is rolling out.
+    pub instances: Vec<InstanceStatus>,
+    /// The desired replica counts. Entries of the same component add up.
+    pub replicas: Vec<(Component, usize)>,
+    /// The sequence numbers that `pilothouse rotate` has requested. A release requests its numbers
+    /// in the Pod template, which the rollout covers.
+    pub requested: DesiredKeys,
+    /// The problems that belong to no instance.
+    pub problems: Vec<Problem>,
+}
+
+impl ControlPlaneStatus {
+    /// Returns whether no instance is ready, and the source of the status knows why.
+    pub(crate) fn is_stopped(&self) -> bool {
+        let is_explained = self.problems.iter().any(|problem| problem.effect == Effect::Unavailable);
+        is_explained && !self.instances.iter().any(|instance| instance.ready)
+    }
+
+    /// Returns the rows of a component.
+    pub fn of(&self, component: Component) -> impl Iterator<Item = &InstanceStatus> {
+        self.instances.iter().filter(move |it| it.component == component)
+    }
+
+    /// Returns the desired number of instances of a component.
+    #[must_use]
+    pub fn desired(&self, component: Component) -> usize {
+        self.replicas.iter().filter(|(it, _)| *it == component).map(|(_, count)| count).sum()
+    }
+
+    /// Returns the sequence number that the admin kubeconfig should have.
+    #[must_use]
+    pub fn admin_number(&self) -> u64 {
+        let authorities = self.of(Component::CertificateAuthority);
+        authorities.filter_map(InstanceStatus::admin_number).fold(self.requested.admin_kubeconfig, u64::max)
+    }
+
+    /// Returns the number of nodes, and how many of them are ready and reachable.
+    #[must_use]
+    pub fn nodes(&self) -> Option<NodeCount> {
+        self.instances.iter().find_map(|it| it.reachable_nodes)
+    }
+
+    /// Returns whether the control plane has a workload for a component, even one without replicas.
+    pub(crate) fn has(&self, component: Component) -> bool {
+        self.replicas.iter().any(|(it, _)| *it == component)
+    }
+
+    pub(crate) fn ready(&self, component: Component) -> usize {
+        self.of(component).filter(|it| it.ready).count()
+    }
+
+    pub(crate) fn is_asleep(&self) -> bool {
+        let mut servers = self.of(Component::KubeApiserver).peekable();
+        servers.peek().is_some() && servers.all(|it| it.is_in(State::Asleep))
+    }
+
+    /// Returns the number of connected konnectivity agents. Every agent connects to every server.
+    pub(crate) fn agents(&self) -> Option<u32> {
+        self.instances.iter().filter_map(|it| it.signals.agents).max()
+    }
+}
+
+/// One instance, as printed by `pilothouse status -o json`.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct InstanceStatus {
+    /// The instance's name, which is also its hostname.
+    pub name: String,
+    /// The component that the instance runs.
+    pub component: Component,
+    /// The supervisor's state, `Unresponsive` or `Absent`. For a Pod that is not running, this can
+    /// also be a Kubernetes reason such as `CrashLoopBackOff`.
+    pub state: String,
+    /// Whether the instance is ready.
+    pub ready: bool,
+    /// The reason for the state, or for not being ready.
+    pub reason: String,
+    /// When the instance entered the state.
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub since: Option<OffsetDateTime>,
+    /// The last result of the check that the supervisor is waiting for.
+    pub last_observation: Option<String>,
+    /// Whether the instance is the leader. Null for components without leader election.
+    pub leader: Option<bool>,
+    /// The child's process ID, in the Pod's PID namespace if there is one.
+    pub pid: Option<u32>,
+    /// The supervisor's process ID, in the same namespace.
+    pub supervisor_pid: Option<u32>,
+    /// The number of child restarts since the supervisor started.
+    pub restarts: u32,
+    /// The number of supervisor restarts since `up`, or the container's restart count.
+    pub supervisor_restarts: u32,
+    /// The base URL of the health endpoints. Null while a Pod has no address.
+    pub endpoint: Option<String>,
+    /// An etcd member's data directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_directory: Option<PathBuf>,
+    /// The node that the Pod is bound to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// The instance's certificates.
+    pub certificates: Vec<CertificateStatus>,
+    /// What the instance reports. The verdict lists these.
+    #[serde(skip)]
+    pub problems: Vec<Problem>,
+    /// Whether the Pod is terminating, or has other images or settings than its workload's template.
+    #[serde(skip)]
+    pub superseded: bool,
+    /// The nodes of the hosted cluster. Only cluster-bootstrap reports them.
+    #[serde(skip)]
+    pub reachable_nodes: Option<NodeCount>,
+    /// The generation in use of each shared key set.
+    pub key_generations: BTreeMap<String, u64>,
+    /// The versions in use of each CA.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub authorities: BTreeMap<String, AuthorityInUse>,
+    /// The rotations of shared keys and CAs. Only the certificate authority reports them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rotations: Vec<RotationStatus>,
+    /// The state of the backup. Only etcd-backup reports it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
+    /// The facts on which other processes act.
+    pub signals: Signals,
+    /// Component-specific text for people.
+    pub details: BTreeMap<String, String>,
+}
+
+impl InstanceStatus {
+    /// Creates a row that is not ready and has only a state and a reason.
+    #[must_use]
+    pub fn new(
+        name: impl Into<String>,
+        component: Component,
+        state: impl Into<String>,
+        reason: impl Into<String>,
+    ) -> Self {
+        Self {
+            name: name.into(),
+            component,
+            state: state.into(),
+            ready: false,
+            reason: reason.into(),
+            since: None,
+            last_observation: None,
+            leader: None,
+            pid: None,
+            supervisor_pid: None,
+            restarts: 0,
+            supervisor_restarts: 0,
+            endpoint: None,
+            data_directory: None,
+            node: None,
+            certificates: Vec::new(),
+            problems: Vec::new(),
+            superseded: false,
+            reachable_nodes: None,
+            key_generations: BTreeMap::new(),
+            authorities: BTreeMap::new(),
+            rotations: Vec::new(),
+            backup: None,
+            signals: Signals::default(),
+            details: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the child's last crash while the next child is starting. Before that, the reason has
+    /// the crash.
+    #[must_use]
+    pub fn unexplained_crash(&self) -> Option<&str> {
+        let is_starting = [State::Waiting, State::Starting].into_iter().any(|it| self.is_in(it));
+        self.details
+            .get(LAST_CRASH_DETAIL)
+            .map(String::as_str)
+            .filter(|_| self.signals.crashed && is_starting)
+    }
+
+    /// Returns the reason with all that is known about its cause.
+    pub(crate) fn explanation(&self) -> String {
+        let seen = self.last_observation.as_ref().filter(|seen| !self.ready && **seen != self.reason);
+        let seen = seen.map(|seen| format!(" (last seen: {seen})")).unwrap_or_default();
+        let crash = self.unexplained_crash().map(|it| format!("; last crash: {it}")).unwrap_or_default();
+        format!("{}{seen}{crash}", self.reason)
+    }
+
+    pub(crate) fn is_in(&self, state: State) -> bool {
+        self.state == state.to_string()
+    }
+
+    pub(crate) fn admin_number(&self) -> Option<u64> {
+        self.key_generations.get(PublishedGenerations::ADMIN_KUBECONFIG).copied()
+    }
+
+    /// Overwrites the row's fields with those from the supervisor's status document.
+    #[must_use]
+    pub fn reported_by(self, document: StatusDocument, now: OffsetDateTime) -> Self {
+        let problems = document.all_problems(now);
+        let reachable_nodes = document.reachable_nodes();
+        let reason = if document.ready || document.not_ready_reason.is_empty() {
+            document.reason
+        } else {
+            document.not_ready_reason
+        };
+        let reported = Self {
+            state: document.state.to_string(),
+            ready: document.ready,
+            reason,
+            since: Some(document.since),
+            last_observation: document.last_observation,
+            leader: document.signals.leader,
+            pid: document.pid,
+            supervisor_pid: Some(document.supervisor_pid),
+            restarts: document.restarts,
+            certificates: document.certificates,
+            problems,
+            reachable_nodes,
+            key_generations: document.key_generations,
+            authorities: document.authorities,
+            rotations: document.rotations,
+            backup: document.backup,
+            signals: document.signals,
+            details: document.details,
+            ..self
+        };
+        if !(reported.ready && reported.signals.rejects_writes) {
+            return reported;
+        }
+        // Readiness probes check only reads. The observation of an earlier wait is unrelated.
+        Self { ready: false, reason: "etcd rejects writes".to_owned(), last_observation: None, ..reported }
+    }
+}

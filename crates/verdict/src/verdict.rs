@@ -1,0 +1,197 @@
+//! Decides the conditions of a control plane from the status of its instances. No I/O.
+
+mod problems;
+
+use std::fmt;
+
+use net::health::{Effect, OnWait, Problem, Reason};
+use serde::Serialize;
+use time::OffsetDateTime;
+
+use crate::row::{ControlPlaneStatus, InstanceStatus};
+
+/// The health of a control plane. Every command that judges health uses this.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Verdict {
+    /// The conditions in one word.
+    pub health: Health,
+    /// Available, Degraded and Progressing.
+    pub conditions: [Condition; 3],
+    /// All problems, the most severe first.
+    pub problems: Vec<Finding>,
+}
+
+/// The first of these that applies to a control plane.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub enum Health {
+    /// Available is false.
+    Unavailable,
+    /// Degraded is true.
+    Degraded,
+    /// Progressing is true.
+    Progressing,
+    /// The control plane hibernates.
+    Asleep,
+    /// Nothing needs attention.
+    Ready,
+}
+
+/// One aspect of the health, in the style of a Kubernetes condition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Condition {
+    /// The aspect.
+    #[serde(rename = "type")]
+    pub kind: ConditionType,
+    /// `True` or `False`.
+    pub status: &'static str,
+    /// The reason of the first problem that affects the condition, or `AsExpected`.
+    pub reason: String,
+    /// The message of that problem.
+    pub message: String,
+    /// The remedy of that problem.
+    pub remedy: String,
+}
+
+/// The conditions that every control plane has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub enum ConditionType {
+    /// Clients can read and write through the API.
+    Available,
+    /// A part of the cluster does not work, or is at risk.
+    Degraded,
+    /// A change is being applied.
+    Progressing,
+}
+
+/// A problem, and where it was found.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// The problem.
+    #[serde(flatten)]
+    pub problem: Problem,
+    /// The instances that have it. Empty if it concerns the whole control plane.
+    pub instances: Vec<String>,
+}
+
+/// The output of `pilothouse status -o json`.
+#[derive(Debug, Serialize)]
+pub struct Report<'a> {
+    /// The health.
+    #[serde(flatten)]
+    pub verdict: &'a Verdict,
+    /// The rows of the table.
+    pub instances: &'a [InstanceStatus],
+}
+
+impl Verdict {
+    /// Judges a control plane.
+    #[must_use]
+    pub fn of(status: &ControlPlaneStatus, now: OffsetDateTime) -> Self {
+        let mut problems = Vec::new();
+        for problem in problems::of_control_plane(status, now) {
+            merge(&mut problems, problem, None);
+        }
+        // One remedy is enough for a control plane that was stopped.
+        for instance in status.instances.iter().filter(|_| !status.is_stopped()) {
+            for problem in problems::of_instance(instance, status, now) {
+                merge(&mut problems, problem, Some(&instance.name));
+            }
+        }
+        problems.sort_by_key(|it| (severity(it.problem.effect), it.problem.reason));
+        let health = match problems.first().map(|it| it.problem.effect) {
+            Some(Effect::Unavailable) => Health::Unavailable,
+            Some(Effect::Degraded) => Health::Degraded,
+            Some(Effect::Progressing) => Health::Progressing,
+            Some(Effect::Notice) | None if status.is_asleep() => Health::Asleep,
+            Some(Effect::Notice) | None => Health::Ready,
+        };
+        let conditions = [ConditionType::Available, ConditionType::Degraded, ConditionType::Progressing];
+        Self { health, conditions: conditions.map(|kind| Condition::new(kind, &problems)), problems }
+    }
+
+    /// Returns whether the control plane is available and not degraded.
+    #[must_use]
+    pub fn is_healthy(&self) -> bool {
+        !matches!(self.health, Health::Unavailable | Health::Degraded)
+    }
+
+    /// Returns the problem that decides [`Self::health`].
+    #[must_use]
+    pub fn cause(&self) -> Option<&Finding> {
+        self.problems.first().filter(|it| it.problem.effect != Effect::Notice)
+    }
+
+    /// Returns the problems because of which a change is not complete.
+    pub fn outstanding(&self, with_rotations: bool) -> impl Iterator<Item = &Finding> {
+        let awaited = self.problems.iter().filter(|it| it.problem.on_wait != OnWait::Report);
+        awaited.filter(move |it| with_rotations || it.problem.reason != Reason::RotationInProgress)
+    }
+}
+
+impl Condition {
+    fn new(kind: ConditionType, problems: &[Finding]) -> Self {
+        let (effect, with_problem, without_problem) = match kind {
+            ConditionType::Available => (Effect::Unavailable, "False", "True"),
+            ConditionType::Degraded => (Effect::Degraded, "True", "False"),
+            ConditionType::Progressing => (Effect::Progressing, "True", "False"),
+        };
+        let cause = problems.iter().map(|it| &it.problem).find(|it| it.effect == effect);
+        Self {
+            kind,
+            status: if cause.is_some() { with_problem } else { without_problem },
+            reason: cause.map_or_else(|| "AsExpected".to_owned(), |it| it.reason.to_string()),
+            message: cause.map(|it| it.message.clone()).unwrap_or_default(),
+            remedy: cause.map(|it| it.remedy.clone()).unwrap_or_default(),
+        }
+    }
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, formatter)
+    }
+}
+
+/// Formats the first instance and the message.
+impl fmt::Display for Finding {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.instances.as_slice() {
+            [] => {}
+            [only] => write!(formatter, "{only}: ")?,
+            [first, others @ ..] => write!(formatter, "{first} and {} more: ", others.len())?,
+        }
+        formatter.write_str(&self.problem.message)
+    }
+}
+
+/// Adds a problem, unless another instance has the same one.
+fn merge(findings: &mut Vec<Finding>, mut problem: Problem, instance: Option<&String>) {
+    // The text comes from the network and could hold terminal escape sequences.
+    problem.message = problem.message.replace(char::is_control, " ");
+    problem.remedy = problem.remedy.replace(char::is_control, " ");
+    let is_same = |known: &Problem| {
+        known.reason == problem.reason && known.effect == problem.effect && known.message == problem.message
+    };
+    match findings.iter_mut().find(|known| is_same(&known.problem)) {
+        Some(known) => {
+            known.instances.extend(instance.cloned());
+            if problem.on_wait == OnWait::Fail {
+                known.problem.on_wait = OnWait::Fail;
+            }
+        }
+        None => findings.push(Finding { problem, instances: instance.into_iter().cloned().collect() }),
+    }
+}
+
+/// Returns 0 for the most severe effect.
+fn severity(effect: Effect) -> u8 {
+    match effect {
+        Effect::Unavailable => 0,
+        Effect::Degraded => 1,
+        Effect::Progressing => 2,
+        Effect::Notice => 3,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,163 @@
+//! Finds the problems that no instance can report about itself. No I/O.
+
+use base_names::Component;
+use net::health::{OnWait, Problem, Reason, State};
+use pki_certificates::RotationTarget;
+use time::{Duration, OffsetDateTime};
+
+use crate::row::{ControlPlaneStatus, InstanceStatus, UPDATING};
+
+/// How long a surplus Pod may stay in one state before its rollout counts as stuck.
+const ROLLOUT_PATIENCE: Duration = Duration::minutes(5);
+/// How long after a start a leader or an agent may be missing. A Lease expires after 15 s.
+const SETTLE_TIME: Duration = Duration::seconds(30);
+/// The states through which a Pod passes when it starts without a failure.
+const STARTING: [&str; 6] = ["Pending", "Unresponsive", "Bootstrapping", "Waiting", "Starting", "Running"];
+
+/// Returns what an instance reports, and why it is not ready.
+pub(super) fn of_instance(
+    instance: &InstanceStatus,
+    status: &ControlPlaneStatus,
+    now: OffsetDateTime,
+) -> Vec<Problem> {
+    let mut problems = instance.problems.clone();
+    // After a rollback, the Pod with the rejected values is about to go. In contrast, etcd's leader
+    // judges the new template before it replaces a Pod, so its own Pod is always outdated.
+    let drives_rollout = instance.component == Component::Etcd && instance.ready;
+    if instance.superseded && !drives_rollout {
+        for problem in problems.iter_mut().filter(|it| it.on_wait == OnWait::Fail) {
+            problem.on_wait = OnWait::Wait;
+        }
+    }
+    let is_explained =
+        problems.iter().any(|it| matches!(it.reason, Reason::ChangeRejected | Reason::EtcdRejectsWrites));
+    if instance.ready {
+        problems.extend(unconfirmed_keys(instance, status));
+    } else if is_explained {
+        // A second problem would only repeat the first.
+    } else if instance.state == UPDATING || is_part_of_rollout(instance, status, now) {
+        problems.push(Problem::new(Reason::RollingOut, instance.explanation(), ""));
+    } else {
+        // A Pod that has not started has no log.
+        let remedy = if instance.state == "Unschedulable" {
+            "add capacity, or correct the Pod's resources and scheduling settings"
+        } else {
+            "if this lasts, read the instance's log with `pilothouse logs`"
+        };
+        problems.push(Problem::new(Reason::InstanceNotReady, instance.explanation(), remedy));
+    }
+    problems
+}
+
+/// Returns whether an unready Pod is just starting or stopping while all desired replicas serve.
+fn is_part_of_rollout(instance: &InstanceStatus, status: &ControlPlaneStatus, now: OffsetDateTime) -> bool {
+    let is_surplus = status.ready(instance.component) >= status.desired(instance.component);
+    let is_starting = STARTING.contains(&instance.state.as_str()) && !instance.signals.crashed;
+    let is_recent = instance.since.is_none_or(|since| now - since < ROLLOUT_PATIENCE);
+    is_surplus && is_recent && (instance.superseded || is_starting)
+}
+
+fn unconfirmed_keys(instance: &InstanceStatus, status: &ControlPlaneStatus) -> Option<Problem> {
+    let wanted = status.admin_number();
+    match (instance.component, instance.admin_number()) {
+        // The number appears after the first report of all rotations.
+        (Component::CertificateAuthority, None) => {
+            Some(Problem::new(Reason::RollingOut, "has not reported its keys yet", ""))
+        }
+        (Component::ClusterBootstrap | Component::EtcdBackup, applied) if applied.unwrap_or(1) < wanted => {
+            let message = format!("does not have admin kubeconfig number {wanted} yet");
+            Some(Problem::new(Reason::RevocationPending, message, ""))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the problems that show only when the instances are compared.
+pub(super) fn of_control_plane(status: &ControlPlaneStatus, now: OffsetDateTime) -> Vec<Problem> {
+    let mut problems = status.problems.clone();
+    problems.extend(unavailable(status).filter(|_| !status.is_stopped()));
+    problems.extend(etcd_members(status));
+    problems.extend(konnectivity(status, now));
+    problems.extend(RotationTarget::ALL.into_iter().filter_map(|target| rotation(status, target)));
+    for component in Component::ALL {
+        problems.extend(no_leader(status, component, now));
+        let (ready, desired) = (status.ready(component), status.desired(component));
+        if ready > desired {
+            let message = format!("{component} is scaling down from {ready} to {desired} Pods");
+            problems.push(Problem::new(Reason::RollingOut, message, ""));
+        }
+    }
+    problems
+}
+
+fn unavailable(status: &ControlPlaneStatus) -> Option<Problem> {
+    let remedy = "repair the instances that `pilothouse status` lists as missing or not ready";
+    // A member is ready only with a quorum. API servers stay ready for a while without one, or sleep.
+    if status.has(Component::Etcd) && status.ready(Component::Etcd) == 0 {
+        // The row of a member with an alarm is not ready, and has its own problem.
+        let has_alarm = status.of(Component::Etcd).any(|it| it.signals.rejects_writes);
+        return (!has_alarm)
+            .then(|| Problem::new(Reason::EtcdUnavailable, "no etcd member is ready", remedy));
+    }
+    // A custom chart can consist of etcd alone.
+    let needs_server = status.has(Component::KubeApiserver) || !status.has(Component::Etcd);
+    (needs_server && status.ready(Component::KubeApiserver) == 0)
+        .then(|| Problem::new(Reason::APIServerUnavailable, "no API server is ready", remedy))
+}
+
+fn etcd_members(status: &ControlPlaneStatus) -> Option<Problem> {
+    // With an external etcd, the size is 0.
+    let size = status.desired(Component::Etcd);
+    let mut leaders = status.of(Component::Etcd).filter(|it| it.signals.leader == Some(true));
+    let message = match leaders.find_map(|it| it.signals.members.zip(it.signals.voters)) {
+        None if status.ready(Component::Etcd) > 0 => "no etcd leader reports the members".to_owned(),
+        Some((members, voters)) if members != size || voters != size => {
+            format!("etcd has {members} members, of which {voters} vote, and should have {size}")
+        }
+        _ => return None,
+    };
+    Some(Problem::new(Reason::EtcdMembersChanging, message, ""))
+}
+
+fn no_leader(status: &ControlPlaneStatus, component: Component, now: OffsetDateTime) -> Option<Problem> {
+    let is_required = matches!(component, Component::KubeControllerManager | Component::KubeScheduler);
+    if is_required && status.has(component) && status.desired(component) == 0 {
+        let message = format!("{component} has no replicas");
+        return Some(Problem::new(Reason::NoLeader, message, "scale it up"));
+    }
+    let is_elected = is_required || component == Component::CloudControllerManager;
+    let all_follow = status.of(component).all(|it| it.leader == Some(false));
+    (is_elected && all_follow && has_settled(status, component, now)).then(|| {
+        let remedy = "check who holds its Lease in the hosted cluster's kube-system namespace";
+        Problem::new(Reason::NoLeader, format!("no replica of {component} leads"), remedy)
+    })
+}
+
+fn konnectivity(status: &ControlPlaneStatus, now: OffsetDateTime) -> Option<Problem> {
+    const MESSAGE: &str = "no agent is connected, so logs, exec, webhooks and aggregated APIs fail";
+    let nodes = status.nodes().filter(|_| status.agents() == Some(0) && !status.is_asleep())?;
+    if nodes.total == 0 {
+        return Some(Problem::new(Reason::NoNodes, MESSAGE, "add a node with `pilothouse join-command`"));
+    }
+    (nodes.ready > 0 && has_settled(status, Component::Konnectivity, now)).then(|| {
+        let remedy = "check the konnectivity-agent Pods in the hosted cluster's kube-system namespace, and \
+                      that the nodes can reach the address in their arguments";
+        Problem::new(Reason::NoKonnectivityAgent, MESSAGE, remedy)
+    })
+}
+
+/// Returns whether a replica of the component has been running for a while.
+fn has_settled(status: &ControlPlaneStatus, component: Component, now: OffsetDateTime) -> bool {
+    let mut running = status.of(component).filter(|it| it.ready && it.is_in(State::Running));
+    running.any(|it| it.since.is_some_and(|since| now - since >= SETTLE_TIME))
+}
+
+/// Describes a rotation that runs, or that the certificate authority has yet to notice.
+fn rotation(status: &ControlPlaneStatus, target: RotationTarget) -> Option<Problem> {
+    let reports = status.instances.iter().flat_map(|it| &it.rotations);
+    let mut reports = reports.filter(|it| it.key_set == target.name());
+    let rotation = reports.find(|it| it.in_progress || it.key < status.requested.of(target))?;
+    let awaited = rotation.waiting_for.as_deref().unwrap_or("the next stage");
+    let message = format!("rotation of the {}: {}; waiting for {awaited}", target.plural(), rotation.stage);
+    Some(Problem::new(Reason::RotationInProgress, message, ""))
+}

@@ -1,0 +1,269 @@
+//! Breaks each thing that a working cluster needs, awake and asleep, and checks the verdict.
+
+use base_names::Component::{
+    self, CertificateAuthority, ClusterBootstrap, Etcd, EtcdBackup, Konnectivity, KubeApiserver,
+    KubeControllerManager, KubeScheduler,
+};
+use net::health::{
+    BackupStatus, CertificateStatus, NodeCount, NodeOutage, ReloadBehavior, RotationStatus, State,
+    StatusDocument, StatusRegistry,
+};
+use pki_certificates::{PublishedGenerations, RotationTarget};
+use proptest::prelude::*;
+
+use super::*;
+
+const START: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
+const NOW: OffsetDateTime = START.saturating_add(time::Duration::HOUR);
+const SLEEPERS: [Component; 5] =
+    [KubeApiserver, KubeControllerManager, KubeScheduler, Konnectivity, ClusterBootstrap];
+
+type Fault = fn(&mut StatusDocument);
+
+/// Returns a working control plane with one instance of each component, after `change`.
+fn plane(is_asleep: bool, change: impl Fn(&mut StatusDocument)) -> ControlPlaneStatus {
+    let row = |component: Component| {
+        let mut it = StatusRegistry::new(component.name(), component, "0").document();
+        it.state = if is_asleep && SLEEPERS.contains(&component) { State::Asleep } else { State::Running };
+        it.ready = true;
+        it.since = START;
+        it.key_generations.insert(PublishedGenerations::ADMIN_KUBECONFIG.to_owned(), 1);
+        let nodes = if is_asleep { 0 } else { 3 };
+        it.signals.leader = Some(it.state == State::Running);
+        it.signals.members = Some(1);
+        it.signals.voters = Some(1);
+        it.signals.nodes =
+            (component == ClusterBootstrap).then_some(NodeCount { ready: nodes, total: nodes });
+        it.signals.agents = (component == Konnectivity).then_some(u32::from(!is_asleep));
+        change(&mut it);
+        InstanceStatus::new(component.name(), component, "Absent", "").reported_by(it, NOW)
+    };
+    ControlPlaneStatus {
+        instances: Component::ALL.map(row).into(),
+        replicas: Component::ALL.map(|component| (component, 1)).into(),
+        ..ControlPlaneStatus::default()
+    }
+}
+
+fn with_fault(
+    is_asleep: bool,
+    component: Component,
+    fault: impl Fn(&mut StatusDocument),
+) -> ControlPlaneStatus {
+    plane(is_asleep, |it| {
+        if it.component == component {
+            fault(it);
+        }
+    })
+}
+
+/// Returns the health, its reason, and whether `wait` waits.
+fn summary(status: &ControlPlaneStatus) -> String {
+    let verdict = Verdict::of(status, NOW);
+    let reason = verdict.cause().map(|it| format!(" {}", it.problem.reason)).unwrap_or_default();
+    let waits = if verdict.outstanding(true).next().is_some() { ", waits" } else { "" };
+    format!("{}{reason}{waits}", verdict.health)
+}
+
+fn unrenewed(renew_at: OffsetDateTime) -> CertificateStatus {
+    CertificateStatus {
+        profile: "etcd-server".into(),
+        not_before: START,
+        not_after: NOW + time::Duration::DAY,
+        renew_at,
+        reload: ReloadBehavior::Reloads,
+        last_failure: Some("no response".into()),
+    }
+}
+
+fn rotation(key: u64, in_progress: bool) -> RotationStatus {
+    let key_set = RotationTarget::Encryption.name().to_owned();
+    RotationStatus { key_set, key, generation: 1, in_progress, stage: String::new(), waiting_for: None }
+}
+
+#[test]
+fn a_working_control_plane_has_no_problems() {
+    for (is_asleep, health) in [(false, Health::Ready), (true, Health::Asleep)] {
+        let verdict = Verdict::of(&plane(is_asleep, |_| ()), NOW);
+        assert_eq!((verdict.health, verdict.problems), (health, Vec::new()));
+        assert_eq!(verdict.conditions.map(|it| it.status), ["True", "False", "False"]);
+    }
+}
+
+#[test]
+fn every_component_is_needed_awake_and_asleep() {
+    for component in Component::ALL {
+        let expected = match component {
+            Etcd => "Unavailable EtcdUnavailable, waits",
+            KubeApiserver => "Unavailable APIServerUnavailable, waits",
+            _ => "Degraded InstanceNotReady, waits",
+        };
+        for is_asleep in [false, true] {
+            assert_eq!(summary(&with_fault(is_asleep, component, |it| it.ready = false)), expected);
+        }
+    }
+}
+
+#[test]
+fn ready_instances_are_not_enough_awake_or_asleep() {
+    let faults: [(Component, Fault, &str); 9] = [
+        (Etcd, |it| it.signals.rejects_writes = true, "Unavailable EtcdRejectsWrites, waits"),
+        (Etcd, |it| it.certificates.push(unrenewed(NOW)), "Degraded CertificateNotRenewed"),
+        (Etcd, |it| it.signals.restart_pending = true, "Progressing RestartPending, waits"),
+        (
+            KubeApiserver,
+            |it| it.rejected_files = [("serving".into(), "tls.crt is empty".into())].into(),
+            "Degraded CredentialsRejected, waits",
+        ),
+        (
+            EtcdBackup,
+            |it| {
+                it.backup =
+                    Some(BackupStatus { verification_failure: Some("a".into()), ..Default::default() });
+            },
+            "Degraded BackupDamaged",
+        ),
+        (
+            EtcdBackup,
+            |it| it.backup = Some(BackupStatus { failure: Some("a".into()), ..Default::default() }),
+            "Degraded BackupFailing",
+        ),
+        (CertificateAuthority, |it| it.key_generations.clear(), "Progressing RollingOut, waits"),
+        (
+            CertificateAuthority,
+            |it| it.rotations.push(rotation(2, true)),
+            "Progressing RotationInProgress, waits",
+        ),
+        (
+            CertificateAuthority,
+            |it| it.key_generations.values_mut().for_each(|number| *number = 2),
+            "Progressing RevocationPending, waits",
+        ),
+    ];
+    for (component, fault, expected) in faults {
+        for is_asleep in [false, true] {
+            assert_eq!(summary(&with_fault(is_asleep, component, fault)), expected);
+        }
+    }
+    let not_due = with_fault(false, Etcd, |it| it.certificates.push(unrenewed(NOW + time::Duration::SECOND)));
+    assert_eq!(summary(&not_due), "Ready");
+}
+
+#[test]
+fn a_tenant_cannot_block_a_wait_but_manifests_and_revocations_can() {
+    let reporting = |reason| {
+        summary(&with_fault(false, ClusterBootstrap, |it| it.problems.push(Problem::new(reason, "a", "b"))))
+    };
+    for reason in [
+        Reason::NodeObjectsFailed,
+        Reason::NodesNotReady,
+        Reason::DNSUnavailable,
+        Reason::AddonNotReady,
+        Reason::NodesNotMonitored,
+        Reason::KubeletCertificatePending,
+        Reason::KubeletTooNew,
+        Reason::KubeconfigNotBound,
+        Reason::ClusterAPIFailed,
+    ] {
+        assert_eq!(reporting(reason), format!("Degraded {reason}"));
+    }
+    for reason in [Reason::ManifestFailed, Reason::RevocationBlocked, Reason::HostNameTaken, Reason::Unknown]
+    {
+        assert_eq!(reporting(reason), format!("Degraded {reason}, waits"));
+    }
+    assert_eq!(reporting(Reason::ApplyingObjects), "Progressing ApplyingObjects, waits");
+    assert_eq!(reporting(Reason::DeprecatedAPIsInUse), "Ready");
+}
+
+#[test]
+fn nodes_that_send_no_heartbeats_are_not_counted() {
+    for guarded in [2, 0] {
+        let outage = NodeOutage { unreachable: 2, guarded, seconds_left: 60 };
+        let status = with_fault(false, ClusterBootstrap, |it| it.signals.node_outage = Some(outage));
+        assert_eq!(summary(&status), "Degraded NodesUnreachable");
+        assert_eq!(status.nodes(), Some(NodeCount { ready: 1, total: 3 }));
+    }
+    // Without its nodes' connections, the control plane has fallen asleep.
+    let status =
+        with_fault(true, ClusterBootstrap, |it| it.signals.nodes = Some(NodeCount { ready: 2, total: 2 }));
+    assert_eq!(summary(&status), "Degraded NodesUnreachable");
+    assert_eq!(status.nodes(), Some(NodeCount { ready: 0, total: 2 }));
+}
+
+#[test]
+fn a_leader_and_an_agent_may_be_missing_only_after_a_start() {
+    let faults: [(Component, Fault, &str); 2] = [
+        (KubeScheduler, |it| it.signals.leader = Some(false), "Degraded NoLeader"),
+        (Konnectivity, |it| it.signals.agents = Some(0), "Degraded NoKonnectivityAgent"),
+    ];
+    for (component, fault, expected) in faults {
+        let status = with_fault(false, component, fault);
+        assert_eq!(summary(&status), expected);
+        assert_eq!(Verdict::of(&status, START).health, Health::Ready);
+    }
+}
+
+#[test]
+fn only_etcd_can_be_external_and_controllers_need_replicas() {
+    let without = |component, keeps_workload: bool| {
+        let mut status = plane(false, |_| ());
+        status.instances.retain(|it| it.component != component);
+        status.replicas.retain(|(it, _)| *it != component);
+        status.replicas.extend(keeps_workload.then_some((component, 0)));
+        summary(&status)
+    };
+    assert_eq!(without(Etcd, false), "Ready");
+    assert_eq!(without(Etcd, true), "Unavailable EtcdUnavailable, waits");
+    assert_eq!(without(KubeApiserver, true), "Unavailable APIServerUnavailable, waits");
+    assert_eq!(without(KubeScheduler, true), "Degraded NoLeader");
+    assert_eq!(summary(&ControlPlaneStatus::default()), "Unavailable APIServerUnavailable, waits");
+}
+
+#[test]
+fn a_rotation_counts_before_the_authority_has_noticed_it() {
+    let mut status = with_fault(false, CertificateAuthority, |it| it.rotations.push(rotation(1, false)));
+    assert_eq!(summary(&status), "Ready");
+    status.requested = status.requested.with(RotationTarget::Encryption, 2);
+    assert_eq!(summary(&status), "Progressing RotationInProgress, waits");
+    assert_eq!(Verdict::of(&status, NOW).outstanding(false).count(), 0);
+}
+
+#[test]
+fn a_revocation_must_be_bound_and_backed_up() {
+    let mut status = plane(false, |_| ());
+    status.requested.admin_kubeconfig = 2;
+    let mut behind = Verdict::of(&status, NOW).problems.remove(0).instances;
+    behind.sort();
+    assert_eq!(behind, [ClusterBootstrap.name(), EtcdBackup.name()]);
+}
+
+proptest! {
+    #[test]
+    fn etcd_is_complete_only_at_its_size(members in 1..4_usize, voters in 1..3_usize, leads: bool) {
+        let status = with_fault(false, Etcd, |it| {
+            it.signals.leader = Some(leads);
+            it.signals.members = Some(members);
+            it.signals.voters = Some(voters);
+        });
+        prop_assert_eq!(summary(&status) == "Ready", leads && members == 1 && voters == 1);
+    }
+
+    #[test]
+    fn no_unready_instance_is_overlooked(
+        rows in prop::collection::vec((0..Component::ALL.len(), any::<[bool; 2]>()), 0..6),
+        is_asleep: bool,
+    ) {
+        let mut status = plane(is_asleep, |_| ());
+        for (index, (component, [ready, superseded])) in rows.iter().copied().enumerate() {
+            let row = InstanceStatus::new(format!("pod-{index}"), Component::ALL[component], "Starting", "");
+            status.instances.push(InstanceStatus { ready, superseded, ..row });
+        }
+        let verdict = Verdict::of(&status, NOW);
+        prop_assert_eq!(verdict.outstanding(false).next().is_none(), rows.is_empty());
+        for instance in status.instances.iter().filter(|it| !it.ready) {
+            prop_assert!(verdict.outstanding(false).any(|it| it.instances.contains(&instance.name)));
+        }
+        let [available, degraded, _] = &verdict.conditions;
+        prop_assert_eq!(verdict.is_healthy(), available.status == "True" && degraded.status == "False");
+    }
+}
