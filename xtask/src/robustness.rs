@@ -25,7 +25,7 @@ pub(crate) struct Arguments {
     /// Time from the first to the last fault of a run, in whole seconds.
     #[arg(long, default_value = "2m", value_name = "DURATION")]
     duration: humantime::Duration,
-    /// Replay a plan that a failed run printed, or one from tests/robustness/regressions.
+    /// Replay a plan that a failed run printed, or one from tests/system/local/explorer/plans.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "duration"])]
     plan: Option<PathBuf>,
 }

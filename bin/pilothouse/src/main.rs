@@ -14,9 +14,9 @@ use cli::download::DownloadError;
 use cli::join::JoinCommand;
 use cli::local::{Daemon, Display, LogRequest, PrepareError};
 use cli::status::HostedError;
-use verdict::{ControlPlaneStatus, Report, Verdict, problem_list, table_for_terminal};
 use supervisor_runtime::block_on;
 use time::OffsetDateTime;
+use verdict::{ControlPlaneStatus, Report, Verdict, problem_list, table_for_terminal};
 
 use crate::args::{
     Action, BackupCommand, CommandLine, DiagnoseArguments, JoinArguments, KubeconfigArguments, ListArguments,

@@ -9,10 +9,6 @@ mod init_container;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use crate::store::{
-    ANCESTOR_PREFIX, BundleName, Catalog, Change, Plan, PlanError, Point, Resolved, Store, StoreConfig,
-    StoreError, Target, Timeline, rfc3339,
-};
 use base_fs::FileError;
 use pki_age::{AgeError, Identity, KeyBundle};
 use supervisor_runtime::config::{Config, ConfigError, parse, required};
@@ -20,6 +16,10 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 pub use crate::restore::init_container::RestoreCommand;
+use crate::store::{
+    ANCESTOR_PREFIX, BundleName, Catalog, Change, Plan, PlanError, Point, Resolved, Store, StoreConfig,
+    StoreError, Target, Timeline, rfc3339,
+};
 
 /// An identity file with many post-quantum keys and their comments is still far smaller.
 const MAX_IDENTITY_BYTES: u64 = 256 * 1024;

@@ -25,10 +25,10 @@ mod process;
 mod report;
 mod revocation;
 mod schedule;
-mod state;
 mod session;
 #[cfg(test)]
 mod simulation;
+mod state;
 mod tasks;
 mod upload;
 mod verify;

@@ -16,13 +16,13 @@ mod format_tests;
 mod http_client;
 mod layout;
 mod listing;
+mod objects;
 mod plan;
 mod resolve;
 pub mod retention;
 mod scan;
 mod segment;
 mod server_certificate;
-mod objects;
 mod store_url;
 #[cfg(test)]
 mod tests;
@@ -36,8 +36,8 @@ pub use layout::{
     ANCESTOR_PREFIX, BaseName, BundleName, Checkpoint, SegmentName, TimelineInfo, rfc3339, whole_milliseconds,
 };
 pub use listing::Listing;
+pub use objects::{Store, Verification};
 pub use plan::{Plan, PlanError, Target};
 pub use resolve::Resolved;
 pub use segment::{Change, Lease, MAX_SEGMENT_SIZE, Revision, SealedSegment, SegmentBuilder};
-pub use objects::{Store, Verification};
 pub use store_url::{InvalidStoreUrl, StoreUrl};

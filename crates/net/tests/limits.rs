@@ -230,7 +230,8 @@ fn own_certificate() -> (TlsSource, tempfile::NamedTempFile) {
     let certificate = names.self_signed(&key).unwrap().pem();
     let mut trusted = tempfile::NamedTempFile::new().unwrap();
     trusted.write_all(certificate.as_bytes()).unwrap();
-    let server_config = net::tls::server_configuration(certificate.as_bytes(), key.serialize_pem().as_bytes());
+    let server_config =
+        net::tls::server_configuration(certificate.as_bytes(), key.serialize_pem().as_bytes());
     let server_config = Arc::new(server_config.unwrap());
     (Rc::new(move || Arc::clone(&server_config)), trusted)
 }

@@ -14,10 +14,9 @@ use time::OffsetDateTime;
 
 pub use self::fields::main_container;
 use self::fields::{component_of, health_port, name_of};
+pub use self::pod::Answer;
 use self::workload::Workload;
 use crate::row::{ControlPlaneStatus, InstanceStatus};
-
-pub use self::pod::Answer;
 
 /// The objects that have the release's label, including those from other charts.
 #[derive(Debug, Default)]

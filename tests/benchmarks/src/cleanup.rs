@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use hosted_tests::Tenant;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::{Api, DeleteParams, ListParams};
 use test_harness::eventually;
+use test_harness::hosted::Tenant;
 
 /// The time to delete a namespace whose Pods have no grace period.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(180);

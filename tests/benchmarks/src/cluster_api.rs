@@ -1,9 +1,9 @@
 //! Measures the time from `helm install` to a Pod that resolves a Service on a Cluster API machine.
 
 use anyhow::Result;
-use hosted_tests::cluster_api::{ClusterApi, EXAMPLE, resolver};
-use hosted_tests::{Tenant, TestNodes};
 use management_cluster::ManagementCluster;
+use test_harness::hosted::cluster_api::{ClusterApi, EXAMPLE, resolver};
+use test_harness::hosted::{Tenant, TestNodes};
 use tokio::time::Instant;
 
 use crate::machine;

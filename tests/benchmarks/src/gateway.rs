@@ -1,9 +1,9 @@
 //! Measures the latency of a Pod's requests through a shared Gateway, and on the direct path.
 
 use anyhow::{Result, ensure};
-use hosted_tests::gateway::{CURL, NFTABLES, PORT, SmallCluster, host_names, routed, start_traefik};
-use hosted_tests::{Tenant, TestNodes};
 use management_cluster::{HOSTED_API, ManagementCluster};
+use test_harness::hosted::gateway::{CURL, NFTABLES, PORT, SmallCluster, host_names, routed, start_traefik};
+use test_harness::hosted::{Tenant, TestNodes};
 use test_harness::with_slow_polling;
 
 use crate::machine;

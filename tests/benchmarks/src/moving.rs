@@ -5,12 +5,14 @@ use std::io::Read as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use hosted_tests::{Helm, HostedApi, Move, NetworkNamespace, Release, Tenant, TestNodes, helm_binary};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ListParams, ObjectMeta, PostParams};
 use kube::{Client, ResourceExt as _};
 use management_cluster::{HUB_ADDRESS, ManagementCluster};
+use test_harness::hosted::{
+    Helm, HostedApi, Move, NetworkNamespace, Release, Tenant, TestNodes, helm_binary,
+};
 use test_harness::{Minio, with_slow_polling};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use hosted_tests::gateway::{PORT, host_names, routed, start_traefik};
-use hosted_tests::node_failure::{OpenLoopClients, SHORT_KEEPALIVE, placement, until_monitored};
-use hosted_tests::{HostedControlPlane, TestNodes, WORKER_TIMEOUT, node_of, with_release_on};
 use management_cluster::HOSTED_API;
+use test_harness::hosted::gateway::{PORT, host_names, routed, start_traefik};
+use test_harness::hosted::node_failure::{OpenLoopClients, SHORT_KEEPALIVE, placement, until_monitored};
+use test_harness::hosted::{HostedControlPlane, TestNodes, WORKER_TIMEOUT, node_of, with_release_on};
 use test_harness::with_slow_polling;
 
 use crate::machine;

@@ -1,6 +1,6 @@
 //! Checks the charts without a cluster: generated files are up to date, Helm 3 and 4 lint and
 //! render them identically, the unit tests pass, and all objects match the schemas of every
-//! supported Kubernetes version. The `chart` suite in tests/chart checks the objects' contents.
+//! supported Kubernetes version. The `chart` suite in tests/system/chart checks the objects' contents.
 
 use std::fs::{self, File};
 use std::io::{BufReader, Write as _};

@@ -11,7 +11,6 @@ mod table;
 mod unused;
 
 use anyhow::Result;
-
 pub(crate) use checks::check;
 
 #[derive(clap::Args)]

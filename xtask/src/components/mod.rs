@@ -13,17 +13,15 @@ mod set;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-
-use self::cache::Cache;
-use self::set::ComponentSet;
-use crate::requirements;
-use crate::stopwatch::Stopwatch;
-
 pub(crate) use build::module_directory;
 pub(crate) use release::{Release, pins};
 pub(crate) use set::Tools;
 
+use self::cache::Cache;
 pub(crate) use self::release::DEFAULT_KUBERNETES;
+use self::set::ComponentSet;
+use crate::requirements;
+use crate::stopwatch::Stopwatch;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {

@@ -9,13 +9,13 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use builder::{Builder, ImageSpec};
 use serde::Serialize;
+pub(crate) use source_commit::SourceCommit;
 
 use crate::architecture::Architecture;
 use crate::cargo_metadata::{Package, Workspace};
 use crate::requirements::{self, Need};
-use builder::{Builder, ImageSpec};
-pub(crate) use source_commit::SourceCommit;
 
 /// The documented maximum size of an uncompressed image, in bytes.
 const MAX_IMAGE_BYTES: u64 = 15_000_000;

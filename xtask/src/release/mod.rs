@@ -13,13 +13,12 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 
 use self::archive::write_text;
+pub(crate) use self::arguments::Arguments;
 use crate::architecture::Architecture;
 use crate::cargo_metadata::Workspace;
 use crate::images::SourceCommit;
 use crate::requirements::Need;
 use crate::{images, requirements};
-
-pub(crate) use self::arguments::Arguments;
 
 /// Builds everything before it pushes anything, and pushes the chart last. A failed release
 /// therefore never leaves a chart whose images are missing.

@@ -9,16 +9,15 @@ mod suites;
 
 use anyhow::{Result, ensure};
 use clap::builder::{PossibleValue, PossibleValuesParser};
-
 pub(crate) use routes::use_traefik;
 pub(crate) use stores::use_minio;
 pub(crate) use suites::use_static_binaries;
+use suites::{Context, SUITES, Suite};
 
 use crate::components::{DEFAULT_KUBERNETES, Release};
 use crate::requirements;
 use crate::scratch::Scratch;
 use crate::stopwatch::Stopwatch;
-use suites::{Context, SUITES, Suite};
 
 const ALL: &str = "all";
 

@@ -3,14 +3,14 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use etcd_api::staging::{Change, Staging, Summary, timed};
-use crate::store::StoreError;
 use base_fs::{FileError, copy_private, create_private_directory, remove_file, write_private};
 use bytes::{Buf as _, Bytes};
+use etcd_api::staging::{Change, Staging, Summary, timed};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::restore::{Restore, RestoreError};
+use crate::store::StoreError;
 
 /// Chunks that may wait for the disk.
 const QUEUE: usize = 8;

@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use etcd_api::staging::Staging;
-use crate::store::StoreConfig;
 use base_names::{ReleaseObjects, restore};
 use base_telemetry::error_chain;
 use base_wait::Backoff;
+use etcd_api::staging::Staging;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
 use net::management_api::{ManagementAccess, ManagementApi, ManagementError, find, replace};
@@ -20,6 +19,7 @@ use supervisor_runtime::config::{Config, required};
 use supervisor_runtime::{RuntimeError, instance_name, management_access};
 
 use crate::restore::{Restore, RestoreError, Source};
+use crate::store::StoreConfig;
 
 /// The validated settings of `etcd-backup restore`.
 #[derive(Debug)]

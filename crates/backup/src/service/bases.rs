@@ -3,14 +3,14 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use crate::store::{Base, BaseContext, BaseName, BundleName, Point, whole_milliseconds};
 use base_wait::Backoff;
 use futures_util::TryStreamExt as _;
 
 use crate::service::error::Error;
 use crate::service::schedule::base_is_due;
-use crate::service::state::{Service, Task, signed};
 use crate::service::session::Session;
+use crate::service::state::{Service, Task, signed};
+use crate::store::{Base, BaseContext, BaseName, BundleName, Point, whole_milliseconds};
 
 /// A failed attempt can cost a transfer of the whole database.
 const LONGEST_RETRY: Duration = Duration::from_secs(60);

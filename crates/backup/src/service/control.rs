@@ -9,14 +9,14 @@ use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::store::{Listing, Target};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::service::error::Error;
-use crate::service::state::Service;
 use crate::service::session::Session;
+use crate::service::state::Service;
+use crate::store::{Listing, Target};
 
 const SOCKET: &str = "control.sock";
 /// A client sends its request at once.
@@ -103,7 +103,8 @@ async fn respond(service: &Service, request: Request) -> Response {
     let result = match (request, session) {
         (Request::List { json }, _) => list(service, json).await,
         (Request::Verify, Some(session)) => {
-            let verify = session.ended.run_until_cancelled(crate::service::verify::verify_all(service, &session));
+            let verify =
+                session.ended.run_until_cancelled(crate::service::verify::verify_all(service, &session));
             verify.await.unwrap_or(Err(Error::Diverged))
         }
         (Request::Create, Some(session)) => {

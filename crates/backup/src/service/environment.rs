@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use crate::store::{Change, Store, StoreError};
 use bytes::Bytes;
 use futures_util::stream::LocalBoxStream;
 use pki_certificates::{BackupKeys, PublishedGenerations};
 use time::OffsetDateTime;
 
 use crate::service::error::Error;
+use crate::store::{Change, Store, StoreError};
 
 /// The responses to a streaming request.
 pub(crate) type Responses<'a, T> = LocalBoxStream<'a, Result<T, Error>>;

@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use crate::store::{Change, Lease};
 use bytes::Bytes;
 use etcd_client::{Client, EventType, GetOptions, KeyValue, ResponseHeader, WatchOptions, WatchStream};
 use futures_util::{StreamExt as _, stream};
@@ -13,6 +12,7 @@ use net::tls::TlsFiles;
 use crate::service::environment::{Member, Responses, Transaction, Watched};
 use crate::service::error::Error;
 use crate::service::log::is_heartbeat;
+use crate::store::{Change, Lease};
 
 /// Longer than an election, which delays linearizable reads.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

@@ -3,15 +3,15 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::store::Revision;
 use futures_util::TryStreamExt as _;
 use tokio::time::Instant;
 
 use crate::service::environment::{Member, Transaction, Watched};
 use crate::service::error::Error;
 use crate::service::log::Log;
-use crate::service::state::{Service, Task};
 use crate::service::session::Session;
+use crate::service::state::{Service, Task};
+use crate::store::Revision;
 
 /// How often the watch is compared with a linearizable read. A member without a quorum keeps a
 /// watch open, and a stopping member waits for it. API servers wait only 3 s for that member (ADR 18).

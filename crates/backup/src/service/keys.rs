@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use crate::store::{BundleName, whole_milliseconds};
 use base64::Engine as _;
 use pki_certificates::PublishedGenerations;
 use tokio::time::Instant;
 
 use crate::service::error::Error;
 use crate::service::revocation::Revocation;
-use crate::service::state::{Service, Task, signed};
 use crate::service::session::Session;
+use crate::service::state::{Service, Task, signed};
+use crate::store::{BundleName, whole_milliseconds};
 
 /// How often the published generations are read from the local volume, as in every supervisor.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

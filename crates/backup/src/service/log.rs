@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
-use crate::store::{Revision, SealedSegment, SegmentBuilder};
 use pki_age::{AgeError, Identity};
 use time::Duration;
 
 use crate::service::clock::Moment;
 use crate::service::witness::Witness;
+use crate::store::{Revision, SealedSegment, SegmentBuilder};
 
 /// How long renewals of Leases may wait. An idle control plane renews some every second, and
 /// storing each batch would cost over a million uploads a month.
@@ -218,11 +218,11 @@ impl Log {
 mod tests {
     use std::sync::LazyLock;
 
-    use crate::store::Change;
     use proptest::prelude::*;
     use time::OffsetDateTime;
 
     use super::*;
+    use crate::store::Change;
 
     static IDENTITY: LazyLock<Identity> = LazyLock::new(|| Identity::generate_text().parse().unwrap());
     const DELAY: Duration = Duration::seconds(2);

@@ -5,16 +5,16 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use crate::store::{ANCESTOR_PREFIX, Segment, SegmentBuilder, retention};
 use base_wait::Backoff;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 
 use crate::service::clock::TOLERATED_SKEW;
 use crate::service::error::Error;
-use crate::service::state::{Service, Task, signed};
 use crate::service::session::Session;
+use crate::service::state::{Service, Task, signed};
 use crate::service::verify::Verifier;
+use crate::store::{ANCESTOR_PREFIX, Segment, SegmentBuilder, retention};
 
 /// How often the clocks are compared, and how often the store's is read while they disagree.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(60);

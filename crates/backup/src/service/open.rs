@@ -2,15 +2,15 @@
 
 use std::cell::{Cell, RefCell};
 
-use crate::store::{StoreError, Timeline, TimelineInfo, whole_milliseconds};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::service::error::Error;
 use crate::service::log::Log;
-use crate::service::state::Service;
 use crate::service::session::Session;
+use crate::service::state::Service;
 use crate::service::witness::Witness;
+use crate::store::{StoreError, Timeline, TimelineInfo, whole_milliseconds};
 
 /// Continues the newest timeline of this etcd cluster, unless that is `diverged`, or begins one.
 pub(crate) async fn open(service: &Service, diverged: Option<&str>) -> Result<Session, Error> {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use crate::store::{Store, StoreConfig, StoreError};
 use base_names::{Component, is_dns_label};
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
@@ -29,6 +28,7 @@ use crate::service::error::Error;
 use crate::service::etcd::Connection;
 use crate::service::state::{Service, Settings};
 use crate::service::{control, tasks};
+use crate::store::{Store, StoreConfig, StoreError};
 
 /// The file in the runtime directory that holds the owner and the data identity.
 const SOURCE_FILE: &str = "backup-source.json";

@@ -3,15 +3,15 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use crate::store::rfc3339;
 use net::health::{BackupStatus, State};
 use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
 
 use crate::service::revocation::Revocation;
 use crate::service::schedule::base_is_missing;
-use crate::service::state::{Service, signed};
 use crate::service::session::{Coverage, Session};
+use crate::service::state::{Service, signed};
+use crate::store::rfc3339;
 
 /// Half of the age at which a readiness result expires.
 const INTERVAL: Duration = Duration::from_secs(1);

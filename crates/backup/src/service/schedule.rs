@@ -1,7 +1,8 @@
 //! Decides when a new base is needed. No I/O.
 
-use crate::store::Timeline;
 use time::{Duration, OffsetDateTime};
+
+use crate::store::Timeline;
 
 /// A log of this many stored bytes is folded in seconds, however small the database is.
 const SMALL_LOG: u64 = 64 << 20;
@@ -41,9 +42,8 @@ pub(crate) fn base_is_due(
 
 #[cfg(test)]
 mod tests {
-    use crate::store::{Base, BaseManifest, BaseName, BundleName, Point, Segment, SegmentName, TimelineInfo};
-
     use super::*;
+    use crate::store::{Base, BaseManifest, BaseName, BundleName, Point, Segment, SegmentName, TimelineInfo};
 
     #[test]
     fn a_base_is_due_after_a_gap_an_interval_or_a_long_log() {

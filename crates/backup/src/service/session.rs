@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 
-use crate::store::{Range, Timeline};
 use time::OffsetDateTime;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -11,6 +10,7 @@ use crate::service::clock::Moment;
 use crate::service::environment::{Environment, Member};
 use crate::service::error::Error;
 use crate::service::log::Log;
+use crate::store::{Range, Timeline};
 
 pub(crate) struct Session {
     /// The ID of the timeline.

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::store::{Store, StoreConfig, StoreError};
 use base_telemetry::error_chain;
 use base_wait::Backoff;
 use net::health::StatusRegistry;
@@ -18,6 +17,7 @@ use crate::service::environment::Environment;
 use crate::service::error::Error;
 use crate::service::revocation::Revocation;
 use crate::service::session::Session;
+use crate::store::{Store, StoreConfig, StoreError};
 
 /// With jitter, the store is tried again at most 4 s after it has returned.
 const LONGEST_RETRY: Duration = Duration::from_secs(2);

@@ -3,12 +3,11 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use crate::store::{Checkpoint, whole_milliseconds};
-
 use crate::service::error::Error;
 use crate::service::log::Log;
-use crate::service::state::{Service, Task};
 use crate::service::session::Session;
+use crate::service::state::{Service, Task};
+use crate::store::{Checkpoint, whole_milliseconds};
 
 /// The part of the shutdown in which etcd-backup waits for etcd.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);

@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hasher as _};
 
-use crate::store::{Base, BundleName, Segment, Store, StoreError, Timeline, retention};
 use time::OffsetDateTime;
 
 use crate::service::error::Error;
-use crate::service::state::{Service, signed};
 use crate::service::session::Session;
+use crate::service::state::{Service, signed};
+use crate::store::{Base, BundleName, Segment, Store, StoreError, Timeline, retention};
 
 /// Every object is read again within this many rounds, which is a day by default.
 const ROUNDS_PER_CYCLE: u64 = 24;

@@ -4,8 +4,9 @@
 
 use std::collections::VecDeque;
 
-use crate::store::Change;
 use sha2::{Digest as _, Sha256};
+
+use crate::store::Change;
 
 /// Two histories can share one put by chance, such as the renewal of an API server's address.
 const ENOUGH: usize = 8;

@@ -3,8 +3,8 @@
 use std::io::{self, BufRead, Read, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use etcd_api::staging::SnapshotHash;
 use bytes::{Buf as _, Bytes};
+use etcd_api::staging::SnapshotHash;
 use futures_util::TryStreamExt as _;
 use object_store::MultipartUpload;
 use pki_age::{AgeError, Identity, StreamWriter};

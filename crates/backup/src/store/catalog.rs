@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
-use crate::store::layout::{BaseName, BundleName, Checkpoint, ObjectName, SegmentName, TimelineInfo, rfc3339};
+use crate::store::layout::{
+    BaseName, BundleName, Checkpoint, ObjectName, SegmentName, TimelineInfo, rfc3339,
+};
 
 /// All timelines under the prefix of a store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

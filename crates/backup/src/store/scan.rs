@@ -8,7 +8,9 @@ use object_store::path::Path;
 use time::OffsetDateTime;
 
 use crate::store::layout::{DAMAGED, ObjectName};
-use crate::store::{Base, BaseManifest, BaseName, Catalog, Segment, Store, StoreError, Timeline, TimelineInfo};
+use crate::store::{
+    Base, BaseManifest, BaseName, Catalog, Segment, Store, StoreError, Timeline, TimelineInfo,
+};
 
 /// The most replaced segments or checkpoints that a timeline holds. A store that denies deletes
 /// gains up to 43,200 a day, and a round of maintenance replaces 1,800.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use base_names::objects::KUBECONFIG_KEY;
 use base_names::{Component, ReleaseObjects, ports};
-use crate::status::{Access, describe_kube_error};
 use k8s_openapi::api::core::v1::Secret;
 use kube::config::{AuthInfo, Config, Kubeconfig};
 use kube::{Api, Client};
@@ -13,6 +12,7 @@ use pki_certificates::{CertificateInfo, bundle_certificates};
 
 use crate::access::error::{AccessError, request};
 use crate::access::port_forward::PortForward;
+use crate::status::{Access, describe_kube_error};
 
 /// The text of an admin kubeconfig. It contains a private key.
 pub struct AdminKubeconfig {

@@ -3,7 +3,6 @@
 //! The private key is generated here, and the certificate authority signs the certificate.
 
 use base_names::{Component, ReleaseObjects, ports};
-use crate::status::Access;
 use k8s_openapi::api::authentication::v1::TokenRequest;
 use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
 use kube::Api;
@@ -17,6 +16,7 @@ use time::OffsetDateTime;
 use crate::access::AdminKubeconfig;
 use crate::access::error::{AccessError, request};
 use crate::access::port_forward::PortForward;
+use crate::status::Access;
 
 /// The shortest lifetime that Kubernetes accepts for a token.
 const TOKEN_SECONDS: u32 = 600;

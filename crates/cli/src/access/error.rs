@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::status::{HostedError, describe_kube_error};
 use tokio::time::timeout;
+
+use crate::status::{HostedError, describe_kube_error};
 
 /// The hosted cluster cannot be reached, or does not issue a certificate.
 #[derive(Debug, thiserror::Error)]

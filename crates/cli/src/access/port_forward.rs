@@ -3,7 +3,6 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use base_names::{Component, ReleaseObjects, labels};
-use crate::status::Access;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
@@ -11,6 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::access::error::{AccessError, request};
+use crate::status::Access;
 
 /// A forwarded port. It closes when dropped.
 pub(crate) struct PortForward {

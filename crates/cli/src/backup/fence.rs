@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use base_names::labels::{FENCE, selector};
 use base_names::{Component, ReleaseObjects};
-use crate::status::Access;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
@@ -15,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::backup::in_pod::within;
 use crate::backup::{BackupError, Request, ask_hosted};
+use crate::status::Access;
 
 /// No other replica takes over, so draining would only make the outage longer. With 0, the Pod would
 /// disappear before the kubelet has confirmed that its containers have exited.

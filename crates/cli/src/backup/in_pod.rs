@@ -1,13 +1,13 @@
 //! Runs a command in the etcd-backup Pod of a release, like `kubectl exec`.
 
 use base_names::{Component, ReleaseObjects, labels};
-use crate::status::{Access, describe_kube_error};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{AttachParams, ListParams};
 use kube::{Api, ResourceExt as _};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::backup::{BackupError, Request, Response};
+use crate::status::{Access, describe_kube_error};
 
 /// Sends `request` to the etcd-backup of a release. Needs `list pods` and `create pods/exec`.
 pub async fn ask_hosted(access: &Access, request: Request) -> Result<Response, BackupError> {

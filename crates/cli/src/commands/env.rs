@@ -5,13 +5,13 @@ use std::time::Duration;
 use base_fs::{create_private_directory, write_private};
 use base_names::{Component, ReleaseObjects};
 use base_telemetry::print_stderr;
-use crate::local::{read_manifest, shell_exports, shell_quote, state_root};
-use crate::status::KubeconfigSource;
 use pki_certificates::sha256_hex;
 use tokio::net::TcpStream;
 
 use crate::commands::error::CommandError;
 use crate::commands::target::{Target, management_kubectl};
+use crate::local::{read_manifest, shell_exports, shell_quote, state_root};
+use crate::status::KubeconfigSource;
 
 /// Each release has a fixed one of the 4096 ports from here, so a running port forward stays usable.
 const FIRST_PORT: u16 = 12_000;

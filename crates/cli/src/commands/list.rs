@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 
 use base_names::Component;
-use crate::local::{ClusterName, StatePaths, state_root};
-use crate::status::{Access, HostedControlPlane, HostedError};
-use verdict::{Condition, ControlPlaneStatus, Finding, Verdict};
 use futures_util::{StreamExt as _, stream};
 use net::health::NodeCount;
 use serde::Serialize;
 use tabwriter::TabWriter;
 use time::OffsetDateTime;
+use verdict::{Condition, ControlPlaneStatus, Finding, Verdict};
 
 use crate::commands::error::CommandError;
 use crate::commands::target::Observer;
+use crate::local::{ClusterName, StatePaths, state_root};
+use crate::status::{Access, HostedControlPlane, HostedError};
 
 /// The number of control planes that are queried at once. Each takes one connection per Pod.
 const CONCURRENCY: usize = 4;

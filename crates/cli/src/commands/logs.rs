@@ -5,16 +5,16 @@ use std::pin::pin;
 
 use base_names::labels;
 use base_telemetry::{error_chain, print_stderr};
-use crate::access::request;
-use crate::local::{LogError, LogRequest, Plan};
-use crate::status::HostedControlPlane;
 use futures_util::{AsyncBufReadExt as _, AsyncReadExt as _, StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::LogParams;
 
+use crate::access::request;
 use crate::commands::error::CommandError;
 use crate::commands::target::Target;
+use crate::local::{LogError, LogRequest, Plan};
+use crate::status::HostedControlPlane;
 
 /// A longer line is split.
 const MAX_LINE_BYTES: u64 = 1 << 20;
@@ -101,6 +101,5 @@ fn select(mut pods: Vec<Pod>, release: &str, target: &str) -> Result<Vec<Pod>, L
 fn container(pod: &Pod) -> Option<String> {
     let pending = pod.status.iter().filter(|it| it.phase.as_deref() == Some("Pending"));
     let init = pending.flat_map(|it| it.init_container_statuses.iter().flatten()).find(|it| !it.ready);
-    init.map(|it| it.name.clone())
-        .or_else(|| Some(verdict::main_container(pod.spec.as_ref()?)?.name.clone()))
+    init.map(|it| it.name.clone()).or_else(|| Some(verdict::main_container(pod.spec.as_ref()?)?.name.clone()))
 }

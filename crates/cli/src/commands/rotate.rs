@@ -2,12 +2,12 @@
 
 use base_names::Component;
 use base_telemetry::print_stderr;
-use crate::local::RotateError;
-use crate::status::{Access, HostedControlPlane};
 use pki_certificates::{PublishedGenerations, RotationTarget};
 
 use crate::commands::error::CommandError;
 use crate::commands::target::Target;
+use crate::local::RotateError;
+use crate::status::{Access, HostedControlPlane};
 
 impl Target {
     /// Starts a rotation of `keys`, or without them revokes the admin kubeconfigs, and returns a

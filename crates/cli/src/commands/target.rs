@@ -4,15 +4,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use base_names::Component;
+use time::OffsetDateTime;
+use verdict::ControlPlaneStatus;
+
 use crate::access::{AdminKubeconfig, Administrator};
 use crate::backup::{Request, Response};
+use crate::commands::error::CommandError;
 use crate::diagnose::{Archive, DiagnoseError};
 use crate::local::{ClusterName, Plan, StatePaths, read_manifest, shell_quote};
 use crate::status::{Access, HostedControlPlane};
-use verdict::ControlPlaneStatus;
-use time::OffsetDateTime;
-
-use crate::commands::error::CommandError;
 
 /// The timeout of each request to a local API server.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -139,7 +139,8 @@ impl Target {
                     .url
                     .as_ref()
                     .ok_or(CommandError::NoBackup)?;
-                Ok(crate::backup::ask_local(&paths.runtime(&Component::EtcdBackup.instance(0)), request).await?)
+                Ok(crate::backup::ask_local(&paths.runtime(&Component::EtcdBackup.instance(0)), request)
+                    .await?)
             }
         }
     }

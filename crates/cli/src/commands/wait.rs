@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use base_telemetry::{error_chain, print_stderr};
-use crate::status::HostedError;
-use verdict::{ControlPlaneStatus, Finding, Verdict, problem_list};
 use net::health::OnWait;
 use pki_certificates::kubeconfig::admin_number;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
+use verdict::{ControlPlaneStatus, Finding, Verdict, problem_list};
 
 use crate::commands::error::CommandError;
 use crate::commands::target::Target;
+use crate::status::HostedError;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a problem must last to fail the wait. A process needs a moment to notice a rollback.

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::status::HostedError;
-use verdict::{ControlPlaneStatus, Report, Verdict, table};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::Value;
 use time::OffsetDateTime;
+use verdict::{ControlPlaneStatus, Report, Verdict, table};
 
 use crate::diagnose::redact::Redactor;
+use crate::status::HostedError;
 
 /// Only the end of a longer log is kept, so that the archive fits into a bug report.
 const MAX_LOG_BYTES: usize = 1024 * 1024;

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use base_names::{ReleaseObjects, labels};
 use base_telemetry::error_chain;
-use crate::status::{Access, HostedControlPlane, HostedError, describe_kube_error};
 use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::diagnose::{Archive, DiagnoseError};
+use crate::status::{Access, HostedControlPlane, HostedError, describe_kube_error};
 
 /// The API paths and resources that are listed by the release's label. ConfigMaps are not among
 /// them, because configuration files can contain credentials.

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use base_names::files;
 use base_telemetry::error_chain;
-use crate::local::{ClusterName, Plan, SELF, StatePaths, control_plane_status};
 
 use crate::diagnose::{Archive, DiagnoseError};
+use crate::local::{ClusterName, Plan, SELF, StatePaths, control_plane_status};
 
 /// Collects the status, the settings, the records and the logs.
 pub async fn collect_local(paths: &StatePaths, name: &ClusterName) -> Result<Archive, DiagnoseError> {

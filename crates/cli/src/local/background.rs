@@ -151,7 +151,9 @@ fn exit_error(exit: ChildExit, tail: &str, daemon: &Daemon) -> DaemonError {
         // `up` exits with 0 only after a stop request.
         ChildExit::Exited(0) => "stopped".to_owned(),
         ChildExit::Exited(_) => return DaemonError::Failed { message: error_message(tail) },
-        ChildExit::Signaled(number) => format!("killed by signal {}", crate::local::runner::signal_name(number)),
+        ChildExit::Signaled(number) => {
+            format!("killed by signal {}", crate::local::runner::signal_name(number))
+        }
     };
     DaemonError::Stopped { name: daemon.name.clone(), paths: daemon.paths.clone(), how }
 }

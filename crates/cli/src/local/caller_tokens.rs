@@ -28,7 +28,13 @@ pub(crate) fn enroll_all(plan: &Plan, paths: &StatePaths) -> Result<(), Registry
     let now = OffsetDateTime::now_utc();
     for (instance, component) in callers(plan) {
         let caller = Caller { component, instance: instance.to_owned(), names: Vec::new() };
-        pki_authority::authn::enroll(&paths.callers(), &caller, &paths.caller_token(instance), now, LIFETIME)?;
+        pki_authority::authn::enroll(
+            &paths.callers(),
+            &caller,
+            &paths.caller_token(instance),
+            now,
+            LIFETIME,
+        )?;
     }
     for known in known_callers(paths) {
         if !callers(plan).any(|(instance, _)| instance == known) {

@@ -9,10 +9,10 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use base_names::Component;
-use verdict::InstanceStatus;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use net::health::{LAST_CRASH_DETAIL, State};
 use tokio::time::Instant;
+use verdict::InstanceStatus;
 
 use crate::local::plan::Instance;
 use crate::local::views::{Process, View};

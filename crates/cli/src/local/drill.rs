@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use backup::restore::{Restore, Source};
 use base_names::Component;
-use crate::download::Download;
 use etcd_client::GetOptions;
 use pki_authority::{BundlePair, ImportedKeys};
 use pki_certificates::{Authority, Profile, RuntimeDirectory};
@@ -18,6 +17,7 @@ use serde_json::json;
 use supervisor_runtime::config::Document;
 
 use self::content::Content;
+use crate::download::Download;
 use crate::local::display::{Phase, Row};
 use crate::local::manifest::Manifest;
 use crate::local::paths::StatePaths;

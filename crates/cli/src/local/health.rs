@@ -1,7 +1,7 @@
 //! Collects what the verdict needs to know about a local control plane.
 
-use verdict::ControlPlaneStatus;
 use net::health::{HealthClientError, Problem, Reason};
+use verdict::ControlPlaneStatus;
 
 use crate::local::paths::{SELF, StatePaths};
 use crate::local::pid_file::PidFile;

@@ -103,7 +103,9 @@ pub(crate) fn free_block(name: &str, sibling_manifests: &[PortBlock]) -> Option<
     PortBlock::candidates(name)
         .filter(|block| !sibling_manifests.iter().any(|sibling| sibling.overlaps(*block)))
         .filter_map(|block| Reservation::take(block).map(|reservation| (block, reservation)))
-        .find(|(block, _)| block.ports().all(|port| is_free(SocketAddr::new(crate::local::plan::LOOPBACK, port))))
+        .find(|(block, _)| {
+            block.ports().all(|port| is_free(SocketAddr::new(crate::local::plan::LOOPBACK, port)))
+        })
 }
 
 const PROXY_REMEDY: &str = "stop that process, or use another --port";

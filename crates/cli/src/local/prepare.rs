@@ -9,14 +9,14 @@ use base_names::Component;
 use base_names::timings::{COMPACTION_WARNING, FIRST_COMPACTION};
 use base_process::ProcessIdentity;
 use base_telemetry::print_stderr;
-use crate::download::{Download, DownloadError, Mirror, Release};
 use pki_authority::authn::RegistryError;
 use serde_json::Value;
-use supervisor_runtime::config::{ConfigError, Document, ensure, parse};
 use supervisor_flags::KubernetesVersion;
 use supervisor_flags::skew::SkewCheck;
+use supervisor_runtime::config::{ConfigError, Document, ensure, parse};
 use supervisor_runtime::store::{RejectedChange, StoreError, VersionRecord};
 
+use crate::download::{Download, DownloadError, Mirror, Release};
 use crate::local::cluster_name::ClusterName;
 use crate::local::components::{ComponentError, check_components, check_supervisors};
 use crate::local::display::Display;

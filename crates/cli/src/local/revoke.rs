@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use base_fs::{FileError, read_limited};
 use base_names::{Component, files};
-use verdict::InstanceStatus;
 use net::health::HealthClientError;
 use pki_certificates::{DesiredKeys, PublishedGenerations};
 use tokio::time::{Instant, sleep};
+use verdict::InstanceStatus;
 
 use crate::local::admin_kubeconfig::stored_number;
 use crate::local::cluster_name::ClusterName;

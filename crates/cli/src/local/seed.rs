@@ -5,15 +5,15 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use backup::restore::{Restore, RestoreError, Source};
-use etcd_api::staging::Staging;
 use backup::store::StoreConfig;
 use base_fs::FileError;
 use base_names::Component;
+use etcd_api::staging::Staging;
 use pki_authority::{BundlePair, ImportError, ImportedKeys, PROVIDED_FILES, ServedNames};
 use pki_certificates::{NamingSettings, Requester};
-use supervisor_runtime::config::{Config, ConfigError};
 use supervisor_flags::skew::{self, SkewCheck};
 use supervisor_flags::{KubernetesVersion, Release};
+use supervisor_runtime::config::{Config, ConfigError};
 use time::OffsetDateTime;
 
 use crate::local::display::Display;

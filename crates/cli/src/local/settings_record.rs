@@ -2,7 +2,9 @@
 //! The processes repeat the check (ADR 70).
 
 use base_names::Component;
-use supervisor_runtime::store::{RecordedSettings, RejectedChange, SettingsRecord, StoreError, cloud_cluster_name};
+use supervisor_runtime::store::{
+    RecordedSettings, RejectedChange, SettingsRecord, StoreError, cloud_cluster_name,
+};
 use time::OffsetDateTime;
 
 use crate::local::manifest::Manifest;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use verdict::InstanceStatus;
 use net::health::{HealthClient, HealthClientError, StatusDocument};
 use time::OffsetDateTime;
 use tokio::task::JoinSet;
+use verdict::InstanceStatus;
 
 use crate::local::log_files;
 use crate::local::paths::{SELF, StatePaths};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::staging::Change;
 use etcd_client::{GetOptions, PutOptions, Txn, TxnOp};
 
+use crate::staging::Change;
 use crate::{EtcdError, MemberClient};
 
 /// Allows for a large transaction on a slow disk.

@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 
 use base_names::restore;
 use serde::{Deserialize, Serialize};
-
 pub use snapshot_hash::SnapshotHash;
 
 /// Runs one step of a restore, and logs its duration if it succeeds.

@@ -8,13 +8,12 @@ use std::time::Duration;
 use base_names::objects::CLUSTER_RECORD_KEY;
 use base_names::{Component, ReleaseObjects};
 use base_wait::Backoff;
+pub use net::management_api::Creation;
 use net::management_api::ManagementApi;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use supervisor_runtime::store::{Record, Store, Update};
-
-pub use net::management_api::Creation;
 pub use supervisor_runtime::store::StoreError as RecordError;
+use supervisor_runtime::store::{Record, Store, Update};
 
 /// The format that this version writes.
 pub const FORMAT_VERSION: u32 = 1;

@@ -7,8 +7,8 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
-use etcd_api::staging::SnapshotHash;
 use base_telemetry::{error_chain, print_stderr};
+use etcd_api::staging::SnapshotHash;
 use etcd_api::{EtcdError, MemberClient};
 use net::tls::TlsError;
 use pki_certificates::{Authority, Profile};

@@ -10,9 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use base_names::timings::MIN_DEFRAGMENTATION_SETTLE_TIME;
+
 use crate::MemberId;
 use crate::quorum::has_quorum;
-use base_names::timings::MIN_DEFRAGMENTATION_SETTLE_TIME;
 
 /// Disk space needed in addition to the new file. etcd crashes if it cannot allocate the next
 /// segment of its write-ahead log (64 MB).

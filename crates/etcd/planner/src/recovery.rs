@@ -9,18 +9,17 @@ mod steps;
 mod tests;
 mod validation;
 
-use serde::{Deserialize, Serialize};
-
-use crate::ClusterId;
-use crate::observation::{Data, PeerVolume};
-use crate::quorum::has_quorum;
-
-pub use self::steps::RecoverySource;
 pub use content::{KmsPlugin, UnreadableSecrets, service_subnet_rejection, stored_service_subnet};
 pub use report::report;
 pub use revision::first_revision;
+use serde::{Deserialize, Serialize};
 pub use steps::{Phase, RecordState, RecoveryProgress, RecoveryStep, Verdict, next_recovery_step};
 pub use validation::{Rejection, validate};
+
+pub use self::steps::RecoverySource;
+use crate::ClusterId;
+use crate::observation::{Data, PeerVolume};
+use crate::quorum::has_quorum;
 
 /// An operator's request for a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

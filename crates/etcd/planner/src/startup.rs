@@ -11,10 +11,9 @@ mod tests;
 use std::time::Duration;
 
 use self::step::wait;
+pub use self::step::{QuarantineReason, Step};
 use crate::ClusterId;
 use crate::observation::{Data, ListedMember, Observation, PeerVolume, Quorum, Record, RecordEntry};
-
-pub use self::step::{QuarantineReason, Step};
 
 /// After this many consecutive crashes, the member is in a crash loop. By default, the supervisor
 /// exits after the same number of crashes.

@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use supervisor_runtime::config::{Config, ConfigError, Document};
 use supervisor_flags::flag_value;
+use supervisor_runtime::config::{Config, ConfigError, Document};
 use supervisor_runtime::lifecycle::PrepareError;
 
 /// Largest policy that is checked, in bytes. A ConfigMap holds at most 1 MiB.

@@ -14,15 +14,15 @@ use base_wait::{Pace, Progress, Silent, wait_for};
 use net::health::HealthClient;
 use net::proxy::Proxy;
 use pki_certificates::{Authority, Profile};
-use supervisor_runtime::config::process::Location;
 use supervisor_flags::kube_apiserver;
+use supervisor_runtime::config::process::Location;
 use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use supervisor_runtime::probes::health::HealthProbe;
 use supervisor_runtime::probes::preflight::{
     UpstreamBinary, Validated, local_address, retry_while_disk_full, wait_for_port,
 };
-use supervisor_runtime::{Context, Fence, HIBERNATION_POLL_INTERVAL, RuntimeError};
 use supervisor_runtime::store::VersionRecord;
+use supervisor_runtime::{Context, Fence, HIBERNATION_POLL_INTERVAL, RuntimeError};
 use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
 

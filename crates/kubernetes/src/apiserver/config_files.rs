@@ -10,8 +10,8 @@ use pki_certificates::{SharedKeySet, sha256_hex};
 use supervisor_flags::{
     EncryptionSettings, authentication_configuration, encryption_configuration, encryption_keys,
 };
-use supervisor_runtime::lifecycle::PrepareError;
 use supervisor_runtime::Paths;
+use supervisor_runtime::lifecycle::PrepareError;
 
 /// Name of the rendered `AuthenticationConfiguration`.
 pub(crate) const AUTHENTICATION: &str = "authentication.json";

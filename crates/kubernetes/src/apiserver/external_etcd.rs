@@ -14,10 +14,10 @@ use futures_util::future::join_all;
 use net::health::StatusRegistry;
 use net::tls::etcd_client;
 use pki_certificates::PublishedGenerations;
-use supervisor_runtime::config::process::Location;
 use supervisor_flags::Release;
-use supervisor_runtime::{Context, RuntimeError};
+use supervisor_runtime::config::process::Location;
 use supervisor_runtime::store::{Store, StoreError};
+use supervisor_runtime::{Context, RuntimeError};
 use tokio::time::timeout;
 
 use self::claim::{Claim, Conflict, Content, Step};

@@ -1,11 +1,11 @@
 //! Builds the inputs of kube-apiserver's command line from settings and paths. No I/O.
 
 use pki_certificates::{Authority, Profile, SharedKeySet};
-use supervisor_runtime::config::values::ExternalEtcd;
 use supervisor_flags::{
     ApiserverFlags, EtcdClientFiles, RequestHeader, ServiceAccountFiles, TlsServerFiles, flag_value,
 };
 use supervisor_runtime::Paths;
+use supervisor_runtime::config::values::ExternalEtcd;
 
 use crate::apiserver::ApiserverConfiguration;
 use crate::apiserver::config_files::{AUTHENTICATION, ENCRYPTION};

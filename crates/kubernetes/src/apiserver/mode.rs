@@ -3,7 +3,9 @@
 use base_names::Component;
 use base_wait::Progress;
 use supervisor_runtime::config::Config;
-use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Configuration, Health, PrepareError, Supervised};
+use supervisor_runtime::lifecycle::{
+    ChildCommand, ChildExit, Configuration, Health, PrepareError, Supervised,
+};
 use supervisor_runtime::{Context, Credentials, FileInput, RuntimeError, SupervisedComponent};
 
 use crate::apiserver::adopted::Adopted;

@@ -14,8 +14,8 @@ use net::tls::TlsFiles;
 use supervisor_flags::skew::{SkewCheck, version_to_record};
 use supervisor_flags::{KubernetesVersion, Release};
 use supervisor_runtime::probes::api_servers::{ServerVersions, ServingApiServers};
-use supervisor_runtime::{PodEvents, ReplicaService};
 use supervisor_runtime::store::VersionRecord;
+use supervisor_runtime::{PodEvents, ReplicaService};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 

@@ -5,8 +5,8 @@ pub(crate) mod merge_patch;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
-use supervisor_runtime::config::{Config, HostPort};
 use supervisor_flags::Release;
+use supervisor_runtime::config::{Config, HostPort};
 
 /// The networks of the hosted cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

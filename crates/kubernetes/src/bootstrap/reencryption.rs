@@ -18,7 +18,9 @@ use net::health::StatusRegistry;
 use net::tls::{TlsFiles, kube_cause, kubernetes_client};
 use pki_certificates::PublishedGenerations;
 
-use crate::bootstrap::bounded::{self, MERGE, Projected, Projection, Query, api_path, object_path, one_line, request};
+use crate::bootstrap::bounded::{
+    self, MERGE, Projected, Projection, Query, api_path, object_path, one_line, request,
+};
 use crate::bootstrap::reconcile::ReconcileError;
 
 /// Poll interval for a request from the certificate authority.

@@ -11,9 +11,9 @@ use net::proxy::ProxyWatch;
 use net::tls::TlsFiles;
 use supervisor_flags::Release;
 use supervisor_flags::skew::SkewCheck;
+use supervisor_runtime::PodEvents;
 use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
 use supervisor_runtime::probes::health::{HealthResponse, get_health};
-use supervisor_runtime::PodEvents;
 use tokio::task::JoinSet;
 
 /// /readyz takes 4 s on an API server that has just lost etcd.

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::controllers::lease::LeaderLease;
 use base_fs::{FileError, write_private};
 use base_names::Component;
 use base_names::environment::NO_PROXY;
@@ -12,8 +11,8 @@ use net::proxy::Proxy;
 use net::tls::TlsFiles;
 use pki_certificates::Authority;
 use pki_certificates::kubeconfig::{CredentialPaths, Server, render_with_files};
-use supervisor_runtime::config::Config;
 use supervisor_flags::KubernetesVersion;
+use supervisor_runtime::config::Config;
 use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use supervisor_runtime::probes::api_servers::{ApiServer, ApiServerSupervisors, url_host};
 use supervisor_runtime::probes::preflight::{
@@ -28,6 +27,7 @@ use crate::controllers::configuration::KUBECONFIG;
 use crate::controllers::health::{PROBE_WAIT, Probes};
 use crate::controllers::kind::LEASE_NAMESPACE;
 use crate::controllers::leadership::Leadership;
+use crate::controllers::lease::LeaderLease;
 use crate::controllers::proxy::{ApiServerBackends, DISCONNECT_AFTER};
 use crate::controllers::restore::RestoreDetector;
 use crate::controllers::scheduler_configuration::names_kubeconfig;

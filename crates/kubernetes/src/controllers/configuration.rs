@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use base_names::{Component, ports};
 use pki_certificates::{Authority, SharedKeySet};
-use supervisor_runtime::config::{Config, ensure};
 use supervisor_flags::{
     ArgumentError, CloudControllerManagerFlags, ControllerManagerFlags, KubernetesVersion,
     LeaderElectedFlags, RequestHeader, SchedulerFlags, TlsServerFiles, cloud_controller_manager,
     kube_controller_manager, kube_scheduler,
 };
+use supervisor_runtime::config::{Config, ensure};
 use supervisor_runtime::probes::api_servers::ServingApiServers;
 use supervisor_runtime::{Paths, RuntimeError};
 

@@ -3,8 +3,8 @@
 use base_names::Component;
 use net::health::ReloadBehavior::{self, NeedsRestart, Reloads, ReloadsLate};
 use pki_certificates::{Authority, Profile, RequiredKeys, SharedKeySet};
-use supervisor_runtime::lifecycle::{CleanExits, Configuration};
 use supervisor_runtime::Credentials;
+use supervisor_runtime::lifecycle::{CleanExits, Configuration};
 
 /// A leader-elected component.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,14 +5,17 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::controllers::lease::{LeaderLease, ReleaseOutcome, holder_of, is_held_by_host, own_hostname, version_of};
-use crate::controllers::restore::RestoreDetector;
-use crate::controllers::standby::Standby;
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
 use k8s_openapi::api::coordination::v1::Lease;
 use net::health::{Problem, Reason, State, StatusRegistry};
 use tokio_util::task::AbortOnDropHandle;
+
+use crate::controllers::lease::{
+    LeaderLease, ReleaseOutcome, holder_of, is_held_by_host, own_hostname, version_of,
+};
+use crate::controllers::restore::RestoreDetector;
+use crate::controllers::standby::Standby;
 
 /// Poll interval for the Lease. A standby itself polls every 1.0 to 2.2 s.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

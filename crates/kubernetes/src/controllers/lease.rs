@@ -9,6 +9,8 @@ mod hostname;
 
 use std::cell::RefCell;
 
+pub(crate) use holder::is_held_by_host;
+pub(crate) use hostname::own_hostname;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
@@ -16,9 +18,6 @@ use kube::api::{Api, PostParams};
 use net::tls::{TlsError, TlsFiles, kube_cause, kubernetes_client};
 
 use self::holder::released;
-
-pub(crate) use holder::is_held_by_host;
-pub(crate) use hostname::own_hostname;
 
 /// A real identity has a hostname and a UUID. A tenant can write a longer one.
 const MAX_HOLDER_CHARACTERS: usize = 128;

@@ -16,8 +16,8 @@ use futures_util::future::join_all;
 use net::health::{HealthClient, State};
 use pki_certificates::kubeconfig::{CredentialPaths, Server, render_with_files};
 use pki_certificates::{Authority, Profile};
-use supervisor_runtime::config::Config;
 use supervisor_flags::{KonnectivityFlags, TlsServerFiles, client_go_environment, konnectivity_server};
+use supervisor_runtime::config::Config;
 use supervisor_runtime::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use supervisor_runtime::probes::preflight::{
     BinaryError, UpstreamBinary, local_address, retry_while_disk_full, wait_for_port,

@@ -2,10 +2,10 @@
 //! those of Kubernetes. No I/O.
 
 use http::{Method, StatusCode};
-use crate::http::{Request, Response, respond};
 
 use crate::health::document::StatusDocument;
 use crate::health::{StatusRegistry, metrics};
+use crate::http::{Request, Response, respond};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 

@@ -7,13 +7,13 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::http::{Limits, Request, serve};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::health::StatusRegistry;
 use crate::health::routes::route;
+use crate::http::{Limits, Request, serve};
 
 /// The query that delays a response while the instance is asleep.
 pub(crate) const WAIT_QUERY: &str = "wait=awake";

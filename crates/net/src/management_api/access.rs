@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base_fs::FileIdentity;
-use crate::tls::bearer_client;
 use tokio::time::Instant;
 
 use crate::management_api::ManagementError;
 use crate::management_api::breaker::Breaker;
+use crate::tls::bearer_client;
 
 // The kubelet sets these variables in every container.
 const HOST: &str = "KUBERNETES_SERVICE_HOST";

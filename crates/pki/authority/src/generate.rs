@@ -14,10 +14,9 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::macros::datetime;
 
+pub use self::error::GenerateError;
 use crate::key_set_id::KeySetId;
 use crate::token_key;
-
-pub use self::error::GenerateError;
 
 /// Ten years of 365 days.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);

@@ -17,16 +17,15 @@ use pki_age::Identity;
 use pki_certificates::{Authority, SharedKeySet, sha256_hex};
 use time::OffsetDateTime;
 
+pub use self::error::ImportError;
+pub use self::provided::PROVIDED_FILES;
+pub(crate) use self::provided::has_cluster_key;
+pub use self::provided_ca::ServedNames;
 use crate::backup::BundledKeys;
 use crate::generate::{FORMAT_VERSION, MANIFEST, Manifest, json, other_format, stored_file};
 use crate::key_set_id::KeySetId;
 use crate::keys::{IMPORTED, SigningAuthority};
 use crate::rotation::{Rotation, Stage, StoredKeys};
-
-pub use self::error::ImportError;
-pub use self::provided::PROVIDED_FILES;
-pub(crate) use self::provided::has_cluster_key;
-pub use self::provided_ca::ServedNames;
 
 /// The origin of provided keys whose cluster's snapshot is imported too.
 const IMPORTED_WITH_SNAPSHOT: &str = "import with snapshot";

@@ -37,10 +37,11 @@ pub use in_cluster::import::KeySource;
 pub use keys::{AuthorityKeys, Origin};
 pub use lifetimes::Lifetimes;
 pub use listener::ServeError;
-pub use crate::authn::TokenVerification;
 pub use rotation::{PlannedInstance, RotationSettings};
 pub use server::{serve, serve_on};
 pub use service::SigningService;
 pub use settings::ReleaseSettings;
 pub use settings::{Directories, Environment, ServerSettings};
 pub use signer::{IssueError, Signer};
+
+pub use crate::authn::TokenVerification;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use net::health::{HealthClientError, State, StatusRegistry};
 use net::http::Limits;
 use net::management_api::ManagementError;
-use crate::authn::Authenticator;
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::authn::Authenticator;
 use crate::directory_store::{PublishError, StateError};
 use crate::service::SigningService;
 use crate::serving_certificate::{ServingCertificate, ServingCertificateError};

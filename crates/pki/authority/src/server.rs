@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use net::health::StatusRegistry;
-use crate::authn::EmbeddedCallers;
 use pki_certificates::SubjectAltName;
 use time::OffsetDateTime;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::authn::EmbeddedCallers;
 use crate::backup::{Bundler, VersionRecord};
 use crate::directory_store::publish_bundles;
 use crate::in_cluster::serve_release;

@@ -10,7 +10,6 @@ use std::time::Duration;
 use base_names::Component;
 use http::{HeaderValue, Method, StatusCode, header};
 use net::http::{Request, Response, respond};
-use crate::authn::{Authenticator, AuthnError, Caller, RateLimit};
 use pki_certificates::{
     BACKUP_KEYS_PATH, ErrorResponse, KNOWN_GENERATION, Profile, SharedKeySet, TRUST_VERSION_PATH,
     TRUST_VERSION_WAIT, may_request_certificate, may_request_keys,
@@ -19,6 +18,7 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
+use crate::authn::{Authenticator, AuthnError, Caller, RateLimit};
 use crate::backup::Bundler;
 use crate::csr::{CsrError, public_key};
 use crate::signer::{IssueError, Signer};

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use base_names::ReleaseObjects;
 use net::management_api::ManagementAccess;
-use crate::authn::TokenVerification;
 use pki_certificates::{NamingSettings, SubjectAltName};
 use tokio::sync::watch;
 
+use crate::authn::TokenVerification;
 use crate::in_cluster::addresses::ExternalAddress;
 use crate::in_cluster::import::KeySource;
 use crate::lifetimes::Lifetimes;

@@ -6,10 +6,9 @@ mod table;
 use std::fmt;
 use std::str::FromStr;
 
+pub use self::row::{CommonName, NameRule, Profile, ProfileRow, Usage};
 use self::table::TABLE;
 use crate::Authority;
-
-pub use self::row::{CommonName, NameRule, Profile, ProfileRow, Usage};
 
 impl Profile {
     /// All profiles.
@@ -105,8 +104,9 @@ impl fmt::Display for Profile {
 
 #[cfg(test)]
 mod tests {
-    use net::health::ReloadBehavior;
     use std::time::Duration;
+
+    use net::health::ReloadBehavior;
 
     use super::*;
     use crate::identities;

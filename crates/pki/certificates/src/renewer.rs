@@ -19,14 +19,13 @@ use tokio::time::Instant;
 
 use self::conditions::{BundlePublished, KeysReceived};
 use self::outbox::Outbox;
+pub use self::outbox::{Change, Changed};
 use self::state::CertificateState;
 use crate::store::MAX_FILE_SIZE;
 use crate::{
     Authority, AuthorityClient, CertificateInfo, NewCertificate, Observed, ParseError, Profile,
     RenewalDecision, RenewalReason, RequestError, RequiredKeys, RuntimeDirectory, evaluate,
 };
-
-pub use self::outbox::{Change, Changed};
 
 /// How often expiry times and the published bundles are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

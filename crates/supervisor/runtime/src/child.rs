@@ -7,9 +7,9 @@ use std::time::Duration;
 use base_wait::Progress;
 use net::health::StatusRegistry;
 use pki_certificates::Usage;
-use crate::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 
 use crate::Credentials;
+use crate::lifecycle::{ChildCommand, ChildExit, Health, PrepareError, Supervised};
 use crate::loaded::Loaded;
 use crate::memory_limit::MemoryLimit;
 use crate::no_proxy::bypass_proxy;

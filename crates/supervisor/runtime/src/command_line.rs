@@ -10,13 +10,13 @@ use base_names::Component;
 use base_process::{InstalledSignals, Signals};
 use base_telemetry::error_chain;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use crate::config::{Config, ConfigError, ValueArguments};
-use crate::lifecycle::{EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED};
 use tokio::task::LocalSet;
 
 use crate::component::{Service, SupervisedComponent};
+use crate::config::{Config, ConfigError, ValueArguments};
 use crate::context::ChildBinary;
 use crate::error::RuntimeError;
+use crate::lifecycle::{EXIT_CODE_CONFIG, EXIT_CODE_INTERRUPTED};
 use crate::run::{run_service, run_supervisor};
 use crate::settings::Settings;
 

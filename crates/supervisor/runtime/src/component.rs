@@ -1,13 +1,13 @@
 //! What a component provides to the runtime.
 
 use base_names::Component;
-use crate::config::Config;
-use crate::lifecycle::Supervised;
 use tokio_util::sync::CancellationToken;
 
+use crate::config::Config;
 use crate::context::{Context, Credentials};
 use crate::error::RuntimeError;
 use crate::files::inputs::FileInput;
+use crate::lifecycle::Supervised;
 
 /// A component with an upstream child process. Implemented by its settings.
 pub trait SupervisedComponent: Sized {

@@ -10,10 +10,10 @@ use net::tls::TlsFiles;
 use pki_certificates::{
     Authority, AuthorityClient, Changed, Profile, RequiredKeys, RuntimeDirectory, SharedKeySet,
 };
-use crate::config::Config;
-use crate::lifecycle::RestartReason;
 use tokio::sync::mpsc;
 
+use crate::config::Config;
+use crate::lifecycle::RestartReason;
 use crate::management::Management;
 use crate::{PodEvents, Replicas};
 

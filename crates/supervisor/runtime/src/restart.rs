@@ -16,10 +16,10 @@ use std::time::Duration;
 use base_wait::Progress;
 use net::health::{HealthClient, RESTART_DETAIL, State, StatusDocument, StatusRegistry};
 use pki_certificates::{Change, acquire_restart_lock};
-use crate::lifecycle::{RestartReason, Supervised};
 use tokio::sync::mpsc;
 
 use crate::Paths;
+use crate::lifecycle::{RestartReason, Supervised};
 use crate::memory_limit::MemoryLimit;
 use crate::restart::lock::{AnyRestartLock, RestartGuard};
 use crate::restart::peers::{PeerMonitor, PeerState, Replicas, Trusted};
@@ -276,9 +276,9 @@ mod tests {
     use base_process::ChildExit;
     use net::health::ReloadBehavior;
     use pki_certificates::{Authority, Changed, FileRestartLock};
-    use crate::lifecycle::{ChildCommand, Health, PrepareError};
 
     use super::*;
+    use crate::lifecycle::{ChildCommand, Health, PrepareError};
 
     /// A component that can always restart.
     struct Restartable {

@@ -15,9 +15,6 @@ use pki_certificates::{
     Authority, AuthorityClient, CertificateRenewer, Change, Changed, FileRestartLock, RenewerConfig,
     RuntimeDirectory,
 };
-use crate::config::Config;
-use crate::config::process::Location;
-use crate::lifecycle::{Configuration, RestartReason};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -25,9 +22,12 @@ use tokio_util::sync::CancellationToken;
 use crate::Credentials;
 use crate::child::ManagedChild;
 use crate::component::{Service, SupervisedComponent};
+use crate::config::Config;
+use crate::config::process::Location;
 use crate::context::{ChildBinary, Context, Paths, RestartRequester};
 use crate::error::RuntimeError;
 use crate::files::FileSource;
+use crate::lifecycle::{Configuration, RestartReason};
 use crate::loaded::Loaded;
 use crate::management::Management;
 use crate::pod_events::PodEvents;
@@ -244,8 +244,7 @@ async fn supervise<A: SupervisedComponent>(
         registry: process.context.registry.clone(),
         health: HealthClient::new(Duration::from_secs(1))?,
     };
-    let run =
-        crate::lifecycle::run(&supervised, configuration, &process.context.registry, signals, restarts);
+    let run = crate::lifecycle::run(&supervised, configuration, &process.context.registry, signals, restarts);
     tokio::select! {
         report = run => Ok(report.code),
         never = renew(process.renewer.as_ref(), &mut process.files, changes) => match never {},

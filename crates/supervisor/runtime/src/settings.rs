@@ -2,13 +2,13 @@
 
 use base_names::{Component, is_dns_label, ports};
 use net::management_api::ManagementAccess;
+
 use crate::config::process::{Location, Replica};
 use crate::config::{Config, ensure, required};
-use crate::lifecycle::Configuration;
-
 use crate::context::Credentials;
 use crate::error::RuntimeError;
 use crate::files::inputs::{self, FileInput};
+use crate::lifecycle::Configuration;
 use crate::restart::peers::Replicas;
 
 /// The validated identity and peers of a process.

@@ -10,16 +10,16 @@ use base_names::Component;
 use base_telemetry::error_chain;
 use base_wait::{CheckResult, Condition, Pace, wait_for};
 use net::health::{Problem, Reason, State, StatusRegistry};
-use crate::config::Config;
-use crate::config::process::Location;
-use crate::store::{RecordedSettings, RejectedChange, SettingsRecord};
 use time::OffsetDateTime;
 
+use crate::config::Config;
+use crate::config::process::Location;
 use crate::context::Context;
 use crate::error::RuntimeError;
 use crate::management::Management;
 use crate::pod_events::PodEvents;
 use crate::run::StatusProgress;
+use crate::store::{RecordedSettings, RejectedChange, SettingsRecord};
 
 /// A rejection can last for days, and each check reads the management API. An API server's check may
 /// also search all of etcd.

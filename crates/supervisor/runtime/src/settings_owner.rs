@@ -15,16 +15,16 @@ use k8s_openapi::api::core::v1::Pod;
 use net::health::{State, StatusRegistry};
 use net::management_api::{ManagementApi, pods};
 use pki_certificates::SubjectAltName;
-use crate::config::{Config, ContainerArguments, HostPort};
-use crate::store::{RecordedSettings, SettingsRecord, Update, cloud_cluster_name};
 use tokio::sync::watch;
 
+use crate::config::{Config, ContainerArguments, HostPort};
 use crate::error::RuntimeError;
 use crate::management::Management;
 use crate::pod_events::PodEvents;
 use crate::run::StatusProgress;
 use crate::settings::management_access;
 use crate::settings_check::{SettingsCheck, settings_record};
+use crate::store::{RecordedSettings, SettingsRecord, Update, cloud_cluster_name};
 
 /// The time between reads, before jitter. New Pods wait for this long if the record has been deleted.
 const POLL_INTERVAL: Duration = Duration::from_secs(120);

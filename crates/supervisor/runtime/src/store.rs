@@ -16,7 +16,6 @@ use base_names::{Component, ReleaseObjects};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::ObjectMeta;
 use net::management_api::{Creation, ManagementApi, ManagementError, create_only, find, replace};
-
 pub use settings_record::{
     ApiServerSettings, KmsSettings, NodeSettings, NotSettings, RecordedSettings, RejectedChange,
     SettingsRecord, check_service_subnets, cloud_cluster_name,

@@ -10,13 +10,12 @@ mod workloads;
 use anyhow::{Context as _, Result};
 use base_names::objects::KUBECONFIG_KEY;
 use base_names::{Component, ReleaseObjects};
-use hosted_tests::{Helm, Release, Tenant};
+pub(crate) use flags::ETCD_HEALTH_PORT;
+pub(crate) use images::Images;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::PostParams;
 use serde_json::{Value, json};
-
-pub(crate) use flags::ETCD_HEALTH_PORT;
-pub(crate) use images::Images;
+use test_harness::hosted::{Helm, Release, Tenant};
 
 /// The Helm release name.
 const NAME: &str = "baseline";

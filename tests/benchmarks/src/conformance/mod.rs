@@ -9,10 +9,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use hosted_tests::upstream_tests::{Outcome, Run, conformance_tests};
-use hosted_tests::{TestNodes, with_workers};
 use management_cluster::ComponentVersions;
 use serde::{Deserialize, Serialize};
+use test_harness::hosted::upstream_tests::{Outcome, Run, conformance_tests};
+use test_harness::hosted::{TestNodes, with_workers};
 
 use crate::machine;
 use crate::page::Page;

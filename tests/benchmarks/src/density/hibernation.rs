@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use hosted_tests::TestNodes;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::ListParams;
 use management_cluster::ManagementCluster;
+use test_harness::hosted::TestNodes;
 use test_harness::{eventually, with_slow_polling};
 use tokio::time::{Instant, sleep};
 
@@ -55,7 +55,7 @@ pub(super) async fn measure(control_planes: u32) -> Result<Results> {
     let nodes = TestNodes::in_state_directory(NAME).await;
     let cluster = &nodes.cluster;
     let empty = Load::measure(cluster).await?;
-    let planes = Plane::prepare(cluster, &hosted_tests::chart(), control_planes).await;
+    let planes = Plane::prepare(cluster, &test_harness::hosted::chart(), control_planes).await;
     for (number, batch) in planes.chunks(BATCH).enumerate() {
         let mut values = vec![HIBERNATE];
         values.extend((number > 0).then_some(LOWER_REQUEST));

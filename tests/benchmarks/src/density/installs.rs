@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
-use hosted_tests::TestNodes;
+use test_harness::hosted::TestNodes;
 
 use super::NAME;
 use super::metrics::Metrics;
@@ -43,7 +43,7 @@ pub(super) async fn measure(control_planes: u32, rounds: u32, other: Option<&Pat
         requests: Sample::default(),
         restarts: 0,
     };
-    let mut builds = vec![build("This build", None, hosted_tests::chart())];
+    let mut builds = vec![build("This build", None, test_harness::hosted::chart())];
     if let Some(other) = other {
         let (images, chart) = (other.join("images"), other.join("charts/hosted-control-plane"));
         ensure!(images.is_dir() && chart.is_dir(), "{} needs images/ and charts/", other.display());

@@ -11,10 +11,10 @@ use anyhow::{Context as _, Result, bail};
 use base_names::Component;
 use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
-use hosted_tests::{Helm, HostedApi, NetworkNamespace, Release, Tenant, helm_binary};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams, WatchEvent, WatchParams};
 use management_cluster::ManagementCluster;
+use test_harness::hosted::{Helm, HostedApi, NetworkNamespace, Release, Tenant, helm_binary};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -138,7 +138,7 @@ async fn follow(pods: &Api<Pod>, ready: &watch::Sender<ReadyPods>) -> std::conve
 /// Returns whether the Pod's readiness has changed.
 fn record(ready: &mut ReadyPods, pod: Pod) -> bool {
     let namespace = pod.metadata.namespace.clone().unwrap_or_default();
-    let pod = hosted_tests::PodView::from(pod);
+    let pod = test_harness::hosted::PodView::from(pod);
     let key = (namespace, pod.component);
     if pod.ready { ready.insert(key) } else { ready.remove(&key) }
 }
@@ -147,5 +147,5 @@ fn record(ready: &mut ReadyPods, pod: Pod) -> bool {
 pub(super) async fn restarts(cluster: &ManagementCluster) -> Result<i32> {
     let pods = Api::<Pod>::all(test_harness::client(&cluster.kubeconfig()).await);
     let listed = pods.list(&ListParams::default().labels(SELECTOR)).await?;
-    Ok(listed.into_iter().map(|pod| hosted_tests::PodView::from(pod).restarts).sum())
+    Ok(listed.into_iter().map(|pod| test_harness::hosted::PodView::from(pod).restarts).sum())
 }

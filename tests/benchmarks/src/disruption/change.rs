@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use base_names::Component;
-use hosted_tests::{PodView, node_of};
 use serde::{Deserialize, Serialize};
+use test_harness::hosted::{PodView, node_of};
 
 use super::side::{Kind, Side};
 

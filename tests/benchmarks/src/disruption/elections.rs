@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use base_names::{Component, ports};
 use base_process::{ChildExit, Spawn, capture};
-use hosted_tests::NetworkNamespace;
 use serde_json::Value;
+use test_harness::hosted::NetworkNamespace;
 use test_harness::{component, eventually};
 
 use super::HEALTHY_TIMEOUT;

@@ -4,8 +4,8 @@
 use std::cell::{Cell, RefCell};
 
 use anyhow::Result;
-use hosted_tests::{Helm, HostedApi, HostedControlPlane, Release, Tenant, helm_binary};
 use management_cluster::{ComponentVersions, ManagementCluster};
+use test_harness::hosted::{Helm, HostedApi, HostedControlPlane, Release, Tenant, helm_binary};
 
 use super::side::{Kind, Side};
 use super::{API_SERVERS, HEALTHY_TIMEOUT};

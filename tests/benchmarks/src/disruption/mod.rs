@@ -15,18 +15,18 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use hosted_tests::TestNodes;
-use management_cluster::ComponentVersions;
-
-use crate::machine;
-use crate::page::Page;
-use crate::timeout::with_timeout;
 use change::Change;
 use installation::Installation;
+use management_cluster::ComponentVersions;
 use measurement::Measurement;
 use results::{Results, Run};
 pub(crate) use side::Kind;
 use side::Side;
+use test_harness::hosted::TestNodes;
+
+use crate::machine;
+use crate::page::Page;
+use crate::timeout::with_timeout;
 
 /// The load of all published results.
 const CLIENTS: usize = 20;

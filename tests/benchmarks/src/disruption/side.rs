@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use base_names::Component;
-use hosted_tests::{HostedControlPlane, Load, PodView, Tenant, chart, node_of};
 use management_cluster::ComponentVersions;
 use serde::{Deserialize, Serialize};
+use test_harness::hosted::{HostedControlPlane, Load, PodView, Tenant, chart, node_of};
 use test_harness::{eventually, with_slow_polling};
 use test_load::{Mix, Settings};
 use tokio::time::{Instant, sleep};

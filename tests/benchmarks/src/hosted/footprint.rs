@@ -3,8 +3,8 @@
 
 use anyhow::{Context as _, Result};
 use base_names::Component;
-use hosted_tests::{PodView, node_of};
 use management_cluster::ManagementCluster;
+use test_harness::hosted::{PodView, node_of};
 
 use crate::{machine, memory};
 

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use hosted_tests::{HostedApi, NetworkNamespace, Release, Tenant};
 use management_cluster::ManagementCluster;
+use test_harness::hosted::{HostedApi, NetworkNamespace, Release, Tenant};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

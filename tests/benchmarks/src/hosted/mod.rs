@@ -9,16 +9,16 @@ mod rounds;
 use std::time::Duration;
 
 use anyhow::Result;
-use hosted_tests::{NetworkNamespace, TestNodes};
+use install::Observer;
+pub(crate) use install::until_ready;
 use management_cluster::ComponentVersions;
+use rounds::{COPIED, MOUNTED, Rounds};
+use test_harness::hosted::{NetworkNamespace, TestNodes};
 
 use crate::baseline;
 use crate::machine;
 use crate::page::Page;
 use crate::timeout::with_timeout;
-use install::Observer;
-pub(crate) use install::until_ready;
-use rounds::{COPIED, MOUNTED, Rounds};
 
 /// Options of the install benchmark.
 #[derive(Debug, clap::Args)]

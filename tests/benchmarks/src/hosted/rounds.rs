@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use hosted_tests::{Helm, Release, Tenant, helm_binary};
+use test_harness::hosted::{Helm, Release, Tenant, helm_binary};
 
 use super::footprint::{self, CpuTime, Footprint};
 use super::install::Observer;

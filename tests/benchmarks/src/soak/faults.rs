@@ -2,13 +2,13 @@
 
 use anyhow::{Context as _, Error, Result, ensure};
 use base_names::Component;
-use hosted_tests::fault_plan::{Fault, SoakFault};
-use hosted_tests::{Load, WORKER_TIMEOUT, Workers, inject, kill_whole_container, node_of};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use kube::api::{Api, Patch, PatchParams};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 use serde_json::json;
+use test_harness::hosted::fault_plan::{Fault, SoakFault};
+use test_harness::hosted::{Load, WORKER_TIMEOUT, Workers, inject, kill_whole_container, node_of};
 use test_harness::{client, eventually};
 use tokio::time::{Duration, sleep};
 

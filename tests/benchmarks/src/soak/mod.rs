@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures_util::FutureExt as _;
-use hosted_tests::fault_plan::{DEFAULT_SEED, SoakFault, soak_faults};
-use hosted_tests::{
-    Helm, Load, Move, Release, Tenant, TestNodes, Workers, create_secrets, helm_binary, read_secrets,
-    with_workers_of,
-};
 use management_cluster::{HUB_ADDRESS, values_for_workers};
 use pki_certificates::Profile;
 use test_harness::Minio;
+use test_harness::hosted::fault_plan::{DEFAULT_SEED, SoakFault, soak_faults};
+use test_harness::hosted::{
+    Helm, Load, Move, Release, Tenant, TestNodes, Workers, create_secrets, helm_binary, read_secrets,
+    with_workers_of,
+};
 use test_load::Report;
 use tokio::time::{Instant, sleep};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hosted_tests::fault_plan::SoakFault;
+use test_harness::hosted::fault_plan::SoakFault;
 use test_load::Report;
 
 use super::growth::Levels;

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::Result;
-use hosted_tests::{HostedControlPlane, PodView, node_of};
+use test_harness::hosted::{HostedControlPlane, PodView, node_of};
 use tokio::time::{Instant, sleep};
 
 use crate::memory;

@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result, bail, ensure};
 use base_names::Component;
-use hosted_tests::samples::{NAMESPACE, Samples};
-use hosted_tests::{PodView, TestNodes, WORKER_TIMEOUT, Workers, node_of, with_workers};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams, LogParams};
 use test_harness::eventually;
+use test_harness::hosted::samples::{NAMESPACE, Samples};
+use test_harness::hosted::{PodView, TestNodes, WORKER_TIMEOUT, Workers, node_of, with_workers};
 use tokio::time::{Instant, sleep};
+use traffic::{Failures, Traffic};
 
 use crate::disruption::Kind;
 use crate::page::Page;
 use crate::sample::Sample;
 use crate::timeout::with_timeout;
-use traffic::{Failures, Traffic};
 
 /// Options of the tunnel benchmark.
 #[derive(Debug, clap::Args)]

@@ -5,9 +5,9 @@
 
 use anyhow::Result;
 use base_names::objects::KUBECONFIG_KEY;
-use hosted_tests::{Helm, Tenant, TestNodes, Workers, helm_binary, with_workers_of, worker_tools};
 use management_cluster::{ComponentVersions, HOSTED_API, KONNECTIVITY_TAG};
 use serde_json::{Value, json};
+use test_harness::hosted::{Helm, Tenant, TestNodes, Workers, helm_binary, with_workers_of, worker_tools};
 use test_harness::{components, eventually};
 
 use crate::baseline::{Baseline, Images};
@@ -25,10 +25,11 @@ pub(super) async fn with_workers(
 ) -> Result<()> {
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "baseline").await;
     let versions = ComponentVersions::of(&components()).await?;
-    let images = eventually("the nodes report their images", hosted_tests::WORKER_TIMEOUT, async || {
-        Images::loaded(tenant.administrator(), &versions).await
-    })
-    .await;
+    let images =
+        eventually("the nodes report their images", test_harness::hosted::WORKER_TIMEOUT, async || {
+            Images::loaded(tenant.administrator(), &versions).await
+        })
+        .await;
     let baseline = Baseline::prepare_with(&tenant, &images, add_sidecar).await?;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
     with_workers_of(&nodes.cluster, &tenant, &baseline.release(&tenant, &helm), async |workers| {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use futures_util::future::try_join_all;
-use hosted_tests::WORKER_TIMEOUT;
-use hosted_tests::samples::{AGGREGATED_PATH, NAMESPACE, WEBHOOK_LABEL};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use test_harness::eventually;
+use test_harness::hosted::WORKER_TIMEOUT;
+use test_harness::hosted::samples::{AGGREGATED_PATH, NAMESPACE, WEBHOOK_LABEL};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, timeout};
 

@@ -14,13 +14,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256};
+use files::{Entry, Files};
+pub use workers::AGNHOST_IMAGE;
+pub(crate) use workers::{of_add_ons, of_tests};
 
 use crate::command::Command;
 use crate::error::{ClusterError, Result};
 use crate::options::Binaries;
-use files::{Entry, Files};
-pub use workers::AGNHOST_IMAGE;
-pub(crate) use workers::{of_add_ons, of_tests};
 
 /// The containerd namespace of kubelet's images.
 pub(crate) const NAMESPACE: &str = "k8s.io";

@@ -10,12 +10,12 @@ use std::rc::Rc;
 
 use base_process::{InstalledSignals, ProcessIdentity};
 use nix::sched::CloneFlags;
+pub(crate) use services::Services;
 use tokio::task::LocalSet;
 
 use crate::control;
 use crate::error::{ClusterError, Result};
 use crate::specification::{MachineSpecification, write_json};
-pub(crate) use services::Services;
 
 /// Runs as PID 1 of a new PID namespace, and blocks until a stop signal arrives.
 pub fn run(specification: &Path) -> Result<()> {

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use crate::restore::{Restore, RestoreError, Source};
 use etcd_api::staging::{Change, Staging};
-use crate::store::{Store, Target, Timeline};
 use pki_age::Identity;
 use rand::RngExt as _;
 use time::{Duration, OffsetDateTime};
@@ -14,6 +12,8 @@ use time::{Duration, OffsetDateTime};
 use super::fake_cluster::{Data, Entry, Keys, identity_text};
 use super::fake_store::TrueClock;
 use super::world::{CLUSTER, RECIPIENTS, RETENTION, World, store_config};
+use crate::restore::{Restore, RestoreError, Source};
+use crate::store::{Store, Target, Timeline};
 
 /// The documented precision of a restore by time and of the RPO.
 const PRECISION: Duration = Duration::seconds(5);

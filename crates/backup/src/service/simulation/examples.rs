@@ -1,11 +1,11 @@
 //! Fixed histories for what the random ones cannot show: that the service reports and cleans up.
 
-use crate::store::Timeline;
 use net::health::BackupStatus;
 
 use super::fake_store::Fault;
 use super::steps::EIGHT_DAYS;
 use super::steps::Step::{self, Check, Crash, Disaster, Idle, Lose, RollBack, Skew, Start, Store, Work};
+use crate::store::Timeline;
 
 /// Returns the status and the timelines after `steps`.
 fn after(steps: &[Step]) -> (BackupStatus, Vec<Timeline>) {

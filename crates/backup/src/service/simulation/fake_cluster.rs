@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use crate::store::{Store, StoreError};
 use base64::Engine as _;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
@@ -17,6 +16,7 @@ use tokio::sync::watch;
 use super::fake_store::{FakeStore, TrueClock};
 use crate::service::environment::{Environment, Member, Responses, Transaction, Watched};
 use crate::service::error::Error;
+use crate::store::{Store, StoreError};
 
 pub(super) const ENCRYPTION: &str = "encryption";
 

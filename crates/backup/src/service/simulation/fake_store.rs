@@ -5,7 +5,6 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use async_trait::async_trait;
-use crate::store::Store;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
@@ -17,6 +16,8 @@ use object_store::{
 };
 use time::{Duration, OffsetDateTime};
 use tokio::time::Instant;
+
+use crate::store::Store;
 
 /// The correct time.
 #[derive(Debug, Clone, Copy)]

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::store::Target;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
@@ -11,6 +10,7 @@ use tokio::time::sleep;
 use super::check::{self, Findings};
 use super::fake_store::Fault;
 use super::world::{RECIPIENTS, VERIFY_INTERVAL, World, first_entry};
+use crate::store::Target;
 
 pub(super) const EIGHT_DAYS: i64 = 8 * 24 * 3600;
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::store::{Change, StoreConfig, Target};
 use base_names::Component;
 use net::health::StatusRegistry;
 use pki_certificates::PublishedGenerations;
@@ -19,6 +18,7 @@ use super::fake_cluster::{Data, ENCRYPTION, Entry, FakeCluster, Keys, State, ide
 use super::fake_store::{FakeStore, TrueClock};
 use crate::service::environment::Transaction;
 use crate::service::state::{Service, Settings};
+use crate::store::{Change, StoreConfig, Target};
 
 pub(super) const CLUSTER: &str = "demo";
 pub(super) const RETENTION: Duration = Duration::from_secs(500);
@@ -113,8 +113,9 @@ impl World {
             Service::new(settings, Box::new(self.cluster.clone()), registry.clone(), identity, id.into());
         let stop = CancellationToken::new();
         let stopped = stop.clone();
-        let task =
-            tokio::task::spawn_local(async move { Box::pin(crate::service::tasks::run(&service, &stopped)).await });
+        let task = tokio::task::spawn_local(async move {
+            Box::pin(crate::service::tasks::run(&service, &stopped)).await
+        });
         self.writers.push(Writer { registry, stop, task: AbortOnDropHandle::new(task) });
     }
 

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use base_names::labels;
-use verdict::{Answer, ControlPlaneStatus, Observation, component_of_pod, status_port};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
@@ -14,6 +13,7 @@ use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use verdict::{Answer, ControlPlaneStatus, Observation, component_of_pod, status_port};
 
 use crate::status::hosted::access::{Access, Connection, describe};
 use crate::status::hosted::error::{HostedError, KubeMessage};

@@ -5,8 +5,8 @@ use std::time::Duration;
 use etcd_planner::Step;
 use pki_certificates::{Authority, Profile};
 use supervisor_flags::{EtcdFlags, InitialClusterState, TlsServerFiles};
-use supervisor_runtime::lifecycle::PrepareError;
 use supervisor_runtime::Context;
+use supervisor_runtime::lifecycle::PrepareError;
 
 use crate::cluster::listen_url;
 use crate::member::Member;

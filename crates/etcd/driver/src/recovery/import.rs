@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use etcd_import::{CONFIG_MAPS, Rejection, check_snapshot};
 use etcd_api::{EtcdError, MemberClient};
+use etcd_import::{CONFIG_MAPS, Rejection, check_snapshot};
 use pki_certificates::Authority;
 
 use super::staged::published_generations;

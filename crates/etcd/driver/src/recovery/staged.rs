@@ -6,8 +6,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use etcd_api::staging::{Staging, Summary};
 use base_names::files;
+use etcd_api::staging::{Staging, Summary};
 use etcd_planner::recovery::{RecoveryRequest, RecoverySource};
 use pki_certificates::PublishedGenerations;
 use tokio::time::Instant;

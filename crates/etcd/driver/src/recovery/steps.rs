@@ -1,7 +1,7 @@
 //! Carries out the planner's recovery steps on the volume and the record while etcd is stopped.
 
-use etcd_api::staging::timed;
 use base_telemetry::error_chain;
+use etcd_api::staging::timed;
 use etcd_planner::recovery::{
     Phase, RecoveryProgress, RecoverySource, RecoveryStep, Verdict, next_recovery_step, validate,
 };

@@ -1,7 +1,6 @@
 //! The simulated world: volumes, supervisors, the cluster record, faults and invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
-
 use std::time::Duration;
 
 use etcd_planner::quorum::{quorum, tolerated_losses};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use pki_certificates::Changed::{self, Bundle, Certificate, Keys};
 use pki_certificates::{Authority, Profile, SharedKeySet};
-use supervisor_runtime::config::{Config, ConfigError, Period, ensure, parse, required};
 use supervisor_flags::{flag_value, parse_flags};
+use supervisor_runtime::config::{Config, ConfigError, Period, ensure, parse, required};
 use supervisor_runtime::lifecycle::Configuration;
 use supervisor_runtime::{FileInput, Paths};
 
@@ -150,8 +150,7 @@ mod tests {
 
     use super::*;
 
-    const EXAMPLE: &str =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../charts/examples/existing-api-server");
+    const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../charts/examples/existing-api-server");
 
     fn read(flags: &str) -> Result<OwnFlags, ConfigError> {
         let mut config = Config::new(&Document::default()).unwrap();

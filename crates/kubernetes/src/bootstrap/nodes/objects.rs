@@ -21,9 +21,8 @@ impl NodeObjects<'_> {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
-
-    use supervisor_runtime::config::Config;
     use supervisor_flags::Release;
+    use supervisor_runtime::config::Config;
 
     use super::*;
     use crate::bootstrap::node_inputs::Network;

@@ -26,16 +26,15 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::decision::{Expected, ObservedPod, ObservedServiceAccount, check_claims, check_objects};
+pub use self::error::TokenError;
 use self::issuers::Issuers;
 use self::jwt::{Claims, UnverifiedToken};
 use self::published_keys::PublishedKeys;
+pub use self::published_keys::PublishedKeysError;
 use self::timing::AUTHN_TIMEOUT;
 use self::token_review::{check_review, review};
 use crate::authn::rate_limit::RateLimit;
 use crate::authn::{Authenticator, AuthnError, Caller};
-
-pub use self::error::TokenError;
-pub use self::published_keys::PublishedKeysError;
 
 /// How the signature of a `ServiceAccount` token is verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ipnet::IpNet;
+use pki_age::AgeError;
 use pki_age::KeyBundle;
 use pki_certificates::{
     BackupKeys, CertificateInfo, NamingSettings, Profile, Requester, TokenAlgorithm, bundle_fingerprints,
@@ -14,8 +15,6 @@ use rcgen::{
 };
 use time::Duration;
 use time::macros::datetime;
-
-use pki_age::AgeError;
 
 use super::*;
 use crate::AuthorityKeys;

@@ -5,13 +5,13 @@ use base_wait::{CheckResult, Condition, Progress};
 use k8s_openapi::api::core::v1::Service;
 use net::health::{State, StatusRegistry};
 use net::management_api::{ManagementApi, find};
-use crate::authn::ServiceAccountCallers;
 use pki_certificates::SubjectAltName;
 use time::OffsetDateTime;
 
 use super::secret_error::SecretStoreError;
 use super::secret_store::{OpenedSecrets, SecretStore};
 use crate::Origin;
+use crate::authn::ServiceAccountCallers;
 
 /// The key Secrets exist and are valid.
 pub(super) struct KeysOpened {

@@ -10,7 +10,9 @@ use std::time::Duration;
 use base_fs::FileError;
 use base_names::timings::REQUEST_TIMEOUT;
 use base_telemetry::error_chain;
-use net::health::{CertificateStatus, Problem, Reason, ReloadBehavior, RotationStatus, State, StatusRegistry};
+use net::health::{
+    CertificateStatus, Problem, Reason, ReloadBehavior, RotationStatus, State, StatusRegistry,
+};
 use net::management_api::ManagementError;
 use pki_certificates::{
     Authority, DesiredKeys, PublishedGenerations, RotationTarget, SharedKeySet, TokenAlgorithm,

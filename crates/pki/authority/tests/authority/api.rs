@@ -1,6 +1,5 @@
 //! Tests of the HTTPS API: authentication, authorization and error responses.
 
-use crate::fixture::{self, Fixture, Running, on_one_thread};
 use base_names::Component;
 use pki_certificates::{
     CertificateInfo, CertificatePreview, ErrorResponse, Profile, SharedKeySet, SharedKeys, Usage,
@@ -11,6 +10,8 @@ use rcgen::{
     PKCS_ECDSA_P384_SHA384,
 };
 use reqwest::StatusCode;
+
+use crate::fixture::{self, Fixture, Running, on_one_thread};
 
 struct Api {
     fixture: Fixture,

@@ -6,7 +6,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::fixture::{DAY, Fixture, on_one_thread, read, within};
 use base_names::{Component, files};
 use base_wait::{Progress, Silent};
 use net::health::{ReloadBehavior, StatusRegistry};
@@ -20,6 +19,8 @@ use time::OffsetDateTime;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+
+use crate::fixture::{DAY, Fixture, on_one_thread, read, within};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const PROFILES: [Profile; 2] = [Profile::ApiserverServing, Profile::ApiserverEtcdClient];

@@ -1,8 +1,7 @@
 //! Version skew rules for kube-apiserver. No I/O.
 
-use crate::{KubernetesVersion, Release};
-
 use crate::skew::{Serving, SkewCheck};
+use crate::{KubernetesVersion, Release};
 
 /// Largest difference in minor version between API servers (Kubernetes version skew policy).
 const MAX_MINOR_SKEW: u32 = 1;

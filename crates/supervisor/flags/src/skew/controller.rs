@@ -2,7 +2,6 @@
 //! server, so API servers are upgraded first. No I/O.
 
 use crate::Release;
-
 use crate::skew::{Serving, SkewCheck};
 
 /// Number of minor versions by which a component may be older than an API server (Kubernetes

@@ -1,7 +1,6 @@
 //! Version skew rules for etcd. They report as a status what would make etcd crash. No I/O.
 
 use crate::Release;
-
 use crate::skew::SkewCheck;
 
 /// Checks whether a member of version `own` may start. `cluster` is the cluster version that the

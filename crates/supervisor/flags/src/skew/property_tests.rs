@@ -1,9 +1,9 @@
 //! Checks the skew rules against random sequences of upgrades, abandoned upgrades and rollbacks.
 
-use crate::{KubernetesVersion, Release};
 use proptest::prelude::*;
 
 use crate::skew::{Serving, SkewCheck, api_server, controller, version_to_record};
+use crate::{KubernetesVersion, Release};
 
 const FIRST: u32 = 36;
 

@@ -1,4 +1,4 @@
-//! Tests of parsing and merging. The table in `tests/chart` covers the validation rules.
+//! Tests of parsing and merging. The table in `tests/system/chart` covers the validation rules.
 
 use std::io::Write as _;
 use std::time::Duration;

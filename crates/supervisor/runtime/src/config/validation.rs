@@ -1,6 +1,6 @@
 //! Rules about the ranges and combinations of settings. No I/O.
 //!
-//! Helm cannot call this code, so the chart repeats the rules. One table in `tests/chart` checks that
+//! Helm cannot call this code, so the chart repeats the rules. One table in `tests/system/chart` checks that
 //! both agree.
 
 use std::collections::BTreeSet;

@@ -7,8 +7,8 @@ use base_names::Component;
 use base_names::files::{LEAF_CERTIFICATE, LEAF_KEY};
 use pki_certificates::provided::Requirements;
 use pki_certificates::{Changed, Profile, SharedKeySet, SubjectAltName, Usage, identities};
-use crate::config::{Config, ConfigError, HostPort, ensure};
 
+use crate::config::{Config, ConfigError, HostPort, ensure};
 use crate::context::Credentials;
 
 const KEY: &str = "credentials.files";

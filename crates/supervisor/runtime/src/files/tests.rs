@@ -7,9 +7,9 @@ use pki_certificates::provided::{token_public_key, trust_anchor};
 use pki_certificates::{Profile, RequiredKeys, SharedKeySet};
 use proptest::prelude::*;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-use crate::config::{Config, ConfigError, ValueArguments};
 
 use super::*;
+use crate::config::{Config, ConfigError, ValueArguments};
 
 const PEER: Credentials = Credentials {
     certificates: &[(Profile::EtcdPeer, Reloads)],

@@ -8,10 +8,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use net::tls::{TlsError, TlsFiles, http_client, http_client_for_address};
-use crate::{ReplicaService, ResolveError, RuntimeError};
-
 pub use supervisors::ApiServerSupervisors;
 pub use versions::{ServerVersions, VersionQueryError};
+
+use crate::{ReplicaService, ResolveError, RuntimeError};
 
 /// The source of the API servers' addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]

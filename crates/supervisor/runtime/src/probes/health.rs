@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use net::tls::{CachedClient, TlsFiles, http_client, unverified_probe_client};
 use reqwest::RequestBuilder;
-use tokio_util::task::AbortOnDropHandle;
-
 pub use response::HealthResponse;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::probes::api_servers::ApiServer;
 

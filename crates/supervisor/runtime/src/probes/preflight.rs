@@ -8,8 +8,9 @@ mod port;
 mod stderr;
 mod validate;
 
-pub use self::binary::Validated;
 pub use binary::{UpstreamBinary, VersionOutput};
 pub use disk_space::retry_while_disk_full;
 pub use error::BinaryError;
 pub use port::{local_address, wait_for_port};
+
+pub use self::binary::Validated;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::row::{ControlPlaneStatus, InstanceStatus};
 use base_names::Component;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
@@ -12,6 +11,7 @@ use time::OffsetDateTime;
 use time::macros::datetime;
 
 use crate::release::Observation;
+use crate::row::{ControlPlaneStatus, InstanceStatus};
 
 pub(super) const NOW: OffsetDateTime = datetime!(2026-11-23 02:00:00 UTC);
 

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use verdict::InstanceStatus;
 use http::StatusCode;
 use net::http::{Limits, Request, respond, serve};
 use serde_json::{Value, json};
@@ -11,6 +10,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::LocalSet;
 use tokio_util::sync::CancellationToken;
+use verdict::InstanceStatus;
 
 use super::*;
 

@@ -1,8 +1,8 @@
 //! What Cluster API's v1beta2 contract needs from a control plane and its Cluster. No I/O.
 
 use serde_json::{Value, json};
-use supervisor_runtime::config::HostPort;
 use supervisor_flags::Release;
+use supervisor_runtime::config::HostPort;
 
 const GROUP: &str = "controlplane.pilothouse.io";
 pub(super) const KIND: &str = "PilothouseControlPlane";

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use net::health::{HealthClient, StatusDocument};
-use crate::RuntimeError;
 
+use crate::RuntimeError;
 use crate::probes::api_servers::{ApiServer, ServingApiServers};
 
 /// A supervisor responds within milliseconds.

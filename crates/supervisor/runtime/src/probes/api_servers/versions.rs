@@ -7,9 +7,9 @@ use net::tls::TlsFiles;
 use reqwest::RequestBuilder;
 use serde::Deserialize;
 use supervisor_flags::{Release, VersionError};
-use crate::ResolveError;
 use tokio::task::JoinSet;
 
+use crate::ResolveError;
 use crate::probes::api_servers::{ApiServer, ApiServerSupervisors, ServingApiServers};
 use crate::probes::health::privileged;
 

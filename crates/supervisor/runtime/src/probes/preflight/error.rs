@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use supervisor_flags::{ArgumentError, KubernetesVersion, VersionError};
+
 use crate::lifecycle::PrepareError;
 
 /// A problem that a retry would not fix.

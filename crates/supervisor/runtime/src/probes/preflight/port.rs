@@ -4,6 +4,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 
 use base_wait::{CheckResult, Condition, Pace, Progress, wait_for};
+
 use crate::lifecycle::PrepareError;
 
 /// Waits until `address` can be bound. An address that can never be bound is an error.

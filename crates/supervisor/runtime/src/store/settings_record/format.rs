@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use crate::config::Config;
-use crate::config::values::KmsMode;
 use supervisor_flags::{flag_entries, flag_value};
 use time::OffsetDateTime;
+
+use crate::config::Config;
+use crate::config::values::KmsMode;
 
 /// kube-apiserver's default for `--etcd-prefix`.
 const DEFAULT_ETCD_PREFIX: &str = "/registry";

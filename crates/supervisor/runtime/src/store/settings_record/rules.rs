@@ -4,11 +4,11 @@ use std::fmt::Display;
 
 use base_names::Component;
 use ipnet::IpNet;
-use crate::config::Config;
-use crate::config::process::Location;
 use time::OffsetDateTime;
 
 use super::format::{ApiServerSettings, NodeSettings, RecordedSettings, cloud_cluster_name};
+use crate::config::Config;
+use crate::config::process::Location;
 
 /// A change of a value that would damage the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use crate::config::{Config, Document};
 use time::OffsetDateTime;
 
 use super::*;
+use crate::config::{Config, Document};
 
 const NOW: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
 const IN_PODS: &str = "state: {settingsRecord: {object: demo-settings-record}}";

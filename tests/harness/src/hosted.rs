@@ -1,0 +1,52 @@
+//! Shared code of the `hosted` suite and the benchmarks.
+//!
+//! A tenant with the `admin` role in one namespace installs the chart on a management cluster.
+//! The kubelets, containerd, kube-proxy, the CNI plugins and Helm are real.
+
+pub mod cluster_api;
+pub mod fault_plan;
+pub mod gateway;
+pub mod node_failure;
+
+mod api;
+mod control_plane;
+mod helm;
+mod inject;
+mod load;
+mod moving;
+mod network;
+mod packet_loss;
+mod pods;
+mod release;
+mod rotation;
+mod setup;
+mod status;
+mod takeover;
+mod tenant;
+mod test_nodes;
+mod upgrade;
+mod workers;
+
+pub use api::{HostedApi, Location, api_server_metrics};
+pub use control_plane::{COMPONENTS, HostedControlPlane, node_of};
+pub use helm::{Helm, HelmOutput, chart};
+pub use inject::{inject, kill_whole_container};
+pub use load::{
+    Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
+    assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
+};
+pub use moving::Move;
+pub use network::NetworkNamespace;
+pub use packet_loss::PacketLoss;
+pub use pods::{PodView, pod_view, pod_views};
+pub use release::Release;
+pub use rotation::{create_secrets, current_key, read_secrets, rotation_value, until_rotated};
+pub use setup::{with_release, with_release_on};
+pub use status::{Status, StatusRow};
+pub use takeover::Takeover;
+pub use tenant::Tenant;
+pub use test_nodes::{TestNodes, helm_3_binary, helm_binary, older_clusters};
+pub use upgrade::{Upgrade, etcd_version, kubernetes_version, series};
+pub use workers::{
+    WORKER_TIMEOUT, Workers, samples, upstream_tests, with_workers, with_workers_of, worker_tools,
+};

@@ -1,0 +1,83 @@
+//! Shared code of the test suites: a local control plane that cleans up after itself, API clients,
+//! load and fault injection.
+//!
+//! Everything runs the real binaries in `PILOTHOUSE_COMPONENTS` and `PILOTHOUSE_BINARIES`.
+#![allow(
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    clippy::missing_panics_doc,
+    reason = "tests fail by panicking and print their measurements"
+)]
+
+pub mod chart;
+pub mod explorer;
+pub mod hosted;
+
+mod archive;
+mod backups;
+mod child;
+mod control_plane;
+mod disk;
+mod elections;
+mod environment;
+mod evidence;
+mod frozen;
+mod kubeadm;
+mod kubernetes;
+mod lease_history;
+mod leftovers;
+mod listener;
+mod minio;
+mod namespaces;
+mod nobody;
+mod packets;
+mod permissions;
+mod plain_etcd;
+mod ports;
+mod process_clock;
+mod readme;
+mod rounds;
+mod size;
+mod store_server;
+mod tls_secrets;
+mod upstream_calls;
+mod verdict;
+mod wait;
+mod writer;
+
+pub use archive::unpack;
+pub use backups::Backups;
+pub use child::{ChildPort, open_process};
+pub use control_plane::{ControlPlane, Instance, Rotation, SMALLEST, START_TIMEOUT, pilothouse};
+pub use disk::{Disk, FullDisk, SlowDisk};
+pub use environment::{
+    binary, binary_for, component, components, fake_clock, node_tool, older_components, supervisor_of,
+    worker_tool,
+};
+pub use evidence::{OldCredentials, create_secret, create_token, has_secret};
+pub use frozen::Frozen;
+pub use kubeadm::KubeadmControlPlane;
+pub use kubernetes::{client, create_namespace, lease_holder};
+pub use lease_history::{LeaseHistory, LeaseTerm};
+pub use leftovers::{assert_no_processes_left, processes_of};
+pub use listener::Listener;
+pub use minio::Minio;
+pub use namespaces::{reexec_in_namespaces, shell};
+pub use net::health::BackupStatus;
+pub use nobody::Nobody;
+pub use packets::nft_drop_rule;
+pub use permissions::{Permission, kubeconfig_permission, metrics_client_permission, permissions_of};
+pub use plain_etcd::PlainEtcd;
+pub use ports::free_port;
+pub use process_clock::ProcessClock;
+pub use readme::{readme_block, repository_root};
+pub use rounds::rounds;
+pub use size::{fill_etcd, memory_mib};
+pub use store_server::StoreServer;
+pub use tls_secrets::{TestCa, TlsSecret};
+pub use upstream_calls::UpstreamCalls;
+pub use verdict::{Verdict, status_rows};
+pub use wait::{eventually, median, with_slow_polling};
+pub use writer::{FailedWrite, Report, Writer};

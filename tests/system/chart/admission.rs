@@ -1,0 +1,273 @@
+//! Installs, upgrades, rolls back and uninstalls the chart against a real API server. The namespace
+//! enforces the `restricted` Pod Security Standard, and the user has only the built-in `admin`
+//! role. There are no nodes: the `hosted` suite tests that Pods become ready.
+
+mod changes;
+
+use std::fs::File;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use test_harness::chart::{ChartCopies, Rendered, containers, strings};
+use test_harness::{ControlPlane, SMALLEST, component, eventually};
+
+/// A user that has only the `admin` role in the namespace.
+const TENANT: &str = "tenant";
+/// The environment variable with the path of Helm 4, which uses server-side apply.
+const HELM: &str = "PILOTHOUSE_HELM";
+/// The environment variable with the path of Helm 3, which patches objects.
+const HELM_3: &str = "PILOTHOUSE_HELM_3";
+
+/// A management cluster with one tenant namespace.
+struct Management {
+    plane: ControlPlane,
+}
+
+impl Management {
+    async fn ready() -> Self {
+        let plane = ControlPlane::ready(&SMALLEST).await;
+        let management = Self { plane };
+        management.kubectl("create namespace tenants");
+        management.kubectl("label namespace tenants pod-security.kubernetes.io/enforce=restricted");
+        management.kubectl("create rolebinding tenant --clusterrole=admin --user=tenant --namespace=tenants");
+        // A controller aggregates this role shortly after the API server is ready.
+        eventually("the role `admin`", Duration::from_secs(60), async || {
+            let rules = management.kubectl("get clusterrole admin --output=jsonpath={.rules}");
+            if rules.contains("networkpolicies") { Ok(()) } else { Err(rules) }
+        })
+        .await;
+        management
+    }
+
+    /// Runs kubectl as the cluster administrator and returns its stdout.
+    fn kubectl(&self, line: &str) -> String {
+        self.run(Command::new(component("kubectl")).args(line.split(' ')))
+    }
+
+    /// Runs Helm as the tenant and returns its stdout.
+    fn helm(&self, helm: &str, line: &str, chart: Option<&Path>, values: &[PathBuf]) -> String {
+        let mut command = Command::new(std::env::var_os(helm).expect("the path of Helm is set"));
+        command.args(line.split(' ')).args(chart).args(["--namespace", "tenants", "--kube-as-user", TENANT]);
+        for file in values {
+            command.arg("--values").arg(file);
+        }
+        self.run(&mut command)
+    }
+
+    fn run(&self, command: &mut Command) -> String {
+        let output = command.env("KUBECONFIG", self.plane.kubeconfig()).output().expect("it starts");
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{command:?}: {stderr}");
+        assert!(!stderr.contains("would violate PodSecurity"), "{command:?}: {stderr}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Waits for `count` Pods of the release. Pod Security is only enforced when Pods are created.
+    async fn pods(&self, release: &str, count: usize) {
+        let line = format!(
+            "get pods --namespace=tenants --selector=app.kubernetes.io/instance={release} --output=name"
+        );
+        eventually("all Pods admitted", Duration::from_secs(60), async || {
+            let found = self.kubectl(&line).lines().count();
+            if found == count { Ok(()) } else { Err(format!("{found} of {count}")) }
+        })
+        .await;
+    }
+}
+
+fn chart() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../charts/hosted-control-plane")
+}
+
+fn example() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../charts/examples/etcd-and-api-server")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn namespace_admin_can_install_upgrade_and_uninstall() {
+    let management = Management::ready().await;
+    for (helm, release) in [(HELM, "demo"), (HELM_3, "other")] {
+        install_upgrade_uninstall(&management, helm, release).await;
+    }
+    // The other configurations are admitted too.
+    management.helm(HELM, "install small", Some(&chart()), &[chart().join("values-small.yaml")]);
+    management.pods("small", 7).await;
+    management.helm(HELM, "install bare", Some(&chart()), &[chart().join("tests/scenarios/bare.yaml")]);
+    management.pods("bare", 3 + 2 + 2 + 2 + 2 + 1).await;
+    // Without this rejection, the upgrade would delete etcd.
+    let switch = Command::new(std::env::var_os(HELM).expect("the path of Helm is set"))
+        .args(["upgrade", "bare", "--namespace=tenants", "--kube-as-user", TENANT])
+        .arg(chart())
+        .arg("--set=etcd.external.endpoints={https://etcd.example:2379},etcd.external.secretName=client")
+        .env("KUBECONFIG", management.plane.kubeconfig())
+        .output()
+        .expect("it starts");
+    assert!(String::from_utf8_lossy(&switch.stderr).contains("has its own etcd"), "{switch:?}");
+    management.helm(HELM, "install custom", Some(&example()), &[]);
+    management.pods("custom", 4).await;
+}
+
+async fn install_upgrade_uninstall(management: &Management, helm: &str, release: &str) {
+    let high_availability = [chart().join("values-ha.yaml")];
+    management.helm(helm, &format!("install {release}"), Some(&chart()), &high_availability);
+    management.pods(release, 3 + 2 + 2 + 2 + 2 + 2 + 1).await;
+
+    let copies = ChartCopies::new().expect("a directory");
+    let next = copies.with_version("charts/hosted-control-plane", "9.9.9").expect("a copy");
+    let other_values = [chart().join("tests/scenarios/every-mutable-value.yaml")];
+    management.helm(helm, &format!("upgrade {release}"), Some(&next), &other_values);
+    let next = "get statefulsets,deployments --namespace=tenants --selector=helm.sh/chart=hosted-control-plane-9.9.9 --output=name";
+    assert!(management.kubectl(next).contains(&format!("{release}-cluster-bootstrap")));
+    management.helm(helm, &format!("rollback {release} 1"), None, &[]);
+    assert_eq!(management.kubectl(next), "");
+
+    management.helm(helm, &format!("uninstall {release} --wait --timeout 60s"), None, &[]);
+    let kept = format!(
+        "get services,statefulsets,deployments,secrets,serviceaccounts,roles,poddisruptionbudgets,networkpolicies,persistentvolumeclaims --namespace=tenants --selector=app.kubernetes.io/instance={release} --output=name"
+    );
+    let claims = format!("persistentvolumeclaim/data-{release}-etcd-");
+    let kept: Vec<String> = management.kubectl(&kept).lines().map(str::to_owned).collect();
+    assert!(kept.len() >= 3 && kept.iter().all(|object| object.starts_with(&claims)), "{kept:?}");
+}
+
+/// Argo CD renders the chart without a cluster, and applies the result again and again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeated_syncs_keep_what_the_processes_wrote() {
+    let management = Management::ready().await;
+    let kubectl = |line: &str| management.kubectl(&format!("--namespace=tenants --as={TENANT} {line}"));
+    let values = [chart().join("values-ha.yaml"), chart().join(crate::chart::RESTORE)];
+    for (release, mode) in [("client", "--server-side=false"), ("server", "--server-side")] {
+        let sync = |paused: bool| {
+            let line = format!("template {release} --skip-tests --set=etcd.paused={paused}");
+            let mut file = tempfile::NamedTempFile::new().expect("a file");
+            let manifests = management.helm(HELM, &line, Some(&chart()), &values);
+            file.write_all(manifests.as_bytes()).expect("the file is written");
+            let path = file.path().display();
+            kubectl(&format!("apply {mode} --filename={path}"));
+            kubectl(&format!("get --filename={path} --output=jsonpath={{.items[*].spec}}"))
+        };
+        let etcd =
+            |field| kubectl(&format!("get statefulset {release}-etcd --output=jsonpath={{.spec.{field}}}"));
+        let first = sync(false);
+        // This is the only ConfigMap of the chart that a process writes to.
+        let restore = format!("configmap {release}-restore");
+        kubectl(&format!(r#"patch {restore} --patch={{"data":{{"status":"done"}}}}"#));
+        assert_eq!(sync(false), first, "{mode}");
+        assert_eq!(kubectl(&format!("get {restore} --output=jsonpath={{.data.status}}")), "done");
+
+        let template = etcd("template");
+        sync(true);
+        sync(true);
+        assert_eq!((etcd("replicas").as_str(), etcd("template")), ("0", template));
+        assert_eq!(sync(false), first, "{mode}");
+    }
+}
+
+/// No kubelet runs, so the test writes the Pod's status.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn storage_cannot_change_and_the_only_copy_cannot_be_evicted() {
+    let management = Management::ready().await;
+    let kubectl = |line: &str| management.kubectl(&format!("--namespace=tenants {line}"));
+    let small = [chart().join("values-small.yaml")];
+    let helm = |line: &str| management.helm(HELM, line, Some(&chart()), &small);
+    let assert_fails = |command: &mut Command, line: &str, expected: &str| {
+        command
+            .args(line.split(' '))
+            .arg("--namespace=tenants")
+            .env("KUBECONFIG", management.plane.kubeconfig());
+        let errors = String::from_utf8(command.output().expect("it starts").stderr).expect("text");
+        assert!(errors.contains(expected), "{line}: {errors}");
+    };
+    let assert_rejected = |release: &str, line: &str, expected: &str| {
+        let mut command = Command::new(std::env::var_os(HELM).expect("the path of Helm is set"));
+        assert_fails(
+            command.args(["upgrade", release]).arg(chart()).arg("-f").arg(&small[0]),
+            line,
+            expected,
+        );
+    };
+    let assert_kubectl_fails = |line: &str, input: &str, expected: &str| {
+        let mut file = tempfile::NamedTempFile::new().expect("a file");
+        file.write_all(input.as_bytes()).expect("the file is written");
+        let line = format!("{line} --filename={}", file.path().display());
+        assert_fails(&mut Command::new(component("kubectl")), &line, expected);
+    };
+
+    helm("install volume");
+    management.pods("volume", 7).await;
+    assert_rejected("volume", "--set=etcd.storage.emptyDir=true", "Set etcd.storage.emptyDir to false");
+    assert_rejected("volume", "--set=etcd.storage.className=fast", r#"Set etcd.storage.className to """#);
+    assert_rejected("volume", "--set=etcd.storage.size=3Gi", "cannot change from 2Gi to 3Gi");
+    helm("upgrade volume --set=etcd.storage.size=2048Mi");
+    kubectl("delete statefulset volume-etcd --cascade=orphan");
+    assert_rejected("volume", "--set=etcd.storage.size=3Gi", "data-volume-etcd-0 has only 2Gi");
+
+    helm("install empty --set=etcd.storage.emptyDir=true");
+    management.pods("empty", 7).await;
+    assert_rejected("empty", "--set=logging.level=debug", "Set etcd.storage.emptyDir to true");
+    // Without `lookup`, Kubernetes rejects the whole StatefulSet, so its Pod is not outdated.
+    let rendered = helm("template empty --show-only=templates/etcd/statefulset.yaml");
+    assert_kubectl_fails("apply --server-side --field-manager=helm", &rendered, "is invalid");
+    for (ready, healthy) in [("True", 1), ("False", 0)] {
+        let status = serde_json::json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": ready}]}});
+        kubectl(&format!("patch pod empty-etcd-0 --subresource=status --patch={status}"));
+        kubectl(&format!(
+            "wait pdb/empty-etcd-only-copy --for=jsonpath={{.status.currentHealthy}}={healthy}"
+        ));
+        assert_kubectl_fails(
+            "create --raw=/api/v1/namespaces/tenants/pods/empty-etcd-0/eviction",
+            r#"{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "empty-etcd-0"}}"#,
+            "disruption budget",
+        );
+    }
+}
+
+/// Runs the commands of the `helm test` Pod against a control plane that is still starting.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn helm_test_waits_for_the_control_plane_and_passes() {
+    let plane = ControlPlane::starting(&SMALLEST);
+    let rendered = Rendered::of("charts/hosted-control-plane", &[], &[]).expect("it renders");
+    let directory = tempfile::tempdir().expect("a directory");
+    let written = rendered.object("ConfigMap", "demo-test").expect("the test's objects");
+    for (name, text) in written["data"].as_object().expect("its files") {
+        let mut file = File::create(directory.path().join(name)).expect("the file is created");
+        file.write_all(text.as_str().expect("a string").as_bytes()).expect("the file is written");
+    }
+    let pod = rendered.object("Pod", "demo-test").expect("the test");
+    assert!(containers(pod).count() > 5);
+    let kubectl = |arguments: &[&str]| {
+        let mut command = Command::new(component("kubectl"));
+        command.arg("--kubeconfig").arg(plane.kubeconfig());
+        for argument in arguments {
+            match argument.split_once('=') {
+                Some(("--kubeconfig" | "--server", _)) => {}
+                Some(("--filename", file)) => {
+                    let name = Path::new(file).file_name().expect("the path has a file name");
+                    command.arg("--filename").arg(directory.path().join(name));
+                }
+                _ => drop(command.arg(argument)),
+            }
+        }
+        let output = command.output().expect("kubectl starts");
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into_owned())
+        }
+    };
+    // The main container needs a release, so the `e2e` and `install` suites run it.
+    for container in pod["spec"]["initContainers"].as_array().expect("the steps") {
+        // Like the kubelet, repeat a sidecar's startup probe until it succeeds.
+        if let ["kubectl", probe @ ..] = strings(&container["startupProbe"]["exec"]["command"]).as_slice() {
+            eventually("the startup probe succeeds", Duration::from_secs(300), async || {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                kubectl(probe)
+            })
+            .await;
+        } else {
+            assert_eq!(kubectl(&strings(&container["args"])), Ok(()), "{}", container["name"]);
+        }
+    }
+}

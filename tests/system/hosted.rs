@@ -1,0 +1,38 @@
+//! Tests of the Helm chart on real nodes. They need root.
+//!
+//! `cargo xtask test --suite install` runs `readme`, `--suite hosted` runs all tests that are not
+//! ignored, and `--suite nightly` runs the ignored tests. Each test creates and removes its own
+//! management cluster.
+
+mod backup;
+mod cgroup_v2;
+mod changes;
+mod cluster_api;
+mod commands;
+mod compatibility;
+mod etcd;
+mod faults;
+mod hibernation;
+mod http_proxy;
+mod isolation;
+mod keys;
+mod lifecycle;
+mod management_load;
+mod monitoring;
+mod network_policies;
+mod node_failure;
+mod older_nodes;
+mod platform;
+mod readme;
+mod resize;
+mod rollouts;
+mod routes;
+mod self_healing;
+mod services;
+mod shell;
+mod standalone;
+mod takeover;
+mod tenants;
+mod test_nodes;
+mod upgrade;
+mod workers;

@@ -1,0 +1,4 @@
+//! Recovery of etcd, restores and moves.
+
+mod recovery;
+mod restore;

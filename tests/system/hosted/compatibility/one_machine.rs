@@ -1,0 +1,55 @@
+//! Starts one state directory with both builds in turn.
+
+use std::process::Command;
+
+use base_names::Component;
+use k8s_openapi::api::core::v1::Secret;
+use kube::Api;
+use serde_json::Value;
+use test_harness::{client, components, create_secret, free_port};
+
+use crate::hosted::compatibility::Build::{Current, Previous};
+
+/// The flag that selects a state directory. Dropping it stops the control plane.
+struct StateFlag(String);
+
+impl Drop for StateFlag {
+    fn drop(&mut self) {
+        for build in [Current, Previous] {
+            drop(Command::new(build.binary("pilothouse")).args(["down", &self.0]).output());
+        }
+    }
+}
+
+#[tokio::test]
+async fn each_build_starts_the_state_directory_of_the_other() {
+    // Keys and records are written once, so each build must also be the creator.
+    for (creator, other) in [(Previous, Current), (Current, Previous)] {
+        let directory = tempfile::tempdir().unwrap();
+        let state = directory.path().join("state");
+        let flag = StateFlag(format!("--state-dir={}", state.display()));
+        let flags = [
+            &flag.0,
+            &format!("--components={}", components().display()),
+            &format!("--port={}", free_port()),
+            "--set=etcd.replicas=1,apiServer.replicas=1,controllerManager.replicas=1,scheduler.replicas=1",
+        ];
+        creator.pilothouse("up --detach", &flags).await;
+        let admin = client(&state.join("kubeconfig")).await;
+        create_secret(&admin, "default", "kept").await;
+        for build in [other, creator] {
+            build.pilothouse("down", &[&flag.0]).await;
+            build.pilothouse("up --detach", &[&flag.0]).await;
+            for component in [Component::CertificateAuthority, Component::Etcd, Component::KubeApiserver] {
+                let pid_file =
+                    std::fs::read_to_string(state.join(format!("run/{component}-0.json"))).unwrap();
+                let pid = pid_file.parse::<Value>().unwrap()["process"]["pid"].as_u64().unwrap();
+                assert!(
+                    build.runs_in(component.supervisor(), pid.try_into().unwrap()),
+                    "{build:?}: {component}"
+                );
+            }
+            Api::<Secret>::namespaced(admin.clone(), "default").get("kept").await.unwrap();
+        }
+    }
+}

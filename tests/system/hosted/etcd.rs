@@ -1,0 +1,265 @@
+//! Updates and scales etcd through Helm values while clients run.
+
+mod external;
+mod last_member;
+mod network;
+mod only_copy;
+mod pod_tracker;
+mod special_updates;
+
+use std::time::Duration;
+
+use base_names::Component;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::DeleteParams;
+use pod_tracker::PodTracker;
+use test_harness::eventually;
+use test_harness::hosted::assert_scaled_to_one_member;
+use test_harness::hosted::{
+    HostedApi, HostedControlPlane, Load, PodView, Release, Status, StatusRow, Tenant,
+    assert_leader_transfers, chart, with_release,
+};
+use test_load::{Mix, Settings};
+use tokio::time::Instant;
+
+/// The other Pods: two each of five components, and one cluster-bootstrap.
+const OTHER_PODS: usize = 11;
+/// The initial number of etcd members.
+const MEMBERS: usize = 3;
+const TIMEOUT: Duration = Duration::from_secs(240);
+/// Longer than the rollout would wait before it evicts the next member.
+const QUIET_PERIOD: Duration = Duration::from_secs(25);
+const CHANGED_ANNOTATION: &str = "--set=etcd.pod.annotations.noted=changed";
+
+/// The release under test.
+struct EtcdTest<'a> {
+    plane: &'a HostedControlPlane<'a>,
+    tenant: &'a Tenant,
+    release: &'a Release<'a>,
+    hosted: &'a HostedApi<'a>,
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: about 5 minutes"]
+async fn a_rollout_replaces_one_member_at_a_time_and_stops_at_a_broken_image() {
+    with_etcd_test("rolling", async |test| {
+        Box::pin(test.roll()).await;
+        Box::pin(test.roll_out_missing_image()).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: about 4 minutes"]
+async fn a_blocked_rollout_reports_why_and_resumes() {
+    with_etcd_test("hindered", async |test| {
+        Box::pin(test.block_rollout()).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: about 5 minutes"]
+async fn one_value_scales_etcd_up_and_down() {
+    with_etcd_test("scaling", async |test| {
+        Box::pin(test.scale(3, 5)).await;
+        Box::pin(test.scale(5, 1)).await;
+        Box::pin(test.scale(1, 3)).await;
+        Box::pin(test.kill_member_while_scaling_down()).await;
+        Box::pin(test.roll_single_member()).await;
+        Box::pin(test.scale_to_zero_and_back()).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: about 3 minutes"]
+async fn scaling_to_one_member_under_fifty_writes_per_second_works_with_any_leader() {
+    with_etcd_test("shrinking", async |test| {
+        for leader in [1, 2, 0] {
+            test.plane(MEMBERS).make_etcd_leader(leader).await;
+            let settings = Settings {
+                rate: 100.0,
+                mix: Mix { reads: 1, lists: 0, writes: 1, deletes: 0 },
+                watches: 5,
+                duration: TIMEOUT,
+                ..Settings::new(test.hosted.kubeconfig())
+            };
+            let load = Load::start_with(test.plane.cluster, 1, test.hosted, settings).await;
+            Box::pin(test.scale_under_load(load, MEMBERS, 1)).await;
+            Box::pin(test.scale(1, MEMBERS)).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: about 3 minutes"]
+async fn the_last_departing_member_crashes_while_it_is_needed_for_quorum() {
+    with_etcd_test("needed", async |test| {
+        Box::pin(test.kill_last_departing_process()).await;
+        Box::pin(test.scale(1, MEMBERS)).await;
+        Box::pin(test.kill_last_departing_pod()).await;
+    })
+    .await;
+}
+
+async fn with_etcd_test(name: &str, change: impl AsyncFnOnce(EtcdTest<'_>)) {
+    let values = Release::values_file("values-ha.yaml");
+    with_release(name, &[&values], MEMBERS + OTHER_PODS, async |plane, tenant| {
+        change(EtcdTest { plane, tenant, release: plane.release, hosted: plane.hosted }).await;
+    })
+    .await;
+}
+
+impl EtcdTest<'_> {
+    fn plane(&self, members: usize) -> HostedControlPlane<'_> {
+        let pods = members + OTHER_PODS;
+        HostedControlPlane { cluster: self.plane.cluster, release: self.release, hosted: self.hosted, pods }
+    }
+
+    async fn load(&self) -> Load {
+        Load::start(self.plane.cluster, 1, self.hosted).await
+    }
+
+    fn tracker(&self, members: usize) -> PodTracker {
+        PodTracker::follow(self.tenant.objects::<Pod>(), self.release.name(), members)
+    }
+
+    async fn members(&self) -> Vec<PodView> {
+        self.plane(0).pods_of(Component::Etcd).await
+    }
+
+    async fn status(&self) -> Status {
+        Status::of(self.release, self.tenant.kubeconfig()).await
+    }
+
+    /// Returns the leader's row from `pilothouse status`.
+    async fn leader(&self) -> Result<StatusRow, Vec<StatusRow>> {
+        self.status().await.etcd_leader().cloned()
+    }
+
+    /// Waits until the leader lists exactly `members` voters and every Pod is ready.
+    async fn until_listed(&self, members: usize) {
+        let listed = async || self.status().await.etcd_lists(self.release, members);
+        eventually(&format!("etcd has {members} members"), TIMEOUT, listed).await;
+        self.plane(members).until_healthy(TIMEOUT).await;
+    }
+
+    async fn roll(&self) {
+        let leader = self.leader().await.unwrap().name;
+        let before = self.members().await;
+        let tracker = self.tracker(3);
+        let load = self.load().await;
+        let started = Instant::now();
+        load.mark("settings changed");
+        self.release.upgrade(&chart(), &[CHANGED_ANNOTATION]).await;
+        eventually("every member is replaced", TIMEOUT, async || {
+            let seen = tracker.observations();
+            if seen.replaced.len() >= 3 { Ok(()) } else { Err((seen, self.leader().await)) }
+        })
+        .await;
+        self.until_listed(3).await;
+        let took = started.elapsed();
+        let report = load.finish(&format!("etcd rolled in {took:.0?}, its leadership moved once")).await;
+        assert_leader_transfers(&report, 1);
+        let seen = tracker.observations();
+        println!(
+            "replaced: {}; at most {} unavailable; {leader} was the leader",
+            seen.replaced.join(", "),
+            seen.max_unavailable
+        );
+        assert_eq!((seen.replaced.last(), seen.max_unavailable), (Some(&leader), 1));
+        let mut replaced = seen.replaced;
+        replaced.sort();
+        let names: Vec<String> = before.iter().map(|pod| pod.name.clone()).collect();
+        assert_eq!(replaced, names, "each exactly once");
+        for pod in self.members().await {
+            assert_eq!(pod.restarts, 0, "{pod:?}");
+        }
+    }
+
+    async fn roll_out_missing_image(&self) {
+        let before = self.members().await;
+        let tracker = self.tracker(3);
+        let load = self.load().await;
+        load.mark("an image that does not exist");
+        self.release.upgrade(&chart(), &[CHANGED_ANNOTATION, "--set=etcd.image.tag=does-not-exist"]).await;
+        let stuck = eventually("one member waits for its image", TIMEOUT, async || {
+            let members = self.members().await;
+            let waits = |pod: &&PodView| pod.waiting.iter().any(|why| why.contains("Image"));
+            members.iter().find(waits).map(|pod| pod.name.clone()).ok_or(members)
+        })
+        .await;
+        let reported = eventually("the leader reports the stuck member", TIMEOUT, async || {
+            let leader = self.leader().await.map_err(|rows| format!("{rows:?}"))?;
+            let reported = leader.details.get("update").cloned().unwrap_or_default();
+            if reported.contains(&format!("waiting for {stuck} to serve")) {
+                Ok(reported)
+            } else {
+                Err(reported)
+            }
+        })
+        .await;
+        println!("stuck: {reported}");
+        // A fixed sleep, because the test checks that nothing happens.
+        tokio::time::sleep(QUIET_PERIOD).await;
+        assert_eq!(tracker.observations().replaced, [stuck.as_str()]);
+        let started = Instant::now();
+        load.mark("corrected");
+        self.release.upgrade(&chart(), &[CHANGED_ANNOTATION]).await;
+        self.until_listed(3).await;
+        let what = format!("missing etcd image, recovered {:.0?} after the fix", started.elapsed());
+        let report = load.finish(&what).await;
+        // The leader is replaced last, so leadership has not moved.
+        assert_leader_transfers(&report, 0);
+        let seen = tracker.observations();
+        assert_eq!((seen.replaced, seen.max_unavailable), (vec![stuck.clone(), stuck.clone()], 1));
+        let untouched = |pods: &[PodView]| -> Vec<String> {
+            pods.iter().filter(|pod| pod.name != stuck).map(|pod| pod.uid.clone()).collect()
+        };
+        assert_eq!(untouched(&self.members().await), untouched(&before));
+    }
+
+    async fn scale(&self, from: usize, to: usize) {
+        self.scale_under_load(self.load().await, from, to).await;
+    }
+
+    async fn scale_under_load(&self, load: Load, from: usize, to: usize) {
+        let leader = self.leader().await.unwrap().name;
+        let started = Instant::now();
+        let value = format!("--set=etcd.replicas={to}");
+        load.mark(&value);
+        self.release.upgrade(&chart(), &[&value]).await;
+        self.until_listed(to).await;
+        let took = started.elapsed();
+        let now = self.leader().await.unwrap().name;
+        let what =
+            format!("etcd scaled from {from} to {to} in {took:.0?}, led by {leader} and then by {now}");
+        let report = load.finish(&what).await;
+        if to == 1 {
+            assert_scaled_to_one_member(&report);
+        } else {
+            assert_leader_transfers(&report, u64::from(leader != now));
+        }
+    }
+
+    /// Kills a departing member before it can leave, so that the leader has to remove it.
+    async fn kill_member_while_scaling_down(&self) {
+        let load = self.load().await;
+        let started = Instant::now();
+        load.mark("scaled down and one killed");
+        let victim =
+            if self.leader().await.unwrap().name == "demo-etcd-1" { "demo-etcd-2" } else { "demo-etcd-1" };
+        let chart = chart();
+        let upgrade = self.release.upgrade(&chart, &["--set=etcd.replicas=1"]);
+        let kill = async {
+            let at_once = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
+            self.tenant.objects::<Pod>().delete(victim, &at_once).await.unwrap();
+        };
+        tokio::join!(upgrade, kill);
+        self.until_listed(1).await;
+        let what = format!("etcd scaled from 3 to 1 in {:.0?}, {victim} killed meanwhile", started.elapsed());
+        load.finish(&what).await;
+    }
+}

@@ -1,0 +1,39 @@
+//! The backup suite: etcd-backup in a local control plane, with a real object store.
+
+mod bad_input;
+mod connection;
+mod drill;
+mod history;
+mod import;
+mod large_objects;
+mod lost_objects;
+mod outages;
+mod restore;
+mod revocation;
+mod state;
+mod times;
+mod two_writers;
+
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use test_harness::{Backups, ControlPlane};
+
+/// Timeout for a start on two busy cores.
+const TIMEOUT: Duration = Duration::from_secs(180);
+const BACKUP: &str = "etcd-backup-0";
+
+async fn start(backups: &Backups, arguments: &[&str]) -> ControlPlane {
+    let mut plane = backups.source(arguments);
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+    plane
+}
+
+/// Kills a process if it runs. `pilothouse up` or its supervisor starts it again.
+fn kill_process(pid: Option<u32>) {
+    if let Some(pid) = pid {
+        let _gone = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
+    }
+}

@@ -1,0 +1,5 @@
+//! Leader election and failover of the controllers.
+
+mod cloud_controller_manager;
+mod failover;
+mod leader_election;

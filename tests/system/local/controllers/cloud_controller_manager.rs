@@ -1,0 +1,88 @@
+//! The cloud controller manager assigns load balancer addresses, and fails over to its standby.
+
+use std::time::Duration;
+
+use base_process::{ChildExit, Spawn, capture};
+use k8s_openapi::api::core::v1::Service;
+use kube::Client;
+use kube::api::{Api, PostParams};
+use serde_json::json;
+use test_harness::{ControlPlane, Instance, SMALLEST, client, component, eventually};
+use tokio::time::Instant;
+
+use crate::local::controllers::leader_election::{MAX_FAILOVER, Replicas, TERMINATIONS, Termination};
+
+const COMPONENT: &str = "cloud-controller-manager";
+/// The address that the fake cloud provider assigns to every load balancer.
+const ADDRESS: &str = "203.0.113.10";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn services_get_addresses_before_and_after_failovers() {
+    let plane = ControlPlane::ready_with_cloud(&SMALLEST).await;
+    let sizes = |instances: &[Instance], component: &str| {
+        instances.iter().filter(|instance| instance.component == component).count()
+    };
+    let instances = plane.status().await.unwrap();
+    for component in ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
+        assert_eq!(sizes(&instances, component), 1, "{instances:#?}");
+    }
+    assert_eq!(sizes(&instances, COMPONENT), 2, "{instances:#?}");
+
+    let client = client(&plane.kubeconfig()).await;
+    let mut replicas = Replicas::of(COMPONENT, &plane, &client);
+    gets_its_address(&client, "before").await;
+    for termination in TERMINATIONS {
+        let failovers = replicas.fail_over(termination, 1).await;
+        println!("failover of {COMPONENT}, {termination:?}: {failovers}");
+        assert!(failovers.slowest() <= MAX_FAILOVER, "{termination:?}: {failovers:?}");
+    }
+    let asked_at = Instant::now();
+    gets_its_address(&client, "after").await;
+    println!("a Service got its address {:?} after the last failover", asked_at.elapsed());
+    replicas.replace_the_standby(Termination::ChildKilled).await;
+    replicas.assert_no_live_leader_lost_the_lease();
+}
+
+/// The fake cloud has no account of its own, so the test sends the requests of AWS's provider.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_provider_can_use_its_own_service_accounts_and_no_others() {
+    let plane = ControlPlane::ready_with_cloud(&SMALLEST).await;
+    let may = async |user: &str, line: &str| {
+        let kubectl = Spawn::new(component("kubectl"))
+            .arguments(["--namespace=kube-system", "--as", user, "--kubeconfig"])
+            .arguments([plane.kubeconfig()])
+            .arguments(line.split(' '))
+            .allow_any_thread();
+        capture(&kubectl, Duration::from_secs(60)).await.unwrap().exit == ChildExit::Exited(0)
+    };
+    let controller = "system:cloud-controller-manager";
+    for (name, is_listed) in [("aws-cloud-provider", true), ("tagging-controller", true), ("other", false)] {
+        assert!(may(controller, &format!("create serviceaccount {name}")).await);
+        assert_eq!(may(controller, &format!("create token {name}")).await, is_listed, "{name}");
+        let account = format!("system:serviceaccount:kube-system:{name}");
+        assert_eq!(may(&account, "auth can-i patch nodes").await, is_listed, "{name}");
+        assert!(!may(&account, "get secrets").await, "{name}");
+    }
+}
+
+/// Creates a Service of type `LoadBalancer` and waits for its address.
+async fn gets_its_address(client: &Client, name: &str) {
+    let services: Api<Service> = Api::default_namespaced(client.clone());
+    let service: Service = serde_json::from_value(json!({
+        "metadata": {"name": name},
+        "spec": {"type": "LoadBalancer", "selector": {"app": name}, "ports": [{"port": 80}]}
+    }))
+    .unwrap();
+    services.create(&PostParams::default(), &service).await.unwrap();
+    eventually(&format!("Service {name} has its address"), Duration::from_secs(30), async || {
+        let status = services.get(name).await.map_err(|error| error.to_string())?.status;
+        let balancer = status.and_then(|status| status.load_balancer);
+        let given = balancer.and_then(|balancer| balancer.ingress).unwrap_or_default();
+        if given.iter().any(|ingress| ingress.ip.as_deref() == Some(ADDRESS)) {
+            Ok(())
+        } else {
+            Err(format!("{given:?}"))
+        }
+    })
+    .await;
+}

@@ -1,0 +1,17 @@
+//! The `etcd` suite: real supervisors and etcd members, without Kubernetes. It covers bootstrap,
+//! data loss, recovery, hung members, shutdown, restarts for new CAs, and defragmentation.
+//!
+//! Run it with `cargo xtask test --suite etcd`. One test mounts small volumes and needs root.
+
+mod external;
+mod harness;
+pub(super) mod leader;
+mod membership;
+mod pki;
+mod quorum;
+mod real_size;
+mod recover_command;
+mod recovery;
+mod restarts;
+mod restore;
+mod space;

@@ -1,0 +1,9 @@
+//! What probes and commands report, also when the machine or a tenant causes trouble.
+
+mod clock;
+mod commands;
+mod false_alarms;
+mod full_disk;
+mod large_responses;
+mod probes;
+mod real_size;

@@ -1,0 +1,7 @@
+//! Settings, changes and an operator's mistakes.
+
+mod bad_input;
+mod changes;
+pub(super) mod operator_errors;
+mod preflight;
+mod settings;

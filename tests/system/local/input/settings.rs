@@ -1,0 +1,336 @@
+//! Settings reach the real binaries as given and have their effect there.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::process::Command;
+use std::time::Duration;
+
+use base_process::{Child, Signal, Spawn};
+use base64::Engine as _;
+use net::health::Reason;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use test_harness::{ControlPlane, SMALLEST, Verdict, component, eventually};
+
+use crate::local::input::changes::until_rejected;
+use crate::local::keys::key_rotation::stored_objects;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Covers three kube-apiserver reloads of up to a minute each, and a minute for requests.
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(400);
+const DISCOVERY: &str = "/.well-known/openid-configuration";
+const SECRETBOX: &str = "k8s:enc:secretbox:v1:";
+const KMS: &str = "k8s:enc:kms:v2:kms:";
+
+/// Runs kubectl until it succeeds, and returns its stdout.
+pub(crate) async fn kubectl(plane: &ControlPlane, line: &str) -> String {
+    eventually(line, TIMEOUT, async || try_kubectl(plane, line)).await
+}
+
+fn try_kubectl(plane: &ControlPlane, line: &str) -> Result<String, String> {
+    let mut command = Command::new(component("kubectl"));
+    let output = command.args(line.split(' ')).env("KUBECONFIG", plane.kubeconfig()).output().unwrap();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+/// Sends a GET request without a client certificate.
+async fn get(plane: &ControlPlane, path: &str, token: Option<&str>) -> Result<Value, String> {
+    let bundle = plane.state_directory().join("instances/kube-apiserver-0/runtime/trust/cluster.crt");
+    let client = net::tls::http_client(&bundle, None, TIMEOUT).unwrap();
+    let request = client.get(format!("https://127.0.0.1:{}{path}", plane.port()));
+    let request = token.iter().fold(request, reqwest::RequestBuilder::bearer_auth);
+    let response = request.send().await.map_err(|error| error.to_string())?;
+    if !response.status().is_success() {
+        return Err(response.status().as_u16().to_string());
+    }
+    Ok(serde_json::from_str(&response.text().await.unwrap()).unwrap())
+}
+
+/// Returns a new token and the algorithm in its header.
+async fn token(plane: &ControlPlane) -> (String, String) {
+    let token = kubectl(plane, "create token default").await;
+    let header = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(token.split('.').next().unwrap());
+    let header: Value = serde_json::from_slice(&header.unwrap()).unwrap();
+    (token, header["alg"].as_str().unwrap().to_owned())
+}
+
+pub(crate) async fn restart(plane: &mut ControlPlane, arguments: &[&str]) {
+    plane.stop().await;
+    plane.set_arguments(arguments);
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+}
+
+/// Starts an authorization webhook that denies the user `banned` and has no opinion on others.
+/// Returns its kubeconfig.
+fn webhook() -> Value {
+    fn answer(mut stream: &TcpStream) -> std::io::Result<()> {
+        let mut reader = BufReader::new(stream);
+        let headers: Vec<String> =
+            reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+        let length = headers.iter().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
+        let mut review: Value = serde_json::from_reader(reader.take(length.unwrap_or(0)))?;
+        review["status"] = json!({"allowed": false, "denied": review["spec"]["user"] == "banned"});
+        write!(stream, "HTTP/1.0 200 OK\r\nContent-Type: application/json\r\n\r\n{review}")
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(answer(&stream))));
+    json!({
+        "apiVersion": "v1", "kind": "Config", "current-context": "webhook",
+        "clusters": [{"name": "webhook", "cluster": {"server": server}}],
+        "contexts": [{"name": "webhook", "context": {"cluster": "webhook"}}],
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn authorizers_variables_ranges_and_issuers_are_applied_as_given() {
+    net::tls::install_provider();
+    let mut kubeconfig = tempfile::NamedTempFile::new().unwrap();
+    write!(kubeconfig, "{}", webhook()).unwrap();
+    let file = format!("--authorization-webhook-config-file={}", kubeconfig.path().display());
+    let webhook = format!(r"--set=apiServer.extraArgs={{--authorization-mode=Node\,Webhook\,RBAC,{file}}}");
+    let arguments = [
+        &webhook,
+        "--set=network.serviceSubnets={10.0.0.0/9,fd00:2::/64}",
+        "--set=network.podSubnets={10.0.0.0/8}",
+        "--set=apiServer.serviceAccountIssuers={https://issuer.example.com,legacy}",
+        "--set=certificateAuthority.serviceAccountAlgorithm=RS256",
+        "--set=apiServer.anonymousIssuerDiscovery=true",
+    ];
+    let mut plane = ControlPlane::planned(&[&SMALLEST[..], &arguments].concat());
+    plane
+        .set_environment(&[("ETCD_ELECTION_TIMEOUT", "5000"), ("ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL", "4s")]);
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+
+    let (_, log, _) = plane.command(&["logs", "etcd"]).await;
+    assert!(log.contains(r#""election-timeout":"5s""#), "{log}");
+    assert!(log.contains(r#""ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL","variable-value":"4s""#), "{log}");
+
+    kubectl(
+        &plane,
+        "create clusterrolebinding both --clusterrole=cluster-admin --user=banned --user=welcome",
+    )
+    .await;
+    kubectl(&plane, "get namespaces --as=welcome").await;
+    let denied = try_kubectl(&plane, "get namespaces --as=banned").unwrap_err();
+    assert!(denied.contains("Forbidden"), "{denied}");
+
+    for address in ["10.127.255.10", "fd00:2::ffff:ffff:10"] {
+        let name = if address.contains(':') { "six" } else { "four" };
+        kubectl(&plane, &format!("create service clusterip {name} --tcp=80 --clusterip={address}")).await;
+    }
+    let nodes =
+        kube::Api::<k8s_openapi::api::core::v1::Node>::all(test_harness::client(&plane.kubeconfig()).await);
+    let node = serde_json::from_value(json!({"metadata": {"name": "node"}})).unwrap();
+    nodes.create(&kube::api::PostParams::default(), &node).await.unwrap();
+    kubectl(&plane, "wait node/node --for=jsonpath={.spec.podCIDR}=10.128.0.0/24").await;
+
+    let discovery =
+        eventually("anonymous discovery", TIMEOUT, async || get(&plane, DISCOVERY, None).await).await;
+    assert_eq!(discovery["jwks_uri"], "https://issuer.example.com/openid/v1/jwks");
+    assert_eq!(get(&plane, "/openid/v1/jwks", None).await.unwrap()["keys"][0]["alg"], "RS256");
+    assert_eq!(get(&plane, "/api", None).await, Err("401".to_owned()));
+    assert_eq!(token(&plane).await.1, "RS256");
+
+    restart(&mut plane, &["--set=apiServer.anonymousIssuerDiscovery=false"]).await;
+    assert_eq!(get(&plane, DISCOVERY, None).await, Err("401".to_owned()));
+    kubectl(&plane, "wait clusterrolebinding/pilothouse:anonymous-issuer-discovery --for=delete").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_presets_of_the_chart_apply_and_are_remembered() {
+    let mut plane = ControlPlane::planned(&[]);
+    let chart = test_harness::repository_root().join("charts/hosted-control-plane");
+    // The background process cannot read the pipe again.
+    let line = format!(
+        "cd {} && cat values-small.yaml | {} up --detach --name test --state-dir {} --components {} \
+         --port {} -f /dev/stdin -f values-hardened.yaml --set network.dnsDomain=shop.local \
+         --set 'apiServer.externalAddresses={{api.example.com:443}}'",
+        chart.display(),
+        test_harness::binary("pilothouse").display(),
+        plane.state_directory().display(),
+        test_harness::components().display(),
+        plane.port(),
+    );
+    let shell = Spawn::new("/bin/sh").arguments(["-c", &line]).allow_any_thread();
+    let first = base_process::capture(&shell, TIMEOUT).await.unwrap();
+    let errors = String::from_utf8_lossy(&first.stderr);
+    assert!(first.exit == base_process::ChildExit::Exited(0) && errors.contains("etcd.storage"), "{errors}");
+    assert_eq!(plane.command(&["down"]).await.0, 0);
+    plane.set_arguments(&["--set=certificateAuthority.rotation.encryptionKey=2"]);
+    plane.start();
+    plane.until_ready(TIMEOUT).await;
+
+    assert_eq!(plane.status().await.unwrap().len(), 6);
+    let etcd = plane.instance("etcd-0").await;
+    assert_eq!(etcd.child_flag("quota-backend-bytes").unwrap(), (256 << 20).to_string());
+    let variables = std::fs::read(format!("/proc/{}/environ", etcd.pid.unwrap())).unwrap();
+    assert!(variables.split(|byte| *byte == 0).any(|it| it == b"GOGC=25"));
+    let kubeadm = kubectl(&plane, "get configmap kubeadm-config --namespace=kube-system --output=yaml").await;
+    assert!(kubeadm.contains("shop.local") && kubeadm.contains("api.example.com:443"), "{kubeadm}");
+    for name in ["api.example.com", "kubernetes.default.svc.shop.local"] {
+        kubectl(&plane, &format!("get namespaces --tls-server-name={name}")).await;
+    }
+    assert!(plane.command(&["logs", "kube-apiserver", "--tail=50"]).await.1.contains("audit.k8s.io/v1"));
+    eventually("the rotation starts", TIMEOUT, async || {
+        plane
+            .rotations()
+            .await
+            .remove("encryption")
+            .filter(|it| it.in_progress || it.key == 2)
+            .ok_or("not yet")
+    })
+    .await;
+}
+
+#[test]
+fn kube_apiserver_also_rejects_the_ipv4_ranges_that_we_reject() {
+    for range in ["10.96.0.0/30", "128.0.0.0/1"] {
+        let mut command = Command::new(component("kube-apiserver"));
+        let output = command.arg(format!("--service-cluster-ip-range={range}")).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(error.contains("at least 8 IP addresses"), "{range}: {error}");
+    }
+}
+
+/// Starts the fake KMS plugin, and returns it with the argument of `pilothouse up` that uses it.
+fn kms_plugin(directory: &TempDir) -> (Child, String) {
+    let socket = format!("socket={}", directory.path().join("kms.sock").display());
+    let spawn = Spawn::new(component("kms-plugin-fake")).arguments([format!("--{socket}")]);
+    let plugin = spawn.death_signal(Some(Signal::SIGTERM)).allow_any_thread().start().unwrap();
+    (plugin, format!("--set=apiServer.encryption.kms.mode=Encrypt,apiServer.encryption.kms.{socket}"))
+}
+
+async fn assert_stored(plane: &ControlPlane, resource: &str, prefix: &str) {
+    let stored = stored_objects(plane, resource).await;
+    assert!(stored.values().all(|value| value.starts_with(prefix)), "{resource}: {stored:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
+    net::tls::install_provider();
+    let classes = "--set=apiServer.encryption.resources={priorityclasses.scheduling.k8s.io}";
+    let arguments = [
+        "--set=apiServer.encryption.resources={priorityclasses.scheduling.k8s.io,configmaps,absent.example.com}",
+    ];
+    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &arguments].concat()).await;
+    kubectl(&plane, "create secret generic old --from-literal=key=value").await;
+    kubectl(&plane, "create configmap old --from-literal=key=value").await;
+    kubectl(&plane, "get configmap pilothouse-encrypted-resources --namespace=kube-system").await;
+    for resource in ["secrets", "configmaps", "priorityclasses"] {
+        assert_stored(&plane, resource, SECRETBOX).await;
+    }
+    let (old_token, algorithm) = token(&plane).await;
+    assert_eq!(algorithm, "ES256");
+
+    // ConfigMaps leave the list, and the other resources get the plugin.
+    let directory = TempDir::new().unwrap();
+    let (_plugin, socket) = kms_plugin(&directory);
+    restart(&mut plane, &[classes, &socket, "--set=certificateAuthority.serviceAccountAlgorithm=RS256"])
+        .await;
+    kubectl(&plane, "get secret/old configmap/old").await;
+    let has_notice = |it: &Verdict| it.find(Reason::RotationNeeded, "RS256 only after the next").is_some();
+    plane.until_verdict("the algorithm needs a rotation", ROTATION_TIMEOUT, has_notice).await;
+
+    for key in ["service-account-key", "encryption-key"] {
+        assert_eq!(plane.command(&["rotate", key]).await.0, 0);
+    }
+    eventually("both rotations", ROTATION_TIMEOUT, async || {
+        let rotations = plane.rotations().await;
+        let reached = |set: &str, stage: &str| rotations.get(set).is_some_and(|it| it.stage == stage);
+        let tokens = reached("service-account", "key 2 is in use, key 1 is being retired");
+        if tokens && reached("encryption", "key 2 is in use") { Ok(()) } else { Err(rotations) }
+    })
+    .await;
+    assert_stored(&plane, "secrets", KMS).await;
+    assert_stored(&plane, "priorityclasses", KMS).await;
+    assert_stored(&plane, "configmaps", "k8s\0").await;
+    let (new_token, algorithm) = token(&plane).await;
+    assert_eq!(algorithm, "RS256");
+    for token in [&old_token, &new_token] {
+        get(&plane, "/api", Some(token)).await.unwrap();
+    }
+
+    // The socket is saved, and the first step back still reads what the plugin encrypted.
+    restart(&mut plane, &["--set=apiServer.encryption.kms.mode=DecryptOnly"]).await;
+    kubectl(&plane, "get secret/old configmap/old").await;
+    kubectl(&plane, "create secret generic new --from-literal=key=value").await;
+    assert!(stored_objects(&plane, "secrets").await["/registry/secrets/default/new"].starts_with(SECRETBOX));
+
+    // The plugin cannot go while an object needs it.
+    let disabled = ["--set=apiServer.encryption.kms.mode=Disabled"];
+    plane.stop().await;
+    plane.set_arguments(&disabled);
+    plane.start();
+    until_rejected(&plane, "could not decrypt /registry/priorityclasses/").await;
+    restart(&mut plane, &["--set=apiServer.encryption.kms.mode=DecryptOnly"]).await;
+    assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
+    eventually("the rotation", ROTATION_TIMEOUT, async || {
+        let stage = plane.rotations().await.remove("encryption").map(|it| it.stage);
+        if stage.as_deref() == Some("key 3 is in use") { Ok(()) } else { Err(stage) }
+    })
+    .await;
+    restart(&mut plane, &disabled).await;
+    kubectl(&plane, "get secret/old priorityclass/system-node-critical").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_kms_plugin_is_named_and_restarts_nothing() {
+    let directory = TempDir::new().unwrap();
+    let (plugin, socket) = kms_plugin(&directory);
+    let plane = ControlPlane::ready(&[&SMALLEST[..], &[&socket]].concat()).await;
+    let before = plane.status().await.unwrap();
+    assert!(plugin.signal(Signal::SIGTERM).unwrap());
+    plane
+        .until("the status names the failed plugin", TIMEOUT, |instances| {
+            instances.iter().any(|it| it.reason.contains("kms-providers"))
+        })
+        .await;
+    let _replacement = kms_plugin(&directory);
+    plane.until_ready_without_restarts(&before, TIMEOUT).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_old_key_stays_while_an_unserved_resource_needs_it() {
+    let arguments = [&SMALLEST[..], &["--set=apiServer.encryption.resources={widgets.example.com}"]].concat();
+    let plane = ControlPlane::ready(&arguments).await;
+    let directory = TempDir::new().unwrap();
+    let apply = async |object: Value| {
+        let path = directory.path().join("object.json");
+        base_fs::write_private(&path, object.to_string().as_bytes()).unwrap();
+        kubectl(&plane, &format!("apply --validate=false -f {}", path.display())).await;
+    };
+    let definition = |served: bool| {
+        let schema = json!({"openAPIV3Schema": {"type": "object"}});
+        json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": "widgets.example.com"},
+            "spec": {
+                "group": "example.com", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
+                "versions": [{"name": "v1", "served": served, "storage": true, "schema": schema}],
+            },
+        })
+    };
+    apply(definition(true)).await;
+    apply(json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "old"}})).await;
+    apply(definition(false)).await;
+
+    assert_eq!(plane.command(&["rotate", "encryption-key"]).await.0, 0);
+    let is_complete =
+        async || plane.rotations().await.get("encryption").is_some_and(|it| it.stage == "key 2 is in use");
+    eventually("the rotation names the object", ROTATION_TIMEOUT, async || {
+        assert!(!is_complete().await, "the old key was removed");
+        let reason = plane.instance("certificate-authority-0").await.reason;
+        if reason.contains("/registry/example.com/widgets/old") { Ok(()) } else { Err(reason) }
+    })
+    .await;
+    apply(definition(true)).await;
+    eventually("the rotation completes", TIMEOUT, async || {
+        if is_complete().await { Ok(()) } else { Err(plane.rotations().await) }
+    })
+    .await;
+    assert_stored(&plane, "example.com/widgets", &format!("{SECRETBOX}key2:")).await;
+}

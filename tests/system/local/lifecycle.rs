@@ -1,0 +1,10 @@
+//! Start, stop, crashes, sleep and upgrades of a whole control plane.
+
+mod crash_recovery;
+mod detach;
+mod first_start;
+mod hibernation;
+mod low_power;
+mod stop;
+mod upgrade;
+mod without_root;

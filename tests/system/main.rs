@@ -1,0 +1,14 @@
+//! The tests that run real binaries. Each top-level module is a suite of `cargo xtask test`.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    reason = "tests fail by panicking, print their measurements and write files that are not secret"
+)]
+
+mod chart;
+mod hosted;
+mod local;
+mod smoke;
