@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use base_names::Component;
 use base_process::{Child, Output, Signal, Spawn};
 use net::tls::TlsFiles;
-use test_harness::{ControlPlane, Instance};
+use test_harness::{Instance, LocalPlane};
 use tokio::time::Instant;
 
 use crate::start::{until_leases_held, until_ready};
@@ -21,7 +21,7 @@ pub(crate) struct Bare {
     /// Declared first, so that the children are killed before their directory is removed.
     running: Vec<(Component, Child)>,
     /// The stopped control plane that owns the files.
-    template: ControlPlane,
+    template: LocalPlane,
     commands: Vec<ChildCommand>,
     servers: Vec<String>,
 }
@@ -37,7 +37,7 @@ impl Bare {
     /// Records the command lines of a ready control plane and stops it. Starts nothing.
     ///
     /// Start the children before any other control plane, which could take their ports.
-    pub(crate) async fn from_template(mut template: ControlPlane) -> Result<Self> {
+    pub(crate) async fn from_template(mut template: LocalPlane) -> Result<Self> {
         let instances = template.status().await.map_err(anyhow::Error::msg)?;
         let mut commands = Vec::new();
         for component in [Component::Etcd, Component::KubeApiserver].into_iter().chain(CONTROLLERS) {
@@ -134,7 +134,7 @@ impl Bare {
 
 /// The certificate of cluster-bootstrap, which is in `system:masters`. A bare control plane has no
 /// cluster-bootstrap to grant the administrator access.
-pub(crate) fn superuser(plane: &ControlPlane) -> TlsFiles {
+pub(crate) fn superuser(plane: &LocalPlane) -> TlsFiles {
     let state = plane.state_directory();
     let certificate =
         state.join("instances/cluster-bootstrap-0/runtime/certificates/cluster-bootstrap-client");

@@ -6,7 +6,7 @@ use anyhow::Result;
 use management_cluster::HOSTED_API;
 use test_harness::hosted::gateway::{PORT, host_names, routed, start_traefik};
 use test_harness::hosted::node_failure::{OpenLoopClients, SHORT_KEEPALIVE, placement, until_monitored};
-use test_harness::hosted::{HostedControlPlane, TestNodes, WORKER_TIMEOUT, node_of, with_release_on};
+use test_harness::hosted::{HostedPlane, TestNodes, WORKER_TIMEOUT, node_of, with_release_on};
 use test_harness::with_slow_polling;
 
 use crate::machine;
@@ -62,11 +62,7 @@ pub(crate) async fn run() -> Result<Page> {
     Ok(Page { name: "node-failure.md", markdown, plots: Vec::new() })
 }
 
-async fn measure(
-    plane: &HostedControlPlane<'_>,
-    evicts: bool,
-    kills_leader: bool,
-) -> Result<Vec<[String; 5]>> {
+async fn measure(plane: &HostedPlane<'_>, evicts: bool, kills_leader: bool) -> Result<Vec<[String; 5]>> {
     // Node 1 runs the clients and Traefik.
     while kills_leader && node_of(&plane.etcd_leader().await) == 1 {
         plane.kill_child(&plane.etcd_leader().await).await;

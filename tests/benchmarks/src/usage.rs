@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Result;
-use test_harness::{ControlPlane, supervisor_of};
+use test_harness::{LocalPlane, supervisor_of};
 use tokio::time::Instant;
 
 use crate::{machine, memory};
@@ -30,7 +30,7 @@ impl Process {
 
     /// All processes of a control plane, once it is ready: `pilothouse up`, the supervisors and
     /// their children.
-    pub(crate) async fn all_of(plane: &ControlPlane) -> Vec<Self> {
+    pub(crate) async fn all_of(plane: &LocalPlane) -> Vec<Self> {
         let ours = |name: &str, pid| Self { name: name.to_owned(), ours: true, pid };
         let mut processes = vec![ours("pilothouse", plane.pid())];
         for instance in plane.until("ready", TIMEOUT, |all| all.iter().all(|it| it.ready)).await {

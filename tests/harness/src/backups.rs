@@ -8,7 +8,7 @@ use net::health::BackupStatus;
 use pki_age::{Identity, KeyBundle};
 use tempfile::TempDir;
 
-use crate::{ControlPlane, StoreServer, eventually};
+use crate::{LocalPlane, StoreServer, eventually};
 
 /// Covers a restart of etcd-backup and a new base on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -68,14 +68,14 @@ impl Backups {
 
     /// Prepares a control plane that backs up to the store.
     #[must_use]
-    pub fn source(&self, arguments: &[&str]) -> ControlPlane {
-        let mut plane = ControlPlane::planned(&[]);
+    pub fn source(&self, arguments: &[&str]) -> LocalPlane {
+        let mut plane = LocalPlane::planned(&[]);
         self.back_up(&mut plane, arguments);
         plane
     }
 
     /// Makes the next start of `plane` back up to the store, and use `arguments`.
-    pub fn back_up(&self, plane: &mut ControlPlane, arguments: &[&str]) {
+    pub fn back_up(&self, plane: &mut LocalPlane, arguments: &[&str]) {
         let (recipient, credentials) = (self.identity().recipient().to_string(), text(&self.credentials()));
         let own = [
             format!("--set=backup.url={}", self.url),
@@ -97,8 +97,8 @@ impl Backups {
 
     /// Starts a control plane from the store, without waiting for it.
     #[must_use]
-    pub fn restore(&self, arguments: &[&str]) -> ControlPlane {
-        ControlPlane::starting(&[&self.restore_flags().each_ref().map(String::as_str), arguments].concat())
+    pub fn restore(&self, arguments: &[&str]) -> LocalPlane {
+        LocalPlane::starting(&[&self.restore_flags().each_ref().map(String::as_str), arguments].concat())
     }
 
     /// Runs `pilothouse backup COMMAND --store-url STORE`. Returns the exit code and all output.
@@ -149,7 +149,7 @@ impl Backups {
     }
 }
 
-impl ControlPlane {
+impl LocalPlane {
     /// Waits until the state of the backup satisfies `wanted`.
     pub async fn until_backup(&self, what: &str, wanted: impl Fn(&BackupStatus) -> bool) -> BackupStatus {
         let status = |all: &[crate::Instance]| all.iter().find_map(|instance| instance.backup.clone());

@@ -7,9 +7,9 @@ use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Iso8601;
 
-use crate::ControlPlane;
+use crate::LocalPlane;
 
-impl ControlPlane {
+impl LocalPlane {
     /// When each raft term first had a leader. Elections in rotated logs are not included.
     #[must_use]
     pub fn elections(&self) -> BTreeMap<u64, SystemTime> {

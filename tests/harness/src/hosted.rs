@@ -9,13 +9,13 @@ pub mod gateway;
 pub mod node_failure;
 
 mod api;
-mod control_plane;
 mod helm;
 mod inject;
 mod load;
 mod moving;
 mod network;
 mod packet_loss;
+mod plane;
 mod pods;
 mod release;
 mod rotation;
@@ -28,7 +28,6 @@ mod upgrade;
 mod workers;
 
 pub use api::{HostedApi, Location, api_server_metrics};
-pub use control_plane::{COMPONENTS, HostedControlPlane, node_of};
 pub use helm::{Helm, HelmOutput, chart};
 pub use inject::{inject, kill_whole_container};
 pub use load::{
@@ -38,6 +37,7 @@ pub use load::{
 pub use moving::Move;
 pub use network::NetworkNamespace;
 pub use packet_loss::PacketLoss;
+pub use plane::{COMPONENTS, HostedPlane, node_of};
 pub use pods::{PodView, pod_view, pod_views};
 pub use release::Release;
 pub use rotation::{create_secrets, current_key, read_secrets, rotation_value, until_rotated};

@@ -21,7 +21,7 @@ use tokio::task::JoinHandle;
 
 use self::server::{FakeServer, GROUP};
 use crate::wait::eventually;
-use crate::{ControlPlane, Instance};
+use crate::{Instance, LocalPlane};
 
 /// Name of the Service and of the Pod.
 const NAME: &str = "called";
@@ -65,7 +65,7 @@ struct FailedCall {
 impl UpstreamCalls {
     /// Starts the fake servers whose client certificate profile is in `profiles`, and begins to
     /// call them. The objects that route to them are created in `namespace`.
-    pub async fn start(plane: &ControlPlane, namespace: &str, profiles: &[&str]) -> Self {
+    pub async fn start(plane: &LocalPlane, namespace: &str, profiles: &[&str]) -> Self {
         let client = crate::client(&plane.kubeconfig()).await;
         let published = Api::<ConfigMap>::namespaced(client.clone(), "kube-system");
         let published = published.get("extension-apiserver-authentication").await.expect("client CAs");
@@ -104,7 +104,7 @@ impl UpstreamCalls {
 
     /// Stops the calls. Panics if an API server never presented a new certificate, or if a call failed
     /// for another reason than an etcd election or the one closed connection per kubelet certificate.
-    pub async fn stop_and_check(self, plane: &ControlPlane) {
+    pub async fn stop_and_check(self, plane: &LocalPlane) {
         self.stop.store(true, Ordering::Relaxed);
         let calls = self.calls.await.expect("the calling task finishes");
         // An APIService without a backend would make API discovery fail.
@@ -135,7 +135,7 @@ impl UpstreamCalls {
 }
 
 /// Returns one caller per API server and route. Waits until each route works.
-async fn callers(plane: &ControlPlane, routes: &[(Profile, String)]) -> Vec<Caller> {
+async fn callers(plane: &LocalPlane, routes: &[(Profile, String)]) -> Vec<Caller> {
     let mut callers = Vec::new();
     let instances = plane.status().await.expect("the status can be read");
     for server in instances.iter().filter(|instance| instance.component == "kube-apiserver") {
@@ -200,7 +200,7 @@ async fn call(client: &Client, path: &str) -> Result<String, String> {
 }
 
 /// A client that connects to one API server directly, bypassing the proxy.
-async fn client_of(plane: &ControlPlane, server: &Instance) -> Client {
+async fn client_of(plane: &LocalPlane, server: &Instance) -> Client {
     let port = server.child_flag("secure-port").expect("--secure-port is set");
     let kubeconfig = Kubeconfig::read_from(plane.kubeconfig()).expect("the kubeconfig is readable");
     let options = KubeConfigOptions::default();

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use test_harness::chart::{ChartCopies, Rendered, containers, strings};
-use test_harness::{ControlPlane, SMALLEST, component, eventually};
+use test_harness::{LocalPlane, SMALLEST, component, eventually};
 
 /// A user that has only the `admin` role in the namespace.
 const TENANT: &str = "tenant";
@@ -22,12 +22,12 @@ const HELM_3: &str = "PILOTHOUSE_HELM_3";
 
 /// A management cluster with one tenant namespace.
 struct Management {
-    plane: ControlPlane,
+    plane: LocalPlane,
 }
 
 impl Management {
     async fn ready() -> Self {
-        let plane = ControlPlane::ready(&SMALLEST).await;
+        let plane = LocalPlane::ready(&SMALLEST).await;
         let management = Self { plane };
         management.kubectl("create namespace tenants");
         management.kubectl("label namespace tenants pod-security.kubernetes.io/enforce=restricted");
@@ -227,7 +227,7 @@ async fn storage_cannot_change_and_the_only_copy_cannot_be_evicted() {
 /// Runs the commands of the `helm test` Pod against a control plane that is still starting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn helm_test_waits_for_the_control_plane_and_passes() {
-    let plane = ControlPlane::starting(&SMALLEST);
+    let plane = LocalPlane::starting(&SMALLEST);
     let rendered = Rendered::of("charts/hosted-control-plane", &[], &[]).expect("it renders");
     let directory = tempfile::tempdir().expect("a directory");
     let written = rendered.object("ConfigMap", "demo-test").expect("the test's objects");

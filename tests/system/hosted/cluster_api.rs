@@ -12,7 +12,7 @@ use test_harness::eventually;
 use test_harness::hosted::cluster_api::{ClusterApi, EXAMPLE, resolver};
 use test_harness::hosted::gateway::SmallCluster;
 use test_harness::hosted::{
-    Helm, HostedControlPlane, Release, Tenant, TestNodes, helm_binary, rotation_value, until_rotated,
+    Helm, HostedPlane, Release, Tenant, TestNodes, helm_binary, rotation_value, until_rotated,
 };
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -39,8 +39,7 @@ async fn machines_join_drain_get_replaced_and_complete_a_ca_rotation() {
     api.until("create secret generic demo-ca --from-literal=tls.key=precious").await;
     let hosted = api.install(tenant, &VALUES).await;
     let release = hosted.release();
-    let plane =
-        HostedControlPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted.api, pods: 9 };
+    let plane = HostedPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted.api, pods: 9 };
     let test = Test { api: &api, hosted: &hosted, plane };
     let steps = async {
         test.mistakes_are_reported().await;
@@ -61,7 +60,7 @@ async fn machines_join_drain_get_replaced_and_complete_a_ca_rotation() {
 struct Test<'a> {
     api: &'a ClusterApi<'a>,
     hosted: &'a SmallCluster<'a>,
-    plane: HostedControlPlane<'a>,
+    plane: HostedPlane<'a>,
 }
 
 impl Test<'_> {

@@ -16,8 +16,8 @@ use pod_tracker::PodTracker;
 use test_harness::eventually;
 use test_harness::hosted::assert_scaled_to_one_member;
 use test_harness::hosted::{
-    HostedApi, HostedControlPlane, Load, PodView, Release, Status, StatusRow, Tenant,
-    assert_leader_transfers, chart, with_release,
+    HostedApi, HostedPlane, Load, PodView, Release, Status, StatusRow, Tenant, assert_leader_transfers,
+    chart, with_release,
 };
 use test_load::{Mix, Settings};
 use tokio::time::Instant;
@@ -33,7 +33,7 @@ const CHANGED_ANNOTATION: &str = "--set=etcd.pod.annotations.noted=changed";
 
 /// The release under test.
 struct EtcdTest<'a> {
-    plane: &'a HostedControlPlane<'a>,
+    plane: &'a HostedPlane<'a>,
     tenant: &'a Tenant,
     release: &'a Release<'a>,
     hosted: &'a HostedApi<'a>,
@@ -113,9 +113,9 @@ async fn with_etcd_test(name: &str, change: impl AsyncFnOnce(EtcdTest<'_>)) {
 }
 
 impl EtcdTest<'_> {
-    fn plane(&self, members: usize) -> HostedControlPlane<'_> {
+    fn plane(&self, members: usize) -> HostedPlane<'_> {
         let pods = members + OTHER_PODS;
-        HostedControlPlane { cluster: self.plane.cluster, release: self.release, hosted: self.hosted, pods }
+        HostedPlane { cluster: self.plane.cluster, release: self.release, hosted: self.hosted, pods }
     }
 
     async fn load(&self) -> Load {

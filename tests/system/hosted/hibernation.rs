@@ -7,8 +7,8 @@ use base_names::{Component, ports};
 use net::health::State;
 use pki_certificates::RotationTarget;
 use test_harness::hosted::{
-    HostedControlPlane, NetworkNamespace, Status, Tenant, TestNodes, create_secrets, kubernetes_version,
-    node_of, read_secrets, rotation_value, until_rotated, with_release_on, with_workers,
+    HostedPlane, NetworkNamespace, Status, Tenant, TestNodes, create_secrets, kubernetes_version, node_of,
+    read_secrets, rotation_value, until_rotated, with_release_on, with_workers,
 };
 use test_harness::{eventually, with_slow_polling};
 use tokio::net::TcpStream;
@@ -33,7 +33,7 @@ async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
     let (nodes, versions) = TestNodes::for_upgrade("hibernation").await;
     let [.., older, newer] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };
     let values = [SMALL[0], SMALL[1], HIBERNATE, &kubernetes_version(older)];
-    let steps = async |plane: &HostedControlPlane<'_>, tenant: &Tenant| {
+    let steps = async |plane: &HostedPlane<'_>, tenant: &Tenant| {
         create_secrets(plane.hosted).await;
         until_asleep(plane, "the install").await;
         assert_checks_do_not_wake(plane, tenant).await;
@@ -96,7 +96,7 @@ async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
 #[ignore = "nightly: about 5 minutes"]
 async fn it_is_turned_on_used_and_turned_off_under_enforced_network_policies() {
     let nodes = TestNodes::with_policies_enforced("asleep").await;
-    let steps = async |plane: &HostedControlPlane<'_>, tenant: &Tenant| {
+    let steps = async |plane: &HostedPlane<'_>, tenant: &Tenant| {
         let (_, dns_port) = first_endpoint(tenant, "kube-system", "kube-dns").await;
         let dns = format!("--set-json=networkPolicies.egress.dnsPorts=[{dns_port}]");
         let management_api = egress_to_the_management_api(tenant).await;
@@ -133,7 +133,7 @@ async fn it_is_turned_on_used_and_turned_off_under_enforced_network_policies() {
 }
 
 /// Sends one write, which kubectl does not repeat.
-async fn wake(plane: &HostedControlPlane<'_>) {
+async fn wake(plane: &HostedPlane<'_>) {
     let file = plane.hosted.kubeconfig().with_file_name("object.json");
     std::fs::write(&file, r#"{"metadata": {"generateName": "wake-"}}"#).unwrap();
     let line = ["create", "--raw=/api/v1/namespaces/default/configmaps", "-f", file.to_str().unwrap()];
@@ -142,14 +142,14 @@ async fn wake(plane: &HostedControlPlane<'_>) {
     println!("woken by a write in {:.2?}", began.elapsed());
 }
 
-async fn until_asleep(plane: &HostedControlPlane<'_>, after: &str) {
+async fn until_asleep(plane: &HostedPlane<'_>, after: &str) {
     let began = Instant::now();
     eventually(&format!("asleep after {after}"), TIMEOUT, async || is_asleep(plane).await).await;
     println!("asleep {:.0?} after {after}", began.elapsed());
 }
 
 /// Checks that all Pods are Ready, and that only etcd has a child.
-async fn is_asleep(plane: &HostedControlPlane<'_>) -> Result<(), String> {
+async fn is_asleep(plane: &HostedPlane<'_>) -> Result<(), String> {
     let pods = plane.release.pods().await;
     if pods.len() != plane.pods || !pods.iter().all(|pod| pod.ready && !pod.terminating) {
         return Err(format!("{pods:?}"));
@@ -167,7 +167,7 @@ async fn is_asleep(plane: &HostedControlPlane<'_>) -> Result<(), String> {
     Ok(())
 }
 
-async fn assert_checks_do_not_wake(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+async fn assert_checks_do_not_wake(plane: &HostedPlane<'_>, tenant: &Tenant) {
     let (began, node) = (Instant::now(), NetworkNamespace::enter(plane.cluster, 1));
     let service = plane.hosted.server().trim_start_matches("https://").to_owned();
     while began.elapsed() < QUIET_PERIOD {

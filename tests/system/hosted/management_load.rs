@@ -13,9 +13,7 @@ use kube::api::{Api, PostParams};
 use management_cluster::ManagementCluster;
 use serde_json::{Value, json};
 use test_harness::eventually;
-use test_harness::hosted::{
-    HostedControlPlane, Release, Tenant, TestNodes, api_server_metrics, with_release_on,
-};
+use test_harness::hosted::{HostedPlane, Release, Tenant, TestNodes, api_server_metrics, with_release_on};
 use tokio::time::Instant;
 
 const MAX_REQUESTS_PER_SECOND: f64 = 0.3;
@@ -46,7 +44,7 @@ async fn a_waiting_rotation_stays_within_the_budget() {
     check_budget("rotation-load", &rotation, Duration::from_secs(720), until_only_a_timer_runs).await;
 }
 
-async fn until_only_a_timer_runs(plane: &HostedControlPlane<'_>) {
+async fn until_only_a_timer_runs(plane: &HostedPlane<'_>) {
     eventually("the rotation waits for external verifiers", TIMEOUT, async || {
         for pod in plane.pods_of(Component::CertificateAuthority).await {
             let rotations = plane.document(&pod).await?.rotations;
@@ -65,7 +63,7 @@ async fn check_budget(
     name: &str,
     values: &[&str],
     window: Duration,
-    prepare: impl AsyncFnOnce(&HostedControlPlane<'_>),
+    prepare: impl AsyncFnOnce(&HostedPlane<'_>),
 ) {
     let nodes = TestNodes::up(name, None).await;
     let watches_of_host = open_watches(&metrics(&nodes.cluster).await);

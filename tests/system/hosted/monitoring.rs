@@ -11,7 +11,7 @@ use kube::api::DeleteParams;
 use management_cluster::ManagementCluster;
 use serde_json::{Value, json};
 use test_harness::eventually;
-use test_harness::hosted::{HostedControlPlane, Tenant, TestNodes, node_of, with_release_on};
+use test_harness::hosted::{HostedPlane, Tenant, TestNodes, node_of, with_release_on};
 
 use self::prometheus::Prometheus;
 
@@ -87,7 +87,7 @@ async fn every_dashboard_query_returns_data(tenant: &Tenant, prometheus: &Promet
     }
 }
 
-async fn faults_fire_their_alerts(plane: &HostedControlPlane<'_>, tenant: &Tenant, prometheus: &Prometheus) {
+async fn faults_fire_their_alerts(plane: &HostedPlane<'_>, tenant: &Tenant, prometheus: &Prometheus) {
     let until = async |what: &str, holds: &dyn Fn(&[String]) -> bool| {
         eventually(what, TIMEOUT * 2, async || {
             let firing = prometheus.firing().await?;

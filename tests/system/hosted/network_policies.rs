@@ -15,7 +15,7 @@ use port_matrix::{Access, ETCD_METRICS, PortMatrix};
 use probe_pod::{PROBE_PORT, ProbePod};
 use serde_json::json;
 use test_harness::hosted::{
-    Helm, HostedControlPlane, Release, Tenant, TestNodes, chart, helm_binary, with_release_on,
+    Helm, HostedPlane, Release, Tenant, TestNodes, chart, helm_binary, with_release_on,
 };
 use tokio::time::Instant;
 
@@ -84,7 +84,7 @@ struct ClientPods {
 }
 
 impl ClientPods {
-    async fn create(plane: &HostedControlPlane<'_>, tenant: &Tenant) -> Self {
+    async fn create(plane: &HostedPlane<'_>, tenant: &Tenant) -> Self {
         let client = tenant.administrator();
         test_harness::create_namespace(client, OTHER_NAMESPACE).await;
         let own = tenant.namespace();
@@ -102,7 +102,7 @@ impl ClientPods {
 }
 
 /// Tests the defaults: every Pod may reach the API servers, and only scrapers may read metrics.
-async fn check_default_policies(plane: &HostedControlPlane<'_>, clients: &ClientPods) {
+async fn check_default_policies(plane: &HostedPlane<'_>, clients: &ClientPods) {
     nothing_restarted(plane.release).await;
     let matrix = PortMatrix::of(plane.release).await;
     matrix.assert_listening(plane.cluster).await;
@@ -113,7 +113,7 @@ async fn check_default_policies(plane: &HostedControlPlane<'_>, clients: &Client
 }
 
 /// Tests all policies: only one namespace may reach the API servers, and egress is restricted.
-async fn check_all_policies(plane: &HostedControlPlane<'_>, tenant: &Tenant, clients: &ClientPods) {
+async fn check_all_policies(plane: &HostedPlane<'_>, tenant: &Tenant, clients: &ClientPods) {
     let inside = ProbePod::of_pod(plane.cluster, &plane.pods_of(Component::KubeScheduler).await[0]);
     let (dns, dns_port) = first_endpoint(tenant, "kube-system", "kube-dns").await;
     inside.until_reaches(&clients.unrelated.address(), PROBE_PORT).await;
@@ -149,7 +149,7 @@ async fn check_all_policies(plane: &HostedControlPlane<'_>, tenant: &Tenant, cli
 
 /// Installs a second release in the same namespace, with all policies from the start. It must
 /// become ready, and the two releases must not reach each other.
-async fn check_second_release(plane: &HostedControlPlane<'_>, tenant: &Tenant, values: &[String]) {
+async fn check_second_release(plane: &HostedPlane<'_>, tenant: &Tenant, values: &[String]) {
     let small = Release::values_file("values-small.yaml");
     let etcd_metrics = format!("--set=etcd.metricsPort={ETCD_METRICS}");
     let mut arguments = vec![small.as_str(), etcd_metrics.as_str(), "--set=etcd.quota=512Mi"];
@@ -178,24 +178,24 @@ pub(crate) async fn egress_to_the_management_api(tenant: &Tenant) -> String {
     format!("--set-json=networkPolicies.egress.to={rules}")
 }
 
-async fn upgrade(plane: &HostedControlPlane<'_>, values: &[String]) {
+async fn upgrade(plane: &HostedPlane<'_>, values: &[String]) {
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
     plane.release.upgrade(&chart(), &values).await;
 }
 
-async fn helm_test_passes(plane: &HostedControlPlane<'_>) {
+async fn helm_test_passes(plane: &HostedPlane<'_>) {
     let reported = plane.release.test().await;
     assert!(reported.succeeded, "{}{}", reported.output, reported.errors);
 }
 
-async fn check_restricted_api_access(plane: &HostedControlPlane<'_>, clients: &ClientPods) {
+async fn check_restricted_api_access(plane: &HostedPlane<'_>, clients: &ClientPods) {
     let matrix = PortMatrix::of(plane.release).await;
     matrix.check_access(plane.cluster, &clients.all(API_ACCESS, NO_ACCESS), NO_ACCESS).await;
     clients.other_namespace.uses_the_api(plane.hosted).await;
 }
 
 /// Replaces one Pod of each component at once, as a node failure would.
-async fn replace_one_pod_per_component(plane: &HostedControlPlane<'_>) {
+async fn replace_one_pod_per_component(plane: &HostedPlane<'_>) {
     let started = Instant::now();
     let mut victims = Vec::new();
     for component in Component::ALL {

@@ -11,7 +11,7 @@ use kube::api::ListParams;
 use net::health::Reason;
 use test_harness::hosted::node_failure::{OpenLoopClients, placement, until_monitored};
 use test_harness::hosted::{
-    HostedControlPlane, PodView, Tenant, TestNodes, Workers, node_of, with_release_on, with_workers,
+    HostedPlane, PodView, Tenant, TestNodes, Workers, node_of, with_release_on, with_workers,
 };
 use test_harness::{eventually, with_slow_polling};
 
@@ -86,7 +86,7 @@ async fn transitions(workers: &Workers<'_>) -> [String; 2] {
     [workers.until(&["get", "nodes", ready]).await, workers.until(&leases).await]
 }
 
-async fn the_member_returns(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+async fn the_member_returns(plane: &HostedPlane<'_>, tenant: &Tenant) {
     // As in most clusters, the scheduler's message alone then does not prove that the Node is gone.
     plane.cluster.kubectl(["taint", "node", "node-1", "reserved:NoSchedule"]).await.unwrap();
     plane.cluster.kubectl(["delete", "node", "node-2"]).await.unwrap();
@@ -125,7 +125,7 @@ async fn partitions_and_drains_remove_nothing_that_is_needed() {
     .await;
 }
 
-async fn an_isolated_node_evicts_nothing(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+async fn an_isolated_node_evicts_nothing(plane: &HostedPlane<'_>, tenant: &Tenant) {
     until_monitored(plane).await;
     let working = [pod_on(plane, KubeApiserver, 3).await, pod_on(plane, Konnectivity, 3).await];
     let isolated = pod_on(plane, CertificateAuthority, 2).await;
@@ -139,7 +139,7 @@ async fn an_isolated_node_evicts_nothing(plane: &HostedControlPlane<'_>, tenant:
     heal(plane).await;
 }
 
-async fn each_side_sees_the_other_dead(plane: &HostedControlPlane<'_>) {
+async fn each_side_sees_the_other_dead(plane: &HostedPlane<'_>) {
     until_monitored(plane).await;
     let replicas = [plane.pods_of(KubeApiserver).await, plane.pods_of(Konnectivity).await];
     let observers = plane.pods_of(CertificateAuthority).await;
@@ -163,7 +163,7 @@ async fn each_side_sees_the_other_dead(plane: &HostedControlPlane<'_>) {
     heal(plane).await;
 }
 
-async fn a_drained_node_keeps_its_volume(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+async fn a_drained_node_keeps_its_volume(plane: &HostedPlane<'_>, tenant: &Tenant) {
     let (before, member) = (claims(tenant).await, pod_on(plane, Etcd, 2).await);
     plane.cluster.kubectl(["cordon", "node-2"]).await.unwrap();
     let server = pod_on(plane, KubeApiserver, 2).await;
@@ -176,7 +176,7 @@ async fn a_drained_node_keeps_its_volume(plane: &HostedControlPlane<'_>, tenant:
     assert_eq!(claims(tenant).await, before);
 }
 
-async fn nothing_is_evicted_without_the_management_api(plane: &HostedControlPlane<'_>) {
+async fn nothing_is_evicted_without_the_management_api(plane: &HostedPlane<'_>) {
     until_monitored(plane).await;
     let (observer, survivor) =
         (pod_on(plane, CertificateAuthority, 3).await, pod_on(plane, KubeApiserver, 3).await);
@@ -187,7 +187,7 @@ async fn nothing_is_evicted_without_the_management_api(plane: &HostedControlPlan
 }
 
 /// Drops the packets from these Pod subnets. Every node still reaches the management API.
-async fn cut_node_2(plane: &HostedControlPlane<'_>, subnets: &str) {
+async fn cut_node_2(plane: &HostedPlane<'_>, subnets: &str) {
     let rules = format!(
         "add table ip cut; add chain ip cut pods {{ type filter hook forward priority 0; }}; \
          add rule ip cut pods ip saddr {{ {subnets} }} drop"
@@ -195,12 +195,12 @@ async fn cut_node_2(plane: &HostedControlPlane<'_>, subnets: &str) {
     plane.cluster.node_exec(2, "nft", [rules]).await.unwrap();
 }
 
-async fn heal(plane: &HostedControlPlane<'_>) {
+async fn heal(plane: &HostedPlane<'_>) {
     plane.cluster.node_exec(2, "nft", ["delete table ip cut"]).await.unwrap();
     plane.until_healthy(TIMEOUT).await;
 }
 
-async fn pod_on(plane: &HostedControlPlane<'_>, component: Component, node: u8) -> PodView {
+async fn pod_on(plane: &HostedPlane<'_>, component: Component, node: u8) -> PodView {
     let pods = plane.pods_of(component).await;
     let found = pods.iter().find(|pod| node_of(pod) == node);
     found.unwrap_or_else(|| panic!("no Pod is on node-{node}: {pods:?}")).clone()
@@ -222,7 +222,7 @@ async fn until_waits_for_own_node(tenant: &Tenant, component: Component) {
 }
 
 /// Counts the `pods` that have not been evicted.
-async fn remaining(plane: &HostedControlPlane<'_>, pods: &[PodView]) -> usize {
+async fn remaining(plane: &HostedPlane<'_>, pods: &[PodView]) -> usize {
     let now = plane.release.pods().await;
     now.iter().filter(|it| !it.terminating && pods.iter().any(|pod| pod.uid == it.uid)).count()
 }
@@ -234,12 +234,12 @@ async fn claims(tenant: &Tenant) -> Vec<(String, String)> {
 }
 
 /// Returns the message of the Pod's problem with this reason, or an empty one.
-async fn message(plane: &HostedControlPlane<'_>, pod: &PodView, reason: Reason) -> Result<String, String> {
+async fn message(plane: &HostedPlane<'_>, pod: &PodView, reason: Reason) -> Result<String, String> {
     let problems = plane.document(pod).await?.problems;
     Ok(problems.into_iter().filter(|it| it.reason == reason).map(|it| it.message).collect())
 }
 
-async fn until_reports(plane: &HostedControlPlane<'_>, pod: &PodView, reason: Reason, text: &str) {
+async fn until_reports(plane: &HostedPlane<'_>, pod: &PodView, reason: Reason, text: &str) {
     let report = eventually(&format!("{} reports {text:?}", pod.name), TIMEOUT, async || {
         let report = message(plane, pod, reason).await?;
         if report.contains(text) { Ok(report) } else { Err(report) }

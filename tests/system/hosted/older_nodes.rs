@@ -8,8 +8,7 @@ use base_names::Component;
 use management_cluster::ComponentVersions;
 use test_harness::eventually;
 use test_harness::hosted::{
-    HostedControlPlane, Load, Release, TestNodes, assert_leader_transfers, node_of, older_clusters,
-    with_release_on,
+    HostedPlane, Load, Release, TestNodes, assert_leader_transfers, node_of, older_clusters, with_release_on,
 };
 use tokio::time::Instant;
 
@@ -32,7 +31,7 @@ async fn every_supported_older_cluster_hosts_a_control_plane() {
     }
 }
 
-async fn works(plane: &HostedControlPlane<'_>) {
+async fn works(plane: &HostedPlane<'_>) {
     for pod in plane.release.pods().await {
         assert_eq!(pod.restarts, 0, "a fresh install must not restart a container: {pod:?}");
     }
@@ -65,7 +64,7 @@ async fn works(plane: &HostedControlPlane<'_>) {
 }
 
 /// Checks that `helm test` fails without schedulers, although their old lease still exists.
-async fn helm_test_fails_without_schedulers(plane: &HostedControlPlane<'_>) {
+async fn helm_test_fails_without_schedulers(plane: &HostedPlane<'_>) {
     let deployment = format!("deployment/{}", plane.release.objects().component(Component::KubeScheduler));
     let namespace = format!("--namespace={}", plane.release.namespace());
     let scaled = async |replicas: &str| {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base_names::Component;
 use test_harness::hosted::{
-    HostedControlPlane, Load, Release, TestNodes, Upgrade, assert_leader_crash, assert_leader_transfers,
+    HostedPlane, Load, Release, TestNodes, Upgrade, assert_leader_crash, assert_leader_transfers,
     assert_no_delays, assert_no_disruption, assert_no_failures, kubernetes_version, node_of, with_release_on,
 };
 use test_harness::hosted::{assert_controllers_resumed, assert_scaled_to_one_member};
@@ -42,7 +42,7 @@ async fn upgrades_and_restarts_do_not_disrupt_clients() {
     .await;
 }
 
-async fn restart_every_component(plane: &HostedControlPlane<'_>) {
+async fn restart_every_component(plane: &HostedPlane<'_>) {
     without_disruption(plane, "API server flag changed", 1, async || {
         plane
             .replaced(Component::KubeApiserver, READY_TIMEOUT, async || {
@@ -96,9 +96,9 @@ async fn restart_every_component(plane: &HostedControlPlane<'_>) {
 }
 
 /// Tests the worst case: all clients are connected to the member that is removed while it runs.
-async fn scale_etcd_to_one_and_back(three_members: &HostedControlPlane<'_>) {
+async fn scale_etcd_to_one_and_back(three_members: &HostedPlane<'_>) {
     three_members.make_etcd_leader(1).await;
-    let one_member = HostedControlPlane { pods: HA_PODS - 2, ..*three_members };
+    let one_member = HostedPlane { pods: HA_PODS - 2, ..*three_members };
     let scaled = under_load(&one_member, "etcd scaled from 3 to 1", 1, async || {
         one_member.release.change(&["--set=etcd.replicas=1"]).await;
     });
@@ -110,9 +110,9 @@ async fn scale_etcd_to_one_and_back(three_members: &HostedControlPlane<'_>) {
 }
 
 /// With one API server, a rollout fails no request, and a crash causes only a short outage.
-async fn one_api_server(two_servers: &HostedControlPlane<'_>) {
+async fn one_api_server(two_servers: &HostedPlane<'_>) {
     two_servers.release.change(&["--set=apiServer.replicas=1"]).await;
-    let plane = HostedControlPlane { pods: HA_PODS - 1, ..*two_servers };
+    let plane = HostedPlane { pods: HA_PODS - 1, ..*two_servers };
     plane.until_healthy(READY_TIMEOUT).await;
     let rolled = under_load(&plane, "the only API server rolled", 1, async || {
         plane.roll(Component::KubeApiserver, READY_TIMEOUT).await;
@@ -128,22 +128,12 @@ async fn one_api_server(two_servers: &HostedControlPlane<'_>) {
 }
 
 /// Asserts that `change` causes no failed request and no long delay.
-async fn without_disruption(
-    plane: &HostedControlPlane<'_>,
-    what: &str,
-    node: u8,
-    change: impl AsyncFnOnce(),
-) {
+async fn without_disruption(plane: &HostedPlane<'_>, what: &str, node: u8, change: impl AsyncFnOnce()) {
     assert_no_disruption(&under_load(plane, what, node, change).await);
 }
 
 /// Runs load from `node` before, during and after `change`.
-async fn under_load(
-    plane: &HostedControlPlane<'_>,
-    what: &str,
-    node: u8,
-    change: impl AsyncFnOnce(),
-) -> Report {
+async fn under_load(plane: &HostedPlane<'_>, what: &str, node: u8, change: impl AsyncFnOnce()) -> Report {
     let load = Load::start(plane.cluster, node, plane.hosted).await;
     load.mark(what);
     let started = Instant::now();

@@ -11,8 +11,8 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::api::{Api, DeleteParams};
 use test_harness::eventually;
 use test_harness::hosted::{
-    COMPONENTS, HostedControlPlane, Load, PodView, Release, Status, StatusRow, Tenant, assert_no_failures,
-    node_of, with_release,
+    COMPONENTS, HostedPlane, Load, PodView, Release, Status, StatusRow, Tenant, assert_no_failures, node_of,
+    with_release,
 };
 use test_load::Report;
 use tokio::time::Instant;
@@ -39,7 +39,7 @@ async fn recovers_from_pod_node_and_management_cluster_failures() {
     .await;
 }
 
-async fn run_all_failures(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+async fn run_all_failures(plane: &HostedPlane<'_>, tenant: &Tenant) {
     timed("pause", Box::pin(a_pause_that_outlasts_the_load_is_measured(plane))).await;
     timed("volume", Box::pin(a_member_loses_its_volume(plane, tenant))).await;
     timed("pods", Box::pin(pods_are_deleted(plane, tenant))).await;
@@ -61,12 +61,7 @@ async fn timed<T>(what: &str, step: impl Future<Output = T>) -> T {
 }
 
 /// Runs load from `node` around `disrupt`, which returns when the control plane is healthy again.
-async fn under_load(
-    plane: &HostedControlPlane<'_>,
-    what: &str,
-    node: u8,
-    disrupt: impl AsyncFnOnce(),
-) -> Report {
+async fn under_load(plane: &HostedPlane<'_>, what: &str, node: u8, disrupt: impl AsyncFnOnce()) -> Report {
     let load = Load::start(plane.cluster, node, plane.hosted).await;
     load.mark(what);
     let started = Instant::now();
@@ -77,7 +72,7 @@ async fn under_load(
 
 /// Tests the measurement itself. Many tests stop their load as soon as Pods are Ready, and must
 /// still notice a lease that is left to expire.
-async fn a_pause_that_outlasts_the_load_is_measured(plane: &HostedControlPlane<'_>) {
+async fn a_pause_that_outlasts_the_load_is_measured(plane: &HostedPlane<'_>) {
     let leader = plane.leader(1, Component::KubeScheduler).await;
     let load = Load::start(plane.cluster, 1, plane.hosted).await;
     let frozen = plane.freeze_upstream(&leader, FROZEN);
@@ -86,7 +81,7 @@ async fn a_pause_that_outlasts_the_load_is_measured(plane: &HostedControlPlane<'
     assert!(report.longest_controller_pause() >= FROZEN.as_secs_f64() - 1.0, "{}", report.text());
 }
 
-async fn pods_are_deleted(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+async fn pods_are_deleted(plane: &HostedPlane<'_>, tenant: &Tenant) {
     let pods = tenant.objects::<Pod>();
     for component in COMPONENTS {
         let leads = matches!(component, Component::KubeControllerManager | Component::KubeScheduler);
@@ -106,7 +101,7 @@ async fn pods_are_deleted(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
     }
 }
 
-async fn processes_are_killed(plane: &HostedControlPlane<'_>) {
+async fn processes_are_killed(plane: &HostedPlane<'_>) {
     for component in COMPONENTS {
         let pods = plane.pods_of(component).await;
         under_load(plane, &format!("every process killed once: {component}"), 1, async || {
@@ -124,7 +119,7 @@ async fn processes_are_killed(plane: &HostedControlPlane<'_>) {
     }
 }
 
-async fn until_restart_reported(plane: &HostedControlPlane<'_>, before: &PodView) {
+async fn until_restart_reported(plane: &HostedPlane<'_>, before: &PodView) {
     eventually("the kubelet reports the restart", READY_TIMEOUT, async || {
         let now = view(plane, before).await;
         if now.restarts == before.restarts + 1 { Ok(()) } else { Err(now) }
@@ -132,12 +127,12 @@ async fn until_restart_reported(plane: &HostedControlPlane<'_>, before: &PodView
     .await;
 }
 
-async fn view(plane: &HostedControlPlane<'_>, pod: &PodView) -> PodView {
+async fn view(plane: &HostedPlane<'_>, pod: &PodView) -> PodView {
     let now = plane.release.pods().await;
     now.into_iter().find(|view| view.uid == pod.uid).expect("the same Pod")
 }
 
-async fn a_member_loses_its_volume(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+async fn a_member_loses_its_volume(plane: &HostedPlane<'_>, tenant: &Tenant) {
     let members = plane.pods_of(Component::Etcd).await;
     let victim = &members[1];
     let claim = format!("data-{}", victim.name);
@@ -172,7 +167,7 @@ async fn a_member_loses_its_volume(plane: &HostedControlPlane<'_>, tenant: &Tena
 
 /// Runs the clients on the `revived` node. Other nodes keep conntrack entries for the dead API
 /// server for up to five minutes, and would route a new connection with a reused port there.
-async fn the_management_api_is_down(plane: &HostedControlPlane<'_>, revived: u8) {
+async fn the_management_api_is_down(plane: &HostedPlane<'_>, revived: u8) {
     let mut victims = Vec::new();
     for component in COMPONENTS.into_iter().filter(|component| component.has_child()) {
         victims.push(plane.pods_of(component).await.remove(0));
@@ -202,7 +197,7 @@ async fn the_management_api_is_down(plane: &HostedControlPlane<'_>, revived: u8)
     plane.until_healthy(READY_TIMEOUT).await;
 }
 
-async fn a_node_is_drained(plane: &HostedControlPlane<'_>) {
+async fn a_node_is_drained(plane: &HostedPlane<'_>) {
     let node = node_of(&plane.pods_of(Component::KubeApiserver).await[0]);
     let name = format!("node-{node}");
     under_load(plane, &format!("{name} drained"), another_node(node), async || {
@@ -217,7 +212,7 @@ fn another_node(node: u8) -> u8 {
 }
 
 /// Kills and revives a node. Returns its number.
-async fn a_node_dies(plane: &HostedControlPlane<'_>, tenant: &Tenant) -> u8 {
+async fn a_node_dies(plane: &HostedPlane<'_>, tenant: &Tenant) -> u8 {
     // Move the leaders to other nodes, so that this measures only the loss of an API server.
     let victim = node_of(&plane.pods_of(Component::KubeApiserver).await[0]);
     for component in [Component::KubeControllerManager, Component::KubeScheduler] {
@@ -259,7 +254,7 @@ async fn a_node_dies(plane: &HostedControlPlane<'_>, tenant: &Tenant) -> u8 {
 }
 
 /// Kubernetes itself only marks the Pods as not ready, without naming the cause.
-async fn status_names_the_dead_node(plane: &HostedControlPlane<'_>, tenant: &Tenant, victim: u8) {
+async fn status_names_the_dead_node(plane: &HostedPlane<'_>, tenant: &Tenant, victim: u8) {
     let node = format!("node-{victim}");
     eventually("status names the dead node", READY_TIMEOUT, async || {
         let status = Status::of(plane.release, tenant.kubeconfig()).await;

@@ -13,7 +13,7 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use test_harness::eventually;
 use test_harness::hosted::{
-    Helm, HostedApi, HostedControlPlane, Location, Release, Tenant, TestNodes, chart, helm_3_binary,
+    Helm, HostedApi, HostedPlane, Location, Release, Tenant, TestNodes, chart, helm_3_binary,
 };
 use tokio::time::Instant;
 
@@ -51,8 +51,7 @@ async fn external_clients_follow_the_service_address() {
     let release = Release::new(&tenant, &helm, "demo", &[&small, &cloud_values, &node_port]);
     release.install().await;
     let hosted = HostedApi::new(&nodes.cluster, &tenant, &release, TIMEOUT).await;
-    let plane =
-        HostedControlPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted, pods: PODS };
+    let plane = HostedPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted, pods: PODS };
     plane.until_healthy(TIMEOUT).await;
     check_address(&plane, &tenant, "behind a NodePort", &node, NODE_PORT).await;
     unknown_names_are_rejected(&hosted).await;
@@ -80,7 +79,7 @@ async fn external_clients_follow_the_service_address() {
 
 /// Waits until the kubeconfig has this address. The certificate must already include it, clients
 /// must reach it, and the hosted `kubernetes` Service must point to it.
-async fn check_address(plane: &HostedControlPlane<'_>, tenant: &Tenant, what: &str, host: &str, port: u16) {
+async fn check_address(plane: &HostedPlane<'_>, tenant: &Tenant, what: &str, host: &str, port: u16) {
     let (hosted, started) = (plane.hosted, Instant::now());
     let server = format!("https://{host}:{port}");
     eventually(&format!("the kubeconfig names {server}"), ADDRESS_CHANGE_TIMEOUT, async || {

@@ -5,7 +5,7 @@
 
 use management_cluster::ComponentVersions;
 use test_harness::hosted::{
-    HostedControlPlane, Release, Tenant, TestNodes, Upgrade, etcd_version, kubernetes_version, series,
+    HostedPlane, Release, Tenant, TestNodes, Upgrade, etcd_version, kubernetes_version, series,
     with_release_on,
 };
 use tokio::time::Instant;
@@ -47,11 +47,7 @@ async fn upgrades_through_every_minor_version_and_rejects_skips() {
 }
 
 /// Upgrades Kubernetes and then etcd, from the oldest version to the newest.
-async fn upgrade_all_versions(
-    plane: &HostedControlPlane<'_>,
-    tenant: &Tenant,
-    versions: &[ComponentVersions],
-) {
+async fn upgrade_all_versions(plane: &HostedPlane<'_>, tenant: &Tenant, versions: &[ComponentVersions]) {
     let steps: Vec<Upgrade<'_>> =
         versions.windows(2).map(|pair| Upgrade { plane, tenant, older: &pair[0], newer: &pair[1] }).collect();
     let first = steps[0];

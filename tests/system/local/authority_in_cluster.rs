@@ -19,7 +19,7 @@ use nix::unistd::Pid;
 use pki_certificates::{CertificateInfo, Profile};
 use serde_json::json;
 use tenancy::{AUDIENCE, Tenancy};
-use test_harness::{ControlPlane, SMALLEST, eventually};
+use test_harness::{LocalPlane, SMALLEST, eventually};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_pods_of_the_release_get_certificates_and_keys_are_never_lost() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+    let plane = LocalPlane::ready(&SMALLEST).await;
     let tenancy = Tenancy::new(&plane).await;
     let began = Instant::now();
 
@@ -156,7 +156,7 @@ async fn the_kubeconfig_follows_the_load_balancer(tenancy: &Tenancy, authority: 
 
 /// Freezes and resumes the only API server of the management cluster.
 async fn nothing_is_issued_during_an_api_outage(
-    plane: &ControlPlane,
+    plane: &LocalPlane,
     tenancy: &Tenancy,
     authority: &Authority,
 ) {

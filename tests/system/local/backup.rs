@@ -18,13 +18,13 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_harness::{Backups, ControlPlane};
+use test_harness::{Backups, LocalPlane};
 
 /// Timeout for a start on two busy cores.
 const TIMEOUT: Duration = Duration::from_secs(180);
 const BACKUP: &str = "etcd-backup-0";
 
-async fn start(backups: &Backups, arguments: &[&str]) -> ControlPlane {
+async fn start(backups: &Backups, arguments: &[&str]) -> LocalPlane {
     let mut plane = backups.source(arguments);
     plane.start();
     plane.until_ready(TIMEOUT).await;

@@ -13,7 +13,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
 use test_harness::{
-    ChildPort, ControlPlane, Instance, START_TIMEOUT, Writer, assert_no_processes_left, client,
+    ChildPort, Instance, LocalPlane, START_TIMEOUT, Writer, assert_no_processes_left, client,
     create_namespace, eventually, lease_holder,
 };
 use tokio::time::Instant;
@@ -115,7 +115,7 @@ async fn register_node(nodes: &Api<Node>, name: &str) {
 }
 
 /// Kills the leader of `component` and waits until the standby has taken over.
-async fn fail_over(plane: &ControlPlane, client: &Client, component: &str) {
+async fn fail_over(plane: &LocalPlane, client: &Client, component: &str) {
     let (leader, standby) = eventually("one replica leads and one stands by", TIMEOUT, async || {
         let replicas = plane.status().await?.into_iter().filter(|it| it.component == component);
         let (leaders, standbys): (Vec<_>, Vec<_>) = replicas.partition(|it| acquired_the_lease(plane, it));
@@ -144,14 +144,14 @@ async fn fail_over(plane: &ControlPlane, client: &Client, component: &str) {
 
 /// Reads client-go's log line, because the lease does not identify the replica when all replicas
 /// share a hostname. The line's capitalization depends on the Kubernetes version.
-fn acquired_the_lease(plane: &ControlPlane, instance: &Instance) -> bool {
+fn acquired_the_lease(plane: &LocalPlane, instance: &Instance) -> bool {
     let log = plane.state_directory().join("instances").join(&instance.name).join("log");
     let log = std::fs::read(log).unwrap();
     String::from_utf8_lossy(&log).to_lowercase().contains("successfully acquired lease")
 }
 
 /// Deletes a member's data and kills it. The member must rejoin as a voter automatically.
-async fn wipe_etcd_member(plane: &ControlPlane, name: &str) {
+async fn wipe_etcd_member(plane: &LocalPlane, name: &str) {
     let member = plane.instance(name).await;
     let data = member.data_directory.as_ref().expect("the status has etcd's data directory");
     for entry in std::fs::read_dir(data).unwrap() {

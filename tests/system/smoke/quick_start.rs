@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use base_process::{ChildExit, Output, Spawn};
 use test_harness::{
-    ControlPlane, SMALLEST, START_TIMEOUT, assert_no_processes_left, components, readme_block,
-    repository_root,
+    LocalPlane, SMALLEST, START_TIMEOUT, assert_no_processes_left, components, readme_block, repository_root,
 };
 
 /// `cargo xtask up` may have to compile. With everything built, the quick start takes seconds.
@@ -14,7 +13,7 @@ const BUILD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_quick_start_in_the_readme_works() {
     // The script starts the control plane. The harness provides the directory, port and cleanup.
-    let plane = ControlPlane::planned(&[]);
+    let plane = LocalPlane::planned(&[]);
     let script = bash(&readme_block("quick-start"))
         .working_directory(repository_root())
         .environment("PILOTHOUSE_FROM_SOURCE", "1")
@@ -32,7 +31,7 @@ async fn the_quick_start_in_the_readme_works() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_commands_that_up_prints_work_without_anything_on_the_path() {
-    let plane = ControlPlane::planned(&[]);
+    let plane = LocalPlane::planned(&[]);
     let (components, port) = (components(), plane.port().to_string());
     let up = ["up", "--detach", "--components", components.to_str().unwrap(), "--port", &port];
     let (code, stdout, stderr) = plane.command(&[&up[..], &SMALLEST].concat()).await;

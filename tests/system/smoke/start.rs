@@ -10,12 +10,12 @@ use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::api::Api;
 use test_harness::{
-    ControlPlane, Instance, START_TIMEOUT, binary, client, component, eventually, lease_holder,
+    Instance, LocalPlane, START_TIMEOUT, binary, client, component, eventually, lease_holder,
 };
 
 /// Starts a control plane of the default size and checks its initial state.
-pub(crate) async fn start() -> ControlPlane {
-    let mut plane = ControlPlane::planned(&[]);
+pub(crate) async fn start() -> LocalPlane {
+    let mut plane = LocalPlane::planned(&[]);
     // Supervisors must not override variables that the user has set for a component.
     plane.set_environment(&[(GOMEMLIMIT, "1900MiB"), (HTTP2_PING_TIMEOUT_SECONDS, "4")]);
     plane.start();
@@ -85,7 +85,7 @@ pub(crate) async fn start() -> ControlPlane {
 }
 
 /// Anonymous authentication is enabled for four paths only, and RBAC still applies to those.
-async fn anonymous_clients_reach_only_health_endpoints(plane: &ControlPlane, instances: &[Instance]) {
+async fn anonymous_clients_reach_only_health_endpoints(plane: &LocalPlane, instances: &[Instance]) {
     let bundle = plane.state_directory().join(files::TRUST).join(files::CLUSTER_BUNDLE);
     let anonymous = net::tls::http_client(&bundle, None, Duration::from_secs(10)).unwrap();
     for server in instances.iter().filter(|instance| instance.component == "kube-apiserver") {

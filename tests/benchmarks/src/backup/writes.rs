@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt as _;
 use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
-use test_harness::{Backups, ControlPlane, Minio, client};
+use test_harness::{Backups, LocalPlane, Minio, client};
 use tokio::time::Instant;
 
 use super::{Arguments, TIMEOUT};
@@ -42,7 +42,7 @@ pub(super) async fn measure(arguments: &Arguments, minio: &Minio) -> Result<Resu
         Sample(writes.iter().map(|it| it.latency.as_secs_f64()).collect()).percentile(99.0)
     };
     for round in 1..=arguments.rounds {
-        let plane = ControlPlane::ready(&[]).await;
+        let plane = LocalPlane::ready(&[]).await;
         let without = p99(&load(&plane, arguments.load_time).await?);
         drop(plane);
 
@@ -73,7 +73,7 @@ pub(super) async fn measure(arguments: &Arguments, minio: &Minio) -> Result<Resu
 }
 
 /// Sends each write on schedule, however slow the earlier ones are.
-async fn load(plane: &ControlPlane, duration: Duration) -> Result<Vec<Write>> {
+async fn load(plane: &LocalPlane, duration: Duration) -> Result<Vec<Write>> {
     let maps = Api::<ConfigMap>::namespaced(client(&plane.kubeconfig()).await, "default");
     let (began, pause) = (Instant::now(), Duration::from_secs(1) / WRITES_PER_SECOND);
     let write = async |number: u32| {

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 
 use anyhow::Result;
 use management_cluster::{ComponentVersions, ManagementCluster};
-use test_harness::hosted::{Helm, HostedApi, HostedControlPlane, Release, Tenant, helm_binary};
+use test_harness::hosted::{Helm, HostedApi, HostedPlane, Release, Tenant, helm_binary};
 
 use super::side::{Kind, Side};
 use super::{API_SERVERS, HEALTHY_TIMEOUT};
@@ -56,7 +56,7 @@ impl Installation<'_> {
         let side = Side {
             kind,
             tenant: &tenant,
-            plane: HostedControlPlane { cluster: self.cluster, release: &release, hosted: &hosted, pods },
+            plane: HostedPlane { cluster: self.cluster, release: &release, hosted: &hosted, pods },
             newest: self.newest,
             values: RefCell::default(),
             api_servers: Cell::new(API_SERVERS),

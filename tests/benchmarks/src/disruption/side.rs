@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use base_names::Component;
 use management_cluster::ComponentVersions;
 use serde::{Deserialize, Serialize};
-use test_harness::hosted::{HostedControlPlane, Load, PodView, Tenant, chart, node_of};
+use test_harness::hosted::{HostedPlane, Load, PodView, Tenant, chart, node_of};
 use test_harness::{eventually, with_slow_polling};
 use test_load::{Mix, Settings};
 use tokio::time::{Instant, sleep};
@@ -52,7 +52,7 @@ impl Kind {
 pub(crate) struct Side<'a> {
     pub(crate) kind: Kind,
     pub(crate) tenant: &'a Tenant,
-    pub(crate) plane: HostedControlPlane<'a>,
+    pub(crate) plane: HostedPlane<'a>,
     /// The target versions of an upgrade.
     pub(crate) newest: &'a ComponentVersions,
     /// Chart values from earlier changes. Every upgrade repeats them.
@@ -67,7 +67,7 @@ impl Side<'_> {
         let pods = self.plane.pods - API_SERVERS + self.api_servers.get();
         match self.kind {
             Kind::Baseline => drop(self.plane.release.until_ready(pods, timeout).await),
-            Kind::Pilothouse => HostedControlPlane { pods, ..self.plane }.until_healthy(timeout).await,
+            Kind::Pilothouse => HostedPlane { pods, ..self.plane }.until_healthy(timeout).await,
         }
     }
 

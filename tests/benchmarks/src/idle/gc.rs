@@ -5,7 +5,7 @@ use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ListParams, Patch, PatchParams};
 use serde_json::json;
-use test_harness::{ControlPlane, client};
+use test_harness::{LocalPlane, client};
 
 use super::Arguments;
 use super::results::Gc;
@@ -52,7 +52,7 @@ pub(super) async fn measure(arguments: &Arguments) -> Result<Vec<Gc>> {
 }
 
 /// Each client repeats a write, two reads and a list.
-async fn load(plane: &ControlPlane, round: u32) -> Result<()> {
+async fn load(plane: &LocalPlane, round: u32) -> Result<()> {
     let maps = Api::<ConfigMap>::namespaced(client(&plane.kubeconfig()).await, "default");
     let run = async |client: usize| {
         for step in 0..REQUESTS / CLIENTS / 4 {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use futures_util::future::join_all;
-use test_harness::{ControlPlane, SMALLEST};
+use test_harness::{LocalPlane, SMALLEST};
 
 use super::results::{Idle, Split};
 use super::{Arguments, TIMEOUT, wake};
@@ -19,7 +19,7 @@ pub(super) struct Side {
 
 impl Side {
     /// Waits until the control plane is ready.
-    pub(super) async fn of(name: &str, plane: &ControlPlane) -> Self {
+    pub(super) async fn of(name: &str, plane: &LocalPlane) -> Self {
         plane.until_ready(TIMEOUT).await;
         println!("{name} is ready");
         Self { name: name.to_owned(), processes: Process::all_of(plane).await }
@@ -27,8 +27,8 @@ impl Side {
 }
 
 /// Starts a control plane with one replica of each component and the given `GOGC`.
-pub(super) fn start_with_gogc(gogc: u32) -> ControlPlane {
-    let mut plane = ControlPlane::planned(&SMALLEST);
+pub(super) fn start_with_gogc(gogc: u32) -> LocalPlane {
+    let mut plane = LocalPlane::planned(&SMALLEST);
     plane.set_environment(&[("GOGC", &gogc.to_string())]);
     plane.start();
     plane
@@ -65,23 +65,22 @@ pub(super) async fn ha(arguments: &Arguments) -> Result<Vec<Idle>> {
 /// The control planes of one comparison. Dropping it kills them.
 struct Compared {
     sides: Vec<Side>,
-    planes: Vec<ControlPlane>,
+    planes: Vec<LocalPlane>,
     _bare: Bare,
 }
 
 impl Compared {
     /// Starts bare, Pilothouse and the other build in turn. `size` holds the flags of `up`.
     async fn start(arguments: &Arguments, size: &[&str]) -> Result<Self> {
-        let mut bare =
-            Bare::from_template(ControlPlane::ready(size).await).await?.with_default_retry_period();
+        let mut bare = Bare::from_template(LocalPlane::ready(size).await).await?.with_default_retry_period();
         // The other sides also start with empty data.
         bare.delete_data()?;
         bare.start_in_order().await?;
         let sides = vec![Side { name: "Bare".to_owned(), processes: bare.processes() }];
         let mut compared = Self { sides, planes: Vec::new(), _bare: bare };
-        compared.add("Pilothouse", ControlPlane::starting(size)).await;
+        compared.add("Pilothouse", LocalPlane::starting(size)).await;
         if let Some(directory) = &arguments.other_binaries {
-            let mut other = ControlPlane::planned(size);
+            let mut other = LocalPlane::planned(size);
             other.set_binaries(directory);
             other.start();
             compared.add(&arguments.other_name, other).await;
@@ -89,7 +88,7 @@ impl Compared {
         Ok(compared)
     }
 
-    async fn add(&mut self, name: &str, plane: ControlPlane) {
+    async fn add(&mut self, name: &str, plane: LocalPlane) {
         self.sides.push(Side::of(name, &plane).await);
         self.planes.push(plane);
     }

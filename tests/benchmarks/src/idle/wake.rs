@@ -6,7 +6,7 @@ use anyhow::Result;
 use base_names::Component;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
-use test_harness::{ControlPlane, Instance, SMALLEST, client, with_slow_polling};
+use test_harness::{Instance, LocalPlane, SMALLEST, client, with_slow_polling};
 use tokio::time::Instant;
 
 use super::TIMEOUT;
@@ -17,10 +17,10 @@ use crate::bare::{Bare, CONTROLLERS};
 pub(super) const HIBERNATE: &str = "--set=hibernation.after=5s";
 
 /// Starts a control plane with the small preset. `build` is the directory of another build.
-pub(super) async fn start_small(build: Option<&Path>, flags: &[&str]) -> ControlPlane {
+pub(super) async fn start_small(build: Option<&Path>, flags: &[&str]) -> LocalPlane {
     let chart = test_harness::repository_root().join("charts/hosted-control-plane");
     let preset = format!("--values={}", build.unwrap_or(&chart).join("values-small.yaml").display());
-    let mut plane = ControlPlane::planned(&[&[preset.as_str()], flags].concat());
+    let mut plane = LocalPlane::planned(&[&[preset.as_str()], flags].concat());
     if let Some(build) = build {
         plane.set_binaries(build);
     }
@@ -37,14 +37,14 @@ pub(super) fn is_asleep(instances: &[Instance]) -> bool {
     instances.iter().filter(sleeps).all(|instance| instance.state == "Asleep" && instance.pid.is_none())
 }
 
-pub(super) async fn until_asleep(plane: &ControlPlane) {
+pub(super) async fn until_asleep(plane: &LocalPlane) {
     with_slow_polling(plane.until("asleep", TIMEOUT, is_asleep)).await;
 }
 
 pub(super) async fn measure(rounds: u32) -> Result<Wake> {
     let sleeper = start_small(None, &[HIBERNATE]).await;
     // As after a sleep, etcd is running and has the data of an earlier start.
-    let mut bare = Bare::from_template(ControlPlane::ready(&SMALLEST).await).await?;
+    let mut bare = Bare::from_template(LocalPlane::ready(&SMALLEST).await).await?;
     bare.spawn(&[Component::Etcd])?;
     start_and_kill(&mut bare).await?;
     let mut wake = Wake::default();

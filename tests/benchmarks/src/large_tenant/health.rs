@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use futures_util::future::join_all;
 use net::health::HealthClient;
-use test_harness::{ControlPlane, Instance};
+use test_harness::{Instance, LocalPlane};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// An instance that responds later counts as not ready.
@@ -29,11 +29,7 @@ struct Seen {
 
 impl Incidents {
     /// Runs `work` and records the incidents of a ready control plane until it is done.
-    pub(super) async fn record<T>(
-        &mut self,
-        plane: &ControlPlane,
-        work: impl Future<Output = T>,
-    ) -> Result<T> {
+    pub(super) async fn record<T>(&mut self, plane: &LocalPlane, work: impl Future<Output = T>) -> Result<T> {
         let client = HealthClient::new(RESPONSE_TIMEOUT)?;
         let instances = plane.status().await.map_err(anyhow::Error::msg)?;
         let mut seen: Vec<Seen> =

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use net::tls::TlsFiles;
-use test_harness::ControlPlane;
+use test_harness::LocalPlane;
 
 use self::cluster::Cluster;
 use self::health::Incidents;
@@ -104,14 +104,14 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
 
 async fn measure_bare(arguments: &Arguments) -> Result<Measurement> {
     // The template's data is kept, so that both sides have the same add-ons.
-    let template = ControlPlane::ready(&UNTHROTTLED).await;
+    let template = LocalPlane::ready(&UNTHROTTLED).await;
     let mut bare = Bare::from_template(template).await?.with_default_retry_period();
     bare.start_in_order().await?;
     measure("bare", arguments, bare.server(), &bare.superuser(), &bare.processes()).await
 }
 
 async fn measure_pilothouse(arguments: &Arguments, incidents: &mut Incidents) -> Result<Measurement> {
-    let plane = ControlPlane::ready(&UNTHROTTLED).await;
+    let plane = LocalPlane::ready(&UNTHROTTLED).await;
     let (server, files) = (format!("https://127.0.0.1:{}", plane.port()), bare::superuser(&plane));
     let processes = Process::all_of(&plane).await;
     incidents.record(&plane, Box::pin(measure("Pilothouse", arguments, &server, &files, &processes))).await?

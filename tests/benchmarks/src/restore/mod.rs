@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use etcd_client::{Client, CompactionOptions, GetOptions};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use test_harness::{Backups, ControlPlane, Minio, PlainEtcd, SMALLEST, eventually, fill_etcd, shell};
+use test_harness::{Backups, LocalPlane, Minio, PlainEtcd, SMALLEST, eventually, fill_etcd, shell};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
@@ -156,10 +156,10 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
 }
 
 impl Side {
-    async fn restore(&mut self, backups: &Backups, binaries: Option<&Path>) -> Result<ControlPlane> {
+    async fn restore(&mut self, backups: &Backups, binaries: Option<&Path>) -> Result<LocalPlane> {
         let flags = backups.restore_flags();
         let mut plane =
-            ControlPlane::planned(&[&SMALLEST[..], &[QUOTA], &flags.each_ref().map(String::as_str)].concat());
+            LocalPlane::planned(&[&SMALLEST[..], &[QUOTA], &flags.each_ref().map(String::as_str)].concat());
         if let Some(directory) = binaries {
             plane.set_binaries(directory);
         }
@@ -190,7 +190,7 @@ impl Side {
     }
 }
 
-async fn write_history(arguments: &Arguments, source: &ControlPlane, backups: &Backups) -> Result<()> {
+async fn write_history(arguments: &Arguments, source: &LocalPlane, backups: &Backups) -> Result<()> {
     let mut etcd = source.etcd().await;
     println!("writing {} MiB and {} revisions", arguments.size, arguments.revisions);
     let entry = |number| (format!("{PREFIX}base/{number:08}"), value(number, BASE_VALUE_SIZE));

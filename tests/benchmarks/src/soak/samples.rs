@@ -6,7 +6,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::Result;
-use test_harness::hosted::{HostedControlPlane, PodView, node_of};
+use test_harness::hosted::{HostedPlane, PodView, node_of};
 use tokio::time::{Instant, sleep};
 
 use crate::memory;
@@ -23,7 +23,7 @@ pub(super) type Samples = BTreeMap<String, BTreeMap<(String, u32), History>>;
 
 /// Samples until it is dropped. Writes each sample to `csv` at once, so that an aborted run keeps them.
 pub(super) async fn collect(
-    plane: &HostedControlPlane<'_>,
+    plane: &HostedPlane<'_>,
     samples: &mut Samples,
     mut csv: impl Write,
 ) -> Result<Infallible> {
@@ -43,7 +43,7 @@ pub(super) async fn collect(
 }
 
 /// Measures the container's first process, which is the supervisor if there is a child.
-fn measure(plane: &HostedControlPlane<'_>, pod: &PodView) -> Option<(u32, f64, usize)> {
+fn measure(plane: &HostedPlane<'_>, pod: &PodView) -> Option<(u32, f64, usize)> {
     let processes = plane.cluster.pod_processes(node_of(pod), &pod.uid).ok()?;
     let pid = processes.iter().find(|it| processes.iter().all(|other| other.pid != it.parent))?.pid;
     let files = std::fs::read_dir(format!("/proc/{pid}/fd")).ok()?.count();

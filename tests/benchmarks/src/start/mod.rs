@@ -9,7 +9,7 @@ mod pilothouse;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use test_harness::ControlPlane;
+use test_harness::LocalPlane;
 
 pub(crate) use self::pilothouse::{until_leases_held, until_ready};
 use crate::bare::Bare;
@@ -32,7 +32,7 @@ pub(crate) struct Arguments {
 pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
     println!("starting a control plane to record its flags, certificates and overhead");
     // The cloud controller manager counts for the overhead, but not for the compared starts.
-    let template = ControlPlane::ready_with_cloud(&[]).await;
+    let template = LocalPlane::ready_with_cloud(&[]).await;
     let instances = template.status().await.map_err(anyhow::Error::msg)?;
     let overhead = overhead::measure(&instances, arguments.idle_time).await?;
     let mut bare = Bare::from_template(template).await?;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use test_harness::{ControlPlane, assert_no_processes_left, client, lease_holder};
+use test_harness::{LocalPlane, assert_no_processes_left, client, lease_holder};
 use tokio::time::Instant;
 
 use crate::sample::Start;
@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 pub(crate) async fn start() -> Result<Start> {
     let started = Instant::now();
-    let mut plane = ControlPlane::starting(&[]);
+    let mut plane = LocalPlane::starting(&[]);
     let state = plane.state_directory();
     let url = format!("https://127.0.0.1:{}", plane.port());
     let api_ready = until_ready(started, &[url], &state.join("trust/cluster.crt")).await?;

@@ -17,7 +17,7 @@ use crate::explorer::operations::Operations;
 use crate::explorer::plan::SMALL;
 use crate::explorer::slow_network::PacketDelay;
 use crate::explorer::small_volume::SmallVolume;
-use crate::{ControlPlane, Instance, eventually, open_process};
+use crate::{Instance, LocalPlane, eventually, open_process};
 
 /// How long a volume loss waits for all members to be ready.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -65,7 +65,7 @@ pub(crate) struct Targets {
 
 /// Applies one event. Returns the rotation that it started, if any.
 pub(crate) async fn apply(
-    plane: &mut ControlPlane,
+    plane: &mut LocalPlane,
     event: &Event,
     targets: &Targets,
     faults: &mut ActiveFaults,
@@ -157,7 +157,7 @@ fn subcommand(what: RotationTarget) -> &'static str {
 }
 
 /// Replaces the volume of [`SMALL`] with a small, empty one and waits for the member to rejoin.
-pub(crate) async fn small_volume(plane: &ControlPlane) -> SmallVolume {
+pub(crate) async fn small_volume(plane: &LocalPlane) -> SmallVolume {
     let root = plane.state_directory().with_extension("small");
     let mut small = None;
     lose_volume(plane, SMALL, |data| small = Some(SmallVolume::over(data, root.clone()))).await;
@@ -166,7 +166,7 @@ pub(crate) async fn small_volume(plane: &ControlPlane) -> SmallVolume {
 }
 
 /// Kills a member's processes and calls `lose` on its data directory, as when a node is lost.
-async fn lose_volume(plane: &ControlPlane, member: &str, lose: impl FnOnce(&Path)) {
+async fn lose_volume(plane: &LocalPlane, member: &str, lose: impl FnOnce(&Path)) {
     let is_etcd = |instance: &&Instance| instance.component == "etcd";
     let all = |instances: &[Instance]| instances.iter().filter(is_etcd).all(|instance| instance.ready);
     let instances = plane.until("all etcd members are ready", RECOVERY_TIMEOUT, all).await;
@@ -189,7 +189,7 @@ fn empty(directory: &Path, graveyard: &Path) {
     std::fs::remove_dir_all(graveyard).expect("deleting the lost data");
 }
 
-async fn instances(plane: &ControlPlane) -> Vec<Instance> {
+async fn instances(plane: &LocalPlane) -> Vec<Instance> {
     eventually("the status can be read", STATUS_TIMEOUT, async || plane.status().await).await
 }
 

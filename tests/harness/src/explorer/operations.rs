@@ -12,7 +12,7 @@ use crate::explorer::event::Process;
 use crate::explorer::faults::open;
 use crate::explorer::members::etcdctl;
 use crate::explorer::network::number;
-use crate::{ControlPlane, Instance, binary, component, pilothouse};
+use crate::{Instance, LocalPlane, binary, component, pilothouse};
 
 /// A restarted API server may wait for etcd, which may wait for all other faults to pass.
 const ROLL_TIMEOUT: Duration = Duration::from_secs(240);
@@ -71,7 +71,7 @@ impl Operations {
     }
 
     /// Waits until `moment`. Restarts the control plane if it finishes stopping before then.
-    pub(crate) async fn until(&mut self, moment: Instant, plane: &mut ControlPlane) {
+    pub(crate) async fn until(&mut self, moment: Instant, plane: &mut LocalPlane) {
         if let Some(down) = &mut self.down {
             tokio::select! {
                 stopped = down => self.up(stopped, plane).await,
@@ -82,14 +82,14 @@ impl Operations {
     }
 
     /// Waits for a stop in progress and then restarts the control plane.
-    pub(crate) async fn up_again(&mut self, plane: &mut ControlPlane) {
+    pub(crate) async fn up_again(&mut self, plane: &mut LocalPlane) {
         if let Some(down) = &mut self.down {
             let stopped = down.await;
             self.up(stopped, plane).await;
         }
     }
 
-    async fn up(&mut self, stopped: Result<Result<(), String>, JoinError>, plane: &mut ControlPlane) {
+    async fn up(&mut self, stopped: Result<Result<(), String>, JoinError>, plane: &mut LocalPlane) {
         self.down = None;
         stopped.expect("the task finishes").expect("pilothouse down stops everything");
         // `down` returns only after `up` has exited.

@@ -14,7 +14,7 @@ use crate::explorer::members::{client_urls, peer_ports};
 use crate::explorer::operations::Operations;
 use crate::explorer::plan::{INSTANCES, Plan};
 use crate::explorer::replicas;
-use crate::{ControlPlane, Rotation, START_TIMEOUT, eventually};
+use crate::{LocalPlane, Rotation, START_TIMEOUT, eventually};
 
 /// From the last fault until everything is ready. A member may have to rejoin while API servers
 /// start.
@@ -147,11 +147,11 @@ pub async fn run(plan: &Plan) -> Outcome {
 }
 
 /// Starts the control plane. libfaketime is only loaded for plans that have clock events.
-async fn started(plan: &Plan) -> (ControlPlane, Option<Clock>) {
+async fn started(plan: &Plan) -> (LocalPlane, Option<Clock>) {
     let lifetimes = SHORT_LIVED
         .map(|profile| format!("--set=certificateAuthority.lifetimes.{profile}={}s", LIFETIME.as_secs()));
     let flags: Vec<&str> = lifetimes.iter().map(String::as_str).chain(OVERLAPS).collect();
-    let mut plane = ControlPlane::planned(&flags);
+    let mut plane = LocalPlane::planned(&flags);
     let clock = plan.sets_the_clock().then(|| Clock::next_to(&plane.state_directory()));
     if let Some(clock) = &clock {
         let environment = clock.environment();
@@ -164,7 +164,7 @@ async fn started(plan: &Plan) -> (ControlPlane, Option<Clock>) {
 
 /// Waits until all requested rotations have finished, and returns their number. Clock jumps do not
 /// extend the timeout, because rotations only count the time that they observed passing.
-async fn rotated(plane: &ControlPlane, requested: &BTreeSet<RotationTarget>) -> u64 {
+async fn rotated(plane: &LocalPlane, requested: &BTreeSet<RotationTarget>) -> u64 {
     let reported = eventually("all rotations finish", ROTATION_TIMEOUT, async || {
         let reported = plane.rotations().await;
         let finished = |what: RotationTarget| {
@@ -182,7 +182,7 @@ async fn rotated(plane: &ControlPlane, requested: &BTreeSet<RotationTarget>) -> 
 }
 
 /// Compares the members. Retries, since a member may lag or be compacting.
-async fn agree(plane: &ControlPlane, client_urls: &BTreeMap<String, String>) -> Option<String> {
+async fn agree(plane: &LocalPlane, client_urls: &BTreeMap<String, String>) -> Option<String> {
     let endpoints: Vec<String> = client_urls.values().cloned().collect();
     again(async || replicas::agree(&plane.state_directory(), &endpoints).await).await.err()
 }
@@ -190,7 +190,7 @@ async fn agree(plane: &ControlPlane, client_urls: &BTreeMap<String, String>) -> 
 /// Compares the API with etcd. Retries, since an API server may be restarting. That cannot hide a
 /// loss.
 async fn same(
-    plane: &ControlPlane,
+    plane: &LocalPlane,
     namespace: &str,
     client_urls: &BTreeMap<String, String>,
 ) -> Result<usize, String> {

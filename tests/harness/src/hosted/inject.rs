@@ -11,7 +11,7 @@ use management_cluster::ContainerProcess;
 use tokio::time::{Instant, sleep};
 
 use crate::hosted::fault_plan::Fault;
-use crate::hosted::{HostedControlPlane, Load, PacketLoss, PodView, Tenant, node_of};
+use crate::hosted::{HostedPlane, Load, PacketLoss, PodView, Tenant, node_of};
 use crate::{Disk, ProcessClock, eventually, open_process};
 
 /// The time to wait for a target. Controllers do not run without an API server, and a deleted etcd
@@ -24,7 +24,7 @@ const LOSS: u32 = 20;
 const WRITES: u32 = 10;
 
 /// Injects a fault and returns when it is over, without waiting for recovery.
-pub async fn inject(plane: &HostedControlPlane<'_>, tenant: &Tenant, load: &Load, fault: Fault) {
+pub async fn inject(plane: &HostedPlane<'_>, tenant: &Tenant, load: &Load, fault: Fault) {
     match fault {
         Fault::ChildKilled(component, which) => {
             let (pod, child) = victim(plane, component, which, |pod| plane.upstream_process(pod)).await;
@@ -80,7 +80,7 @@ pub async fn inject(plane: &HostedControlPlane<'_>, tenant: &Tenant, load: &Load
 
 /// Offsets the clocks of the release's processes on a node, including processes that start later.
 /// If the node was drained, this waits until Pods run there again.
-async fn offset_clocks(plane: &HostedControlPlane<'_>, node: u8, seconds: i32, duration: Duration) {
+async fn offset_clocks(plane: &HostedPlane<'_>, node: u8, seconds: i32, duration: Duration) {
     let mut clocks: BTreeMap<u32, ProcessClock> = BTreeMap::new();
     let (mut met, mut since) = (BTreeSet::new(), None);
     eventually(
@@ -115,7 +115,7 @@ async fn offset_clocks(plane: &HostedControlPlane<'_>, node: u8, seconds: i32, d
 }
 
 /// Deletes a member's volume claim and waits until it is gone.
-async fn lose_volume(plane: &HostedControlPlane<'_>, tenant: &Tenant, ordinal: usize) {
+async fn lose_volume(plane: &HostedPlane<'_>, tenant: &Tenant, ordinal: usize) {
     let member = format!("{}-{ordinal}", plane.release.objects().component(Component::Etcd));
     let claim = format!("data-{member}");
     let (claims, pods) = (tenant.objects::<PersistentVolumeClaim>(), tenant.objects::<Pod>());
@@ -140,7 +140,7 @@ async fn lose_volume(plane: &HostedControlPlane<'_>, tenant: &Tenant, ordinal: u
     println!("  {member} deleted with its volume");
 }
 
-async fn drop_leader_packets(plane: &HostedControlPlane<'_>, percent: u32, duration: Duration) {
+async fn drop_leader_packets(plane: &HostedPlane<'_>, percent: u32, duration: Duration) {
     let leader = plane.etcd_leader().await;
     let packet_loss = PacketLoss::inject(plane, &leader, percent).await;
     println!("  leader {} loses {percent}% of its peer packets", leader.name);
@@ -149,13 +149,13 @@ async fn drop_leader_packets(plane: &HostedControlPlane<'_>, percent: u32, durat
 }
 
 /// Returns the volume disk of the Pod's node.
-fn disk_of(plane: &HostedControlPlane<'_>, pod: &PodView) -> Disk {
+fn disk_of(plane: &HostedPlane<'_>, pod: &PodView) -> Disk {
     Disk::mounted_on(&plane.cluster.volumes(node_of(pod)).unwrap())
 }
 
 /// Waits for Pods for which `eligible` returns a value, and selects one by index.
 async fn victim<T>(
-    plane: &HostedControlPlane<'_>,
+    plane: &HostedPlane<'_>,
     component: Component,
     which: usize,
     eligible: impl Fn(&PodView) -> Option<T>,
@@ -171,12 +171,12 @@ async fn victim<T>(
 }
 
 /// Kills all processes of a Pod's container, without waiting for its restart.
-pub fn kill_whole_container(plane: &HostedControlPlane<'_>, pod: &PodView) {
+pub fn kill_whole_container(plane: &HostedPlane<'_>, pod: &PodView) {
     send(pod, &first_process(plane, pod).expect("the container runs"), Signal::SIGKILL);
 }
 
 /// Returns the container's main process.
-fn first_process(plane: &HostedControlPlane<'_>, pod: &PodView) -> Option<ProcessHandle> {
+fn first_process(plane: &HostedPlane<'_>, pod: &PodView) -> Option<ProcessHandle> {
     let processes = plane.cluster.pod_processes(node_of(pod), &pod.uid).ok()?;
     let is_child = |it: &ContainerProcess| processes.iter().any(|other| other.pid == it.parent);
     open_process(processes.iter().find(|it| !is_child(it))?.pid)

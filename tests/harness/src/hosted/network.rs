@@ -11,7 +11,7 @@ use management_cluster::ManagementCluster;
 use nix::sched::{CloneFlags, setns};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::hosted::control_plane::node_of;
+use crate::hosted::plane::node_of;
 use crate::hosted::pods::PodView;
 
 /// A runtime in another network namespace. Dropping it aborts its tasks.

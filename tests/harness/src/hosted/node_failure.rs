@@ -7,7 +7,7 @@ use base_process::{Child, Signal, Spawn};
 use serde::Deserialize;
 
 use crate::eventually;
-use crate::hosted::control_plane::HostedControlPlane;
+use crate::hosted::plane::HostedPlane;
 use crate::hosted::workers::{WORKER_TIMEOUT, worker_tools};
 
 /// The environment with which client-go leaves a dead connection after 5 s instead of 45 s.
@@ -34,7 +34,7 @@ pub fn placement() -> String {
 }
 
 /// Waits until every certificate authority monitors every API server and konnectivity server.
-pub async fn until_monitored(plane: &HostedControlPlane<'_>) {
+pub async fn until_monitored(plane: &HostedPlane<'_>) {
     eventually("the exposed Pods are monitored", WORKER_TIMEOUT, async || {
         let exposed =
             [plane.pods_of(Component::KubeApiserver).await, plane.pods_of(Component::Konnectivity).await]
@@ -80,7 +80,7 @@ pub struct OpenLoopClients {
 impl OpenLoopClients {
     /// Returns once the connections to the URL `server` are open. `name` is its TLS server name.
     pub async fn start(
-        plane: &HostedControlPlane<'_>,
+        plane: &HostedPlane<'_>,
         (server, name): (&str, &str),
         environment: &[&str],
         duration: Duration,

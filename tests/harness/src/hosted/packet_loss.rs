@@ -2,7 +2,7 @@
 
 use base_names::ports;
 
-use crate::hosted::control_plane::{HostedControlPlane, node_of};
+use crate::hosted::plane::{HostedPlane, node_of};
 use crate::hosted::pods::PodView;
 use crate::nft_drop_rule;
 
@@ -17,7 +17,7 @@ pub struct PacketLoss {
 
 impl PacketLoss {
     /// Drops `percent` of the peer packets to and from `member`. 100 partitions the member.
-    pub async fn inject(plane: &HostedControlPlane<'_>, member: &PodView, percent: u32) -> Self {
+    pub async fn inject(plane: &HostedPlane<'_>, member: &PodView, percent: u32) -> Self {
         let (node, address) = (node_of(member), member.address.as_deref().expect("the Pod has an IP"));
         let nft = async |line: &str| {
             plane.cluster.node_exec(node, "nft", line.split(' ')).await.unwrap();
@@ -32,7 +32,7 @@ impl PacketLoss {
     }
 
     /// Stops dropping packets.
-    pub async fn remove(self, plane: &HostedControlPlane<'_>) {
+    pub async fn remove(self, plane: &HostedPlane<'_>) {
         plane.cluster.node_exec(self.node, "nft", ["delete", "table", "inet", TABLE]).await.unwrap();
     }
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::eventually;
 use crate::hosted::api::HostedApi;
-use crate::hosted::control_plane::HostedControlPlane;
+use crate::hosted::plane::HostedPlane;
 use crate::hosted::status::Status;
 use crate::hosted::tenant::Tenant;
 
@@ -53,18 +53,14 @@ pub fn rotation_value(what: RotationTarget) -> &'static str {
 }
 
 /// Returns the number of the key or CA in use.
-pub async fn current_key(
-    plane: &HostedControlPlane<'_>,
-    tenant: &Tenant,
-    what: RotationTarget,
-) -> Option<u64> {
+pub async fn current_key(plane: &HostedPlane<'_>, tenant: &Tenant, what: RotationTarget) -> Option<u64> {
     let mut reported = Status::of(plane.release, tenant.kubeconfig()).await.rotations();
     reported.remove(what.name()).map(|reported| reported.key)
 }
 
 /// Waits until the rotation to number `key` is complete. Keeps the kubeconfig file current.
 pub async fn until_rotated(
-    plane: &HostedControlPlane<'_>,
+    plane: &HostedPlane<'_>,
     tenant: &Tenant,
     what: RotationTarget,
     key: u64,

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::hosted::api::HostedApi;
-use crate::hosted::control_plane::HostedControlPlane;
 use crate::hosted::helm::Helm;
+use crate::hosted::plane::HostedPlane;
 use crate::hosted::release::Release;
 use crate::hosted::tenant::Tenant;
 use crate::hosted::test_nodes::{TestNodes, helm_binary};
@@ -19,7 +19,7 @@ pub async fn with_release(
     name: &str,
     arguments: &[&str],
     pods: usize,
-    change: impl AsyncFnOnce(&HostedControlPlane<'_>, &Tenant),
+    change: impl AsyncFnOnce(&HostedPlane<'_>, &Tenant),
 ) {
     with_release_on(TestNodes::up(name, None).await, arguments, pods, change).await;
 }
@@ -29,14 +29,14 @@ pub async fn with_release_on(
     nodes: TestNodes,
     arguments: &[&str],
     pods: usize,
-    change: impl AsyncFnOnce(&HostedControlPlane<'_>, &Tenant),
+    change: impl AsyncFnOnce(&HostedPlane<'_>, &Tenant),
 ) {
     let tenant = Tenant::new(&nodes.cluster.kubeconfig(), "tenant").await;
     let helm = Helm::new(helm_binary(), tenant.kubeconfig());
     let release = Release::new(&tenant, &helm, "demo", &[arguments, &VOLUMES].concat());
     release.install().await;
     let hosted = HostedApi::new(&nodes.cluster, &tenant, &release, TIMEOUT).await;
-    let plane = HostedControlPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted, pods };
+    let plane = HostedPlane { cluster: &nodes.cluster, release: &release, hosted: &hosted, pods };
     plane.until_healthy(TIMEOUT).await;
     change(&plane, &tenant).await;
     nodes.cluster.down().await.unwrap();

@@ -8,7 +8,7 @@ use kube::api::Api;
 use tokio::time::Instant;
 
 use crate::eventually;
-use crate::hosted::{HostedControlPlane, NetworkNamespace, PodView, Tenant};
+use crate::hosted::{HostedPlane, NetworkNamespace, PodView, Tenant};
 
 /// Covers the kubelet's backoff and a start on busy cores.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -25,7 +25,7 @@ pub struct Takeover {
 impl Takeover {
     /// Waits for a healthy control plane, and applies `fault` to the leader of two replicas.
     pub async fn after(
-        plane: &HostedControlPlane<'_>,
+        plane: &HostedPlane<'_>,
         tenant: &Tenant,
         component: Component,
         fault: impl FnOnce(&PodView),

@@ -17,8 +17,8 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::eventually;
-use crate::hosted::control_plane::HostedControlPlane;
 use crate::hosted::load::Load;
+use crate::hosted::plane::HostedPlane;
 use crate::hosted::status::{Status, StatusRow};
 use crate::hosted::tenant::Tenant;
 
@@ -29,7 +29,7 @@ const CONTROLLERS: [Component; 2] = [Component::KubeControllerManager, Component
 #[derive(Clone, Copy)]
 pub struct Upgrade<'a> {
     /// The control plane.
-    pub plane: &'a HostedControlPlane<'a>,
+    pub plane: &'a HostedPlane<'a>,
     /// The owner of the release.
     pub tenant: &'a Tenant,
     /// The current versions.

@@ -16,8 +16,8 @@ use management_cluster::{ManagementCluster, Worker, WorkerOptions, values_for_wo
 use serde_json::{Value, json};
 
 use crate::hosted::api::HostedApi;
-use crate::hosted::control_plane::HostedControlPlane;
 use crate::hosted::helm::Helm;
+use crate::hosted::plane::HostedPlane;
 use crate::hosted::release::Release;
 use crate::hosted::tenant::Tenant;
 use crate::hosted::test_nodes::{TestNodes, helm_binary, variable};
@@ -39,7 +39,7 @@ const SMALL: [&str; 6] = [
 /// A hosted cluster with its workers.
 pub struct Workers<'a> {
     /// The control plane.
-    pub plane: HostedControlPlane<'a>,
+    pub plane: HostedPlane<'a>,
     /// The user who installed it.
     pub tenant: &'a Tenant,
     /// The machines, which have not joined yet.
@@ -82,7 +82,7 @@ pub async fn with_workers_of<T>(
     };
     let machines = cluster.start_workers(&[1, 2], &options).await.expect("the workers start");
     let hosted = HostedApi::new(cluster, tenant, release, WORKER_TIMEOUT).await;
-    let plane = HostedControlPlane { cluster, release, hosted: &hosted, pods: replicas(tenant).await };
+    let plane = HostedPlane { cluster, release, hosted: &hosted, pods: replicas(tenant).await };
     let workers = Workers { plane, tenant, machines, port, directory: tempfile::tempdir().unwrap() };
     let work = with_slow_polling(async {
         release.until_ready(workers.plane.pods, WORKER_TIMEOUT).await;

@@ -12,7 +12,7 @@ use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
 use runbook::Operator;
-use test_harness::hosted::{HostedApi, HostedControlPlane, PodView, Status, Tenant, with_release};
+use test_harness::hosted::{HostedApi, HostedPlane, PodView, Status, Tenant, with_release};
 use test_harness::{component, eventually};
 use tokio::time::Instant;
 
@@ -36,7 +36,7 @@ async fn recovers_from_a_surviving_member_a_snapshot_and_a_backup() {
     .await;
 }
 
-async fn recover_from_survivor(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+async fn recover_from_survivor(plane: &HostedPlane<'_>, tenant: &Tenant) {
     let hosted = plane.hosted;
     for name in WRITTEN {
         hosted.kubectl(1, &["create", "configmap", name]).await.unwrap();
@@ -65,7 +65,7 @@ async fn recover_from_survivor(plane: &HostedControlPlane<'_>, tenant: &Tenant) 
 }
 
 /// Streams the snapshot through the supervisor, because the image has no tool to copy a file out.
-async fn recover_from_snapshot(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+async fn recover_from_snapshot(plane: &HostedPlane<'_>, tenant: &Tenant) {
     let hosted = plane.hosted;
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("backup.db");
@@ -95,7 +95,7 @@ async fn recover_from_snapshot(plane: &HostedControlPlane<'_>, tenant: &Tenant) 
     assert!(gone.contains("NotFound"), "{gone}");
 }
 
-async fn recover_from_backup(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+async fn recover_from_backup(plane: &HostedPlane<'_>, tenant: &Tenant) {
     let page = "back-up-manually.md";
     let operator = Operator::new(plane.release, tenant);
     println!("{}", operator.run_block("manage-etcd-space.md", "Run etcdctl", 0).await);
@@ -112,13 +112,13 @@ async fn recover_from_backup(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
         hosted.kubectl(1, &[&["get", "configmaps", "afterwards"], &WRITTEN[..]].concat()).await
     })
     .await;
-    HostedControlPlane { hosted, ..*plane }.until_healthy(TIMEOUT).await;
+    HostedPlane { hosted, ..*plane }.until_healthy(TIMEOUT).await;
     println!("healthy {:.1?} after the uninstall started", started.elapsed());
     let gone = hosted.kubectl(1, &["get", "configmap", "after-the-backup"]).await.unwrap_err();
     assert!(gone.contains("NotFound"), "{gone}");
 }
 
-async fn until_suggested(plane: &HostedControlPlane<'_>, tenant: &Tenant, members: &[&str], command: &str) {
+async fn until_suggested(plane: &HostedPlane<'_>, tenant: &Tenant, members: &[&str], command: &str) {
     eventually("a waiting member names the recovery command", TIMEOUT, async || {
         let rows = Status::of(plane.release, tenant.kubeconfig()).await.rows;
         let waiting = rows.iter().filter(|row| members.contains(&row.name.as_str()));
@@ -129,7 +129,7 @@ async fn until_suggested(plane: &HostedControlPlane<'_>, tenant: &Tenant, member
 }
 
 /// Deletes Pods and their claims at once, like the loss of nodes with local disks.
-async fn lose_volumes(plane: &HostedControlPlane<'_>, tenant: &Tenant, names: &[&str]) {
+async fn lose_volumes(plane: &HostedPlane<'_>, tenant: &Tenant, names: &[&str]) {
     let (claims, pods) = (tenant.objects::<PersistentVolumeClaim>(), tenant.objects::<Pod>());
     let at_once = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
     let members = plane.pods_of(Component::Etcd).await;
@@ -146,7 +146,7 @@ async fn lose_volumes(plane: &HostedControlPlane<'_>, tenant: &Tenant, names: &[
 }
 
 /// Returns the kubectl arguments that run the supervisor binary in the surviving Pod.
-fn in_survivor(plane: &HostedControlPlane<'_>, line: &str) -> Vec<String> {
+fn in_survivor(plane: &HostedPlane<'_>, line: &str) -> Vec<String> {
     let namespace = format!("--namespace={}", plane.release.namespace());
     let exec = ["exec", "-i", &namespace, SURVIVOR, "--container=etcd", "--", "/pilothouse/etcd-supervisor"];
     exec.into_iter().chain(line.split(' ')).map(str::to_owned).collect()
@@ -154,7 +154,7 @@ fn in_survivor(plane: &HostedControlPlane<'_>, line: &str) -> Vec<String> {
 
 /// Runs a supervisor command with stdout (`>`) or stdin (`<`) redirected. Returns the other output.
 async fn piped(
-    plane: &HostedControlPlane<'_>,
+    plane: &HostedPlane<'_>,
     line: &str,
     redirection: char,
     file: &Path,
@@ -170,7 +170,7 @@ async fn piped(
 }
 
 /// Runs a supervisor command. Returns its stdout, or all output if it fails.
-async fn exec(plane: &HostedControlPlane<'_>, line: &str) -> Result<String, String> {
+async fn exec(plane: &HostedPlane<'_>, line: &str) -> Result<String, String> {
     let ran = plane.cluster.kubectl(in_survivor(plane, line)).await;
     ran.map(|ran| ran.output).map_err(|error| error.to_string())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base_names::Component::{CertificateAuthority, KubeApiserver};
 use management_cluster::archives_in;
-use test_harness::hosted::{Helm, HostedApi, HostedControlPlane, Release, Tenant, TestNodes, helm_binary};
+use test_harness::hosted::{Helm, HostedApi, HostedPlane, Release, Tenant, TestNodes, helm_binary};
 
 use crate::hosted::compatibility::previous;
 
@@ -23,7 +23,7 @@ async fn an_upgrade_that_forgets_the_service_subnet_is_rejected() {
     Release::new(&tenant, &helm, "demo", &[&preset, SUBNET]).from_chart(previous("chart")).install().await;
     let release = Release::new(&tenant, &helm, "demo", &[&preset]);
     let hosted = HostedApi::new(cluster, &tenant, &release, TIMEOUT).await;
-    let plane = HostedControlPlane { cluster, release: &release, hosted: &hosted, pods: 7 };
+    let plane = HostedPlane { cluster, release: &release, hosted: &hosted, pods: 7 };
     plane.until_healthy(TIMEOUT).await;
     let old_server = plane.uids_of(KubeApiserver).await;
 

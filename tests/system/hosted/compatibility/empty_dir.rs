@@ -6,7 +6,7 @@ use base_names::Component::{Etcd, KubeApiserver};
 use management_cluster::archives_in;
 use test_harness::eventually;
 use test_harness::hosted::{
-    Helm, HostedApi, HostedControlPlane, Release, Tenant, TestNodes, chart, create_secrets, helm_binary,
+    Helm, HostedApi, HostedPlane, Release, Tenant, TestNodes, chart, create_secrets, helm_binary,
     read_secrets,
 };
 
@@ -25,7 +25,7 @@ async fn a_release_with_an_empty_dir_survives_an_upgrade_and_a_rollback() {
     let release = Release::new(&tenant, &helm, "demo", &[&old_preset]).from_chart(previous("chart"));
     release.install().await;
     let hosted = HostedApi::new(cluster, &tenant, &release, TIMEOUT).await;
-    let plane = HostedControlPlane { cluster, release: &release, hosted: &hosted, pods: 7 };
+    let plane = HostedPlane { cluster, release: &release, hosted: &hosted, pods: 7 };
     plane.until_healthy(TIMEOUT).await;
     create_secrets(&hosted).await;
     let member = plane.pods_of(Etcd).await.remove(0);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base_names::Component;
-use test_harness::hosted::{Helm, HostedApi, HostedControlPlane, Release, helm_binary};
+use test_harness::hosted::{Helm, HostedApi, HostedPlane, Release, helm_binary};
 use test_harness::{TestCa, eventually};
 
 use crate::hosted::standalone::{start_plain_etcd, store, with_tenant};
@@ -24,7 +24,7 @@ async fn a_release_keeps_its_data_in_its_prefix() {
         let release = Release::new(tenant, &helm, "demo", &VALUES);
         release.install().await;
         let hosted = HostedApi::new(cluster, tenant, &release, TIMEOUT).await;
-        let plane = HostedControlPlane { cluster, release: &release, hosted: &hosted, pods: 6 };
+        let plane = HostedPlane { cluster, release: &release, hosted: &hosted, pods: 6 };
         release.until_ready(plane.pods, TIMEOUT).await;
         // kube-proxy follows a rollout with a delay.
         let namespace = async |verb| {

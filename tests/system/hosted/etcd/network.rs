@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base_names::Component;
 use test_harness::eventually;
-use test_harness::hosted::{HostedControlPlane, Load, PacketLoss, PodView, with_release};
+use test_harness::hosted::{HostedPlane, Load, PacketLoss, PodView, with_release};
 
 /// 3 etcd, 2 API servers, 2 controller-managers, 1 scheduler, 2 certificate-authorities, 1
 /// cluster-bootstrap, 2 konnectivity servers.
@@ -26,7 +26,7 @@ async fn peer_network_faults_cause_only_short_gaps() {
     .await;
 }
 
-async fn partition_members(plane: &HostedControlPlane<'_>) {
+async fn partition_members(plane: &HostedPlane<'_>) {
     let leader = plane.etcd_leader().await;
     under_load(plane, "etcd's leader cut off from its peers", &leader, 100, async || {
         eventually("another member leads", TIMEOUT, async || {
@@ -44,7 +44,7 @@ async fn partition_members(plane: &HostedControlPlane<'_>) {
 
 /// Runs load around the packet loss. `meanwhile` must complete while packets are dropped.
 async fn under_load(
-    plane: &HostedControlPlane<'_>,
+    plane: &HostedPlane<'_>,
     what: &str,
     member: &PodView,
     percent: u32,
@@ -64,7 +64,7 @@ async fn under_load(
     assert!(longest < FAULT_DURATION.as_secs_f64() / 2.0, "{what}: {}", report.text());
 }
 
-async fn other_than(plane: &HostedControlPlane<'_>, leader: &PodView) -> PodView {
+async fn other_than(plane: &HostedPlane<'_>, leader: &PodView) -> PodView {
     let members = plane.pods_of(Component::Etcd).await;
     members.into_iter().find(|member| member.uid != leader.uid).expect("three members")
 }

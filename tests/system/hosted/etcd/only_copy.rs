@@ -5,9 +5,7 @@ use std::time::Duration;
 use base_names::Component::Etcd;
 use net::health::Reason;
 use test_harness::eventually;
-use test_harness::hosted::{
-    HostedControlPlane, Release, TestNodes, create_secrets, read_secrets, with_release_on,
-};
+use test_harness::hosted::{HostedPlane, Release, TestNodes, create_secrets, read_secrets, with_release_on};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 const PODS: usize = 7;
@@ -41,13 +39,13 @@ async fn an_empty_dir_blocks_the_update_until_there_are_more_members() {
         assert_eq!(plane.uids_of(Etcd).await, [member.uid].into());
 
         // Follow the remedy.
-        let scaled = HostedControlPlane { pods: PODS + 2, ..*plane };
+        let scaled = HostedPlane { pods: PODS + 2, ..*plane };
         assert_data_outlives_the_pod(&scaled, "--set=etcd.replicas=3").await;
     }))
     .await;
 }
 
-async fn assert_data_outlives_the_pod(plane: &HostedControlPlane<'_>, change: &str) {
+async fn assert_data_outlives_the_pod(plane: &HostedPlane<'_>, change: &str) {
     plane.replaced(Etcd, TIMEOUT, async || drop(plane.release.change(&[change]).await)).await;
     plane.until_healthy(TIMEOUT).await;
     eventually("the API responds", TIMEOUT, async || {

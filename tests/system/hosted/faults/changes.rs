@@ -9,7 +9,7 @@ use management_cluster::ComponentVersions;
 use test_harness::eventually;
 use test_harness::hosted::fault_plan::{Change, Trial};
 use test_harness::hosted::{
-    HostedControlPlane, PodView, Status, Tenant, Upgrade, current_key, node_of, rotation_value, until_rotated,
+    HostedPlane, PodView, Status, Tenant, Upgrade, current_key, node_of, rotation_value, until_rotated,
 };
 
 /// The time to become healthy after a change and its faults are over.
@@ -19,7 +19,7 @@ const MEMBERS: usize = 3;
 
 /// Applies changes to a release.
 pub(crate) struct Operator<'a> {
-    pub(crate) plane: &'a HostedControlPlane<'a>,
+    pub(crate) plane: &'a HostedPlane<'a>,
     pub(crate) tenant: &'a Tenant,
     /// The versions before and after the upgrade.
     pub(crate) versions: [&'a ComponentVersions; 2],

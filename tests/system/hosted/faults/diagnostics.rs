@@ -1,12 +1,12 @@
 //! Prints logs, events and status after a failure, before the nodes are removed.
 
-use test_harness::hosted::{HostedControlPlane, Status, Tenant};
+use test_harness::hosted::{HostedPlane, Status, Tenant};
 
 /// The number of log lines per container.
 const LINES: &str = "--tail=100";
 
 /// Prints `pilothouse status` last, where it is easiest to find.
-pub(crate) async fn print(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
+pub(crate) async fn print(plane: &HostedPlane<'_>, tenant: &Tenant) {
     let namespace = format!("--namespace={}", plane.release.namespace());
     let release = format!("--selector=app.kubernetes.io/instance={}", plane.release.name());
     let logs = ["logs", &release, "--all-containers", "--prefix", "--ignore-errors", LINES];

@@ -9,7 +9,7 @@ use base_names::Component;
 use k8s_openapi::api::core::v1::ConfigMap;
 use pki_certificates::{Authority, CertificateInfo, bundle_certificates};
 use test_harness::eventually;
-use test_harness::hosted::{HostedControlPlane, Load, Release, Status, Tenant, chart, with_release};
+use test_harness::hosted::{HostedPlane, Load, Release, Status, Tenant, chart, with_release};
 use tokio::time::Instant;
 
 const PODS: usize = 13;
@@ -34,8 +34,8 @@ async fn one_value_rotates_all_cas() {
     .await;
 }
 
-async fn rotate_cas(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
-    let HostedControlPlane { cluster, release, hosted, .. } = plane;
+async fn rotate_cas(plane: &HostedPlane<'_>, tenant: &Tenant) {
+    let HostedPlane { cluster, release, hosted, .. } = plane;
     let before = bundles(tenant, release).await;
     let old = std::fs::read(hosted.kubeconfig()).unwrap();
 

@@ -9,7 +9,7 @@ use base_names::Component;
 use k8s_openapi::api::core::v1::Secret;
 use test_harness::eventually;
 use test_harness::hosted::{
-    HostedControlPlane, Load, Release, Status, Tenant, assert_no_delays, chart, create_secrets, read_secrets,
+    HostedPlane, Load, Release, Status, Tenant, assert_no_delays, chart, create_secrets, read_secrets,
     with_release,
 };
 use tokio::time::Instant;
@@ -36,8 +36,8 @@ async fn two_values_rotate_both_keys() {
     .await;
 }
 
-async fn rotate_keys(plane: &HostedControlPlane<'_>, tenant: &Tenant) {
-    let HostedControlPlane { cluster, release, hosted, .. } = plane;
+async fn rotate_keys(plane: &HostedPlane<'_>, tenant: &Tenant) {
+    let HostedPlane { cluster, release, hosted, .. } = plane;
     create_secrets(hosted).await;
     let before = keys(tenant, release).await;
 

@@ -8,7 +8,7 @@ use base_names::Component;
 use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::ListParams;
-use test_harness::hosted::{HostedControlPlane, Tenant, with_release};
+use test_harness::hosted::{HostedPlane, Tenant, with_release};
 use test_harness::{binary, eventually, unpack};
 
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -28,7 +28,7 @@ async fn one_value_revokes_all_kubeconfigs_and_diagnose_leaks_nothing() {
     .await;
 }
 
-async fn revoke(plane: &HostedControlPlane<'_>, tenant: &Tenant, directory: &Path) {
+async fn revoke(plane: &HostedPlane<'_>, tenant: &Tenant, directory: &Path) {
     let (admin, short, current) =
         (directory.join("admin"), directory.join("short"), directory.join("current"));
     std::fs::write(&admin, pilothouse(tenant, &["kubeconfig"]).await).unwrap();

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use test_harness::eventually;
-use test_harness::hosted::{HostedControlPlane, NetworkNamespace};
+use test_harness::hosted::{HostedPlane, NetworkNamespace};
 use test_load::{Disruption, Settings};
 use tokio::time::Instant;
 
@@ -17,7 +17,7 @@ const PROGRESS_REQUESTS: u64 = 100;
 /// Clients time out an unresponsive connection after 8 s, and a request after 10 s.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) async fn all_nodes_die(plane: &HostedControlPlane<'_>) {
+pub(crate) async fn all_nodes_die(plane: &HostedPlane<'_>) {
     let (network, load) = clients_outside(plane).await;
     wait_for_progress(&load).await;
     let before = addresses(plane).await;
@@ -57,7 +57,7 @@ async fn wait_for_progress(load: &Disruption) {
 }
 
 /// Starts clients outside the cluster, with a route to the Service through a node's kube-proxy.
-async fn clients_outside(plane: &HostedControlPlane<'_>) -> (NetworkNamespace, Disruption) {
+async fn clients_outside(plane: &HostedPlane<'_>) -> (NetworkNamespace, Disruption) {
     let server = plane.hosted.server().trim_start_matches("https://").to_owned();
     let (service, _port) = server.rsplit_once(':').unwrap();
     let node = &plane.cluster.node_states()[0].address;
@@ -75,6 +75,6 @@ async fn clients_outside(plane: &HostedControlPlane<'_>) -> (NetworkNamespace, D
     (network, load)
 }
 
-async fn addresses(plane: &HostedControlPlane<'_>) -> BTreeSet<Option<String>> {
+async fn addresses(plane: &HostedPlane<'_>) -> BTreeSet<Option<String>> {
     plane.release.pods().await.into_iter().map(|pod| pod.address).collect()
 }

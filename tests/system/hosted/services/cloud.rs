@@ -5,7 +5,7 @@ use std::time::Duration;
 use base_names::Component;
 use management_cluster::CLOUD_CONTROLLER_MANAGER;
 use serde_json::{Value, json};
-use test_harness::hosted::{HostedApi, HostedControlPlane, NetworkNamespace};
+use test_harness::hosted::{HostedApi, HostedPlane, NetworkNamespace};
 use test_harness::{LeaseHistory, eventually};
 use tokio::time::Instant;
 
@@ -26,7 +26,7 @@ pub(crate) fn cloud_values(kubernetes: &str) -> Value {
 }
 
 /// Kills the leader. Either the standby or the restarted process must take over.
-pub(crate) async fn check_failover(plane: &HostedControlPlane<'_>) {
+pub(crate) async fn check_failover(plane: &HostedPlane<'_>) {
     let network = NetworkNamespace::enter(plane.cluster, 1);
     let configuration = plane.hosted.configuration().await;
     let following = async move {

@@ -10,7 +10,7 @@ use net::health::{HealthServer, StatusRegistry};
 use pki_certificates::kubeconfig::embedded_certificates;
 use pki_certificates::{CertificateInfo, Profile, PublishedGenerations};
 use serde_json::json;
-use test_harness::{ControlPlane, SMALLEST, eventually};
+use test_harness::{LocalPlane, SMALLEST, eventually};
 use tokio_util::sync::CancellationToken;
 
 use super::authority::Authority;
@@ -23,7 +23,7 @@ const TOKEN_REVIEW: &str = "--set=certificateAuthority.tokenReview.enabled=true"
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn token_review_replaces_the_published_keys_and_a_revocation_is_never_undone() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+    let plane = LocalPlane::ready(&SMALLEST).await;
     let tenancy = Tenancy::new(&plane).await;
     tenancy.grant("demo").await;
     let pod = tenancy.pod("demo-etcd-0", "demo-etcd").await;

@@ -12,7 +12,7 @@ use kube::Client;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use test_harness::{ControlPlane, Permission, client, create_namespace, permissions_of};
+use test_harness::{LocalPlane, Permission, client, create_namespace, permissions_of};
 
 use super::authority::Authority;
 
@@ -29,7 +29,7 @@ pub(crate) struct Tenancy {
 impl Tenancy {
     /// Creates the namespaces `tenants` and `elsewhere`, the objects of the release `demo`, and
     /// two unrelated service accounts.
-    pub(crate) async fn new(plane: &ControlPlane) -> Self {
+    pub(crate) async fn new(plane: &LocalPlane) -> Self {
         let client = client(&plane.kubeconfig()).await;
         let tenancy = Self {
             client,

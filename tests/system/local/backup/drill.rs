@@ -2,7 +2,7 @@
 
 use base_process::{ChildExit, Output, Signal, Spawn};
 use test_harness::{
-    Backups, ControlPlane, SMALLEST, binary, client, create_secret, eventually, processes_of, shell,
+    Backups, LocalPlane, SMALLEST, binary, client, create_secret, eventually, processes_of, shell,
 };
 
 use crate::local::backup::{BACKUP, TIMEOUT, start};
@@ -43,7 +43,7 @@ pub(crate) async fn drill(backups: &Backups, arguments: &[&str], signal: Option<
 }
 
 /// Returns the timeline and the revision that `etcd-backup flush` prints.
-async fn flush(plane: &ControlPlane) -> (String, i64) {
+async fn flush(plane: &LocalPlane) -> (String, i64) {
     let runtime = plane.state_directory().join("instances").join(BACKUP).join("runtime");
     let line = format!("{} flush --runtime-directory {}", binary("etcd-backup").display(), runtime.display());
     let values = shell(&line).await;

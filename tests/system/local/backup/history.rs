@@ -7,7 +7,7 @@ use backup::store::Target;
 use etcd_client::{Client, DeleteOptions, PutOptions, Txn, TxnOp};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
-use test_harness::{Backups, ControlPlane, SMALLEST, StoreServer, eventually};
+use test_harness::{Backups, LocalPlane, SMALLEST, StoreServer, eventually};
 
 use crate::local::backup::state::{Checker, assert_same, read};
 use crate::local::backup::{BACKUP, TIMEOUT, kill_process, start};
@@ -62,7 +62,7 @@ async fn revision(etcd: &mut Client) -> i64 {
         .revision()
 }
 
-async fn inject_faults(plane: &ControlPlane, random: &mut XorShiftRng) {
+async fn inject_faults(plane: &LocalPlane, random: &mut XorShiftRng) {
     for round in 0..8 {
         // The pause chooses the moment of the crash. It waits for nothing.
         let crash = async {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base_process::{Spawn, capture};
 use k8s_openapi::api::core::v1::ConfigMap;
 use test_harness::{
-    ControlPlane, KubeadmControlPlane, OldCredentials, SMALLEST, binary, client, create_secret, create_token,
+    KubeadmControlPlane, LocalPlane, OldCredentials, SMALLEST, binary, client, create_secret, create_token,
     eventually, has_secret, older_components,
 };
 
@@ -15,13 +15,13 @@ use crate::local::keys::key_rotation::stored_objects;
 const SUBNET: &str = "--set=network.serviceSubnets={10.96.0.0/12},network.podSubnets=null";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn importing(old: &KubeadmControlPlane, snapshot: &str, more: &[&str]) -> ControlPlane {
+fn importing(old: &KubeadmControlPlane, snapshot: &str, more: &[&str]) -> LocalPlane {
     let files = format!("import.directory={},import.snapshotFile={snapshot}", old.file("pki").display());
-    ControlPlane::planned(&[&SMALLEST[..], &["--set", &files], more].concat())
+    LocalPlane::planned(&[&SMALLEST[..], &["--set", &files], more].concat())
 }
 
 /// Asserts that etcd waits for `reason`, and that no cluster was created.
-async fn assert_waits(mut plane: ControlPlane, reason: &str) {
+async fn assert_waits(mut plane: LocalPlane, reason: &str) {
     plane.start();
     let says = |seen: &String| seen.contains(reason);
     plane

@@ -6,7 +6,7 @@ use backup::store::{PlanError, Target};
 use etcd_client::Client;
 use rand::Rng as _;
 use test_harness::{
-    BackupStatus, Backups, ControlPlane, Frozen, SMALLEST, StoreServer, eventually, memory_mib,
+    BackupStatus, Backups, Frozen, LocalPlane, SMALLEST, StoreServer, eventually, memory_mib,
 };
 use tokio::time::Instant;
 
@@ -27,12 +27,7 @@ pub(crate) fn has_gaps(gaps: u32, revision: i64) -> impl Fn(&BackupStatus) -> bo
 }
 
 /// Stops the store for `duration` while etcd gets 50 writes per second.
-async fn survive_outage(
-    server: &mut StoreServer,
-    backups: &Backups,
-    plane: &ControlPlane,
-    duration: Duration,
-) {
+async fn survive_outage(server: &mut StoreServer, backups: &Backups, plane: &LocalPlane, duration: Duration) {
     let mut etcd = plane.etcd().await;
     server.stop().await;
     let (began, mut pace) = (Instant::now(), tokio::time::interval(Duration::from_millis(20)));

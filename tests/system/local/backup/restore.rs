@@ -10,7 +10,7 @@ use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, P
 use pki_age::{Identity, KeyBundle};
 use serde_json::Value;
 use test_harness::{
-    Backups, ControlPlane, OldCredentials, SMALLEST, client, create_secret, create_token, eventually,
+    Backups, LocalPlane, OldCredentials, SMALLEST, client, create_secret, create_token, eventually,
     has_secret, older_components,
 };
 use time::OffsetDateTime;
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// Long enough for the Event to outlive a start on a busy machine.
 const EVENT_TTL: &str = "--set=apiServer.extraArgs={--event-ttl=60s}";
 
-async fn start_source(backups: &Backups, more: &[&str]) -> ControlPlane {
+async fn start_source(backups: &Backups, more: &[&str]) -> LocalPlane {
     let mut plane = backups.source(&[&SMALLEST, more].concat());
     plane.start();
     plane.until_ready(TIMEOUT).await;
@@ -41,11 +41,11 @@ async fn objects_for(backups: &Backups, revision: i64) -> [PathBuf; 2] {
     [plan.base.name.data_path(), plan.segments.last().unwrap().name.path()].map(|it| timeline.join(it))
 }
 
-fn set(plane: &mut ControlPlane, arguments: &[String]) {
+fn set(plane: &mut LocalPlane, arguments: &[String]) {
     plane.set_arguments(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
 }
 
-async fn start(plane: &mut ControlPlane, arguments: &[String]) -> String {
+async fn start(plane: &mut LocalPlane, arguments: &[String]) -> String {
     set(plane, arguments);
     let began = tokio::time::Instant::now();
     plane.start();
@@ -114,7 +114,7 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     drop(source);
 
     println!("bad input");
-    let mut plane = ControlPlane::planned(&[]);
+    let mut plane = LocalPlane::planned(&[]);
     let (absent, empty) = (Backups::in_directory(), Backups::in_directory());
     std::fs::create_dir(&empty.url).unwrap();
     for (store, identity, more, message) in [
@@ -176,7 +176,7 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     plane.stop().await;
 
     println!("a revision, as a second restore of the same base");
-    let mut clone = ControlPlane::planned(&[]);
+    let mut clone = LocalPlane::planned(&[]);
     let to_revision = ["--etcd=1", &format!("--set=restore.revision={first}")];
     let admin = old.client(&start(&mut clone, &restoring(&backups, &backups, &to_revision)).await);
     assert!(has_secret(&admin, "shop", "first").await && !has_secret(&admin, "shop", "second").await);
@@ -209,7 +209,7 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
     .await;
     std::fs::remove_file(&backups.url).unwrap();
     std::fs::rename(&moved, &backups.url).unwrap();
-    let stages = async |plane: &ControlPlane| {
+    let stages = async |plane: &LocalPlane| {
         plane
             .rotations()
             .await
@@ -233,13 +233,13 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
     let stored = stored_objects(&source, "secrets").await;
     assert!(stored["/registry/secrets/shop/second"].starts_with("k8s:enc:secretbox:v1:key2:"));
     let authorities =
-        |plane: &ControlPlane| std::fs::read(plane.state_directory().join("trust/cluster.crt")).unwrap();
+        |plane: &LocalPlane| std::fs::read(plane.state_directory().join("trust/cluster.crt")).unwrap();
     let both_authorities = authorities(&source);
     drop(source);
 
     for (target, encryption_key) in [(None, 2), (Some(format!("--set=restore.revision={under_key_1}")), 1)] {
         let more: Vec<&str> = target.iter().map(String::as_str).chain(["--etcd=1"]).collect();
-        let mut plane = ControlPlane::planned(&[]);
+        let mut plane = LocalPlane::planned(&[]);
         let url = start(&mut plane, &restoring(&backups, &backups, &more)).await;
         let (admin, rotations) = (old.client(&url), plane.rotations().await);
         println!("{:?}", stages(&plane).await);
@@ -278,13 +278,12 @@ async fn a_restore_across_an_upgrade_needs_the_version_of_its_target() {
         source.stop().await;
     }
 
-    let mut plane = ControlPlane::planned(&[]);
+    let mut plane = LocalPlane::planned(&[]);
     plane.set_components(&older);
     set(&mut plane, &restoring(&backups, &backups, &["--etcd=1"]));
     plane.assert_start_fails(&["the backup is from Kubernetes 1.37"]).await;
     let earlier = format!("--set=restore.revision={}", revisions[0]);
-    for (mut plane, more) in
-        [(plane, &["--etcd=1", &earlier][..]), (ControlPlane::planned(&[]), &["--etcd=1"])]
+    for (mut plane, more) in [(plane, &["--etcd=1", &earlier][..]), (LocalPlane::planned(&[]), &["--etcd=1"])]
     {
         start(&mut plane, &restoring(&backups, &backups, more)).await;
         let admin = client(&plane.kubeconfig()).await;

@@ -1,7 +1,7 @@
 //! Restores by time: during sleep, while the backup is behind, with a wrong clock, and a second time.
 
 use backup::store::{Target, rfc3339};
-use test_harness::{Backups, ControlPlane, Frozen, ProcessClock, SMALLEST, eventually, open_process};
+use test_harness::{Backups, Frozen, LocalPlane, ProcessClock, SMALLEST, eventually, open_process};
 use time::{Duration, OffsetDateTime};
 
 use crate::local::backup::lost_objects::FREQUENT_ROUNDS;
@@ -11,7 +11,7 @@ use crate::local::backup::{BACKUP, TIMEOUT, start};
 
 pub(crate) const HIBERNATE: &str = "--set=hibernation.after=8s";
 
-pub(crate) async fn until_asleep(plane: &ControlPlane) {
+pub(crate) async fn until_asleep(plane: &LocalPlane) {
     plane
         .until("the API server sleeps", TIMEOUT, |all| {
             all.iter().any(|it| it.name == "kube-apiserver-0" && it.pid.is_none())
@@ -20,7 +20,7 @@ pub(crate) async fn until_asleep(plane: &ControlPlane) {
 }
 
 /// Prepares a control plane that restores `time`, and backs up to the same store.
-fn restoring(backups: &Backups, time: OffsetDateTime, more: &[&str]) -> ControlPlane {
+fn restoring(backups: &Backups, time: OffsetDateTime, more: &[&str]) -> LocalPlane {
     let (flags, time) = (backups.restore_flags(), format!("--set=restore.time={}", rfc3339(time)));
     backups.source(&[&SMALLEST[..], &flags.each_ref().map(String::as_str), &[&time], more].concat())
 }

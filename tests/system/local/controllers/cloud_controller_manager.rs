@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Service;
 use kube::Client;
 use kube::api::{Api, PostParams};
 use serde_json::json;
-use test_harness::{ControlPlane, Instance, SMALLEST, client, component, eventually};
+use test_harness::{Instance, LocalPlane, SMALLEST, client, component, eventually};
 use tokio::time::Instant;
 
 use crate::local::controllers::leader_election::{MAX_FAILOVER, Replicas, TERMINATIONS, Termination};
@@ -18,7 +18,7 @@ const ADDRESS: &str = "203.0.113.10";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn services_get_addresses_before_and_after_failovers() {
-    let plane = ControlPlane::ready_with_cloud(&SMALLEST).await;
+    let plane = LocalPlane::ready_with_cloud(&SMALLEST).await;
     let sizes = |instances: &[Instance], component: &str| {
         instances.iter().filter(|instance| instance.component == component).count()
     };
@@ -46,7 +46,7 @@ async fn services_get_addresses_before_and_after_failovers() {
 /// The fake cloud has no account of its own, so the test sends the requests of AWS's provider.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_provider_can_use_its_own_service_accounts_and_no_others() {
-    let plane = ControlPlane::ready_with_cloud(&SMALLEST).await;
+    let plane = LocalPlane::ready_with_cloud(&SMALLEST).await;
     let may = async |user: &str, line: &str| {
         let kubectl = Spawn::new(component("kubectl"))
             .arguments(["--namespace=kube-system", "--as", user, "--kubeconfig"])

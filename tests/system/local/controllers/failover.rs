@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use test_harness::{ControlPlane, Frozen, client, rounds};
+use test_harness::{Frozen, LocalPlane, client, rounds};
 use tokio::time::sleep;
 
 use crate::local::controllers::leader_election::{MAX_FAILOVER, Replicas, TERMINATIONS, Termination};
@@ -15,7 +15,7 @@ const OUTAGE: Duration = Duration::from_secs(3);
 async fn failover_takes_under_three_seconds_however_the_leader_is_terminated() {
     // Per component and kind of termination. The first two rounds block the old leader's restart.
     let rounds = rounds(3, 20);
-    let plane = ControlPlane::ready(&[]).await;
+    let plane = LocalPlane::ready(&[]).await;
     let client = client(&plane.kubeconfig()).await;
     let mut manager = Replicas::of("kube-controller-manager", &plane, &client);
     let mut scheduler = Replicas::of("kube-scheduler", &plane, &client);
@@ -45,7 +45,7 @@ async fn failover_takes_under_three_seconds_however_the_leader_is_terminated() {
 }
 
 /// A leader that stops during an API outage releases its lease once the outage is over.
-async fn stop_during_an_api_outage(plane: &ControlPlane, manager: &mut Replicas<'_>) {
+async fn stop_during_an_api_outage(plane: &LocalPlane, manager: &mut Replicas<'_>) {
     let instances = plane.status().await.unwrap();
     let api_servers = instances.iter().filter(|it| it.component == "kube-apiserver");
     let mut outage = Duration::ZERO;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use kube::Client;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_harness::{ChildPort, ControlPlane, Instance, LeaseHistory, eventually, lease_holder, median};
+use test_harness::{ChildPort, Instance, LeaseHistory, LocalPlane, eventually, lease_holder, median};
 use tokio::time::{Instant, sleep};
 
 /// Without a supervisor, a failover takes at least the lease duration of 15 s.
@@ -62,7 +62,7 @@ impl Termination {
 
 /// The two replicas of a leader-elected component.
 pub(crate) struct Replicas<'a> {
-    plane: &'a ControlPlane,
+    plane: &'a LocalPlane,
     client: Client,
     history: LeaseHistory,
     /// The number of leaders that were terminated.
@@ -83,7 +83,7 @@ pub(crate) struct Round {
 }
 
 impl<'a> Replicas<'a> {
-    pub(crate) fn of(component: &str, plane: &'a ControlPlane, client: &Client) -> Self {
+    pub(crate) fn of(component: &str, plane: &'a LocalPlane, client: &Client) -> Self {
         let history = LeaseHistory::follow(client.clone(), component);
         Self { plane, client: client.clone(), history, terminated: 0 }
     }

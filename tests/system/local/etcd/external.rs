@@ -9,7 +9,7 @@ use kube::api::{Api, ListParams, VersionMatch};
 use net::tls::TlsFiles;
 use tempfile::TempDir;
 use test_harness::{
-    ControlPlane, SMALLEST, TestCa, client, component, create_secret, eventually, free_port, has_secret,
+    LocalPlane, SMALLEST, TestCa, client, component, create_secret, eventually, free_port, has_secret,
     with_slow_polling,
 };
 
@@ -68,7 +68,7 @@ impl Etcd {
     }
 
     /// Starts `plane` as `user`. The first endpoint stands for a member that is down.
-    fn up(&self, plane: &mut ControlPlane, user: &str, overrides: &[&str]) {
+    fn up(&self, plane: &mut LocalPlane, user: &str, overrides: &[&str]) {
         let values = format!(
             "--set=etcd.external.endpoints={{https://localhost:1,{}}},etcd.external.prefix=/{user},\
              credentials.files.apiserver-etcd-client={}",
@@ -81,7 +81,7 @@ impl Etcd {
 }
 
 /// Waits until the API server's supervisor reports `text` instead of starting its child.
-async fn until_blocked(plane: &ControlPlane, text: &str) -> String {
+async fn until_blocked(plane: &LocalPlane, text: &str) -> String {
     let seen = eventually(text, TIMEOUT, async || {
         let found = plane.status().await?.into_iter().find(|it| it.name == API_SERVER).unwrap();
         assert_eq!(found.pid, None, "{found:?}");
@@ -92,7 +92,7 @@ async fn until_blocked(plane: &ControlPlane, text: &str) -> String {
     seen
 }
 
-async fn until_rotation_waits_for(plane: &ControlPlane, text: &str) {
+async fn until_rotation_waits_for(plane: &LocalPlane, text: &str) {
     eventually(text, TIMEOUT, async || {
         let reason = plane.rotations().await.remove("encryption").and_then(|it| it.waiting_for);
         if reason.as_ref().is_some_and(|it| it.contains(text)) { Ok(()) } else { Err(reason) }
@@ -105,7 +105,7 @@ async fn two_control_planes_share_one_etcd() {
     Box::pin(with_slow_polling(async {
         let etcd = Etcd::start(&TestCa::new("etcd")).await;
         let mut root = etcd.client("root").await;
-        let (mut one, mut other) = (ControlPlane::planned(&[]), ControlPlane::planned(&[]));
+        let (mut one, mut other) = (LocalPlane::planned(&[]), LocalPlane::planned(&[]));
         for (plane, user) in [(&mut one, "a"), (&mut other, "ab")] {
             etcd.up(plane, user, &[]);
             plane.until_ready(TIMEOUT).await;
@@ -171,8 +171,8 @@ async fn a_wrong_etcd_or_prefix_never_starts_an_api_server() {
     Box::pin(with_slow_polling(async {
         let ca = TestCa::new("etcd");
         let (etcd, empty) = (Etcd::start(&ca).await, Etcd::start(&ca).await);
-        let (mut root, mut plane) = (etcd.client("root").await, ControlPlane::planned(&[]));
-        let blocked = async |plane: &mut ControlPlane, user: &str, value: &str, text: &str| {
+        let (mut root, mut plane) = (etcd.client("root").await, LocalPlane::planned(&[]));
+        let blocked = async |plane: &mut LocalPlane, user: &str, value: &str, text: &str| {
             etcd.up(plane, user, &[&format!("--set=etcd.external.{value}")]);
             let seen = until_blocked(plane, text).await;
             plane.stop().await;
@@ -200,7 +200,7 @@ async fn a_wrong_etcd_or_prefix_never_starts_an_api_server() {
         create_secret(&api, NAMESPACE, "kept").await;
         plane.stop().await;
 
-        blocked(&mut ControlPlane::planned(&[]), "a", "prefix=/a", "/a holds the data of another").await;
+        blocked(&mut LocalPlane::planned(&[]), "a", "prefix=/a", "/a holds the data of another").await;
         blocked(&mut plane, "ab", "prefix=/ab", "set etcd.external.prefix=/a").await;
         blocked(&mut plane, "a", &format!("endpoints={{{}}}", empty.url), "must not start empty").await;
         blocked(

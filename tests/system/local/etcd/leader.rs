@@ -5,7 +5,7 @@ use std::time::Duration;
 use net::tls::TlsFiles;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_harness::{ControlPlane, Instance, eventually, rounds};
+use test_harness::{Instance, LocalPlane, eventually, rounds};
 use test_load::{Disruption, Settings};
 use tokio::time::Instant;
 
@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 async fn a_stopping_leader_transfers_leadership_and_every_write_gets_a_response() {
     // The median and the average number of failed writes below need several samples.
     let rounds = rounds(5, 6);
-    let plane = ControlPlane::ready(&[]).await;
+    let plane = LocalPlane::ready(&[]).await;
     let run = Disruption::start(Settings::light(plane.kubeconfig())).await.expect("the load starts");
     let mut moves = Vec::new();
     for number in 1..=rounds {
@@ -55,7 +55,7 @@ async fn a_stopping_leader_transfers_leadership_and_every_write_gets_a_response(
 /// etcd transfers leadership only after its last watch has closed. The backup needs up to 2 s for that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_wait_while_a_watch_delays_the_transfer_of_leadership() {
-    let plane = ControlPlane::ready(&[]).await;
+    let plane = LocalPlane::ready(&[]).await;
     let all = plane.until("etcd has a leader", TIMEOUT, |all| all.iter().any(leads)).await;
     let (leader, others): (Vec<_>, Vec<_>) =
         all.into_iter().filter(|it| it.component == "etcd").partition(leads);
@@ -86,7 +86,7 @@ async fn writes_wait_while_a_watch_delays_the_transfer_of_leadership() {
     assert_eq!((report.failed_reads(), report.failed_writes()), (0, 0), "{}", report.text());
 }
 
-pub(crate) async fn connect(plane: &ControlPlane, member: &Instance) -> etcd_client::Client {
+pub(crate) async fn connect(plane: &LocalPlane, member: &Instance) -> etcd_client::Client {
     let runtime = plane.state_directory().join("instances").join(&member.name).join("runtime");
     let files = TlsFiles {
         authority: runtime.join("trust/etcd.crt"),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use test_harness::{
-    ControlPlane, Frozen, Instance, SMALLEST, Writer, client, create_namespace, eventually, processes_of,
+    Frozen, Instance, LocalPlane, SMALLEST, Writer, client, create_namespace, eventually, processes_of,
 };
 use tokio::time::Instant;
 
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 /// supervisor kills it after 10 s, and the API servers must fail over before that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_servers_fail_over_from_a_frozen_member_within_seconds() {
-    let plane = ControlPlane::ready(&[]).await;
+    let plane = LocalPlane::ready(&[]).await;
     let before = plane.status().await.unwrap();
     let follower = before
         .iter()
@@ -43,7 +43,7 @@ async fn api_servers_fail_over_from_a_frozen_member_within_seconds() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_servers_outlive_a_frozen_majority() {
     net::tls::install_provider();
-    let plane = ControlPlane::ready(&[]).await;
+    let plane = LocalPlane::ready(&[]).await;
     let before = plane.status().await.unwrap();
     let etcds: Vec<Pid> = before
         .iter()
@@ -103,7 +103,7 @@ async fn api_servers_outlive_a_frozen_majority() {
 
 /// An API server whose child exits waits for a quorum, although one member still accepts
 /// connections.
-async fn no_child_is_started_without_a_quorum(plane: &ControlPlane) {
+async fn no_child_is_started_without_a_quorum(plane: &LocalPlane) {
     let server = plane.instance("kube-apiserver-0").await;
     let frozen = [plane.instance("etcd-0").await, plane.instance("etcd-1").await].map(|it| Frozen::of(&it));
     kill(Pid::from_raw(server.pid.unwrap().cast_signed()), Signal::SIGKILL).unwrap();
@@ -130,7 +130,7 @@ async fn no_child_is_started_without_a_quorum(plane: &ControlPlane) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hung_single_member_is_restarted() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+    let plane = LocalPlane::ready(&SMALLEST).await;
     let etcd = plane.instance("etcd-0").await;
     let _frozen = Frozen::of(&etcd);
     let is_back = |now: &Instance| now.name == etcd.name && now.ready && now.pid != etcd.pid;
@@ -141,7 +141,7 @@ async fn a_hung_single_member_is_restarted() {
 /// kube-apiserver's graceful shutdown waits for etcd, so it hangs when etcd is gone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_api_server_that_cannot_shut_down_without_etcd_is_killed() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+    let plane = LocalPlane::ready(&SMALLEST).await;
     let (etcd, server) = (plane.instance("etcd-0").await, plane.instance("kube-apiserver-0").await);
     // Otherwise the supervisor would restart the frozen etcd.
     let frozen_supervisor = Frozen::supervisor_of(&etcd);

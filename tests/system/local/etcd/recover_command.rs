@@ -13,9 +13,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, PostParams};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_harness::{
-    ControlPlane, Instance, SMALLEST, binary, client, component, create_namespace, eventually,
-};
+use test_harness::{Instance, LocalPlane, SMALLEST, binary, client, component, create_namespace, eventually};
 
 const BOTH_LOST: [&str; 4] = ["--lost", "etcd-0", "--lost", "etcd-1"];
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
@@ -34,7 +32,7 @@ async fn run(program: PathBuf, arguments: &[&str]) -> (i32, String) {
     (code, String::from_utf8_lossy(&printed).into_owned())
 }
 
-async fn recover(plane: &ControlPlane, member: &str, arguments: &[&str]) -> (i32, String) {
+async fn recover(plane: &LocalPlane, member: &str, arguments: &[&str]) -> (i32, String) {
     let data = plane.instance(member).await.data_directory.expect("the status has the data directory");
     let data = data.display().to_string();
     let all = [&["recover", "--data-directory", data.as_str()], arguments].concat();
@@ -72,7 +70,7 @@ async fn names(maps: &Api<ConfigMap>, parameters: &ListParams) -> Result<BTreeSe
 }
 
 /// The names of the ConfigMaps that are stored in etcd.
-async fn in_etcd(plane: &ControlPlane, namespace: &str) -> BTreeSet<String> {
+async fn in_etcd(plane: &LocalPlane, namespace: &str) -> BTreeSet<String> {
     let prefix = format!("/registry/configmaps/{namespace}/");
     let (code, printed) = etcdctl(plane, &["get", &prefix, "--prefix", "--keys-only"]).await;
     assert_eq!(code, 0, "{printed}");
@@ -80,7 +78,7 @@ async fn in_etcd(plane: &ControlPlane, namespace: &str) -> BTreeSet<String> {
     names.filter(|name| *name != ROOT_CA).map(str::to_owned).collect()
 }
 
-async fn etcdctl(plane: &ControlPlane, arguments: &[&str]) -> (i32, String) {
+async fn etcdctl(plane: &LocalPlane, arguments: &[&str]) -> (i32, String) {
     let endpoint = plane.instance("etcd-2").await.child_flag("advertise-client-urls").unwrap();
     let runtime = plane.state_directory().join("instances/etcd-2/runtime");
     let at = |path: &str| runtime.join(path).display().to_string();
@@ -102,7 +100,7 @@ fn promised(report: &str) -> i64 {
 }
 
 /// Waits until all instances of `component` have restarted, which a recovery makes them do.
-async fn until_replaced(plane: &ControlPlane, before: &[Instance], component: &str) {
+async fn until_replaced(plane: &LocalPlane, before: &[Instance], component: &str) {
     let servers = |instances: &[Instance]| -> BTreeMap<String, Option<u32>> {
         let servers = instances.iter().filter(|instance| instance.component == component);
         servers.map(|instance| (instance.name.clone(), instance.pid)).collect()
@@ -115,7 +113,7 @@ async fn until_replaced(plane: &ControlPlane, before: &[Instance], component: &s
         .await;
 }
 
-async fn until_back(plane: &ControlPlane, before: &[Instance]) {
+async fn until_back(plane: &LocalPlane, before: &[Instance]) {
     for component in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
         until_replaced(plane, before, component).await;
     }
@@ -138,7 +136,7 @@ fn cached() -> ListParams {
 }
 
 /// Asserts that consistent and cached lists from every API server match etcd.
-async fn assert_api_servers_match_etcd(plane: &ControlPlane, maps: &Api<ConfigMap>, namespace: &str) {
+async fn assert_api_servers_match_etcd(plane: &LocalPlane, maps: &Api<ConfigMap>, namespace: &str) {
     let stored = in_etcd(plane, namespace).await;
     // The proxy sends each new connection to the next API server.
     for _server in 0..4 {
@@ -159,7 +157,7 @@ async fn assert_api_servers_match_etcd(plane: &ControlPlane, maps: &Api<ConfigMa
     .await;
 }
 
-async fn until_status_names(plane: &ControlPlane, command: &str) {
+async fn until_status_names(plane: &LocalPlane, command: &str) {
     plane
         .until("the status names the recovery command", Duration::from_secs(60), |instances| {
             let mut seen = instances.iter().filter_map(|instance| instance.last_observation.as_ref());
@@ -170,7 +168,7 @@ async fn until_status_names(plane: &ControlPlane, command: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recovers_from_a_surviving_member_and_then_from_a_snapshot() {
-    let plane = ControlPlane::ready(&[]).await;
+    let plane = LocalPlane::ready(&[]).await;
     let admin = client(&plane.kubeconfig()).await;
     create_namespace(&admin, "writes").await;
     let maps: Api<ConfigMap> = Api::namespaced(admin, "writes");
@@ -232,7 +230,7 @@ async fn recovers_from_a_surviving_member_and_then_from_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_api_server_drops_its_cache_when_the_only_member_starts_empty() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+    let plane = LocalPlane::ready(&SMALLEST).await;
     let admin = client(&plane.kubeconfig()).await;
     create_namespace(&admin, "writes").await;
     let maps: Api<ConfigMap> = Api::namespaced(admin, "writes");
@@ -257,7 +255,7 @@ async fn create_again(maps: &Api<ConfigMap>, name: &str) {
     maps.create(&PostParams::default(), &ConfigMap { metadata, ..ConfigMap::default() }).await.unwrap();
 }
 
-async fn save_snapshot(plane: &ControlPlane, to: &Path) {
+async fn save_snapshot(plane: &LocalPlane, to: &Path) {
     let (code, printed) = etcdctl(plane, &["snapshot", "save", &to.display().to_string()]).await;
     assert_eq!(code, 0, "{printed}");
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_harness::{ControlPlane, eventually};
+use test_harness::{LocalPlane, eventually};
 use test_load::{Disruption, Report, Settings};
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ async fn quiet_run(settings: Settings) -> Report {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quiet_run_has_no_failures_and_a_killed_api_server_has_them_counted() {
-    let plane = ControlPlane::ready(&[]).await;
+    let plane = LocalPlane::ready(&[]).await;
 
     let settings = Settings { duration: QUIET, ..Settings::light(plane.kubeconfig()) };
     let watches = settings.watches as u64;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use test_harness::explorer::{
     NetworkFault, PacketDelay, client_urls, in_own_namespaces, knows_a_leader, peer_ports,
 };
-use test_harness::{ControlPlane, Instance, eventually};
+use test_harness::{Instance, LocalPlane, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 fn a_partitioned_leader_is_replaced_and_rejoins_as_a_follower() {
     in_own_namespaces(async || {
         let small = ["--api-servers=1", "--set=controllerManager.replicas=1", "--set=scheduler.replicas=1"];
-        let plane = ControlPlane::ready(&small).await;
+        let plane = LocalPlane::ready(&small).await;
         let all = plane.until("etcd has a leader", TIMEOUT, |all| all.iter().any(leads)).await;
         let leader = all.iter().find(|instance| leads(instance)).unwrap();
         let ports = peer_ports(&all);

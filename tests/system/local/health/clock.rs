@@ -8,11 +8,11 @@ use std::time::Duration;
 use base_process::ChildExit;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
-use test_harness::{ControlPlane, SMALLEST, client, create_namespace, fake_clock};
+use test_harness::{LocalPlane, SMALLEST, client, create_namespace, fake_clock};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clock_before_the_ca_validity_period_is_reported_and_harmless() {
-    let mut plane = ControlPlane::ready(&SMALLEST).await;
+    let mut plane = LocalPlane::ready(&SMALLEST).await;
     create_namespace(&client(&plane.kubeconfig()).await, "kept").await;
     assert_eq!(plane.stop().await, ChildExit::Exited(0), "{}", plane.output());
 

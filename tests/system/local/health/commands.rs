@@ -7,14 +7,14 @@ use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, PostParams};
 use serde_json::json;
-use test_harness::{ControlPlane, Frozen, SMALLEST, binary, client, eventually};
+use test_harness::{Frozen, LocalPlane, SMALLEST, binary, client, eventually};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wait_returns_only_after_a_rotation_and_names_what_is_outstanding() {
     let overlap = ["--set=certificateAuthority.rotation.serviceAccountKeyOverlap=1s"];
-    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &overlap].concat()).await;
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &overlap].concat()).await;
     let succeeds = async |arguments: &[&str]| {
         let (code, _, errors) = plane.command(arguments).await;
         assert_eq!(code, 0, "{errors}");
@@ -41,7 +41,7 @@ async fn wait_returns_only_after_a_rotation_and_names_what_is_outstanding() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn broken_control_planes_are_listed_with_the_others() {
-    let (plane, directory) = (ControlPlane::ready(&SMALLEST).await, tempfile::tempdir().unwrap());
+    let (plane, directory) = (LocalPlane::ready(&SMALLEST).await, tempfile::tempdir().unwrap());
     let home = &directory.path().join("pilothouse");
     base_fs::create_private_directory(&home.join("broken")).unwrap();
     base_fs::write_private(&home.join("broken/pilothouse.json"), b"{").unwrap();

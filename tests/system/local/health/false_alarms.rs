@@ -10,7 +10,7 @@ use net::health::HealthClient;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
-use test_harness::{ControlPlane, Frozen, Instance, client, eventually};
+use test_harness::{Frozen, Instance, LocalPlane, client, eventually};
 use tokio::time::{Instant, sleep};
 
 pub(crate) const TWO_API_SERVERS: [&str; 4] =
@@ -27,7 +27,7 @@ fn health() -> HealthClient {
 }
 
 /// The status of an anonymous /readyz request, or `None` if there is no response within 3 s.
-async fn anonymous_readyz(plane: &ControlPlane) -> Option<u16> {
+async fn anonymous_readyz(plane: &LocalPlane) -> Option<u16> {
     let trust = plane.state_directory().join("trust/cluster.crt");
     let client = net::tls::http_client(&trust, None, Duration::from_secs(3)).unwrap();
     let response = client.get(format!("https://127.0.0.1:{}/readyz", plane.port())).send().await;
@@ -35,7 +35,7 @@ async fn anonymous_readyz(plane: &ControlPlane) -> Option<u16> {
 }
 
 /// Waits until the scheduler's proxy reports `count` serving API servers.
-async fn until_serving(plane: &ControlPlane, count: usize) {
+async fn until_serving(plane: &LocalPlane, count: usize) {
     let reports = |it: &Instance| {
         it.name == "kube-scheduler-0"
             && it.details.get("apiServers").is_some_and(|line| line.matches("is serving").count() == count)
@@ -44,7 +44,7 @@ async fn until_serving(plane: &ControlPlane, count: usize) {
 }
 
 /// Kills children, and waits until their replacements are ready and the proxy uses both API servers.
-async fn everything_restarts(plane: &ControlPlane) {
+async fn everything_restarts(plane: &LocalPlane) {
     let mut killed = Vec::new();
     for name in [API_SERVERS[0], "kube-controller-manager-0", "kube-scheduler-0"] {
         let pid = plane.instance(name).await.pid.unwrap();
@@ -58,7 +58,7 @@ async fn everything_restarts(plane: &ControlPlane) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rbac_and_flow_control_do_not_affect_probes() {
-    let plane = ControlPlane::ready(&TWO_API_SERVERS).await;
+    let plane = LocalPlane::ready(&TWO_API_SERVERS).await;
     let admin = client(&plane.kubeconfig()).await;
 
     let metadata = json!({"annotations": {"rbac.authorization.kubernetes.io/autoupdate": "false"}});
@@ -145,14 +145,14 @@ async fn stay_in_service(what: &str, servers: &[Instance; 2], overload: impl Fut
 }
 
 /// Waits until all instances are ready and none has been slow recently.
-pub(crate) async fn until_responsive(plane: &ControlPlane) {
+pub(crate) async fn until_responsive(plane: &LocalPlane) {
     let responsive = |it: &Instance| it.ready && !it.signals.slow;
     plane.until("all instances are responsive", SOON, |all| all.iter().all(responsive)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overload_never_empties_the_service_and_a_frozen_replica_leaves_it() {
-    let plane = ControlPlane::ready(&TWO_API_SERVERS).await;
+    let plane = LocalPlane::ready(&TWO_API_SERVERS).await;
     let servers = [plane.instance(API_SERVERS[0]).await, plane.instance(API_SERVERS[1]).await];
     let late = Duration::from_millis(2500);
     for (what, offset) in [("stalls together", Duration::ZERO), ("stalls in turn", late / 2)] {

@@ -9,7 +9,7 @@ use base_process::ChildExit;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
 use test_harness::{
-    ControlPlane, SMALLEST, assert_no_processes_left, client, create_namespace, eventually,
+    LocalPlane, SMALLEST, assert_no_processes_left, client, create_namespace, eventually,
     reexec_in_namespaces, shell,
 };
 
@@ -20,7 +20,7 @@ async fn a_full_disk_is_reported_and_the_control_plane_recovers_when_space_is_fr
     if !reexec_in_namespaces(&["--mount"], Duration::from_secs(400)).await {
         return;
     }
-    let mut plane = ControlPlane::planned(&SMALLEST);
+    let mut plane = LocalPlane::planned(&SMALLEST);
     let state = plane.state_directory();
     let disk = Disk::mounted_at(&state, "16k").await;
     plane.assert_start_fails(&[state.to_str().unwrap(), "disk is full", "free space"]).await;
@@ -56,7 +56,7 @@ async fn a_full_disk_is_reported_and_the_control_plane_recovers_when_space_is_fr
     assert_eq!(plane.stop().await, ChildExit::Exited(0), "{}", plane.output());
 }
 
-async fn names_the_disk(plane: &ControlPlane) {
+async fn names_the_disk(plane: &LocalPlane) {
     let data = plane.state_directory().join("instances/etcd-0/data");
     let wanted = format!("the disk of {} is full", data.display());
     eventually("the status names the disk", Duration::from_secs(60), async || {

@@ -6,7 +6,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
-use test_harness::{ControlPlane, SMALLEST, client, eventually, reexec_in_namespaces, shell};
+use test_harness::{LocalPlane, SMALLEST, client, eventually, reexec_in_namespaces, shell};
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -16,7 +16,7 @@ async fn a_large_lease_and_a_large_cluster_info_are_not_read_whole() {
         return;
     }
     shell("ip link set lo up; ip address add 192.0.2.1 dev lo").await;
-    let plane = ControlPlane::ready(&[&SMALLEST[..], &["--advertise-address=192.0.2.1"]].concat()).await;
+    let plane = LocalPlane::ready(&[&SMALLEST[..], &["--advertise-address=192.0.2.1"]].concat()).await;
     let (admin, parameters) = (client(&plane.kubeconfig()).await, PatchParams::apply("test"));
     let leases = Api::<Lease>::namespaced(admin.clone(), "kube-system");
     for (size, leader) in [(200_000, Some(false)), (1_400_000, None)] {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use test_harness::{ControlPlane, Frozen, Instance, eventually};
+use test_harness::{Frozen, Instance, LocalPlane, eventually};
 use tokio::time::Instant;
 
 use crate::local::health::false_alarms::{TWO_API_SERVERS, until_responsive};
@@ -54,7 +54,7 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_child_never_delays_probes_and_is_eventually_restarted() {
     // A frozen API server is unready only while another one serves.
-    let plane = ControlPlane::ready(&TWO_API_SERVERS).await;
+    let plane = LocalPlane::ready(&TWO_API_SERVERS).await;
     for instance in plane.status().await.unwrap().iter().filter(|instance| instance.pid.is_some()) {
         until_responsive(&plane).await;
         // A controller that is still starting may exit while an earlier instance is frozen.
@@ -116,7 +116,7 @@ async fn answers_while_frozen(instance: &Instance) {
     .await;
 }
 
-async fn is_restarted_when_hung(plane: &ControlPlane, name: &str) {
+async fn is_restarted_when_hung(plane: &LocalPlane, name: &str) {
     let before = plane.instance(name).await;
     let probes = Probes::of(&before);
     let frozen = Frozen::of(&before);

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{Api, PostParams};
 use serde_json::json;
 use test_harness::{
-    ControlPlane, Instance, SMALLEST, client, create_namespace, eventually, fill_etcd, memory_mib,
+    Instance, LocalPlane, SMALLEST, client, create_namespace, eventually, fill_etcd, memory_mib,
 };
 use test_load::{Disruption, Settings};
 
@@ -38,7 +38,7 @@ fn stored_object(number: usize) -> (String, Vec<u8>) {
     (format!("/registry/configmaps/{NAMESPACE}/{name}"), object.to_string().into_bytes())
 }
 
-async fn print_memory(plane: &ControlPlane, etcd: &mut Client, what: &str) {
+async fn print_memory(plane: &LocalPlane, etcd: &mut Client, what: &str) {
     let status = etcd.status().await.unwrap();
     println!("{what}: file {} MiB, in use {} MiB", status.db_size() >> 20, status.raft_used_db_size() >> 20);
     for instance in plane.status().await.unwrap() {
@@ -55,7 +55,7 @@ fn database_mib(member: &Instance) -> Option<usize> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: about 5 minutes, 8 GB of disk and 6 GB of memory"]
 async fn a_large_database_is_defragmented_without_disruption() {
-    let plane = ControlPlane::ready(&ARGUMENTS).await;
+    let plane = LocalPlane::ready(&ARGUMENTS).await;
     let admin = client(&plane.kubeconfig()).await;
     create_namespace(&admin, NAMESPACE).await;
     let mut etcd = crate::local::etcd::leader::connect(&plane, &plane.instance("etcd-0").await).await;
@@ -118,7 +118,7 @@ async fn a_large_database_is_defragmented_without_disruption() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: about 4 minutes"]
 async fn reencrypting_large_secrets_fits_the_memory_limit() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+    let plane = LocalPlane::ready(&SMALLEST).await;
     let secrets = Api::<Secret>::namespaced(client(&plane.kubeconfig()).await, "default");
     // `kubectl apply` leaves an annotation of this size on a large Secret.
     let annotations = json!({"copy": "x".repeat(250 * 1024)});

@@ -9,8 +9,8 @@ use std::time::Duration;
 use base_process::ChildExit;
 use tempfile::TempDir;
 use test_harness::{
-    ControlPlane, SMALLEST, assert_no_processes_left, components, eventually, pilothouse,
-    reexec_in_namespaces, shell,
+    LocalPlane, SMALLEST, assert_no_processes_left, components, eventually, pilothouse, reexec_in_namespaces,
+    shell,
 };
 
 /// Asserts that `pilothouse ARGUMENTS` exits with `code` and an error that contains all of `parts`.
@@ -179,7 +179,7 @@ async fn a_directory_that_cannot_be_written_is_named() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn down_during_startup_works_and_a_damaged_state_directory_is_reported() {
-    let mut plane = ControlPlane::starting(&SMALLEST);
+    let mut plane = LocalPlane::starting(&SMALLEST);
     let state = plane.state_directory();
     let log = state.join("instances/certificate-authority-0/log");
     eventually("the certificate-authority logs its keys", Duration::from_secs(30), async || {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base_names::labels::NODE_API_ADDRESS;
 use serde_json::{Value, json};
-use test_harness::{ControlPlane, SMALLEST, eventually};
+use test_harness::{LocalPlane, SMALLEST, eventually};
 
 use crate::local::input::settings::{kubectl, restart};
 
@@ -12,11 +12,11 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const SUBNET: &str = "--set=network.serviceSubnets={10.100.0.0/16}";
 const OTHER_SUBNET: &str = "--set=network.serviceSubnets={10.96.0.0/16}";
 
-fn record(plane: &ControlPlane) -> std::path::PathBuf {
+fn record(plane: &LocalPlane) -> std::path::PathBuf {
     plane.state_directory().join("settings-record.json")
 }
 
-async fn until_recorded(plane: &ControlPlane, pointer: &str, expected: Value) {
+async fn until_recorded(plane: &LocalPlane, pointer: &str, expected: Value) {
     eventually(&format!("{pointer} is {expected}"), TIMEOUT, async || {
         let recorded: Value = serde_json::from_slice(&std::fs::read(record(plane)).unwrap()).unwrap();
         if recorded.pointer(pointer).unwrap_or(&Value::Null) == &expected { Ok(()) } else { Err(recorded) }
@@ -25,7 +25,7 @@ async fn until_recorded(plane: &ControlPlane, pointer: &str, expected: Value) {
 }
 
 /// Waits until `pilothouse status` reports a rejected change with this text.
-pub(crate) async fn until_rejected(plane: &ControlPlane, text: &str) {
+pub(crate) async fn until_rejected(plane: &LocalPlane, text: &str) {
     eventually(text, TIMEOUT, async || {
         let (_, status, _) = plane.command(&["status", "--output=json"]).await;
         if status.contains("ChangeRejected") && status.contains(text) { Ok(()) } else { Err(status) }
@@ -36,7 +36,7 @@ pub(crate) async fn until_rejected(plane: &ControlPlane, text: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_data_and_nodes_depend_on_cannot_change() {
     let old_address = "--set=apiServer.externalAddresses={old.example:443}";
-    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &[SUBNET, old_address]].concat()).await;
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &[SUBNET, old_address]].concat()).await;
     let node = json!({
         "apiVersion": "v1", "kind": "Node", "metadata": {"name": "worker"},
         "status": {"nodeInfo": {"kubeletVersion": "v1.37.0"}},
@@ -81,7 +81,7 @@ async fn what_data_and_nodes_depend_on_cannot_change() {
 /// A restored cluster starts with an empty record. An earlier version may have run with a wrong subnet.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_trustworthy_record_the_data_decides_the_service_subnet() {
-    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &[SUBNET]].concat()).await;
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &[SUBNET]].concat()).await;
     until_recorded(&plane, "/apiServer/serviceSubnets", json!(["10.100.0.0/16"])).await;
     kubectl(&plane, "label servicecidr kubernetes 10.9.0.0/16=tenant").await;
     plane.stop().await;

@@ -4,11 +4,11 @@ use std::fs;
 use std::time::Duration;
 
 use base_process::ChildExit;
-use test_harness::{ControlPlane, SMALLEST, components, eventually};
+use test_harness::{LocalPlane, SMALLEST, components, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+    let plane = LocalPlane::ready(&SMALLEST).await;
     let before = plane.status().await.unwrap();
     let components = components();
     let up = ["up", "--components", components.to_str().unwrap()];
@@ -41,7 +41,7 @@ async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
         );
     }
 
-    let mut other = ControlPlane::starting(&SMALLEST);
+    let mut other = LocalPlane::starting(&SMALLEST);
     let token = other.state_directory().join("instances/kube-scheduler-0/caller-token");
     let foreign = eventually("another control plane's token", Duration::from_secs(30), async || {
         fs::read_to_string(&token).map_err(|error| error.to_string())
@@ -55,7 +55,7 @@ async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invalid_upstream_flag_is_named_and_causes_no_crash_loop() {
     let with = |argument: &'static str| [&SMALLEST[..], &[argument]].concat();
-    let mut plane = ControlPlane::planned(&with("--set=apiServer.extraArgs={--no-such-flag=1}"));
+    let mut plane = LocalPlane::planned(&with("--set=apiServer.extraArgs={--no-such-flag=1}"));
     plane.assert_start_fails(&["kube-apiserver", "--no-such-flag", "correct or remove"]).await;
     let log = fs::read_to_string(plane.state_directory().join("instances/kube-apiserver-0/log")).unwrap();
     assert_eq!(
@@ -85,14 +85,14 @@ async fn an_unknown_field_in_an_audit_policy_file_is_named() {
     let content = serde_json::json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules});
     serde_json::to_writer(&policy, &content).unwrap();
     let flag = format!("--set=apiServer.extraArgs={{--audit-policy-file={}}}", policy.path().display());
-    let mut plane = ControlPlane::planned(&[&SMALLEST[..], &[flag.as_str()]].concat());
+    let mut plane = LocalPlane::planned(&[&SMALLEST[..], &[flag.as_str()]].concat());
     plane.assert_start_fails(&["kube-apiserver", "policy.rules[0].user", "unknown field"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crashing_childs_own_error_is_shown() {
     let missing = "--set=apiServer.extraArgs={--audit-policy-file=/no/such/policy.yaml}";
-    let plane = ControlPlane::starting(&[&SMALLEST[..], &[missing]].concat());
+    let plane = LocalPlane::starting(&[&SMALLEST[..], &[missing]].concat());
     let has_error = |text: String| {
         let line =
             text.lines().find(|line| line.contains("exit code 1: ") && line.contains("/no/such/policy.yaml"));
@@ -104,7 +104,7 @@ async fn a_crashing_childs_own_error_is_shown() {
 }
 
 /// The URL at which the instances reach the certificate authority.
-pub(crate) fn authority_url(plane: &ControlPlane) -> String {
+pub(crate) fn authority_url(plane: &LocalPlane) -> String {
     let values = fs::read(plane.state_directory().join("instances/kube-scheduler-0/values.json")).unwrap();
     let values: serde_json::Value = serde_json::from_slice(&values).unwrap();
     values["peers"]["certificate-authority"]["url"].as_str().unwrap().to_owned()

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use net::health::Reason;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_harness::{ControlPlane, SMALLEST, Verdict, component, eventually};
+use test_harness::{LocalPlane, SMALLEST, Verdict, component, eventually};
 
 use crate::local::input::changes::until_rejected;
 use crate::local::keys::key_rotation::stored_objects;
@@ -23,11 +23,11 @@ const SECRETBOX: &str = "k8s:enc:secretbox:v1:";
 const KMS: &str = "k8s:enc:kms:v2:kms:";
 
 /// Runs kubectl until it succeeds, and returns its stdout.
-pub(crate) async fn kubectl(plane: &ControlPlane, line: &str) -> String {
+pub(crate) async fn kubectl(plane: &LocalPlane, line: &str) -> String {
     eventually(line, TIMEOUT, async || try_kubectl(plane, line)).await
 }
 
-fn try_kubectl(plane: &ControlPlane, line: &str) -> Result<String, String> {
+fn try_kubectl(plane: &LocalPlane, line: &str) -> Result<String, String> {
     let mut command = Command::new(component("kubectl"));
     let output = command.args(line.split(' ')).env("KUBECONFIG", plane.kubeconfig()).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
@@ -35,7 +35,7 @@ fn try_kubectl(plane: &ControlPlane, line: &str) -> Result<String, String> {
 }
 
 /// Sends a GET request without a client certificate.
-async fn get(plane: &ControlPlane, path: &str, token: Option<&str>) -> Result<Value, String> {
+async fn get(plane: &LocalPlane, path: &str, token: Option<&str>) -> Result<Value, String> {
     let bundle = plane.state_directory().join("instances/kube-apiserver-0/runtime/trust/cluster.crt");
     let client = net::tls::http_client(&bundle, None, TIMEOUT).unwrap();
     let request = client.get(format!("https://127.0.0.1:{}{path}", plane.port()));
@@ -48,14 +48,14 @@ async fn get(plane: &ControlPlane, path: &str, token: Option<&str>) -> Result<Va
 }
 
 /// Returns a new token and the algorithm in its header.
-async fn token(plane: &ControlPlane) -> (String, String) {
+async fn token(plane: &LocalPlane) -> (String, String) {
     let token = kubectl(plane, "create token default").await;
     let header = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(token.split('.').next().unwrap());
     let header: Value = serde_json::from_slice(&header.unwrap()).unwrap();
     (token, header["alg"].as_str().unwrap().to_owned())
 }
 
-pub(crate) async fn restart(plane: &mut ControlPlane, arguments: &[&str]) {
+pub(crate) async fn restart(plane: &mut LocalPlane, arguments: &[&str]) {
     plane.stop().await;
     plane.set_arguments(arguments);
     plane.start();
@@ -99,7 +99,7 @@ async fn authorizers_variables_ranges_and_issuers_are_applied_as_given() {
         "--set=certificateAuthority.serviceAccountAlgorithm=RS256",
         "--set=apiServer.anonymousIssuerDiscovery=true",
     ];
-    let mut plane = ControlPlane::planned(&[&SMALLEST[..], &arguments].concat());
+    let mut plane = LocalPlane::planned(&[&SMALLEST[..], &arguments].concat());
     plane
         .set_environment(&[("ETCD_ELECTION_TIMEOUT", "5000"), ("ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL", "4s")]);
     plane.start();
@@ -142,7 +142,7 @@ async fn authorizers_variables_ranges_and_issuers_are_applied_as_given() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_presets_of_the_chart_apply_and_are_remembered() {
-    let mut plane = ControlPlane::planned(&[]);
+    let mut plane = LocalPlane::planned(&[]);
     let chart = test_harness::repository_root().join("charts/hosted-control-plane");
     // The background process cannot read the pipe again.
     let line = format!(
@@ -204,7 +204,7 @@ fn kms_plugin(directory: &TempDir) -> (Child, String) {
     (plugin, format!("--set=apiServer.encryption.kms.mode=Encrypt,apiServer.encryption.kms.{socket}"))
 }
 
-async fn assert_stored(plane: &ControlPlane, resource: &str, prefix: &str) {
+async fn assert_stored(plane: &LocalPlane, resource: &str, prefix: &str) {
     let stored = stored_objects(plane, resource).await;
     assert!(stored.values().all(|value| value.starts_with(prefix)), "{resource}: {stored:?}");
 }
@@ -216,7 +216,7 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     let arguments = [
         "--set=apiServer.encryption.resources={priorityclasses.scheduling.k8s.io,configmaps,absent.example.com}",
     ];
-    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &arguments].concat()).await;
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &arguments].concat()).await;
     kubectl(&plane, "create secret generic old --from-literal=key=value").await;
     kubectl(&plane, "create configmap old --from-literal=key=value").await;
     kubectl(&plane, "get configmap pilothouse-encrypted-resources --namespace=kube-system").await;
@@ -281,7 +281,7 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
 async fn a_failed_kms_plugin_is_named_and_restarts_nothing() {
     let directory = TempDir::new().unwrap();
     let (plugin, socket) = kms_plugin(&directory);
-    let plane = ControlPlane::ready(&[&SMALLEST[..], &[&socket]].concat()).await;
+    let plane = LocalPlane::ready(&[&SMALLEST[..], &[&socket]].concat()).await;
     let before = plane.status().await.unwrap();
     assert!(plugin.signal(Signal::SIGTERM).unwrap());
     plane
@@ -296,7 +296,7 @@ async fn a_failed_kms_plugin_is_named_and_restarts_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_old_key_stays_while_an_unserved_resource_needs_it() {
     let arguments = [&SMALLEST[..], &["--set=apiServer.encryption.resources={widgets.example.com}"]].concat();
-    let plane = ControlPlane::ready(&arguments).await;
+    let plane = LocalPlane::ready(&arguments).await;
     let directory = TempDir::new().unwrap();
     let apply = async |object: Value| {
         let path = directory.path().join("object.json");

@@ -17,7 +17,7 @@ use nix::unistd::Pid;
 use pki_certificates::{CertificateInfo, bundle_certificates};
 use serde_json::{Value, json};
 use test_harness::{
-    ControlPlane, Instance, Rotation, Writer, binary, client, component, create_namespace, eventually,
+    Instance, LocalPlane, Rotation, Writer, binary, client, component, create_namespace, eventually,
 };
 use tokio::time::Instant;
 
@@ -28,7 +28,7 @@ const NAMESPACE: &str = "rotation";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotating_all_cas_locks_out_no_client() {
     let plane =
-        ControlPlane::ready(&["--set=certificateAuthority.rotation.certificateAuthorityOverlap=15s"]).await;
+        LocalPlane::ready(&["--set=certificateAuthority.rotation.certificateAuthorityOverlap=15s"]).await;
     let admin = client(&plane.kubeconfig()).await;
     create_namespace(&admin, NAMESPACE).await;
     let token = token(&admin).await;
@@ -161,7 +161,7 @@ impl Members {
 }
 
 /// The number of etcd elections that were not caused by a stopping leader's transfer.
-fn spontaneous_elections(plane: &ControlPlane) -> usize {
+fn spontaneous_elections(plane: &LocalPlane) -> usize {
     let log = |member| plane.state_directory().join("instances").join(member).join("log");
     let logs = ["etcd-0", "etcd-1", "etcd-2"].map(|it| std::fs::read_to_string(log(it)).unwrap()).concat();
     let count = |text| logs.matches(text).count();
@@ -173,7 +173,7 @@ fn named(authority: &str) -> String {
 }
 
 /// The issuers of all certificates in the state directory, including CAs and kubeconfigs.
-async fn issuers(plane: &ControlPlane) -> std::collections::BTreeSet<String> {
+async fn issuers(plane: &LocalPlane) -> std::collections::BTreeSet<String> {
     let spawn = Spawn::new(binary("certificate-authority"))
         .arguments([Path::new("inspect"), Path::new("-o"), Path::new("json"), Path::new("--state-dir")])
         .arguments([plane.state_directory()])
@@ -210,7 +210,7 @@ const CERTIFICATES: [(&str, &str, &str); 3] = [
 ];
 
 impl OldCertificates {
-    async fn of(plane: &ControlPlane) -> Self {
+    async fn of(plane: &LocalPlane) -> Self {
         let directory = tempfile::tempdir().unwrap();
         for (profile, instance, _) in CERTIFICATES {
             let from = certificate_directory(plane, profile, instance);
@@ -228,7 +228,7 @@ impl OldCertificates {
         }
     }
 
-    async fn assert_rejected(&self, plane: &ControlPlane) {
+    async fn assert_rejected(&self, plane: &LocalPlane) {
         for (profile, instance, bundle) in CERTIFICATES {
             let authority = plane.state_directory().join("trust").join(bundle);
             let saved = |file: &str| self.directory.path().join(format!("{profile}-{file}"));
@@ -276,7 +276,7 @@ impl OldCertificates {
     }
 }
 
-fn certificate_directory(plane: &ControlPlane, profile: &str, instance: &str) -> PathBuf {
+fn certificate_directory(plane: &LocalPlane, profile: &str, instance: &str) -> PathBuf {
     let state = plane.state_directory();
     let runtime = if instance.is_empty() {
         state.join("instances/pilothouse/runtime")
@@ -287,7 +287,7 @@ fn certificate_directory(plane: &ControlPlane, profile: &str, instance: &str) ->
 }
 
 /// Asserts that the trust bundles, `kube-root-ca.crt` and the CSR signer use only CA 2.
-async fn assert_only_the_new_ca_is_used(plane: &ControlPlane) {
+async fn assert_only_the_new_ca_is_used(plane: &LocalPlane) {
     let name_of = |pem: &[u8]| {
         assert_eq!(bundle_certificates(pem).unwrap().len(), 1);
         CertificateInfo::parse(pem, None, None).unwrap().contents.common_name

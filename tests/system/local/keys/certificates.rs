@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use test_harness::{
-    ControlPlane, FailedWrite, Instance, Listener, UpstreamCalls, Writer, client, create_namespace, rounds,
+    FailedWrite, Instance, Listener, LocalPlane, UpstreamCalls, Writer, client, create_namespace, rounds,
 };
 
 /// Certificates that components reload immediately, so their lifetime can be very short.
@@ -36,7 +36,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Writes for `length`. Asserts that no write fails, nothing restarts, and every certificate of
 /// `profiles` was renewed and is in use.
 async fn assert_renewed_without_disruption(
-    plane: &ControlPlane,
+    plane: &LocalPlane,
     profiles: &[&str],
     namespace: &str,
     length: Duration,
@@ -98,7 +98,7 @@ fn caused_by_election(failure: &FailedWrite, elections: &BTreeMap<u64, SystemTim
 }
 
 /// Restarts each etcd member in turn, so that all connections to etcd use renewed certificates.
-async fn restart_etcd_members(plane: &ControlPlane) {
+async fn restart_etcd_members(plane: &LocalPlane) {
     for before in plane.status().await.unwrap().iter().filter(|instance| instance.component == "etcd") {
         kill(Pid::from_raw(before.pid.unwrap().cast_signed()), Signal::SIGTERM).unwrap();
         let restarted = |instances: &[Instance]| {
@@ -111,7 +111,7 @@ async fn restart_etcd_members(plane: &ControlPlane) {
 }
 
 /// Expiry times of the certificates of `profiles`, by instance and profile.
-async fn expiries(plane: &ControlPlane, profiles: &[&str]) -> BTreeMap<String, BTreeMap<String, String>> {
+async fn expiries(plane: &LocalPlane, profiles: &[&str]) -> BTreeMap<String, BTreeMap<String, String>> {
     let (_code, output, error) = plane.command(&["status", "-o", "json"]).await;
     let rows: Vec<serde_json::Value> =
         test_harness::status_rows(&output).unwrap_or_else(|_| panic!("{output}{error}"));
@@ -141,7 +141,7 @@ fn profiles(lifetimes: &[&'static str]) -> Vec<&'static str> {
 async fn twenty_second_certificates_are_renewed_without_disruption() {
     // One round is one certificate lifetime.
     let lifetimes = |count: usize| Duration::from_secs(20 * count as u64);
-    let plane = ControlPlane::ready_with_cloud(SHORT).await;
+    let plane = LocalPlane::ready_with_cloud(SHORT).await;
     assert_renewed_without_disruption(&plane, &profiles(SHORT), "first", lifetimes(rounds(2, 6))).await;
     restart_etcd_members(&plane).await;
     assert_renewed_without_disruption(&plane, &profiles(SHORT), "second", lifetimes(rounds(2, 3))).await;
@@ -151,7 +151,7 @@ async fn twenty_second_certificates_are_renewed_without_disruption() {
 #[ignore = "nightly: about 13 minutes"]
 async fn client_go_reloads_twelve_minute_certificates() {
     // Run past the expiry of the first certificates, so that a client that kept one fails.
-    let plane = ControlPlane::ready_with_cloud(CLIENT_GO).await;
+    let plane = LocalPlane::ready_with_cloud(CLIENT_GO).await;
     assert_renewed_without_disruption(&plane, &profiles(CLIENT_GO), "writes", Duration::from_secs(13 * 60))
         .await;
 }

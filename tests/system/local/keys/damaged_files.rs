@@ -9,13 +9,13 @@ use std::time::Duration;
 use base_process::ChildExit;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
-use test_harness::{ControlPlane, SMALLEST, client, create_namespace};
+use test_harness::{LocalPlane, SMALLEST, client, create_namespace};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unusable_keys_fail_the_start_without_damaging_data() {
-    let mut plane = ControlPlane::ready(&SMALLEST).await;
+    let mut plane = LocalPlane::ready(&SMALLEST).await;
     create_namespace(&client(&plane.kubeconfig()).await, "kept").await;
     assert_eq!(plane.stop().await, ChildExit::Exited(0), "{}", plane.output());
 
@@ -83,7 +83,7 @@ fn reissue(authority: &Path, certificate_dir: &Path, subject: &str, begins: time
 }
 
 /// Damages `file`, asserts that `up` fails with an error naming it and `parts`, and restores it.
-async fn assert_fails_while(plane: &mut ControlPlane, file: &Path, harm: impl FnOnce(), parts: &[&str]) {
+async fn assert_fails_while(plane: &mut LocalPlane, file: &Path, harm: impl FnOnce(), parts: &[&str]) {
     let (good, mode) = (fs::read(file).unwrap(), fs::metadata(file).unwrap().permissions());
     harm();
     plane.assert_start_fails(&[&[file.to_str().unwrap()], parts].concat()).await;
@@ -92,7 +92,7 @@ async fn assert_fails_while(plane: &mut ControlPlane, file: &Path, harm: impl Fn
 }
 
 /// Generating new keys in place of lost ones would lock out the whole cluster.
-async fn assert_fails_without_directory(plane: &mut ControlPlane, authority: &Path) {
+async fn assert_fails_without_directory(plane: &mut LocalPlane, authority: &Path) {
     let kept = authority.with_file_name("kept-authority");
     fs::rename(authority, &kept).unwrap();
     // Move the copy out of the state directory, whose entries are checked by name.

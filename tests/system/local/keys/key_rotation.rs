@@ -14,7 +14,7 @@ use kube::api::{Api, ObjectMeta, PostParams};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
-use test_harness::{ControlPlane, Rotation, Writer, client, component, create_namespace, eventually};
+use test_harness::{LocalPlane, Rotation, Writer, client, component, create_namespace, eventually};
 use test_load::SHUTTING_DOWN;
 use tokio::time::Instant;
 
@@ -32,7 +32,7 @@ const NAMESPACE: &str = "rotation";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotating_both_keys_is_invisible_to_clients() {
     let plane =
-        ControlPlane::ready(&["--set=certificateAuthority.rotation.serviceAccountKeyOverlap=20s"]).await;
+        LocalPlane::ready(&["--set=certificateAuthority.rotation.serviceAccountKeyOverlap=20s"]).await;
     let client = client(&plane.kubeconfig()).await;
     create_namespace(&client, NAMESPACE).await;
     make_secrets(&client).await;
@@ -140,13 +140,13 @@ async fn rotating_both_keys_is_invisible_to_clients() {
 }
 
 /// The rotation status of each key. Empty while the certificate-authority is down.
-async fn rotations(plane: &ControlPlane) -> BTreeMap<String, Rotation> {
+async fn rotations(plane: &LocalPlane) -> BTreeMap<String, Rotation> {
     let mut reported = plane.rotations().await;
     reported.retain(|set, _| KEYS.contains(&set.as_str()));
     reported
 }
 
-async fn until_stage(plane: &ControlPlane, set: &str, wanted: &str) {
+async fn until_stage(plane: &LocalPlane, set: &str, wanted: &str) {
     eventually(wanted, Duration::from_secs(30), async || {
         let reported = rotations(plane).await;
         let stage = reported.get(set).map(|reported| reported.stage.clone()).unwrap_or_default();
@@ -194,7 +194,7 @@ fn content_of(data: Option<BTreeMap<String, k8s_openapi::ByteString>>) -> String
 }
 
 /// The etcd key and the first bytes of the stored value of every object of a resource.
-pub(crate) async fn stored_objects(plane: &ControlPlane, resource: &str) -> BTreeMap<String, String> {
+pub(crate) async fn stored_objects(plane: &LocalPlane, resource: &str) -> BTreeMap<String, String> {
     let urls = plane.instance("etcd-0").await.child_flag("listen-client-urls").unwrap();
     let runtime = plane.state_directory().join("instances/kube-apiserver-0/runtime");
     let certificate_dir = runtime.join("certificates/apiserver-etcd-client");
@@ -226,7 +226,7 @@ struct Servers {
 }
 
 impl Servers {
-    async fn of(plane: &ControlPlane) -> Self {
+    async fn of(plane: &LocalPlane) -> Self {
         let mut urls = [String::new(), String::new()];
         for (index, url) in urls.iter_mut().enumerate() {
             let server = plane.instance(&format!("kube-apiserver-{index}")).await;

@@ -10,7 +10,7 @@ use pki_authority::{AuthorityKeys, ImportedKeys, Lifetimes, ServedNames, Signer}
 use pki_certificates::kubeconfig::embedded_certificates;
 use pki_certificates::{Authority, CertificateInfo, NamingSettings, Profile, Requester};
 use tempfile::TempDir;
-use test_harness::{ControlPlane, SMALLEST, client, create_token, eventually, worker_tool};
+use test_harness::{LocalPlane, SMALLEST, client, create_token, eventually, worker_tool};
 use time::OffsetDateTime;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -52,7 +52,7 @@ impl Pki {
     }
 
     /// Sends a request with OpenSSL, which needs a chain up to a root, as in Python and Node.js.
-    async fn get(&self, plane: &ControlPlane, trusted: &[u8], options: &str) -> Result<String, String> {
+    async fn get(&self, plane: &LocalPlane, trusted: &[u8], options: &str) -> Result<String, String> {
         self.write("trusted.crt", trusted);
         self.shell(&format!(
             "printf 'GET /api HTTP/1.0\\r\\n\\r\\n' | openssl s_client -quiet -verify_return_error \
@@ -63,16 +63,16 @@ impl Pki {
     }
 }
 
-async fn entry(plane: &ControlPlane, namespace: &str, name: &str, key: &str) -> String {
+async fn entry(plane: &LocalPlane, namespace: &str, name: &str, key: &str) -> String {
     let maps = kube::Api::<ConfigMap>::namespaced(client(&plane.kubeconfig()).await, namespace);
     eventually(name, TIMEOUT, async || maps.get(name).await).await.data.unwrap().remove(key).unwrap()
 }
 
-fn kubeconfig_ca(plane: &ControlPlane) -> Vec<u8> {
+fn kubeconfig_ca(plane: &LocalPlane) -> Vec<u8> {
     embedded_certificates(&std::fs::read_to_string(plane.kubeconfig()).unwrap()).authorities.remove(0)
 }
 
-async fn assert_only_clients_trust_the_root(plane: &ControlPlane, pki: &Pki, namespace: &str) {
+async fn assert_only_clients_trust_the_root(plane: &LocalPlane, pki: &Pki, namespace: &str) {
     create_token(&client(&plane.kubeconfig()).await, namespace, "worker").await;
     let for_pods = entry(plane, namespace, "kube-root-ca.crt", "ca.crt").await.into_bytes();
     for trusted in [for_pods, kubeconfig_ca(plane)] {
@@ -109,7 +109,7 @@ async fn an_intermediate_ca_keeps_its_chain_through_a_restore_until_it_is_rotate
         "--set=nodes.joinAddress=localhost:6443",
         "--set=certificateAuthority.rotation.certificateAuthorityOverlap=1s",
     ];
-    let ready = async |more: &[&str]| ControlPlane::ready(&[&SMALLEST[..], &common, more].concat()).await;
+    let ready = async |more: &[&str]| LocalPlane::ready(&[&SMALLEST[..], &common, more].concat()).await;
 
     let backup = format!("--set=backup.url={store},backup.recipients={{{recipient}}}");
     let plane = ready(&[&format!("--set=import.directory={}", pki.path("")), &backup]).await;
@@ -142,15 +142,13 @@ async fn a_control_plane_runs_with_an_unusual_ca_unless_its_names_are_forbidden(
     let directory = format!("import.directory={}", pki.path(""));
     let arguments = [&SMALLEST[..], &["--set", &directory]].concat();
     pki.create("ca", "genrsa 2048", "-subj /CN=ca -addext 'nameConstraints=permitted;DNS:example.com'").await;
-    ControlPlane::planned(&arguments)
-        .assert_start_fails(&["name constraints", "kubernetes.default.svc"])
-        .await;
+    LocalPlane::planned(&arguments).assert_start_fails(&["name constraints", "kubernetes.default.svc"]).await;
 
     let options = "-subj /DC=com/DC=example/OU=a+OU=b/CN=k8s-CA -addext subjectAltName=email:pki@example.com \
                    -addext 'nameConstraints=excluded;DNS:example.com'";
     pki.create("ca", "ecparam -genkey -name secp521r1", options).await;
     pki.create("sa", "ecparam -genkey -name secp384r1", "-subj /CN=unused").await;
-    let plane = ControlPlane::ready(&arguments).await;
+    let plane = LocalPlane::ready(&arguments).await;
     create_token(&client(&plane.kubeconfig()).await, "shop", "worker").await;
     pki.get(&plane, &kubeconfig_ca(&plane), "").await.unwrap();
 }

@@ -13,7 +13,7 @@ use kube::api::{DeleteParams, ListParams, PostParams};
 use pki_certificates::CertificateInfo;
 use pki_certificates::kubeconfig::embedded_certificates;
 use serde_json::json;
-use test_harness::{ControlPlane, SMALLEST, client, eventually, unpack};
+use test_harness::{LocalPlane, SMALLEST, client, eventually, unpack};
 use time::OffsetDateTime;
 
 use crate::local::input::operator_errors::authority_url;
@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kubeconfigs_can_be_revoked_and_diagnose_leaks_nothing() {
-    let mut plane = ControlPlane::ready(&SMALLEST).await;
+    let mut plane = LocalPlane::ready(&SMALLEST).await;
     let directory = tempfile::tempdir().unwrap();
     only_the_internal_ca_verifies_the_authority(&plane).await;
 
@@ -48,7 +48,7 @@ async fn kubeconfigs_can_be_revoked_and_diagnose_leaks_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_webhook_does_not_lock_out_the_operator() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+    let plane = LocalPlane::ready(&SMALLEST).await;
     let directory = tempfile::tempdir().unwrap();
     let (leaked, emergency) = (directory.path().join("leaked"), directory.path().join("emergency"));
     std::fs::copy(plane.kubeconfig(), &leaked).unwrap();
@@ -98,7 +98,7 @@ async fn a_dead_webhook_does_not_lock_out_the_operator() {
 }
 
 /// A tenant can have the cluster CA sign any name, so that CA must not vouch for the authority.
-async fn only_the_internal_ca_verifies_the_authority(plane: &ControlPlane) {
+async fn only_the_internal_ca_verifies_the_authority(plane: &LocalPlane) {
     let url = authority_url(plane);
     net::tls::install_provider();
     for (bundle, verifies) in [("internal.crt", true), ("cluster.crt", false)] {
@@ -108,7 +108,7 @@ async fn only_the_internal_ca_verifies_the_authority(plane: &ControlPlane) {
     }
 }
 
-async fn short_lived(plane: &ControlPlane, path: &Path) -> PathBuf {
+async fn short_lived(plane: &LocalPlane, path: &Path) -> PathBuf {
     let (code, text, errors) = plane.command(&["kubeconfig", "--ttl", "8h"]).await;
     assert!(code == 0 && errors.contains("expires at"), "{errors}");
     let info = CertificateInfo::parse(&embedded_certificates(&text).clients[0], None, None).unwrap();
@@ -118,7 +118,7 @@ async fn short_lived(plane: &ControlPlane, path: &Path) -> PathBuf {
     path.to_owned()
 }
 
-async fn until_only_the_current_kubeconfig_works(plane: &ControlPlane, revoked: [&Path; 2]) {
+async fn until_only_the_current_kubeconfig_works(plane: &LocalPlane, revoked: [&Path; 2]) {
     // The API server's RBAC cache follows the binding within milliseconds.
     eventually("only the new kubeconfig works", Duration::from_secs(5), async || {
         let codes = [status(revoked[0]).await, status(revoked[1]).await, status(&plane.kubeconfig()).await];
@@ -137,7 +137,7 @@ async fn status(kubeconfig: &Path) -> u16 {
 }
 
 /// Plants the control plane's real credentials in a log, as a component with a defect would.
-async fn diagnose_leaks_nothing(plane: &ControlPlane, directory: &Path) {
+async fn diagnose_leaks_nothing(plane: &LocalPlane, directory: &Path) {
     let read = |path: &str| std::fs::read_to_string(plane.state_directory().join(path)).unwrap();
     let (key, kubeconfig) = (read("authority/cluster.key"), read("kubeconfig"));
     let token = read("instances/etcd-0/caller-token");

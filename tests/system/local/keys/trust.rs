@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_harness::{ControlPlane, Instance, binary};
+use test_harness::{Instance, LocalPlane, binary};
 use test_load::{Disruption, Settings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -15,7 +15,7 @@ async fn a_new_bundle_restarts_one_replica_at_a_time() {
     for name in base_names::Component::ALL.map(base_names::Component::supervisor) {
         std::os::unix::fs::symlink(binary(name), binaries.path().join(name)).unwrap();
     }
-    let plane = ControlPlane::ready(&[&format!("--supervisors={}", binaries.path().display())]).await;
+    let plane = LocalPlane::ready(&[&format!("--supervisors={}", binaries.path().display())]).await;
     let before = plane.status().await.unwrap();
     let run = Disruption::start(Settings::light(plane.kubeconfig())).await.expect("the load starts");
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_harness::{ControlPlane, Writer, client, create_namespace};
+use test_harness::{LocalPlane, Writer, client, create_namespace};
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -17,7 +17,7 @@ fn kill_process(pid: Option<u32>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_process_comes_back_and_no_acknowledged_write_is_lost() {
-    let plane = ControlPlane::ready(&[]).await;
+    let plane = LocalPlane::ready(&[]).await;
     let client = client(&plane.kubeconfig()).await;
     create_namespace(&client, "writes").await;
     let writer = Writer::start(client, "writes", Duration::from_millis(50));

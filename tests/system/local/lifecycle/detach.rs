@@ -6,14 +6,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use base_process::{ChildExit, Output, Signal, Spawn};
-use test_harness::{
-    ControlPlane, SMALLEST, assert_no_processes_left, binary, client, components, eventually,
-};
+use test_harness::{LocalPlane, SMALLEST, assert_no_processes_left, binary, client, components, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_detached_control_plane_is_ready_at_once_and_down_removes_all_of_it() {
     // The test starts the control plane itself. The harness only cleans up after a failure.
-    let plane = ControlPlane::planned(&[]);
+    let plane = LocalPlane::planned(&[]);
     let (components, port) = (components(), plane.port().to_string());
     let up = ["up", "--detach", "--components", components.to_str().unwrap(), "--port", &port];
     let (code, text, error) = plane.command(&[&up[..], &SMALLEST].concat()).await;
@@ -67,7 +65,7 @@ async fn a_detached_control_plane_is_ready_at_once_and_down_removes_all_of_it() 
 /// Runs a streaming command until `seen` returns, then asserts that SIGINT makes it exit with code
 /// 0.
 async fn run_until_interrupted(
-    plane: &ControlPlane,
+    plane: &LocalPlane,
     arguments: &[&str],
     seen: impl AsyncFnOnce(&dyn Fn() -> String),
 ) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use test_harness::{ControlPlane, Frozen, Instance};
+use test_harness::{Frozen, Instance, LocalPlane};
 use tokio::time::Instant;
 
 const THREE: [&str; 4] =
@@ -15,7 +15,7 @@ fn api_servers(instances: &[Instance]) -> Vec<&Instance> {
 }
 
 /// The timestamp of the first log line that contains `text`.
-fn logged_at(plane: &ControlPlane, instance: &str, text: &str) -> Option<String> {
+fn logged_at(plane: &LocalPlane, instance: &str, text: &str) -> Option<String> {
     let log = plane.state_directory().join("instances").join(instance).join("log");
     let log = std::fs::read_to_string(log).unwrap();
     let line = log.lines().find(|line| line.contains(text))?;
@@ -24,7 +24,7 @@ fn logged_at(plane: &ControlPlane, instance: &str, text: &str) -> Option<String>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_api_server_initializes_an_empty_etcd_and_later_starts_are_parallel() {
-    let mut plane = ControlPlane::ready(&THREE).await;
+    let mut plane = LocalPlane::ready(&THREE).await;
     let names: Vec<String> =
         api_servers(&plane.status().await.unwrap()).iter().map(|it| it.name.clone()).collect();
     let first: Vec<&String> = names
@@ -51,7 +51,7 @@ async fn one_api_server_initializes_an_empty_etcd_and_later_starts_are_parallel(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_first_api_server_that_hangs_is_not_waited_for() {
-    let plane = ControlPlane::starting(&THREE);
+    let plane = LocalPlane::starting(&THREE);
     let begun = |instances: &[Instance]| api_servers(instances).iter().any(|it| it.pid.is_some());
     let instances = plane.until("an API server has started", Duration::from_secs(60), begun).await;
     let running: Vec<&Instance> = api_servers(&instances).into_iter().filter(|it| it.pid.is_some()).collect();

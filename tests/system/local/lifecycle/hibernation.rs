@@ -6,7 +6,7 @@ use std::time::Duration;
 use base_process::{ChildExit, Spawn, capture};
 use tempfile::TempDir;
 use test_harness::{
-    Backups, ControlPlane, Frozen, Instance, SMALLEST, client, component, create_secret, eventually,
+    Backups, Frozen, Instance, LocalPlane, SMALLEST, client, component, create_secret, eventually,
     has_secret, median, rounds,
 };
 use tokio::net::TcpStream;
@@ -170,13 +170,13 @@ async fn only_clients_and_rotations_keep_it_awake() {
     assert!(has_secret(&client(&plane.kubeconfig()).await, "default", "last").await);
 }
 
-async fn until_asleep(plane: &ControlPlane) -> Vec<Instance> {
+async fn until_asleep(plane: &LocalPlane) -> Vec<Instance> {
     let sleeps = |it: &Instance| it.state == "Asleep" && it.pid.is_none();
     let is_settled = |it: &Instance| it.ready && sleeps(it) == SLEEPERS.contains(&it.component.as_str());
     plane.until("the control plane is asleep", TIMEOUT, |all| all.iter().all(is_settled)).await
 }
 
-async fn wake_timeouts(plane: &ControlPlane) -> u32 {
+async fn wake_timeouts(plane: &LocalPlane) -> u32 {
     net::tls::install_provider();
     let endpoint = plane.instance(API_SERVER).await.endpoint;
     net::health::HealthClient::new(TIMEOUT).unwrap().status(&endpoint).await.unwrap().wake_timeouts
@@ -184,7 +184,7 @@ async fn wake_timeouts(plane: &ControlPlane) -> u32 {
 
 /// Asserts that `holds` for every sleeper, under TCP health checks and `pilothouse status`, for one
 /// whole period between two renewals of an API server's certificate.
-async fn through_a_renewal(plane: &ControlPlane, holds: impl Fn(&Instance) -> bool) {
+async fn through_a_renewal(plane: &LocalPlane, holds: impl Fn(&Instance) -> bool) {
     let endpoint = plane.instance(API_SERVER).await.endpoint;
     let supervisor = net::health::HealthClient::new(Duration::from_secs(5)).unwrap();
     let mut seen = std::collections::BTreeSet::new();
@@ -213,11 +213,11 @@ struct User {
 }
 
 impl User {
-    async fn with_plane(arguments: &[&str]) -> (ControlPlane, Self) {
+    async fn with_plane(arguments: &[&str]) -> (LocalPlane, Self) {
         let user = Self { directory: TempDir::new().unwrap() };
         user.write_tokens();
         let tokens = format!("--set=apiServer.extraArgs={{--token-auth-file={}}}", user.tokens().display());
-        let plane = ControlPlane::ready(&[&SMALLEST, arguments, &[&tokens]].concat()).await;
+        let plane = LocalPlane::ready(&[&SMALLEST, arguments, &[&tokens]].concat()).await;
         std::fs::copy(plane.kubeconfig(), user.directory.path().join("kubeconfig")).unwrap();
         for command in [
             "config set-credentials alice --token=secret",

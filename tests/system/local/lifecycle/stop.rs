@@ -7,7 +7,7 @@ use base_names::files;
 use base_process::ChildExit;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use test_harness::{ControlPlane, Instance, SMALLEST, assert_no_processes_left, eventually, rounds};
+use test_harness::{Instance, LocalPlane, SMALLEST, assert_no_processes_left, eventually, rounds};
 use tokio::time::Instant;
 
 /// From SIGTERM until the last process exits. Most of it is kube-apiserver's graceful shutdown.
@@ -47,7 +47,7 @@ async fn interrupt_starts(arguments: &[&str], stops: u32, random: &mut u64) {
         let (begins, length) = if stop < stops { (slot * stop, slot) } else { (Duration::ZERO, start) };
         let after = begins + length.mul_f64(((mixed >> 11) as f64) / ((1_u64 << 53) as f64));
 
-        let mut plane = ControlPlane::starting(arguments);
+        let mut plane = LocalPlane::starting(arguments);
         tokio::time::sleep(after).await;
         let asked = Instant::now();
         let exit = plane.stop().await;
@@ -78,7 +78,7 @@ async fn interrupt_starts(arguments: &[&str], stops: u32, random: &mut u64) {
 }
 
 /// Restarts a control plane that was stopped `after` its start. Its CA must not change.
-async fn restart_from_partial_state(plane: &mut ControlPlane, after: Duration) {
+async fn restart_from_partial_state(plane: &mut LocalPlane, after: Duration) {
     let bundle = plane.state_directory().join(files::TRUST).join(files::CLUSTER_BUNDLE);
     let trusted = std::fs::read(&bundle).ok();
     plane.start();
@@ -92,7 +92,7 @@ const READY: &str = "is ready at https://";
 
 async fn time_a_start(arguments: &[&str]) -> Duration {
     let began = Instant::now();
-    let mut plane = ControlPlane::starting(arguments);
+    let mut plane = LocalPlane::starting(arguments);
     let announced = async || if plane.output().contains(READY) { Ok(()) } else { Err(plane.output()) };
     eventually("a start", Duration::from_secs(120), announced).await;
     let took = began.elapsed();
@@ -101,7 +101,7 @@ async fn time_a_start(arguments: &[&str]) -> Duration {
 }
 
 /// Log lines that report a SIGKILL, from `pilothouse up` to a supervisor or from one to its child.
-fn kills(plane: &ControlPlane) -> Vec<String> {
+fn kills(plane: &LocalPlane) -> Vec<String> {
     let logs = std::fs::read_dir(plane.state_directory().join("instances")).into_iter().flatten().flatten();
     let lines = logs.flat_map(|instance| {
         let log = std::fs::read_to_string(instance.path().join("log")).unwrap_or_default();
@@ -113,7 +113,7 @@ fn kills(plane: &ControlPlane) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killing_up_leaves_no_process_behind_and_keeps_the_data() {
-    let mut plane = ControlPlane::ready(&["--etcd=5"]).await;
+    let mut plane = LocalPlane::ready(&["--etcd=5"]).await;
     let client = test_harness::client(&plane.kubeconfig()).await;
     test_harness::create_namespace(&client, "kept").await;
     kill(Pid::from_raw(plane.pid().cast_signed()), Signal::SIGKILL).unwrap();

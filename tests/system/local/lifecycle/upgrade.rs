@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use net::health::Reason;
 use test_harness::{
-    ControlPlane, SMALLEST, Verdict, client, components, create_namespace, eventually, older_components,
+    LocalPlane, SMALLEST, Verdict, client, components, create_namespace, eventually, older_components,
 };
 use tokio::time::Instant;
 
@@ -35,7 +35,7 @@ async fn upgrades_keep_the_data_and_downgrades_are_rejected() {
     }
     let [oldest, _, ..] = versions.as_slice() else { panic!("there is nothing to upgrade to") };
 
-    let mut plane = ControlPlane::planned(&[]);
+    let mut plane = LocalPlane::planned(&[]);
     start_with(&mut plane, oldest).await;
     create_namespace(&client(&plane.kubeconfig()).await, "kept").await;
     settled(&plane, oldest).await;
@@ -62,7 +62,7 @@ async fn the_status_shows_emulation_and_deprecated_apis_and_finishing_is_final()
     const EMULATE: &str = "--set=emulatedVersion=1.36.3";
     let binaries = Binaries::of(components()).await;
     let beta = "--set=apiServer.extraArgs={--runtime-config=resource.k8s.io/v1beta2=true}";
-    let mut plane = ControlPlane::starting(&[&SMALLEST[..], &[EMULATE, beta]].concat());
+    let mut plane = LocalPlane::starting(&[&SMALLEST[..], &[EMULATE, beta]].concat());
     // The request must precede the first scrape, which does not wait for the other components.
     plane
         .until("the API server is ready", TIMEOUT, |all| {
@@ -96,7 +96,7 @@ async fn the_status_shows_emulation_and_deprecated_apis_and_finishing_is_final()
 }
 
 /// Starts the control plane with these binaries. Returns the time until it was ready.
-async fn start_with(plane: &mut ControlPlane, with: &Binaries) -> Duration {
+async fn start_with(plane: &mut LocalPlane, with: &Binaries) -> Duration {
     let began = Instant::now();
     plane.set_components(&with.directory);
     plane.start();
@@ -105,19 +105,14 @@ async fn start_with(plane: &mut ControlPlane, with: &Binaries) -> Duration {
 }
 
 /// `up` rejects an upgrade that skips a minor version.
-async fn skipping_is_rejected(
-    plane: &mut ControlPlane,
-    before: &Binaries,
-    next: &Binaries,
-    beyond: &Binaries,
-) {
+async fn skipping_is_rejected(plane: &mut LocalPlane, before: &Binaries, next: &Binaries, beyond: &Binaries) {
     let rejection = format!("cannot upgrade to Kubernetes {}", beyond.kubernetes);
     let remedy = format!("set {} first", series(&next.kubernetes));
     assert_up_fails(plane, &beyond.directory, &[&rejection, &before.kubernetes, &remedy]).await;
 }
 
 /// `up` rejects a Kubernetes downgrade. Only etcd's supervisors know the version of etcd's data.
-async fn downgrading_is_rejected(plane: &mut ControlPlane, before: &Binaries, now: &Binaries) {
+async fn downgrading_is_rejected(plane: &mut LocalPlane, before: &Binaries, now: &Binaries) {
     let rejection = format!("cannot downgrade to Kubernetes {}", before.kubernetes);
     assert_up_fails(plane, &before.directory, &[&rejection, &format!("have run {}", now.kubernetes)]).await;
     // Kubernetes 1.35 and 1.36 ship with the same etcd series, which can be downgraded.
@@ -130,7 +125,7 @@ async fn downgrading_is_rejected(plane: &mut ControlPlane, before: &Binaries, no
     }
 }
 
-async fn assert_up_fails(plane: &mut ControlPlane, components: &Path, words: &[&str]) {
+async fn assert_up_fails(plane: &mut LocalPlane, components: &Path, words: &[&str]) {
     plane.set_components(components);
     plane.start();
     let exit = plane.wait_for_exit().await;
@@ -180,7 +175,7 @@ async fn version(components: &Path, name: &str) -> String {
 }
 
 /// Waits until the API servers and etcd have recorded that all replicas run these versions.
-async fn settled(plane: &ControlPlane, Binaries { kubernetes, etcd, .. }: &Binaries) {
+async fn settled(plane: &LocalPlane, Binaries { kubernetes, etcd, .. }: &Binaries) {
     let record = plane.state_directory().join("version-record");
     let began = Instant::now();
     eventually("the version is recorded", TIMEOUT, async || {
@@ -205,13 +200,13 @@ async fn settled(plane: &ControlPlane, Binaries { kubernetes, etcd, .. }: &Binar
     }
 }
 
-async fn assert_data_survived(plane: &ControlPlane) {
+async fn assert_data_survived(plane: &LocalPlane) {
     let namespaces: Api<Namespace> = Api::all(client(&plane.kubeconfig()).await);
     namespaces.get("kept").await.expect("earlier data survives");
 }
 
 /// Waits until every instance of a component is Waiting, with a message that has all of `words`.
-async fn rejected(plane: &ControlPlane, component: &str, words: &[&str]) {
+async fn rejected(plane: &LocalPlane, component: &str, words: &[&str]) {
     let instances = plane
         .until("the supervisors reject the version", TIMEOUT, |instances| {
             let mut those = instances.iter().filter(|instance| instance.component == component);

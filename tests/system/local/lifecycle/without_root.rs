@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use base_process::{ChildExit, Spawn, capture};
-use test_harness::{ControlPlane, Nobody, SMALLEST, client, eventually, lease_holder};
+use test_harness::{LocalPlane, Nobody, SMALLEST, client, eventually, lease_holder};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_control_plane_without_root_identifies_its_leaders() {
-    let mut plane = ControlPlane::planned(&SMALLEST);
+    let mut plane = LocalPlane::planned(&SMALLEST);
     let unshare = Path::new("/usr/bin/unshare");
     let unshare = if nix::unistd::geteuid().is_root() {
         plane.run_as_nobody();

@@ -23,13 +23,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_harness::{ControlPlane, SMALLEST, client, create_namespace, shell};
+use test_harness::{LocalPlane, SMALLEST, client, create_namespace, shell};
 use time::OffsetDateTime;
 
 pub(crate) const NAMESPACE: &str = "tenants";
 
 pub(crate) struct Management {
-    pub(crate) plane: ControlPlane,
+    pub(crate) plane: LocalPlane,
     pub(crate) client: Client,
     directory: TempDir,
     authority: String,
@@ -43,7 +43,7 @@ impl Management {
         let hosts = directory.path().join("hosts");
         write(&hosts, "127.0.0.1 localhost\n");
         shell(&format!("ip link set lo up; mount --bind {} /etc/hosts", hosts.display())).await;
-        let plane = ControlPlane::ready(&[&SMALLEST, arguments].concat()).await;
+        let plane = LocalPlane::ready(&[&SMALLEST, arguments].concat()).await;
         let client = client(&plane.kubeconfig()).await;
         create_namespace(&client, NAMESPACE).await;
         let authority = peers_of(&plane)["certificate-authority"]["url"].as_str().unwrap().to_owned();
@@ -179,7 +179,7 @@ impl Management {
 }
 
 /// The section `peers`, which all supervisors of `pilothouse up` share.
-pub(crate) fn peers_of(plane: &ControlPlane) -> Value {
+pub(crate) fn peers_of(plane: &LocalPlane) -> Value {
     let values = std::fs::read(plane.state_directory().join("instances/etcd-0/values.json")).unwrap();
     serde_json::from_slice::<Value>(&values).unwrap()["peers"].take()
 }

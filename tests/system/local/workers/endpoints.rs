@@ -7,7 +7,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, DeleteParams, ListParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
-use test_harness::{ControlPlane, SMALLEST, client, eventually, reexec_in_namespaces, shell};
+use test_harness::{LocalPlane, SMALLEST, client, eventually, reexec_in_namespaces, shell};
 
 const ADDRESS: &str = "10.99.0.1";
 const NAME: &str = "api.pilothouse.example";
@@ -26,7 +26,7 @@ async fn the_advertised_address_is_served_named_and_kept_in_the_endpoints() {
         &format!("--set=apiServer.certSANs={{{NAME}}}"),
         "--set=network.serviceSubnets={10.77.0.0/24}",
     ];
-    let plane = ControlPlane::ready(&[&SMALLEST[..], &names].concat()).await;
+    let plane = LocalPlane::ready(&[&SMALLEST[..], &names].concat()).await;
 
     // The certificate covers the advertised address, the extra name and the Service's address.
     let server = format!("https://{ADDRESS}:{}", plane.port());
@@ -60,7 +60,7 @@ async fn the_advertised_address_is_served_named_and_kept_in_the_endpoints() {
 async fn assert_endpoints(
     endpoints: &Api<Endpoints>,
     slices: &Api<EndpointSlice>,
-    plane: &ControlPlane,
+    plane: &LocalPlane,
     timeout: Duration,
 ) {
     let wanted = vec![(ADDRESS.to_owned(), i32::from(plane.port()))];
@@ -100,7 +100,7 @@ async fn assert_endpoints(
 }
 
 /// A client for `server` that verifies the certificate against `name`, or else against the address.
-async fn client_at(plane: &ControlPlane, server: &str, name: Option<&str>) -> Client {
+async fn client_at(plane: &LocalPlane, server: &str, name: Option<&str>) -> Client {
     net::tls::install_provider();
     let kubeconfig = Kubeconfig::read_from(plane.kubeconfig()).unwrap();
     let options = KubeConfigOptions::default();

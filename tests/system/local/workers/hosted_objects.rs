@@ -5,7 +5,7 @@ use std::time::Duration;
 use base_names::files;
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
 use kube::api::{Api, DeleteParams, PostParams};
-use test_harness::{ControlPlane, SMALLEST, START_TIMEOUT, client, eventually};
+use test_harness::{LocalPlane, SMALLEST, START_TIMEOUT, client, eventually};
 use tokio::time::Instant;
 
 /// The test replaces this binding with one for another role. `roleRef` is immutable, so
@@ -21,7 +21,7 @@ const UNREADY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn edited_replaced_and_deleted_rbac_objects_are_restored() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+    let plane = LocalPlane::ready(&SMALLEST).await;
     let client = client(&plane.kubeconfig()).await;
     let (roles, bindings) = (Api::<ClusterRole>::all(client.clone()), Api::<ClusterRoleBinding>::all(client));
     let wanted = Snapshot::now(&roles, &bindings).await.unwrap();
@@ -55,7 +55,7 @@ async fn edited_replaced_and_deleted_rbac_objects_are_restored() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_bootstrap_is_not_ready_before_it_can_authorize_administrators() {
-    let mut plane = ControlPlane::ready(&SMALLEST).await;
+    let mut plane = LocalPlane::ready(&SMALLEST).await;
     plane.stop().await;
     // The certificate authority cannot publish the file while a directory has its name.
     let generations = plane.state_directory().join(files::TRUST).join(files::GENERATIONS);
@@ -76,7 +76,7 @@ async fn cluster_bootstrap_is_not_ready_before_it_can_authorize_administrators()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_bootstrap_is_not_ready_while_it_cannot_repair_the_admin_binding() {
-    let plane = ControlPlane::ready(&SMALLEST).await;
+    let plane = LocalPlane::ready(&SMALLEST).await;
     let bindings = Api::<ClusterRoleBinding>::all(client(&plane.kubeconfig()).await);
     let generations = plane.state_directory().join(files::TRUST).join(files::GENERATIONS);
     // The certificate authority may publish the file again between the two calls.

@@ -17,7 +17,7 @@ use kube::{Client, ResourceExt as _};
 use net::health::Reason;
 use serde_json::json;
 use test_harness::{
-    ControlPlane, SMALLEST, Verdict, client, components, eventually, older_components, reexec_in_namespaces,
+    LocalPlane, SMALLEST, Verdict, client, components, eventually, older_components, reexec_in_namespaces,
     shell,
 };
 use tokio::time::Instant;
@@ -38,7 +38,7 @@ async fn kubeadm_joins_a_node_that_gets_only_its_own_names() {
         return;
     }
     let settings = "--set=nodes.kubeletConfiguration.maxPods=42,addons.kubeProxy.resources.limits.cpu=1000m";
-    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &NETWORK, &[settings]].concat()).await;
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK, &[settings]].concat()).await;
     let admin = client(&plane.kubeconfig()).await;
     let command = join_command(&plane, "1h").await;
 
@@ -135,7 +135,7 @@ async fn foreign_names_stay_pending(admin: &Client, victim: &Machine, hostile: &
 }
 
 /// Checks the messages that docs/how-to/connect-a-node.md explains.
-async fn bad_commands_fail(plane: &ControlPlane, admin: &Client, valid: &str) {
+async fn bad_commands_fail(plane: &LocalPlane, admin: &Client, valid: &str) {
     let token = |command: &str| command.split_whitespace().nth(4).unwrap().to_owned();
     let expired = join_command(plane, "1s").await;
     let secrets: Api<Secret> = Api::namespaced(admin.clone(), "kube-system");
@@ -172,7 +172,7 @@ async fn a_ca_rotation_waits_until_each_node_has_joined_again() {
         return;
     }
     let overlap = ["--set=certificateAuthority.rotation.certificateAuthorityOverlap=1s"];
-    let plane = ControlPlane::ready(&[&SMALLEST[..], &NETWORK, &overlap].concat()).await;
+    let plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK, &overlap].concat()).await;
     let command = join_command(&plane, "1h").await;
     let (old, by_hand) = (Machine::new("first", "192.0.2.1"), Machine::new("second", "192.0.2.2"));
     assert_eq!(old.join(&command, "v1.30.0").await, "pilothouse cluster CA");
@@ -224,7 +224,7 @@ async fn kubeadm_and_kube_proxy_follow_an_upgrade() {
     if !in_own_network().await {
         return;
     }
-    let mut plane = ControlPlane::planned(&[&SMALLEST[..], &NETWORK].concat());
+    let mut plane = LocalPlane::planned(&[&SMALLEST[..], &NETWORK].concat());
     let older = older_components();
     let [oldest, next, ..] = older.as_slice() else {
         panic!("{} has no two predecessors", components().display())
@@ -260,13 +260,13 @@ async fn in_own_network() -> bool {
     inside
 }
 
-async fn join_command(plane: &ControlPlane, ttl: &str) -> String {
+async fn join_command(plane: &LocalPlane, ttl: &str) -> String {
     let (code, command, error) = plane.command(&["join-command", "--ttl", ttl]).await;
     assert_eq!(code, 0, "{error}{:#?}", plane.status().await);
     command
 }
 
-async fn restart_with(plane: &mut ControlPlane, settings: &str) {
+async fn restart_with(plane: &mut LocalPlane, settings: &str) {
     plane.stop().await;
     plane.set_arguments(&["--set", settings]);
     plane.start();
@@ -289,14 +289,14 @@ async fn event(admin: &Client, object: &str, reason: &str) -> String {
 }
 
 /// Waits until a problem degrades the control plane, and checks that cluster-bootstrap stays ready.
-async fn until_degraded(plane: &ControlPlane, reason: Reason, text: &str) -> Verdict {
+async fn until_degraded(plane: &LocalPlane, reason: Reason, text: &str) -> Verdict {
     let verdict = plane.until_verdict(text, TIMEOUT, |it| it.is_degraded_by(reason, text)).await;
     assert!(plane.instance("cluster-bootstrap-0").await.ready);
     verdict
 }
 
 /// Waits until the text "STAGE; WAITING FOR" of the CA rotation contains `expected`, and returns it.
-async fn until_rotation(plane: &ControlPlane, expected: &str) -> String {
+async fn until_rotation(plane: &LocalPlane, expected: &str) -> String {
     let wait = eventually(expected, ROTATION_TIMEOUT, async || {
         let rotation = plane.rotations().await.remove("certificate-authorities").ok_or("no status")?;
         let text = format!("{}; {}", rotation.stage, rotation.waiting_for.unwrap_or_default());

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Namespace, ServiceAccount};
 use kube::api::Api;
-use test_harness::{
-    ControlPlane, Instance, ProcessClock, client, create_namespace, eventually, open_process,
-};
+use test_harness::{Instance, LocalPlane, ProcessClock, client, create_namespace, eventually, open_process};
 use time::OffsetDateTime;
 
 const API_SERVER: &str = "kube-apiserver-0";
@@ -18,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_instance_whose_clock_jumps_reports_it_and_steps_aside() {
-    let plane = ControlPlane::ready(&["--etcd=1", "--api-servers=1", "--set=scheduler.replicas=1"]).await;
+    let plane = LocalPlane::ready(&["--etcd=1", "--api-servers=1", "--set=scheduler.replicas=1"]).await;
     an_api_server_uses_the_shifted_clock(&plane).await;
     for (seconds, words) in
         [(BEYOND_CERTIFICATE_LIFETIME, "has expired"), (-BEYOND_CERTIFICATE_LIFETIME, "is not valid yet")]
@@ -40,7 +38,7 @@ async fn shift_clocks(instance: &Instance, seconds: i32) -> Vec<ProcessClock> {
     clocks
 }
 
-async fn a_leader_steps_aside(plane: &ControlPlane, seconds: i32) {
+async fn a_leader_steps_aside(plane: &LocalPlane, seconds: i32) {
     let leader_but = async |name: &str| {
         let leads = |it: &Instance| it.component == "kube-controller-manager" && it.leader == Some(true);
         let mut instances = plane.status().await?.into_iter();
@@ -58,7 +56,7 @@ async fn a_leader_steps_aside(plane: &ControlPlane, seconds: i32) {
     plane.until("the old leader waits and reports why", TIMEOUT, |all| all.iter().any(waits)).await;
 }
 
-async fn an_api_server_is_not_ready(plane: &ControlPlane, seconds: i32, words: &str) {
+async fn an_api_server_is_not_ready(plane: &LocalPlane, seconds: i32, words: &str) {
     let before = plane.instance(API_SERVER).await;
     let wrong = shift_clocks(&before, seconds).await;
     let is_out = |it: &Instance| it.name == API_SERVER && !it.ready && saw(it, words);
@@ -72,7 +70,7 @@ fn saw(instance: &Instance, words: &str) -> bool {
     instance.last_observation.as_ref().is_some_and(|seen| seen.contains(words))
 }
 
-async fn an_api_server_uses_the_shifted_clock(plane: &ControlPlane) {
+async fn an_api_server_uses_the_shifted_clock(plane: &LocalPlane) {
     let client = client(&plane.kubeconfig()).await;
     let is_off_by = async |seconds: i32, name: &str| {
         let now = || OffsetDateTime::now_utc().unix_timestamp() + i64::from(seconds);

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, ListParams};
 use net::health::Reason;
 use serde_json::{Value, json};
-use test_harness::{ControlPlane, SMALLEST, client, eventually};
+use test_harness::{LocalPlane, SMALLEST, client, eventually};
 
 use super::objects::{create, get, patch, until_field};
 use super::{ADDRESS, NETWORK, TIMEOUT, in_own_network, restart_with, until_degraded};
@@ -20,7 +20,7 @@ async fn an_edit_is_kept_for_good_or_reverted_with_an_event() {
     if !in_own_network().await {
         return;
     }
-    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &NETWORK].concat()).await;
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK].concat()).await;
     let admin = &client(&plane.kubeconfig()).await;
     until_field(admin, DNS, "/spec/replicas", 2).await;
     let image = get(admin, DNS).await.pointer(IMAGE).unwrap().clone();
@@ -110,7 +110,7 @@ async fn manifests_apply_once_per_change_and_bad_ones_block_nothing() {
     write("large.yaml", &"#\n".repeat(600_000));
     write("network.yaml", MANIFEST);
     let source = format!("--set-json=manifests={}", json!([{"directory": directory.path()}]));
-    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &NETWORK, &[&source]].concat()).await;
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK, &[&source]].concat()).await;
     let admin = &client(&plane.kubeconfig()).await;
     until_field(admin, API, "/data/host", ADDRESS).await;
     until_field(admin, "/apis/example.com/v1/pools/a", "/kind", "Pool").await;

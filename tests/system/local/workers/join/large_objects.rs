@@ -2,7 +2,7 @@
 
 use net::health::Reason;
 use serde_json::{Map, Value, json};
-use test_harness::{ControlPlane, SMALLEST, client, memory_mib};
+use test_harness::{LocalPlane, SMALLEST, client, memory_mib};
 
 use super::machine::{Machine, issued};
 use super::objects::{create, get, patch, until_field};
@@ -19,7 +19,7 @@ async fn many_and_large_objects_take_little_memory_and_stop_no_job() {
     if !in_own_network().await {
         return;
     }
-    let plane = ControlPlane::ready(&[&SMALLEST[..], &NETWORK].concat()).await;
+    let plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK].concat()).await;
     let (admin, command) = (&client(&plane.kubeconfig()).await, join_command(&plane, "1h").await);
     let (noisy, ordinary) = (Machine::new("noisy", "192.0.2.1"), Machine::new("ordinary", "192.0.2.2"));
     noisy.join(&command, "v1.30.0").await;

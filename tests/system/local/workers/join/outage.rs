@@ -2,7 +2,7 @@
 
 use net::health::Reason;
 use serde_json::json;
-use test_harness::{ControlPlane, SMALLEST, client, with_slow_polling};
+use test_harness::{LocalPlane, SMALLEST, client, with_slow_polling};
 
 use super::objects::{create, get, until_field};
 use super::{TIMEOUT, restart_with};
@@ -11,7 +11,7 @@ const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/le
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_guard_holds_after_a_start_during_the_outage_and_then_ends() {
-    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &["--set=nodes.outageGuard=0s"]].concat()).await;
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &["--set=nodes.outageGuard=0s"]].concat()).await;
     let admin = &client(&plane.kubeconfig()).await;
     for name in ["a", "b"] {
         let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});

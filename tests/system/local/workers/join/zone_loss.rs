@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use serde_json::{Value, json};
-use test_harness::{ControlPlane, SMALLEST, client, eventually, with_slow_polling};
+use test_harness::{LocalPlane, SMALLEST, client, eventually, with_slow_polling};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, timeout};
@@ -33,7 +33,7 @@ async fn a_lost_zone_leaves_its_services_within_twice_the_time_of_kubernetes() {
 
 /// Returns the time from the zone's last heartbeat until its Pods have left their Service.
 async fn lose_zone(arguments: &[&str]) -> Duration {
-    let mut plane = ControlPlane::ready(&[&SMALLEST[..], &NETWORK, arguments].concat()).await;
+    let mut plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK, arguments].concat()).await;
     let admin = &client(&plane.kubeconfig()).await;
     let (zone, survivor) = start_nodes(admin).await;
     drop(zone);
@@ -54,7 +54,7 @@ async fn one_open_connection_does_not_end_the_guard_while_the_address_is_broken(
     }
     let load_balancer = TcpListener::bind((ADDRESS, LOAD_BALANCER_PORT)).await.unwrap();
     let address = format!("--set=nodes.joinAddress={ADDRESS}:{LOAD_BALANCER_PORT}");
-    let plane = ControlPlane::ready(&[&SMALLEST[..], &NETWORK, &[&address]].concat()).await;
+    let plane = LocalPlane::ready(&[&SMALLEST[..], &NETWORK, &[&address]].concat()).await;
     let admin = &client(&plane.kubeconfig()).await;
     let ((zone, _survivor), ()) = tokio::join!(start_nodes(admin), forward_once(load_balancer, plane.port()));
     drop(zone);

@@ -103,7 +103,7 @@ impl Rotation {
 
 /// A running control plane.
 #[derive(Debug)]
-pub struct ControlPlane {
+pub struct LocalPlane {
     directory: TempDir,
     port: u16,
     components: PathBuf,
@@ -115,7 +115,7 @@ pub struct ControlPlane {
     process: Option<Child>,
 }
 
-impl ControlPlane {
+impl LocalPlane {
     /// Starts a control plane with extra `up` arguments and waits until it is ready.
     pub async fn ready(arguments: &[&str]) -> Self {
         let plane = Self::starting(arguments);
@@ -379,7 +379,7 @@ impl ControlPlane {
     }
 }
 
-impl Drop for ControlPlane {
+impl Drop for LocalPlane {
     fn drop(&mut self) {
         // Kill any process that outlives `pilothouse up`, for example after a failed test.
         drop(self.process.take());

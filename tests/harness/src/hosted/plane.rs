@@ -32,7 +32,7 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An installed release, with its management cluster and its API.
-pub struct HostedControlPlane<'a> {
+pub struct HostedPlane<'a> {
     /// The management cluster.
     pub cluster: &'a ManagementCluster,
     /// The release.
@@ -43,7 +43,7 @@ pub struct HostedControlPlane<'a> {
     pub pods: usize,
 }
 
-impl HostedControlPlane<'_> {
+impl HostedPlane<'_> {
     /// Waits until all Pods are Ready and pass `/readyz`. The Ready condition can be a second old.
     pub async fn until_healthy(&self, timeout: Duration) {
         self.release.until_ready(self.pods, timeout).await;
