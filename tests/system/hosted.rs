@@ -11,7 +11,7 @@ mod cluster_api;
 mod commands;
 mod compatibility;
 mod etcd;
-mod faults;
+mod explorer;
 mod hibernation;
 mod http_proxy;
 mod isolation;

@@ -1,4 +1,5 @@
-//! The tests that run real binaries. Each top-level module is a suite of `cargo xtask test`.
+//! The tests that run real binaries. Each top-level module except `scenarios` is a suite of
+//! `cargo xtask test`.
 #![allow(
     clippy::disallowed_methods,
     clippy::expect_used,
@@ -11,4 +12,5 @@
 mod chart;
 mod hosted;
 mod local;
+mod scenarios;
 mod smoke;

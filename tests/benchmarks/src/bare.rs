@@ -38,7 +38,7 @@ impl Bare {
     ///
     /// Start the children before any other control plane, which could take their ports.
     pub(crate) async fn from_template(mut template: LocalPlane) -> Result<Self> {
-        let instances = template.status().await.map_err(anyhow::Error::msg)?;
+        let instances = template.instances().await.map_err(anyhow::Error::msg)?;
         let mut commands = Vec::new();
         for component in [Component::Etcd, Component::KubeApiserver].into_iter().chain(CONTROLLERS) {
             for instance in instances.iter().filter(|it| it.component == component.name()) {

@@ -66,6 +66,12 @@ impl Backups {
         std::fs::read_to_string(self.identity_file()).expect("the identity").parse().expect("an identity")
     }
 
+    /// The public key of the operator's identity.
+    #[must_use]
+    pub fn recipient(&self) -> String {
+        self.identity().recipient().to_string()
+    }
+
     /// Prepares a control plane that backs up to the store.
     #[must_use]
     pub fn source(&self, arguments: &[&str]) -> LocalPlane {
@@ -76,7 +82,7 @@ impl Backups {
 
     /// Makes the next start of `plane` back up to the store, and use `arguments`.
     pub fn back_up(&self, plane: &mut LocalPlane, arguments: &[&str]) {
-        let (recipient, credentials) = (self.identity().recipient().to_string(), text(&self.credentials()));
+        let (recipient, credentials) = (self.recipient(), text(&self.credentials()));
         let own = [
             format!("--set=backup.url={}", self.url),
             format!("--set=backup.recipients={{{recipient}}}"),
@@ -165,7 +171,7 @@ impl LocalPlane {
         let leaf = runtime.certificate(pki_certificates::Profile::ApiserverEtcdClient);
         let authority = state.join("trust/etcd.crt");
         let files = net::tls::TlsFiles { authority, certificate: leaf.certificate, key: leaf.key };
-        let instances = self.status().await.expect("the status");
+        let instances = self.instances().await.expect("the status");
         let members = instances.iter().filter(|instance| instance.component == "etcd");
         let url = |member: &crate::Instance| member.child_flag("advertise-client-urls").expect("a URL");
         let endpoints: Vec<String> = members.map(url).collect();

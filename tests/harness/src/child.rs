@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use base_process::{ProcessHandle, ProcessIdentity};
 
-use crate::Instance;
+use crate::{Instance, Replica};
 
 /// Opens a handle that stays bound to this process even if its pid is reused.
 ///
@@ -45,23 +45,22 @@ impl Instance {
     /// The value of the child's `--FLAG=VALUE`, if set. Panics if the child is not running.
     #[must_use]
     pub fn child_flag(&self, flag: &str) -> Option<String> {
-        let beginning = format!("--{flag}=");
-        self.read_child_proc("cmdline")
-            .iter()
-            .find_map(|argument| Some(argument.strip_prefix(&beginning)?.to_owned()))
+        let replica = self.replica();
+        replica.arguments().expect("the child is running");
+        replica.flag(flag).ok()
     }
 
     /// The environment that the child was started with. Panics if the child is not running.
     #[must_use]
     pub fn child_environment(&self) -> BTreeMap<String, String> {
-        let variables = self.read_child_proc("environ");
+        let variables = self.replica().environment().expect("the child is running");
         let pairs = variables.iter().filter_map(|variable| variable.split_once('='));
         pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
 
-    fn read_child_proc(&self, file: &str) -> Vec<String> {
-        let pid = self.pid.unwrap_or_else(|| panic!("{} has no child", self.name));
-        let bytes = std::fs::read(format!("/proc/{pid}/{file}")).expect("the child is running");
-        bytes.split(|byte| *byte == 0).map(|part| String::from_utf8_lossy(part).into_owned()).collect()
+    /// The processes of a local instance.
+    #[must_use]
+    pub fn replica(&self) -> Replica {
+        Replica { name: self.name.clone(), supervisor: self.supervisor_pid, child: self.pid }
     }
 }

@@ -10,7 +10,12 @@ use kube::api::{Api, ObjectMeta, PostParams};
 use kube::config::{AuthInfo, Kubeconfig};
 use kube::{Client, Config};
 
-use crate::{create_namespace, eventually};
+use crate::{Endpoint, create_namespace, eventually};
+
+/// A name in the certificate of every API server.
+const SERVER_NAME: &str = "kubernetes.default.svc";
+/// Lets a poll try again if a server hangs.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A kubeconfig as it was when it was read, which can be pointed at another server.
 #[derive(Debug, Clone)]
@@ -31,6 +36,39 @@ impl OldCredentials {
         let mut configuration = self.0.clone();
         configuration.auth_info = AuthInfo { token: Some(token.to_owned().into()), ..AuthInfo::default() };
         Self(configuration)
+    }
+
+    /// The same CA bundle, without credentials.
+    #[must_use]
+    pub fn anonymous(&self) -> Self {
+        let mut configuration = self.0.clone();
+        configuration.auth_info = AuthInfo::default();
+        Self(configuration)
+    }
+
+    /// The same credentials, with the CA bundle of `other`.
+    #[must_use]
+    pub fn trusting(&self, other: &Self) -> Self {
+        let mut configuration = other.0.clone();
+        configuration.auth_info = self.0.auth_info.clone();
+        Self(configuration)
+    }
+
+    /// A client for an API server. It never retries a request.
+    #[must_use]
+    pub fn client_of(&self, server: &Endpoint) -> Client {
+        self.client_expecting(server, SERVER_NAME)
+    }
+
+    /// Like [`Self::client_of`], but the server's certificate must be valid for `name`.
+    #[must_use]
+    pub fn client_expecting(&self, server: &Endpoint, name: &str) -> Client {
+        let mut configuration = self.0.clone();
+        configuration.tls_server_name = Some(name.to_owned());
+        configuration.default_retry = false;
+        configuration.read_timeout = Some(REQUEST_TIMEOUT);
+        configuration.connect_timeout = Some(REQUEST_TIMEOUT);
+        Self(configuration).client(&format!("https://{}", server.socket))
     }
 
     /// A client for the server at `url`. It verifies the server with the old CA bundle.

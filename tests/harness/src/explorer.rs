@@ -1,26 +1,19 @@
-//! Injects seeded random faults and operator actions into a control plane under load.
+//! Explores sequences of changes and faults, and checks the control plane after each step (ADR 73).
 //!
-//! A run fails on a lost write, a missed watch event, two leaders, diverging etcd members, or a
-//! control plane that does not recover. Every fault is survivable: only one member loses its data
-//! at a time. A saved plan can be replayed.
+//! A seed gives a [`Plan`]: a starting configuration and a list of steps. [`explore`] applies the
+//! steps under load, and compares the cluster with a model. A plan can be saved, shortened by
+//! deleting lines, and replayed.
 
-mod clock;
-mod contents;
-mod event;
-mod faults;
-mod members;
-mod milliseconds;
-mod network;
-mod operations;
+mod checks;
+mod generate;
+mod health;
+mod launch;
+mod model;
 mod plan;
-mod replicas;
 mod run;
-mod slow_network;
-mod small_volume;
+mod samples;
 
-pub use event::{Event, Process};
-pub use members::{client_urls, knows_a_leader, peer_ports};
-pub use network::{NetworkFault, in_own_namespaces};
-pub use plan::{INSTANCES, Plan, Step};
-pub use run::{Outcome, run};
-pub use slow_network::PacketDelay;
+pub use generate::soak_faults;
+pub use launch::{Options, explore};
+pub use plan::{Event, Plan, TimedEvent};
+pub use run::Outcome;

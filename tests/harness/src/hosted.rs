@@ -1,19 +1,18 @@
-//! Shared code of the `hosted` suite and the benchmarks.
+//! Control planes in Pods.
 //!
 //! A tenant with the `admin` role in one namespace installs the chart on a management cluster.
 //! The kubelets, containerd, kube-proxy, the CNI plugins and Helm are real.
 
 pub mod cluster_api;
-pub mod fault_plan;
 pub mod gateway;
 pub mod node_failure;
 
 mod api;
+mod changes;
+mod faults;
 mod helm;
-mod inject;
-mod load;
+mod inspect;
 mod moving;
-mod network;
 mod packet_loss;
 mod plane;
 mod pods;
@@ -27,22 +26,22 @@ mod test_nodes;
 mod upgrade;
 mod workers;
 
-pub use api::{HostedApi, Location, api_server_metrics};
-pub use helm::{Helm, HelmOutput, chart};
-pub use inject::{inject, kill_whole_container};
-pub use load::{
+pub use crate::load::{
     Load, assert_controllers_resumed, assert_leader_crash, assert_leader_transfers, assert_no_delays,
     assert_no_disruption, assert_no_failures, assert_scaled_to_one_member,
 };
+pub use crate::network::NetworkNamespace;
+pub use crate::status::{Instance, Status};
+pub use api::{HostedApi, Location, api_server_metrics};
+pub use faults::kill_whole_container;
+pub use helm::{Helm, HelmOutput, chart};
+pub use inspect::{COMPONENTS, HostedPlane, node_of};
 pub use moving::Move;
-pub use network::NetworkNamespace;
 pub use packet_loss::PacketLoss;
-pub use plane::{COMPONENTS, HostedPlane, node_of};
 pub use pods::{PodView, pod_view, pod_views};
 pub use release::Release;
-pub use rotation::{create_secrets, current_key, read_secrets, rotation_value, until_rotated};
+pub use rotation::{create_secrets, read_secrets, rotation_value, until_rotated};
 pub use setup::{with_release, with_release_on};
-pub use status::{Status, StatusRow};
 pub use takeover::Takeover;
 pub use tenant::Tenant;
 pub use test_nodes::{TestNodes, helm_3_binary, helm_binary, older_clusters};

@@ -1,5 +1,8 @@
-//! Shared code of the test suites: a local control plane that cleans up after itself, API clients,
-//! load and fault injection.
+//! The harness of the system tests and benchmarks (ADR 73).
+//!
+//! A test runs Pilothouse in one of three ways: as a [`LocalPlane`], as a [`hosted::HostedPlane`], or
+//! as one process. The first two implement [`Plane`], which takes a [`Change`] or a [`Fault`]. The
+//! [`explorer`] combines these at random.
 //!
 //! Everything runs the real binaries in `PILOTHOUSE_COMPONENTS` and `PILOTHOUSE_BINARIES`.
 #![allow(
@@ -17,67 +20,81 @@ pub mod hosted;
 
 mod archive;
 mod backups;
+mod change;
 mod child;
 mod disk;
-mod elections;
 mod environment;
+mod etcd;
 mod evidence;
+mod fault;
 mod frozen;
 mod kubeadm;
 mod kubernetes;
 mod lease_history;
 mod leftovers;
 mod listener;
+mod load;
 mod local;
+mod milliseconds;
 mod minio;
 mod namespaces;
+mod network;
 mod nobody;
 mod packets;
 mod permissions;
 mod plain_etcd;
+mod plane;
 mod ports;
 mod process_clock;
 mod readme;
+mod replica;
 mod rounds;
 mod size;
+mod status;
 mod store_server;
 mod tls_secrets;
 mod upstream_calls;
-mod verdict;
 mod wait;
 mod writer;
 
 pub use archive::unpack;
 pub use backups::Backups;
+pub use change::{Change, Values, values};
 pub use child::{ChildPort, open_process};
 pub use disk::{Disk, FullDisk, SlowDisk};
 pub use environment::{
     binary, binary_for, component, components, fake_clock, node_tool, older_components, supervisor_of,
     worker_tool,
 };
+pub use etcd::{EtcdCredentials, EtcdMember, check_encrypted_with, stored_objects};
 pub use evidence::{OldCredentials, create_secret, create_token, has_secret};
+pub use fault::{Fault, Place, Role, Target};
 pub use frozen::Frozen;
 pub use kubeadm::KubeadmControlPlane;
 pub use kubernetes::{client, create_namespace, lease_holder};
 pub use lease_history::{LeaseHistory, LeaseTerm};
 pub use leftovers::{assert_no_processes_left, processes_of};
 pub use listener::Listener;
-pub use local::{Instance, LocalPlane, Rotation, SMALLEST, START_TIMEOUT, pilothouse};
+pub use load::Load;
+pub use local::{LocalPlane, PacketDelay, SMALLEST, START_TIMEOUT, in_own_namespaces, pilothouse};
 pub use minio::Minio;
 pub use namespaces::{reexec_in_namespaces, shell};
 pub use net::health::BackupStatus;
+pub use network::{Address, Endpoint};
 pub use nobody::Nobody;
 pub use packets::nft_drop_rule;
 pub use permissions::{Permission, kubeconfig_permission, metrics_client_permission, permissions_of};
 pub use plain_etcd::PlainEtcd;
+pub use plane::{Admin, CHANGE_TIMEOUT, Plane, SETTLE_TIMEOUT, Settled, rotation_argument};
 pub use ports::free_port;
 pub use process_clock::ProcessClock;
 pub use readme::{readme_block, repository_root};
+pub use replica::Replica;
 pub use rounds::rounds;
 pub use size::{fill_etcd, memory_mib};
+pub use status::{Instance, Phase, Rotation, Status, Verdict, status_rows};
 pub use store_server::StoreServer;
 pub use tls_secrets::{TestCa, TlsSecret};
 pub use upstream_calls::UpstreamCalls;
-pub use verdict::{Verdict, status_rows};
 pub use wait::{eventually, median, with_slow_polling};
 pub use writer::{FailedWrite, Report, Writer};

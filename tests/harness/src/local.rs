@@ -1,19 +1,33 @@
 //! Runs a control plane with `pilothouse up` in a temporary directory, and cleans up on drop.
 
+mod changes;
+mod clock;
+mod elections;
+mod faults;
+mod network_faults;
+mod packet_delay;
+mod plane;
+mod small_volume;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use base_process::{Child, Output, Signal, Spawn, capture};
-use serde::Deserialize;
 use tempfile::TempDir;
 
+use self::faults::FaultTools;
+pub use self::network_faults::in_own_namespaces;
+pub use self::packet_delay::PacketDelay;
+use crate::change::set_flags;
 use crate::environment::{binary, binary_for, component, components};
 use crate::leftovers::{assert_no_processes_left, processes_of};
 use crate::nobody::Nobody;
 use crate::ports::free_port;
-use crate::verdict::{Verdict, status_rows};
+use crate::status::{Instance, Rotation, Verdict, status_rows};
 use crate::wait::eventually;
+use crate::{Plane as _, Values};
 
 /// Timeout for a start on two busy cores. It also applies to commands, since `up --detach` is one.
 pub const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -24,86 +38,10 @@ const FAILED_START_TIMEOUT: Duration = Duration::from_secs(30);
 pub const SMALLEST: [&str; 4] =
     ["--etcd=1", "--api-servers=1", "--set=controllerManager.replicas=1", "--set=scheduler.replicas=1"];
 
-/// One row of `pilothouse status -o json`.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Instance {
-    /// The instance's name.
-    pub name: String,
-    /// The component's name.
-    pub component: String,
-    /// The supervisor's state.
-    pub state: String,
-    /// The reason for that state.
-    pub reason: String,
-    /// The latest result of the check that the supervisor is waiting for.
-    #[serde(default)]
-    pub last_observation: Option<String>,
-    /// Whether the instance is ready.
-    #[serde(default)]
-    pub ready: bool,
-    /// Whether the instance is the leader. `None` if unknown or if the component has no leader.
-    #[serde(default)]
-    pub leader: Option<bool>,
-    /// The child's pid.
-    #[serde(default)]
-    pub pid: Option<u32>,
-    /// The supervisor's pid.
-    #[serde(default)]
-    pub supervisor_pid: Option<u32>,
-    /// Restarts of the child.
-    #[serde(default)]
-    pub restarts: u32,
-    /// Base URL of the health endpoints.
-    pub endpoint: String,
-    /// The data directory of an etcd member.
-    #[serde(default)]
-    pub data_directory: Option<PathBuf>,
-    /// The facts on which other processes act.
-    #[serde(default)]
-    pub signals: net::health::Signals,
-    /// Component-specific status fields.
-    #[serde(default)]
-    pub details: BTreeMap<String, String>,
-    /// Key and CA rotations. Only the certificate-authority reports them.
-    #[serde(default)]
-    pub rotations: Vec<Rotation>,
-    /// The state of the backup. Only etcd-backup reports it.
-    #[serde(default)]
-    pub backup: Option<net::health::BackupStatus>,
-}
-
-/// The progress of a key or CA rotation, as the certificate-authority reports it.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Rotation {
-    /// The key set that is rotated.
-    pub key_set: String,
-    /// The number of the key or CA that is in use.
-    pub key: u64,
-    /// The generation that is being distributed.
-    pub generation: u64,
-    /// Whether the rotation is in progress.
-    pub in_progress: bool,
-    /// Description of the current stage.
-    pub stage: String,
-    /// The instances that the rotation is waiting for.
-    #[serde(default)]
-    pub waiting_for: Option<String>,
-}
-
-impl Rotation {
-    /// Collects the rotations that `instances` report, by key set.
-    #[must_use]
-    pub fn reported_by(instances: Vec<Instance>) -> BTreeMap<String, Self> {
-        let reported = instances.into_iter().flat_map(|instance| instance.rotations);
-        reported.map(|rotation| (rotation.key_set.clone(), rotation)).collect()
-    }
-}
-
-/// A running control plane.
-#[derive(Debug)]
+/// A control plane on this machine.
 pub struct LocalPlane {
+    /// Declared first, so that its mounts are gone before the directory is removed.
+    fault_tools: FaultTools,
     directory: TempDir,
     port: u16,
     components: PathBuf,
@@ -112,7 +50,11 @@ pub struct LocalPlane {
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
     nobody: Option<Nobody>,
-    process: Option<Child>,
+    process: Mutex<Option<Child>>,
+    /// The values that were set through [`crate::Plane`], once for each change. The last ones apply.
+    history: Mutex<Vec<Values>>,
+    /// Held while `pilothouse up` is stopped and started again.
+    restarting: tokio::sync::Mutex<()>,
 }
 
 impl LocalPlane {
@@ -134,6 +76,20 @@ impl LocalPlane {
         Self::ready(&[arguments, &cloud].concat()).await
     }
 
+    /// Starts a control plane with `values`, and waits until it is ready.
+    pub async fn with_values(values: &Values) -> Self {
+        let mut plane = Self::planned(&[]);
+        plane.start_with_values(values);
+        plane.until_ready(START_TIMEOUT).await;
+        plane
+    }
+
+    /// Like [`Self::start`] for the first start, with values that [`crate::Plane`] can change.
+    pub fn start_with_values(&mut self, values: &Values) {
+        self.history = Mutex::new(vec![values.clone()]);
+        self.spawn(&set_flags(values));
+    }
+
     /// Starts a control plane without waiting for it.
     #[must_use]
     pub fn starting(arguments: &[&str]) -> Self {
@@ -146,6 +102,7 @@ impl LocalPlane {
     #[must_use]
     pub fn planned(arguments: &[&str]) -> Self {
         Self {
+            fault_tools: FaultTools::default(),
             directory: TempDir::with_prefix("pilothouse-test-").expect("a temporary directory"),
             port: free_port(),
             components: components(),
@@ -153,7 +110,9 @@ impl LocalPlane {
             arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
             environment: Vec::new(),
             nobody: None,
-            process: None,
+            process: Mutex::default(),
+            history: Mutex::new(vec![Values::new()]),
+            restarting: tokio::sync::Mutex::default(),
         }
     }
 
@@ -188,6 +147,10 @@ impl LocalPlane {
 
     /// Starts `pilothouse up`. Every start uses the same state directory.
     pub fn start(&mut self) {
+        self.spawn(&[]);
+    }
+
+    fn spawn(&self, more_arguments: &[String]) {
         let state = self.state_directory();
         let spawn = match &self.nobody {
             None => Spawn::new(
@@ -202,7 +165,8 @@ impl LocalPlane {
             .arguments([Path::new("--state-dir"), &state])
             .arguments([Path::new("--components"), &self.components])
             .arguments(["--port", &self.port.to_string()])
-            .arguments(&self.arguments);
+            .arguments(&self.arguments)
+            .arguments(more_arguments);
         let spawn = self
             .environment
             .iter()
@@ -211,7 +175,7 @@ impl LocalPlane {
             .death_signal(Some(Signal::SIGTERM))
             // Tests do not run on the main thread, but their thread outlives the control plane.
             .allow_any_thread();
-        self.process = Some(spawn.start().expect("pilothouse up starts"));
+        *self.process.lock().unwrap() = Some(spawn.start().expect("pilothouse up starts"));
     }
 
     /// The state directory.
@@ -241,11 +205,11 @@ impl LocalPlane {
     /// Runs [`pilothouse`] against this control plane.
     pub async fn command(&self, arguments: &[&str]) -> (i32, String, String) {
         let program = self.other_build.clone().unwrap_or_else(|| binary("pilothouse"));
-        run_command(program, arguments, &self.state_directory()).await
+        run_locally(program, arguments, &self.state_directory()).await
     }
 
     /// The status of all instances. The error holds the command's output.
-    pub async fn status(&self) -> Result<Vec<Instance>, String> {
+    pub async fn instances(&self) -> Result<Vec<Instance>, String> {
         let (_code, output, error) = self.command(&["status", "-o", "json"]).await;
         status_rows(&output).map_err(|problem| format!("{problem}: {output} {error}"))
     }
@@ -275,12 +239,12 @@ impl LocalPlane {
 
     /// The rotations by key set. Empty while the certificate-authority is down.
     pub async fn rotations(&self) -> BTreeMap<String, Rotation> {
-        Rotation::reported_by(self.status().await.unwrap_or_default())
+        self.status().await.rotations()
     }
 
     /// The status of one instance. Panics if it does not exist.
     pub async fn instance(&self, name: &str) -> Instance {
-        let instances = self.status().await.expect("the status can be read");
+        let instances = self.instances().await.expect("the status can be read");
         instances
             .into_iter()
             .find(|instance| instance.name == name)
@@ -290,7 +254,7 @@ impl LocalPlane {
     /// Waits until all instances are ready. Panics with the end of the log on timeout.
     pub async fn until_ready(&self, timeout: Duration) {
         eventually("everything ready", timeout, async || {
-            if self.status().await.is_ok_and(|all| all.iter().all(|instance| instance.ready)) {
+            if self.instances().await.is_ok_and(|all| all.iter().all(|instance| instance.ready)) {
                 return Ok(());
             }
             let (_code, table, error) = self.command(&["status"]).await;
@@ -307,7 +271,7 @@ impl LocalPlane {
         mut wanted: impl FnMut(&[Instance]) -> bool,
     ) -> Vec<Instance> {
         eventually(what, timeout, async || {
-            let instances = self.status().await.map_err(Unescaped)?;
+            let instances = self.instances().await.map_err(Unescaped)?;
             if wanted(&instances) { Ok(instances) } else { Err(Unescaped(format!("{instances:#?}"))) }
         })
         .await
@@ -340,23 +304,37 @@ impl LocalPlane {
     /// The pid of `pilothouse up`.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        self.process.as_ref().map(Child::pid).expect("pilothouse up runs")
+        self.process.lock().unwrap().as_ref().map(Child::pid).expect("pilothouse up runs")
     }
 
     /// Sends SIGTERM to `pilothouse up` and returns its exit status.
     pub async fn stop(&mut self) -> base_process::ChildExit {
-        let process = self.process.as_ref().expect("pilothouse up runs");
+        let process = self.process.get_mut().unwrap().as_ref().expect("pilothouse up runs");
         assert!(process.signal(Signal::SIGTERM).expect("sending SIGTERM"), "pilothouse up already exited");
         self.wait_for_exit().await
     }
 
     /// Waits for `pilothouse up` to exit by itself.
     pub async fn wait_for_exit(&mut self) -> base_process::ChildExit {
-        let mut process = self.process.take().expect("pilothouse up runs");
+        self.exit().await
+    }
+
+    async fn exit(&self) -> base_process::ChildExit {
+        let mut process = self.process.lock().unwrap().take().expect("pilothouse up runs");
         tokio::time::timeout(Duration::from_secs(120), process.wait())
             .await
             .unwrap_or_else(|_elapsed| panic!("pilothouse up did not exit: {}", tail(&self.output())))
             .expect("waiting for pilothouse up")
+    }
+
+    fn print_logs(&self) {
+        println!("--- end of the output of pilothouse up\n{}", tail(&self.output()));
+        for entry in
+            std::fs::read_dir(self.state_directory().join("instances")).into_iter().flatten().flatten()
+        {
+            let log = std::fs::read_to_string(entry.path().join("log")).unwrap_or_default();
+            println!("--- end of the log of {}\n{}", entry.file_name().display(), tail(&log));
+        }
     }
 
     /// Starts the control plane and asserts that `pilothouse up` promptly exits with code 1, prints
@@ -382,7 +360,7 @@ impl LocalPlane {
 impl Drop for LocalPlane {
     fn drop(&mut self) {
         // Kill any process that outlives `pilothouse up`, for example after a failed test.
-        drop(self.process.take());
+        drop(self.process.get_mut().map(Option::take));
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         loop {
             let left = processes_of(&self.state_directory());
@@ -396,34 +374,25 @@ impl Drop for LocalPlane {
             std::thread::yield_now();
         }
         if std::thread::panicking() {
-            #[expect(clippy::print_stderr, reason = "a failed test prints the control plane's logs")]
-            {
-                eprintln!("--- end of the output of pilothouse up\n{}", tail(&self.output()));
-                for entry in std::fs::read_dir(self.state_directory().join("instances"))
-                    .into_iter()
-                    .flatten()
-                    .flatten()
-                {
-                    let log = std::fs::read_to_string(entry.path().join("log")).unwrap_or_default();
-                    eprintln!("--- end of the log of {}\n{}", entry.file_name().display(), tail(&log));
-                }
-            }
+            self.print_logs();
         }
     }
 }
 
 /// Runs `pilothouse ARGUMENTS --name test --state-dir DIR`. Returns exit code, stdout and stderr.
 pub async fn pilothouse(arguments: &[&str], state_directory: &Path) -> (i32, String, String) {
-    run_command(binary("pilothouse"), arguments, state_directory).await
+    run_locally(binary("pilothouse"), arguments, state_directory).await
 }
 
-async fn run_command(program: PathBuf, arguments: &[&str], state_directory: &Path) -> (i32, String, String) {
-    let spawn = Spawn::new(program)
-        .arguments(arguments)
-        .arguments(["--name", "test"])
-        .arguments([Path::new("--state-dir"), state_directory])
-        .allow_any_thread();
-    let captured = capture(&spawn, START_TIMEOUT).await.expect("pilothouse runs");
+async fn run_locally(program: PathBuf, arguments: &[&str], state_directory: &Path) -> (i32, String, String) {
+    let state = state_directory.display().to_string();
+    run_command(program, &[arguments, &["--name", "test", "--state-dir", &state]].concat()).await
+}
+
+/// Runs a program. Returns exit code, stdout and stderr.
+pub(crate) async fn run_command(program: PathBuf, arguments: &[&str]) -> (i32, String, String) {
+    let spawn = Spawn::new(program).arguments(arguments).allow_any_thread();
+    let captured = Box::pin(capture(&spawn, START_TIMEOUT)).await.expect("the command finishes");
     let code = match captured.exit {
         base_process::ChildExit::Exited(code) => code,
         base_process::ChildExit::Signaled(signal) => 128 + signal,

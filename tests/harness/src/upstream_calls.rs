@@ -137,7 +137,7 @@ impl UpstreamCalls {
 /// Returns one caller per API server and route. Waits until each route works.
 async fn callers(plane: &LocalPlane, routes: &[(Profile, String)]) -> Vec<Caller> {
     let mut callers = Vec::new();
-    let instances = plane.status().await.expect("the status can be read");
+    let instances = plane.instances().await.expect("the status can be read");
     for server in instances.iter().filter(|instance| instance.component == "kube-apiserver") {
         let client = client_of(plane, server).await;
         for (profile, path) in routes {

@@ -16,8 +16,8 @@ use pod_tracker::PodTracker;
 use test_harness::eventually;
 use test_harness::hosted::assert_scaled_to_one_member;
 use test_harness::hosted::{
-    HostedApi, HostedPlane, Load, PodView, Release, Status, StatusRow, Tenant, assert_leader_transfers,
-    chart, with_release,
+    HostedApi, HostedPlane, Instance, Load, PodView, Release, Status, Tenant, assert_leader_transfers, chart,
+    with_release,
 };
 use test_load::{Mix, Settings};
 use tokio::time::Instant;
@@ -135,7 +135,7 @@ impl EtcdTest<'_> {
     }
 
     /// Returns the leader's row from `pilothouse status`.
-    async fn leader(&self) -> Result<StatusRow, Vec<StatusRow>> {
+    async fn leader(&self) -> Result<Instance, Vec<Instance>> {
         self.status().await.etcd_leader().cloned()
     }
 

@@ -3,18 +3,18 @@
 
 use std::time::Duration;
 
-use base_names::{Component, ports};
+use base_names::Component;
 use net::health::State;
 use pki_certificates::RotationTarget;
 use test_harness::hosted::{
-    HostedPlane, NetworkNamespace, Status, Tenant, TestNodes, create_secrets, kubernetes_version, node_of,
-    read_secrets, rotation_value, until_rotated, with_release_on, with_workers,
+    HostedPlane, Tenant, TestNodes, create_secrets, kubernetes_version, node_of, read_secrets,
+    with_release_on, with_workers,
 };
-use test_harness::{eventually, with_slow_polling};
-use tokio::net::TcpStream;
+use test_harness::{Change, Plane as _, eventually, with_slow_polling};
 use tokio::time::Instant;
 
 use crate::hosted::network_policies::{egress_to_the_management_api, first_endpoint};
+use crate::scenarios::hibernation::{assert_checks_do_not_wake, change_while_asleep};
 
 /// Two API servers, and one Pod of every other component.
 const SMALL: [&str; 2] = [
@@ -24,8 +24,6 @@ const SMALL: [&str; 2] = [
 const PODS: usize = 8;
 const HIBERNATE: &str = "--set=hibernation.after=5s";
 const TIMEOUT: Duration = Duration::from_secs(240);
-/// Longer than a wake needs to show in every instance.
-const QUIET_PERIOD: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: about 7 minutes"]
@@ -33,27 +31,18 @@ async fn a_sleeping_control_plane_is_upgraded_rotated_and_drained() {
     let (nodes, versions) = TestNodes::for_upgrade("hibernation").await;
     let [.., older, newer] = versions.as_slice() else { panic!("there is nothing to upgrade: {versions:?}") };
     let values = [SMALL[0], SMALL[1], HIBERNATE, &kubernetes_version(older)];
-    let steps = async |plane: &HostedPlane<'_>, tenant: &Tenant| {
+    let steps = async |plane: &HostedPlane<'_>, _: &Tenant| {
         create_secrets(plane.hosted).await;
-        until_asleep(plane, "the install").await;
-        assert_checks_do_not_wake(plane, tenant).await;
-        wake(plane).await;
-        until_asleep(plane, "a wake").await;
-
-        let upgrade = async || drop(plane.release.change(&[&kubernetes_version(newer)]).await);
-        plane.replaced(Component::KubeScheduler, TIMEOUT, upgrade).await;
-        until_asleep(plane, "the upgrade").await;
-
-        let key = RotationTarget::Encryption;
-        plane.release.change(&[&format!("--set={}=2", rotation_value(key))]).await;
-        until_rotated(plane, tenant, key, 2, TIMEOUT).await;
-        until_asleep(plane, "the rotation").await;
+        assert_checks_do_not_wake(plane).await;
+        let changes = [Change::UpgradeKubernetes, Change::Rotate(RotationTarget::Encryption)];
+        Box::pin(change_while_asleep(plane, &changes)).await;
+        plane.until_asleep(TIMEOUT).await;
 
         // The only etcd member cannot leave its volume's node.
         let etcd = node_of(&plane.pods_of(Component::Etcd).await[0]);
         let servers = plane.pods_of(Component::KubeApiserver).await;
         plane.drain(servers.iter().map(node_of).find(|node| *node != etcd).unwrap_or(etcd % 3 + 1)).await;
-        until_asleep(plane, "the drain").await;
+        plane.until_asleep(TIMEOUT).await;
 
         wake(plane).await;
         read_secrets(plane.hosted).await;
@@ -75,7 +64,7 @@ async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
     with_workers(&nodes, &[&delay, alone, small], async |workers| {
         let (plane, worker) = (&workers.plane, &workers.machines[0]);
         // From here on, only a client can keep it awake.
-        until_asleep(plane, "the install").await;
+        plane.until_asleep(TIMEOUT).await;
         worker.join(&workers.join_command().await).await.unwrap();
 
         let (joined, server) = (Instant::now(), plane.pods_of(Component::KubeApiserver).await.remove(0));
@@ -87,7 +76,7 @@ async fn a_kubelet_keeps_it_awake_until_the_node_is_reset() {
         .await;
 
         worker.reset().await.unwrap();
-        until_asleep(plane, "the reset").await;
+        plane.until_asleep(TIMEOUT).await;
     })
     .await;
 }
@@ -103,16 +92,16 @@ async fn it_is_turned_on_used_and_turned_off_under_enforced_network_policies() {
         plane.release.change(&["--set=networkPolicies.egress.enabled=true", &dns, &management_api]).await;
         let turn_on = async || drop(plane.release.change(&[HIBERNATE]).await);
         plane.replaced(Component::KubeApiserver, TIMEOUT, turn_on).await;
-        until_asleep(plane, "turning it on").await;
+        plane.until_asleep(TIMEOUT).await;
         wake(plane).await;
-        until_asleep(plane, "a wake").await;
+        plane.until_asleep(TIMEOUT).await;
 
         // No client is allowed now. A new scheduler becomes ready only if it can wake an API server.
         let nobody = r#"--set-json=networkPolicies.apiServerFrom=[{"ipBlock":{"cidr":"192.0.2.0/24"}}]"#;
         plane.release.change(&[nobody]).await;
         let roll = async || drop(plane.release.change(&["--set=scheduler.extraArgs={--v=1}"]).await);
         plane.replaced(Component::KubeScheduler, TIMEOUT, roll).await;
-        until_asleep(plane, "the rollout").await;
+        plane.until_asleep(TIMEOUT).await;
 
         let off = ["--set=hibernation.after=", "--set-json=networkPolicies.apiServerFrom=[]"];
         let turn_off = async || drop(plane.release.change(&off).await);
@@ -140,43 +129,4 @@ async fn wake(plane: &HostedPlane<'_>) {
     let began = Instant::now();
     plane.hosted.kubectl(1, &line).await.unwrap();
     println!("woken by a write in {:.2?}", began.elapsed());
-}
-
-async fn until_asleep(plane: &HostedPlane<'_>, after: &str) {
-    let began = Instant::now();
-    eventually(&format!("asleep after {after}"), TIMEOUT, async || is_asleep(plane).await).await;
-    println!("asleep {:.0?} after {after}", began.elapsed());
-}
-
-/// Checks that all Pods are Ready, and that only etcd has a child.
-async fn is_asleep(plane: &HostedPlane<'_>) -> Result<(), String> {
-    let pods = plane.release.pods().await;
-    if pods.len() != plane.pods || !pods.iter().all(|pod| pod.ready && !pod.terminating) {
-        return Err(format!("{pods:?}"));
-    }
-    for pod in pods.iter().filter(|pod| !["etcd", "certificate-authority"].contains(&pod.component.as_str()))
-    {
-        let document = plane.document(pod).await?;
-        if document.state != State::Asleep || document.pid.is_some() {
-            return Err(format!(
-                "{}: {}: {}: {:?}",
-                pod.name, document.state, document.reason, document.details
-            ));
-        }
-    }
-    Ok(())
-}
-
-async fn assert_checks_do_not_wake(plane: &HostedPlane<'_>, tenant: &Tenant) {
-    let (began, node) = (Instant::now(), NetworkNamespace::enter(plane.cluster, 1));
-    let service = plane.hosted.server().trim_start_matches("https://").to_owned();
-    while began.elapsed() < QUIET_PERIOD {
-        drop(node.run(TcpStream::connect(service.clone())).await.unwrap());
-        for pod in plane.pods_of(Component::KubeApiserver).await {
-            plane.get(&pod, ports::HEALTH, "/readyz").await.unwrap();
-        }
-        let status = Status::of(plane.release, tenant.kubeconfig()).await;
-        assert_eq!(status.code, 0, "{status:?}");
-        is_asleep(plane).await.unwrap();
-    }
 }

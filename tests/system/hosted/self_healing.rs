@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::api::{Api, DeleteParams};
 use test_harness::eventually;
 use test_harness::hosted::{
-    COMPONENTS, HostedPlane, Load, PodView, Release, Status, StatusRow, Tenant, assert_no_failures, node_of,
+    COMPONENTS, HostedPlane, Instance, Load, PodView, Release, Status, Tenant, assert_no_failures, node_of,
     with_release,
 };
 use test_load::Report;
@@ -258,7 +258,7 @@ async fn status_names_the_dead_node(plane: &HostedPlane<'_>, tenant: &Tenant, vi
     let node = format!("node-{victim}");
     eventually("status names the dead node", READY_TIMEOUT, async || {
         let status = Status::of(plane.release, tenant.kubeconfig()).await;
-        let there = |row: &&StatusRow| row.node.as_deref() == Some(&node) && row.state == "NodeLost";
+        let there = |row: &&Instance| row.node.as_deref() == Some(&node) && row.state == "NodeLost";
         let message = format!("node {node} has stopped reporting");
         let reported =
             status.rows.iter().filter(there).any(|row| !row.ready && row.reason.starts_with(&message));

@@ -117,7 +117,7 @@ async fn register_node(nodes: &Api<Node>, name: &str) {
 /// Kills the leader of `component` and waits until the standby has taken over.
 async fn fail_over(plane: &LocalPlane, client: &Client, component: &str) {
     let (leader, standby) = eventually("one replica leads and one stands by", TIMEOUT, async || {
-        let replicas = plane.status().await?.into_iter().filter(|it| it.component == component);
+        let replicas = plane.instances().await?.into_iter().filter(|it| it.component == component);
         let (leaders, standbys): (Vec<_>, Vec<_>) = replicas.partition(|it| acquired_the_lease(plane, it));
         match (&leaders[..], &standbys[..]) {
             ([leader], [standby]) if leader.ready && standby.ready => Ok((leader.clone(), standby.clone())),

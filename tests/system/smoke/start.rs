@@ -21,7 +21,7 @@ pub(crate) async fn start() -> LocalPlane {
     plane.start();
     plane.until_ready(START_TIMEOUT).await;
 
-    let instances = plane.status().await.unwrap();
+    let instances = plane.instances().await.unwrap();
     for (component, count) in [
         ("certificate-authority", 1),
         ("etcd", 3),

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::DeleteParams;
 use pki_certificates::{Profile, RotationTarget};
 use test_harness::eventually;
-use test_harness::hosted::{PodView, create_secrets, current_key, rotation_value, until_rotated};
+use test_harness::hosted::{PodView, create_secrets, rotation_value, until_rotated};
 use time::OffsetDateTime;
 use tokio::time::sleep;
 

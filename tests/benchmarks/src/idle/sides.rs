@@ -50,7 +50,7 @@ pub(super) async fn single(arguments: &Arguments) -> Result<Vec<Idle>> {
     let measured = measure(arguments, &compared.sides).await?;
     // The children of a control plane that woke up were not measured.
     for sleeper in sleepers {
-        let instances = sleeper.status().await.map_err(anyhow::Error::msg)?;
+        let instances = sleeper.instances().await.map_err(anyhow::Error::msg)?;
         ensure!(wake::is_asleep(&instances), "a sleeping control plane woke up");
     }
     Ok(measured)

@@ -31,7 +31,7 @@ impl Incidents {
     /// Runs `work` and records the incidents of a ready control plane until it is done.
     pub(super) async fn record<T>(&mut self, plane: &LocalPlane, work: impl Future<Output = T>) -> Result<T> {
         let client = HealthClient::new(RESPONSE_TIMEOUT)?;
-        let instances = plane.status().await.map_err(anyhow::Error::msg)?;
+        let instances = plane.instances().await.map_err(anyhow::Error::msg)?;
         let mut seen: Vec<Seen> =
             instances.into_iter().map(|instance| Seen { instance, reason: String::new() }).collect();
         let watch = async {

@@ -15,7 +15,6 @@ use futures_util::FutureExt as _;
 use management_cluster::{HUB_ADDRESS, values_for_workers};
 use pki_certificates::Profile;
 use test_harness::Minio;
-use test_harness::hosted::fault_plan::{DEFAULT_SEED, SoakFault, soak_faults};
 use test_harness::hosted::{
     Helm, Load, Move, Release, Tenant, TestNodes, Workers, create_secrets, helm_binary, read_secrets,
     with_workers_of,
@@ -23,6 +22,7 @@ use test_harness::hosted::{
 use test_load::Report;
 use tokio::time::{Instant, sleep};
 
+use self::faults::Trial;
 use self::page::Results;
 use crate::page::Page;
 use crate::timeout::with_timeout;
@@ -34,7 +34,7 @@ pub(crate) struct Arguments {
     #[arg(long, env = "PILOTHOUSE_DURATION", default_value = "2h", value_parser = humantime::parse_duration)]
     duration: Duration,
     /// Seed of the faults
-    #[arg(long, env = "PILOTHOUSE_SEED", default_value_t = DEFAULT_SEED)]
+    #[arg(long, env = "PILOTHOUSE_SEED", default_value_t = 214)]
     seed: u64,
 }
 
@@ -91,9 +91,9 @@ async fn soak(arguments: &Arguments, results: &mut Results, csv: File) -> Result
         create_secrets(workers.plane.hosted).await;
         let began = Instant::now();
         let trials = async {
-            for fault in soak_faults(arguments.seed).take_while(|_| began.elapsed() < arguments.duration) {
+            for fault in Trial::all(arguments.seed).take_while(|_| began.elapsed() < arguments.duration) {
                 println!("{:.0?}: {fault:?}", began.elapsed());
-                let (report, checked) = Box::pin(trial(workers, fault)).await;
+                let (report, checked) = Box::pin(trial(workers, &fault)).await;
                 println!(
                     "  {} requests failed, violations: {:?}, check: {checked:?}",
                     report.failed(),
@@ -116,9 +116,9 @@ async fn soak(arguments: &Arguments, results: &mut Results, csv: File) -> Result
 }
 
 /// Injects one fault under load, and waits until both clusters are healthy again.
-async fn trial(workers: &Workers<'_>, fault: SoakFault) -> (Report, Result<()>) {
+async fn trial(workers: &Workers<'_>, fault: &Trial) -> (Report, Result<()>) {
     let load = Load::start(workers.plane.cluster, 1, workers.plane.hosted).await;
-    let checked = Box::pin(faults::apply(workers, &load, fault)).await;
+    let checked = Box::pin(faults::apply(workers, fault)).await;
     sleep(CALM).await;
     workers.plane.until_healthy(RECOVERY_TIMEOUT).await;
     workers.until_add_ons_ready().await;

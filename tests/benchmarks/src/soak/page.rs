@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use test_harness::hosted::fault_plan::SoakFault;
 use test_load::Report;
 
 use super::growth::Levels;
@@ -17,7 +16,7 @@ pub(super) struct Results {
     /// The time under load and faults.
     pub(super) duration: Duration,
     pub(super) samples: Samples,
-    pub(super) trials: Vec<(SoakFault, Report)>,
+    pub(super) trials: Vec<(super::faults::Trial, Report)>,
     /// Checks that failed during the run.
     pub(super) failures: Vec<String>,
 }
@@ -54,8 +53,7 @@ impl Results {
     fn faults(&self) -> String {
         let mut kinds = BTreeMap::<_, Vec<_>>::new();
         for (fault, report) in &self.trials {
-            let text = format!("{fault:?}").replace("Survivable(", "");
-            kinds.entry(text.split('(').next().unwrap_or_default().to_owned()).or_default().push(report);
+            kinds.entry(fault.kind().to_owned()).or_default().push(report);
         }
         let rows = kinds.into_iter().map(|(kind, reports)| {
             let sum = |count: fn(&Report) -> u64| reports.iter().copied().map(count).sum::<u64>().to_string();

@@ -33,7 +33,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<Page> {
     println!("starting a control plane to record its flags, certificates and overhead");
     // The cloud controller manager counts for the overhead, but not for the compared starts.
     let template = LocalPlane::ready_with_cloud(&[]).await;
-    let instances = template.status().await.map_err(anyhow::Error::msg)?;
+    let instances = template.instances().await.map_err(anyhow::Error::msg)?;
     let overhead = overhead::measure(&instances, arguments.idle_time).await?;
     let mut bare = Bare::from_template(template).await?;
     let mut baseline = Starts::default();

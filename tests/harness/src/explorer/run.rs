@@ -1,218 +1,327 @@
-//! One run: starts a control plane and load, applies the plan's events and checks the invariants.
+//! Applies the steps of a plan to a control plane, and checks it after each step.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::RefCell;
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use pki_certificates::RotationTarget;
-use test_load::{Disruption, Report, Settings};
-use tokio::time::{Instant, sleep};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use serde_json::json;
+use tokio::sync::RwLock;
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::explorer::clock::Clock;
-use crate::explorer::contents::same_in_etcd;
-use crate::explorer::faults::{ActiveFaults, Targets, apply, small_volume};
-use crate::explorer::members::{client_urls, peer_ports};
-use crate::explorer::operations::Operations;
-use crate::explorer::plan::{INSTANCES, Plan};
-use crate::explorer::replicas;
-use crate::{LocalPlane, Rotation, START_TIMEOUT, eventually};
+use super::checks::{self, Evidence};
+use super::health::HealthMonitor;
+use super::model::{Model, Rejection, UndoKind};
+use super::plan::{Event, Plan, TimedEvent};
+use crate::etcd::check_members_agree;
+use crate::{
+    Backups, CHANGE_TIMEOUT, Change, Fault, Load, LocalPlane, Plane, SMALLEST, Settled, Values, eventually,
+    values,
+};
 
-/// From the last fault until everything is ready. A member may have to rejoin while API servers
-/// start.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Covers the rotations: two rounds of restarts and the certificate reloads.
-const ROTATION_TIMEOUT: Duration = Duration::from_secs(300);
-/// Short overlaps suffice, because all clients here reload their kubeconfig.
-const OVERLAPS: [&str; 2] = [
-    "--set=certificateAuthority.rotation.certificateAuthorityOverlap=5s",
-    "--set=certificateAuthority.rotation.serviceAccountKeyOverlap=5s",
-];
-const HEALTH_AGE: Duration = Duration::from_secs(3);
-const COMPARE_TIMEOUT: Duration = Duration::from_secs(30);
-const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
-/// The number of successful requests that shows that the load is running.
-const MIN_SUCCESSES: u64 = 100;
+/// How long a check may fail before that is a violation. An API server caches tokens for 10 s, and may
+/// be restarting. Repeating a check cannot hide a loss.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
+const HEALTH_INTERVAL: Duration = Duration::from_secs(3);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The values that an operator has to repeat in a restore.
+const RESTORED_VALUES: [&str; 3] = ["network.", "apiServer.serviceAccountIssuers", "apiServer.encryption."];
 
-/// These certificates are renewed constantly, to expose bugs that only occur during a renewal.
-const SHORT_LIVED: [&str; 6] = [
-    "etcd-server",
-    "etcd-peer",
-    "etcd-member-client",
-    "apiserver-serving",
-    "apiserver-etcd-client",
-    "apiserver-front-proxy-client",
-];
-const LIFETIME: Duration = Duration::from_secs(40);
-
-/// The result of a run.
+/// The result of a run. It ends at the first step with a violation.
+#[derive(Debug, Default)]
 pub struct Outcome {
-    /// The plan that was applied.
-    pub plan: Plan,
-    /// What the clients observed.
-    pub report: Report,
-    /// The time from the last event until everything was ready.
-    pub recovery_time: Duration,
-    /// The number of completed rotations. All CAs count as one.
-    pub replaced: u64,
-    /// The number of objects that were compared between the API and each etcd member.
-    pub objects: usize,
-    /// Violations that clients cannot see, such as diverging members or unusable snapshots.
-    pub found: Vec<String>,
+    /// The number of steps that passed their checks.
+    pub steps: usize,
+    /// The number of faults and changes in these steps.
+    pub events: usize,
+    /// What was wrong after the next step.
+    pub violations: Vec<String>,
 }
 
-impl Outcome {
-    /// All invariant violations.
-    #[must_use]
-    pub fn violations(&self) -> Vec<String> {
-        let mut violations = self.report.problems();
-        violations.extend_from_slice(&self.found);
-        violations
+/// The backup of the control plane.
+pub(super) struct Backup {
+    /// The store as this process reaches it.
+    pub(super) store: Backups,
+    /// The values with which the control plane restores from it.
+    pub(super) restore_values: Values,
+}
+
+struct Run<'a, P> {
+    plane: &'a P,
+    backup: Option<&'a Backup>,
+    model: RefCell<Model>,
+    /// One entry for each finished step.
+    evidence: Vec<Evidence>,
+    violations: RefCell<Vec<String>>,
+}
+
+/// Runs `plan` on a control plane that has its starting configuration. No step begins after `deadline`.
+pub(super) async fn run(
+    plane: &impl Plane,
+    backup: Option<&Backup>,
+    plan: &Plan,
+    deadline: Option<Instant>,
+) -> Outcome {
+    let model = RefCell::new(Model::new(plan.values.clone()));
+    let mut run = Run { plane, backup, model, evidence: Vec::new(), violations: RefCell::default() };
+    let mut outcome = Outcome::default();
+    let start: &[TimedEvent] = &[];
+    for (number, events) in [start].into_iter().chain(plan.steps.iter().map(Vec::as_slice)).enumerate() {
+        if number > 0 && deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            break;
+        }
+        println!("step {number} of {} ({})", plan.steps.len(), plan.about);
+        let began = Instant::now();
+        Box::pin(run.step(events)).await;
+        outcome.violations = run.violations.take();
+        if !outcome.violations.is_empty() {
+            plane.print_diagnostics().await;
+            break;
+        }
+        println!("step {number} passed after {:.0?}", began.elapsed());
+        outcome.steps = number;
+        outcome.events += events.len();
+    }
+    outcome
+}
+
+impl<P: Plane> Run<'_, P> {
+    async fn step(&mut self, events: &[TimedEvent]) {
+        let (mut faults, mut changes) = (Vec::new(), Vec::new());
+        for timed in events {
+            match &timed.event {
+                Event::Fault(fault) => faults.push(fault),
+                Event::Change(change) => changes.push(change),
+            }
+        }
+        let undo = self.model.borrow().undo.clone().filter(|_| changes.contains(&&Change::RollBack));
+        // Clients prevent sleep, and a restore takes back their writes.
+        let has_clients =
+            !changes.iter().any(|change| matches!(change, Change::Sleep | Change::Restore { .. }));
+        if !faults.is_empty() {
+            self.attempt("preparing the faults", self.plane.prepare_for(&faults)).await;
+        }
+        let mut load = None;
+        if has_clients && !events.is_empty() {
+            load = self.attempt("starting the clients", Load::on(self.plane)).await;
+        }
+        let mut health = HealthMonitor::default();
+        let work = async {
+            self.apply_all(events, load.as_ref()).await;
+            self.attempt("completing the changes", self.settle()).await;
+        };
+        tokio::select! {
+            () = Box::pin(work) => {}
+            () = Box::pin(monitor_health(self.plane, &mut health)), if load.is_some() => {}
+        }
+        self.violations.get_mut().extend(health.violation);
+        if load.is_none() {
+            load = self.attempt("starting the clients", Load::on(self.plane)).await;
+        }
+
+        Box::pin(self.check_cluster(load.as_ref())).await;
+        if let Some(undo) = undo {
+            let before = &self.evidence[undo.step].configuration;
+            self.check("the rollback restores the cluster", async || {
+                checks::rolled_back(self.plane, before).await
+            })
+            .await;
+        }
+        let step = self.model.borrow().step();
+        let evidence = self.check("the API works", async || checks::collect(self.plane, step).await).await;
+        if let Some(load) = load {
+            Box::pin(self.check_clients(load, health.agreed_outages)).await;
+        }
+        if let Some(evidence) = evidence {
+            self.evidence.push(evidence);
+            self.model.get_mut().finish_step();
+            Box::pin(self.check_backup()).await;
+        }
     }
 
-    /// A one-line summary.
-    #[must_use]
-    pub fn text(&self) -> String {
-        let report = &self.report;
-        format!(
-            "{}: {} events; {} requests succeeded, {} failed; longest gap of writes {:.1} s, of reads {:.1} s; \
-             controllers paused {:.1} s; ready {:.1?} after the last event; \
-             {} rotations; {} objects in each member; {} writes lost, {} events missed",
-            self.plan.about,
-            self.plan.steps.len(),
+    /// Starts each event on time, and waits until all are over.
+    async fn apply_all(&self, events: &[TimedEvent], load: Option<&Load>) {
+        let began = Instant::now();
+        // Faults share this lock. An event that needs them to be over takes it alone.
+        let faults = RwLock::new(());
+        let apply = async |timed: &TimedEvent| {
+            println!("  {:.1?}: {}", began.elapsed(), timed.text());
+            load.inspect(|load| load.mark(&timed.text()));
+            self.attempt(&timed.text(), self.apply(&timed.event, load)).await;
+        };
+        let started = stream::iter(events).filter_map(async |timed| {
+            sleep(timed.after).await;
+            match timed.event {
+                Event::Fault(Fault::LoseVolume(_)) | Event::Change(Change::Sleep) => {
+                    let _alone = faults.write().await;
+                    apply(timed).await;
+                    None
+                }
+                Event::Fault(_) => Some((timed, Some(faults.read().await))),
+                Event::Change(_) => Some((timed, None)),
+            }
+        });
+        started
+            .for_each_concurrent(None, async |(timed, guard)| {
+                apply(timed).await;
+                drop(guard);
+            })
+            .await;
+    }
+
+    async fn apply(&self, event: &Event, load: Option<&Load>) {
+        let change = match event {
+            Event::Change(change) => change,
+            Event::Fault(fault) => {
+                if let (Fault::ClockJump { seconds, .. }, Some(load)) = (fault, load) {
+                    load.record_clock_jump(*seconds);
+                }
+                return self.plane.inject(fault).await;
+            }
+        };
+        let undo = self.model.borrow().undo.as_ref().map(|undo| undo.kind);
+        match (change, undo) {
+            (Change::SetForbidden(values), _) => {
+                if let Err(error) = self.plane.set_values(values).await {
+                    println!("  rejected: {}", error.trim().lines().last().unwrap_or_default());
+                    return self.model.borrow_mut().reject();
+                }
+            }
+            (Change::RollBack, Some(UndoKind::Nothing)) => {}
+            (Change::RollBack, Some(UndoKind::Sync)) => {
+                self.plane.apply(&Change::SyncForbidden(Values::new())).await;
+            }
+            (Change::Restore { step }, _) => self.restore(*step).await,
+            _ => self.plane.apply(change).await,
+        }
+        self.model.borrow_mut().apply(change);
+    }
+
+    async fn restore(&self, step: usize) {
+        let mut restore = self.backup.expect("the plan has a backup").restore_values.clone();
+        let timeline = eventually("the backup has a timeline", CHECK_TIMEOUT, async || {
+            self.plane.status().await.backup().and_then(|backup| backup.timeline.clone()).ok_or("not yet")
+        });
+        restore.extend(values(json!({
+            "restore.revision": self.evidence[step].revision,
+            "restore.ignoreTimeline": timeline.await,
+        })));
+        self.plane.recreate(&restore).await;
+    }
+
+    /// `pilothouse wait` returns, and reports a rejection exactly if the model expects one.
+    async fn settle(&self) {
+        let expected = self.model.borrow().rejection();
+        let is_rollback = self.model.borrow().undo.is_none();
+        // After a rollback, the rejection remains until the rejecting Pod is gone.
+        let timeout = if is_rollback { CHECK_TIMEOUT } else { Duration::ZERO };
+        eventually("the result of `pilothouse wait`", timeout, async || {
+            match (self.plane.until_settled(CHANGE_TIMEOUT).await, expected) {
+                (Settled::Complete, Rejection::Required) => Err("a forbidden change is complete".to_owned()),
+                (Settled::Rejected(message), Rejection::Never) => Err(message),
+                _ => Ok(()),
+            }
+        })
+        .await;
+    }
+
+    #[expect(clippy::await_holding_refcell_ref, reason = "no event is in progress")]
+    async fn check_cluster(&self, load: Option<&Load>) {
+        let (plane, model) = (self.plane, self.model.borrow());
+        let namespace = load.map_or("default", Load::namespace);
+        tokio::join!(
+            self.check("acknowledged Secrets are readable", async || checks::secrets(plane, &model).await),
+            self.check("only current credentials work", async || {
+                checks::credentials(plane, &model, &self.evidence).await
+            }),
+            self.check("Pods reach the API", async || checks::service_address(plane).await),
+            self.check("etcd has its members", async || checks::member_list(plane, &model).await),
+            self.check("the API and all members agree", async || check_members_agree(plane, namespace).await),
+            self.check("the verdict is right", async || checks::verdict(
+                &plane.status().await,
+                model.rejection()
+            )),
+        );
+        if model.step() > 0 {
+            self.check("Secrets are encrypted", async || checks::encryption(plane).await).await;
+        }
+    }
+
+    /// The clients lost no write, missed no event, and saw no two leaders.
+    async fn check_clients(&self, load: Load, agreed_outages: u32) {
+        let Some(report) = self.attempt("the last checks of the clients", load.report()).await else {
+            return;
+        };
+        println!(
+            "  {} requests succeeded and {} failed; longest gap of writes {:.1} s; the verdict showed an \
+             outage {agreed_outages} times",
             report.succeeded(),
             report.failed(),
             report.longest_write_gap.seconds,
-            report.longest_read_gap.seconds,
-            report.longest_controller_pause(),
-            self.recovery_time,
-            self.replaced,
-            self.objects,
-            report.writes.lost.len(),
-            report.watches.missed.len()
-        )
+        );
+        self.violations.borrow_mut().extend(report.problems());
     }
-}
 
-/// Starts a control plane, applies the plan and checks the result.
-///
-/// # Panics
-/// If the control plane is not ready before the plan or does not recover. Its logs are printed.
-pub async fn run(plan: &Plan) -> Outcome {
-    // Print the plan first, so that it can be replayed after any failure.
-    println!("{}", plan.text());
-    let (mut plane, clock) = started(plan).await;
-    let instances = plane.status().await.expect("the status can be read");
-    let names: BTreeSet<&str> = instances.iter().map(|instance| instance.name.as_str()).collect();
-    assert_eq!(names, BTreeSet::from(INSTANCES), "plans must name the actual instances");
-    let (peer_ports, client_urls) = (peer_ports(&instances), client_urls(&instances));
-    let small = small_volume(&plane).await;
-    let targets = Targets { peer_ports, client_urls, small, clock };
-
-    let length: Duration = plan.steps.iter().map(|step| step.after).sum();
-    let settings = Settings {
-        duration: length * 3 + RECOVERY_TIMEOUT * 2 + ROTATION_TIMEOUT,
-        check_timeout: RECOVERY_TIMEOUT,
-        ..Settings::light(plane.kubeconfig())
-    };
-    let load = Disruption::start(settings).await.expect("the load begins");
-    until_requests_succeed(&load).await;
-    let (mut faults, mut requested) = (ActiveFaults::default(), BTreeSet::new());
-    let mut operations = Operations::of(plane.state_directory());
-    let began = Instant::now();
-    for step in &plan.steps {
-        // Keep to the plan's timing, even while operator actions are in progress.
-        operations.until(Instant::now() + step.after, &mut plane).await;
-        println!("{:.1?}: {}", began.elapsed(), step.event);
-        load.mark(&step.event.to_string());
-        requested.extend(apply(&mut plane, &step.event, &targets, &mut faults, &mut operations).await);
+    /// Once the status calls the last Secret restorable, a new control plane on this machine gets it,
+    /// along with the other Secrets and the current keys.
+    #[expect(clippy::await_holding_refcell_ref, reason = "no event is in progress")]
+    async fn check_backup(&self) {
+        let (Some(backup), Some(last)) = (self.backup, self.evidence.last()) else { return };
+        let is_stored = self.check("the backup has the last write", async || {
+            let status = self.plane.status().await;
+            let stored = status.backup().and_then(|backup| backup.latest_revision);
+            if stored >= Some(last.revision.unsigned_abs()) {
+                Ok(())
+            } else {
+                Err(format!("{:?}", status.backup()))
+            }
+        });
+        if is_stored.await.is_none() {
+            return;
+        }
+        let model = self.model.borrow();
+        let mut values = model.applied_values().clone();
+        values.retain(|key, _| RESTORED_VALUES.iter().any(|prefix| key.starts_with(prefix)));
+        let flags = backup.store.restore_flags();
+        let mut copy = LocalPlane::planned(&[&SMALLEST[..], &flags.each_ref().map(String::as_str)].concat());
+        copy.start_with_values(&values);
+        let restored = self.check("the backup restores", async || {
+            checks::secrets(&copy, &model).await?;
+            checks::credentials(&copy, &model, &self.evidence).await
+        });
+        if restored.await.is_none() {
+            copy.print_diagnostics().await;
+        }
     }
-    faults.finish().await;
-    operations.up_again(&mut plane).await;
-    let last = Instant::now();
-    let mut found = operations.finish().await;
-    // Health endpoints may still report the state from before the last fault.
-    sleep(HEALTH_AGE).await;
-    plane.until_ready(RECOVERY_TIMEOUT).await;
-    let recovery_time = last.elapsed();
-    let replaced = rotated(&plane, &requested).await;
-    plane.until_ready(RECOVERY_TIMEOUT).await;
-    until_requests_succeed(&load).await;
-    let objects = same(&plane, load.namespace(), &targets.client_urls).await.unwrap_or_else(|difference| {
-        found.push(format!("the API and etcd differ: {difference}"));
-        0
-    });
-    let report = load.stop().await.expect("the final checks run");
-    let difference = agree(&plane, &targets.client_urls).await;
-    found.extend(difference.map(|difference| format!("members differ: {difference}")));
-    Outcome { plan: plan.clone(), report, recovery_time, replaced, objects, found }
-}
 
-/// Starts the control plane. libfaketime is only loaded for plans that have clock events.
-async fn started(plan: &Plan) -> (LocalPlane, Option<Clock>) {
-    let lifetimes = SHORT_LIVED
-        .map(|profile| format!("--set=certificateAuthority.lifetimes.{profile}={}s", LIFETIME.as_secs()));
-    let flags: Vec<&str> = lifetimes.iter().map(String::as_str).chain(OVERLAPS).collect();
-    let mut plane = LocalPlane::planned(&flags);
-    let clock = plan.sets_the_clock().then(|| Clock::next_to(&plane.state_directory()));
-    if let Some(clock) = &clock {
-        let environment = clock.environment();
-        plane.set_environment(&environment.each_ref().map(|(name, value)| (name.as_str(), value.as_str())));
+    /// Repeats a check until it passes, and records a violation if it never does.
+    async fn check<T>(&self, what: &str, check: impl AsyncFnMut() -> Result<T, String>) -> Option<T> {
+        self.attempt("check failed", eventually(what, CHECK_TIMEOUT, check)).await
     }
-    plane.start();
-    plane.until_ready(START_TIMEOUT).await;
-    (plane, clock)
-}
 
-/// Waits until all requested rotations have finished, and returns their number. Clock jumps do not
-/// extend the timeout, because rotations only count the time that they observed passing.
-async fn rotated(plane: &LocalPlane, requested: &BTreeSet<RotationTarget>) -> u64 {
-    let reported = eventually("all rotations finish", ROTATION_TIMEOUT, async || {
-        let reported = plane.rotations().await;
-        let finished = |what: RotationTarget| {
-            let finished = |it: &Rotation| !it.in_progress && (it.key > 1 || !requested.contains(&what));
-            reported.get(what.name()).is_some_and(finished)
+    /// Records a panic as a violation, so that faults still end and the other checks still run.
+    async fn attempt<T>(&self, what: &str, work: impl Future<Output = T>) -> Option<T> {
+        let panic = match AssertUnwindSafe(Box::pin(work)).catch_unwind().await {
+            Ok(result) => return Some(result),
+            Err(panic) => panic,
         };
-        if RotationTarget::ALL.into_iter().all(finished) {
-            Ok(reported)
-        } else {
-            Err(format!("{reported:#?}"))
-        }
-    })
-    .await;
-    reported.values().map(|rotation| rotation.key - 1).sum()
-}
-
-/// Compares the members. Retries, since a member may lag or be compacting.
-async fn agree(plane: &LocalPlane, client_urls: &BTreeMap<String, String>) -> Option<String> {
-    let endpoints: Vec<String> = client_urls.values().cloned().collect();
-    again(async || replicas::agree(&plane.state_directory(), &endpoints).await).await.err()
-}
-
-/// Compares the API with etcd. Retries, since an API server may be restarting. That cannot hide a
-/// loss.
-async fn same(
-    plane: &LocalPlane,
-    namespace: &str,
-    client_urls: &BTreeMap<String, String>,
-) -> Result<usize, String> {
-    let (kubeconfig, state) = (plane.kubeconfig(), plane.state_directory());
-    again(async || same_in_etcd(&kubeconfig, namespace, &state, client_urls).await).await
-}
-
-async fn again<T>(mut check: impl AsyncFnMut() -> Result<T, String>) -> Result<T, String> {
-    let until = Instant::now() + COMPARE_TIMEOUT;
-    loop {
-        match check().await {
-            Err(_difference) if Instant::now() < until => sleep(Duration::from_secs(1)).await,
-            reported => return reported,
-        }
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let message = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
+        self.violations.borrow_mut().push(format!("{what}: {message}"));
+        None
     }
 }
 
-async fn until_requests_succeed(load: &Disruption) {
-    let (before, _) = load.request_counts();
-    eventually("requests succeed", PROGRESS_TIMEOUT, async || match load.request_counts() {
-        (succeeded, _) if succeeded >= before + MIN_SUCCESSES => Ok(()),
-        so_far => Err(so_far),
-    })
-    .await;
+/// Compares the verdict with a write of its own, until it is dropped.
+async fn monitor_health(plane: &impl Plane, monitor: &mut HealthMonitor) {
+    let began = Instant::now();
+    loop {
+        // Both can panic while the management cluster or the kubeconfig is gone.
+        let observe = async { tokio::join!(plane.status(), timeout(WRITE_TIMEOUT, checks::write(plane))) };
+        if let Ok((status, written)) = AssertUnwindSafe(Box::pin(observe)).catch_unwind().await {
+            let written = written.unwrap_or_else(|_| Err("timeout".to_owned()));
+            monitor.observe(began.elapsed(), &status.verdict.health, &written);
+        }
+        sleep(HEALTH_INTERVAL).await;
+    }
 }

@@ -25,6 +25,13 @@ pub struct HelmOutput {
     pub took: Duration,
 }
 
+impl HelmOutput {
+    /// Returns the standard error if the command failed.
+    pub(crate) fn into_result(self) -> Result<(), String> {
+        if self.succeeded { Ok(()) } else { Err(self.errors) }
+    }
+}
+
 /// A Helm binary with a kubeconfig.
 pub struct Helm {
     binary: PathBuf,

@@ -7,7 +7,7 @@ use base_process::{Child, Signal, Spawn};
 use serde::Deserialize;
 
 use crate::eventually;
-use crate::hosted::plane::HostedPlane;
+use crate::hosted::inspect::HostedPlane;
 use crate::hosted::workers::{WORKER_TIMEOUT, worker_tools};
 
 /// The environment with which client-go leaves a dead connection after 5 s instead of 45 s.

@@ -2,7 +2,7 @@
 
 use base_names::ports;
 
-use crate::hosted::plane::{HostedPlane, node_of};
+use crate::hosted::inspect::{HostedPlane, node_of};
 use crate::hosted::pods::PodView;
 use crate::nft_drop_rule;
 

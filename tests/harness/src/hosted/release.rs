@@ -9,10 +9,11 @@ use base_process::{ChildExit, Spawn, capture};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::time::Instant;
 
+use crate::change::set_flags;
 use crate::hosted::helm::{Helm, HelmOutput, chart};
 use crate::hosted::pods::{PodView, pod_views};
 use crate::hosted::tenant::Tenant;
-use crate::{binary, eventually};
+use crate::{Values, binary, eventually};
 
 /// Helm itself takes seconds. Waits with `--wait` have their own, shorter `--timeout`.
 const HELM_TIMEOUT: Duration = Duration::from_secs(300);
@@ -57,6 +58,12 @@ impl<'a> Release<'a> {
     #[must_use]
     pub fn namespace(&self) -> &str {
         self.tenant.namespace()
+    }
+
+    /// Returns the user who manages the release.
+    #[must_use]
+    pub fn tenant(&self) -> &'a Tenant {
+        self.tenant
     }
 
     /// Returns the names of the release's objects.
@@ -105,7 +112,55 @@ impl<'a> Release<'a> {
     /// `helm rollback` do.
     pub async fn sync(&self, values: &[&str]) {
         let mut line = self.line("template");
-        line.extend(values.iter().chain(&["--no-hooks"]).map(|value| (*value).to_owned()));
+        line.extend(values.iter().map(|value| (*value).to_owned()));
+        self.render_and_apply(line).await;
+    }
+
+    /// Like [`Self::sync`], with the values of the latest Helm revision instead of the original ones.
+    pub(crate) async fn sync_current(&self, values: &Values) {
+        let current = self.current_values().await;
+        self.render_and_apply(self.line_with("template", current.path(), values)).await;
+    }
+
+    /// Follows the guide for going back in time: removes the release with its state, and installs it
+    /// with its current values plus `values`.
+    pub(crate) async fn reinstall(&self, values: &Values) {
+        let current = self.current_values().await;
+        self.uninstall().await;
+        let selector = format!("--selector=app.kubernetes.io/instance={}", self.name);
+        self.tenant.kubectl(&["delete", "pvc,secret,configmap", &selector]).await.unwrap();
+        self.helm.succeeds(&self.line_with("install", current.path(), values), HELM_TIMEOUT).await;
+    }
+
+    /// Runs `helm upgrade` with the current values plus `values`. The error is Helm's.
+    pub(crate) async fn try_change(&self, values: &Values) -> Result<(), String> {
+        let current = self.current_values().await;
+        self.helm.run(&self.line_with("upgrade", current.path(), values), HELM_TIMEOUT).await.into_result()
+    }
+
+    /// Runs `helm rollback` to the previous revision. The error is Helm's.
+    pub(crate) async fn try_roll_back(&self) -> Result<(), String> {
+        let line = ["rollback", &self.name, "--namespace", self.namespace()];
+        self.helm.run(&line, HELM_TIMEOUT).await.into_result()
+    }
+
+    /// Returns a values file with the values of the latest Helm revision.
+    async fn current_values(&self) -> tempfile::NamedTempFile {
+        let line = ["get", "values", &self.name, "--namespace", self.namespace(), "--output=json"];
+        let values = self.helm.succeeds(&line, HELM_TIMEOUT).await.output;
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().write_all(values.as_bytes()).unwrap();
+        file
+    }
+
+    fn line_with(&self, verb: &str, file: &Path, values: &Values) -> Vec<String> {
+        let (chart, file) = (self.chart.display().to_string(), file.display().to_string());
+        let line = [verb, &self.name, &chart, "--namespace", self.namespace(), "--values", &file];
+        line.into_iter().map(str::to_owned).chain(set_flags(values)).collect()
+    }
+
+    async fn render_and_apply(&self, mut line: Vec<String>) {
+        line.push("--no-hooks".to_owned());
         let file = tempfile::NamedTempFile::new().unwrap();
         let rendered = self.helm.succeeds(&line, HELM_TIMEOUT).await.output;
         file.as_file().write_all(rendered.as_bytes()).unwrap();

@@ -6,10 +6,10 @@ use base_names::Component;
 use pki_certificates::RotationTarget;
 use serde_json::json;
 
+use crate::Status;
 use crate::eventually;
 use crate::hosted::api::HostedApi;
-use crate::hosted::plane::HostedPlane;
-use crate::hosted::status::Status;
+use crate::hosted::inspect::HostedPlane;
 use crate::hosted::tenant::Tenant;
 
 /// The number of Secrets that an encryption key rotation has to re-encrypt.
@@ -50,12 +50,6 @@ pub fn rotation_value(what: RotationTarget) -> &'static str {
         RotationTarget::Encryption => "certificateAuthority.rotation.encryptionKey",
         RotationTarget::CertificateAuthorities => "certificateAuthority.rotation.certificateAuthorities",
     }
-}
-
-/// Returns the number of the key or CA in use.
-pub async fn current_key(plane: &HostedPlane<'_>, tenant: &Tenant, what: RotationTarget) -> Option<u64> {
-    let mut reported = Status::of(plane.release, tenant.kubeconfig()).await.rotations();
-    reported.remove(what.name()).map(|reported| reported.key)
 }
 
 /// Waits until the rotation to number `key` is complete. Keeps the kubeconfig file current.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::hosted::api::HostedApi;
 use crate::hosted::helm::Helm;
-use crate::hosted::plane::HostedPlane;
+use crate::hosted::inspect::HostedPlane;
 use crate::hosted::release::Release;
 use crate::hosted::tenant::Tenant;
 use crate::hosted::test_nodes::{TestNodes, helm_binary};

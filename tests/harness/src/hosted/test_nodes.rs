@@ -82,15 +82,14 @@ impl TestNodes {
         (Self::with(name, None, older_components()).await, versions().await)
     }
 
-    /// Like [`Self::for_upgrade`], with a volume disk per node that tests can fill or throttle.
-    pub async fn for_upgrade_with_disks(name: &str) -> (Self, Vec<ComponentVersions>) {
+    /// Starts nodes with a volume disk each, which faults can fill or throttle. `adjust` can change the
+    /// other options.
+    pub async fn with_disks(name: &str, adjust: impl FnOnce(&mut Options)) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let options = Options {
-            volume_disk: Some(DISK),
-            extra_components: older_components(),
-            ..options(&directory.path().join("state"), name)
-        };
-        (Self { cluster: created(options).await, _directory: Some(directory) }, versions().await)
+        let mut options =
+            Options { volume_disk: Some(DISK), ..options(&directory.path().join("state"), name) };
+        adjust(&mut options);
+        Self { cluster: created(options).await, _directory: Some(directory) }
     }
 
     async fn with(name: &str, monitor: Option<NodeMonitor>, extra: Vec<PathBuf>) -> Self {

@@ -17,10 +17,10 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::eventually;
-use crate::hosted::load::Load;
-use crate::hosted::plane::HostedPlane;
-use crate::hosted::status::{Status, StatusRow};
+use crate::hosted::inspect::HostedPlane;
 use crate::hosted::tenant::Tenant;
+use crate::load::Load;
+use crate::{Instance, Status};
 
 const TIMEOUT: Duration = Duration::from_secs(240);
 const CONTROLLERS: [Component; 2] = [Component::KubeControllerManager, Component::KubeScheduler];
@@ -67,12 +67,7 @@ impl Upgrade<'_> {
     }
 
     /// Waits for a status row of `component` that matches `wanted`.
-    async fn row_of(
-        &self,
-        component: Component,
-        what: &str,
-        wanted: impl Fn(&StatusRow) -> bool,
-    ) -> StatusRow {
+    async fn row_of(&self, component: Component, what: &str, wanted: impl Fn(&Instance) -> bool) -> Instance {
         eventually(what, TIMEOUT, async || {
             let status = Status::of(self.plane.release, self.tenant.kubeconfig()).await;
             let found = status.rows.iter().find(|row| row.component == component.name() && wanted(row));
@@ -135,10 +130,10 @@ pub fn series(version: &str) -> &str {
     version.rsplit_once('.').map_or(version, |(series, _patch)| series)
 }
 
-fn last_observation(row: &StatusRow) -> &str {
+fn last_observation(row: &Instance) -> &str {
     row.last_observation.as_deref().unwrap_or_default()
 }
 
-fn print_row(row: &StatusRow) {
+fn print_row(row: &Instance) {
     println!("{} {}: {} (last observation: {})", row.name, row.state, row.reason, last_observation(row));
 }

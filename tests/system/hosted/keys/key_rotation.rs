@@ -1,23 +1,17 @@
 //! Rotates the service account key and the encryption key under load, through two Helm values.
-//!
-//! All certificate-authority Pods are killed at each stage.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base_names::Component;
 use k8s_openapi::api::core::v1::Secret;
-use test_harness::eventually;
-use test_harness::hosted::{
-    HostedPlane, Load, Release, Status, Tenant, assert_no_delays, chart, create_secrets, read_secrets,
-    with_release,
-};
-use tokio::time::Instant;
+use serde_json::json;
+use test_harness::hosted::{HostedPlane, Load, Release, Tenant, assert_no_delays, with_release};
+use test_harness::{Plane as _, values, with_slow_polling};
+
+use crate::scenarios::key_rotation::rotate_both_keys;
 
 const PODS: usize = 11;
 const READY_TIMEOUT: Duration = Duration::from_secs(240);
-/// Two API servers restart three times in turn, and each drains for at least 8 s.
-const ROTATION_TIMEOUT: Duration = Duration::from_secs(400);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: about 6 minutes"]
@@ -37,45 +31,20 @@ async fn two_values_rotate_both_keys() {
 }
 
 async fn rotate_keys(plane: &HostedPlane<'_>, tenant: &Tenant) {
-    let HostedPlane { cluster, release, hosted, .. } = plane;
-    create_secrets(hosted).await;
-    let before = keys(tenant, release).await;
-
-    let load = Load::start(cluster, 1, hosted).await;
-    load.mark("both values raised");
-    let started = Instant::now();
-    let raised = [
-        "--set=certificateAuthority.rotation.serviceAccountKey=2",
-        "--set=certificateAuthority.rotation.encryptionKey=2",
-    ];
-    release.upgrade(&chart(), &raised).await;
-    let mut seen: Vec<String> = Vec::new();
-    eventually("both rotations are complete", ROTATION_TIMEOUT, async || {
-        let now = Status::of(release, tenant.kubeconfig()).await.rotations();
-        let stages: Vec<&str> = now.values().map(|reported| reported.stage.as_str()).collect();
-        if !stages.is_empty() && !seen.contains(&stages.join("; ")) {
-            seen.push(stages.join("; "));
-            println!("{:.0?}: {}", started.elapsed(), stages.join("; "));
-            // The new Pods must resume from the stored state.
-            plane.force_delete(Component::CertificateAuthority).await;
-        }
-        let ended = now.values().filter(|reported| reported.key == 2 && !reported.in_progress).count();
-        if ended == 2 { Ok(()) } else { Err(now) }
-    })
-    .await;
-    let killed = seen.len();
-    assert!(killed >= 3, "the certificate authority was killed only {killed} times");
+    let before = keys(tenant, plane.release).await;
+    let load = Load::start(plane.cluster, 1, plane.hosted).await;
+    let raised = values(json!({
+        "certificateAuthority.rotation.serviceAccountKey": 2,
+        "certificateAuthority.rotation.encryptionKey": 2,
+    }));
+    let start = async || plane.set_values(&raised).await.unwrap();
+    let kills = with_slow_polling(Box::pin(rotate_both_keys(plane, Duration::from_secs(30), start))).await;
+    assert!(kills >= 3, "the certificate authority was killed only {kills} times");
     plane.until_healthy(READY_TIMEOUT).await;
-    let what = format!(
-        "both keys rotated in {:.0?}, with the certificate authority killed {killed} times",
-        started.elapsed()
-    );
-    let report = load.finish(&what).await;
-    assert_no_delays(&report);
+    assert_no_delays(&load.finish("both keys rotated").await);
 
-    let after = keys(tenant, release).await;
+    let after = keys(tenant, plane.release).await;
     assert!(before.iter().all(|(name, value)| after[name] != *value), "both keys have changed");
-    read_secrets(hosted).await;
 }
 
 /// Returns the current key material.

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::DeleteParams;
 use serde_json::json;
 use test_harness::eventually;
-use test_harness::hosted::{Helm, Release, Status, StatusRow, Tenant, chart};
+use test_harness::hosted::{Helm, Instance, Release, Status, Tenant, chart};
 use tokio::time::Instant;
 
 use super::{HA_PODS, READY_TIMEOUT};
@@ -34,7 +34,7 @@ async fn until_all_ready(tenant: &Tenant, release: &Release<'_>, timeout: Durati
         let status = Status::of(release, tenant.kubeconfig()).await;
         // Leases are polled every second or two, so leaders appear a little later.
         let leaders = ["etcd", "kube-controller-manager", "kube-scheduler"].map(|component| {
-            let leads = |row: &&StatusRow| row.component == component && row.leader == Some(true);
+            let leads = |row: &&Instance| row.component == component && row.leader == Some(true);
             status.rows.iter().filter(leads).count()
         });
         let healthy = status.code == READY && status.verdict.health == "Ready" && leaders == [1; 3];
@@ -45,7 +45,7 @@ async fn until_all_ready(tenant: &Tenant, release: &Release<'_>, timeout: Durati
     for row in &status.rows {
         assert!(row.ready && row.state == "Running" && row.node.is_some(), "{row:?}");
     }
-    let members: Vec<&StatusRow> = status.rows.iter().filter(|row| row.component == "etcd").collect();
+    let members: Vec<&Instance> = status.rows.iter().filter(|row| row.component == "etcd").collect();
     for (ordinal, row) in members.iter().enumerate() {
         assert_eq!(row.name, format!("demo-etcd-{ordinal}"));
         assert_eq!(row.data_directory.as_deref(), Some(Path::new("/var/lib/etcd")));
@@ -89,7 +89,7 @@ async fn check_missing_image(tenant: &Tenant, helm: &Helm, release: &Release<'_>
         let status = Status::of(release, tenant.kubeconfig()).await;
         let names_it = |reason: &str| reason.contains("127.0.0.1:1/none:v");
         let reported = status.rows.iter().any(|row| row.state.contains("ImagePull") && names_it(&row.reason));
-        let serves = |row: &&StatusRow| row.component == "kube-apiserver" && row.ready;
+        let serves = |row: &&Instance| row.component == "kube-apiserver" && row.ready;
         let serving = status.rows.iter().filter(serves).count();
         if reported && serving == 2 { Ok(status) } else { Err((status.code, serving, status.not_ready())) }
     })

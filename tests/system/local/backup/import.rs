@@ -6,10 +6,8 @@ use base_process::{Spawn, capture};
 use k8s_openapi::api::core::v1::ConfigMap;
 use test_harness::{
     KubeadmControlPlane, LocalPlane, OldCredentials, SMALLEST, binary, client, create_secret, create_token,
-    eventually, has_secret, older_components,
+    eventually, has_secret, older_components, stored_objects,
 };
-
-use crate::local::keys::key_rotation::stored_objects;
 
 /// kubeadm's defaults.
 const SUBNET: &str = "--set=network.serviceSubnets={10.96.0.0/12},network.podSubnets=null";
@@ -65,7 +63,7 @@ async fn a_kubeadm_cluster_keeps_its_credentials_and_its_secrets_get_encrypted()
     let new_admin = client(&plane.kubeconfig()).await;
     assert!(create_secret(&new_admin, "shop", "new").await > revision + 1_000_000_000);
     eventually("all Secrets are encrypted", TIMEOUT, async || {
-        let (stored, rotations) = (stored_objects(&plane, "secrets").await, plane.rotations().await);
+        let (stored, rotations) = (stored_objects(&plane, "secrets").await.unwrap(), plane.rotations().await);
         let encrypted =
             stored.values().filter(|value| value.starts_with("k8s:enc:secretbox:v1:imported:")).count();
         if encrypted == 2 && !rotations["encryption"].in_progress { Ok(()) } else { Err((stored, rotations)) }

@@ -10,12 +10,10 @@ use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, P
 use pki_age::{Identity, KeyBundle};
 use serde_json::Value;
 use test_harness::{
-    Backups, LocalPlane, OldCredentials, SMALLEST, client, create_secret, create_token, eventually,
-    has_secret, older_components,
+    Backups, LocalPlane, OldCredentials, Phase, SMALLEST, client, create_secret, create_token, eventually,
+    has_secret, older_components, stored_objects,
 };
 use time::OffsetDateTime;
-
-use crate::local::keys::key_rotation::stored_objects;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// Long enough for the Event to outlive a start on a busy machine.
@@ -165,7 +163,8 @@ async fn a_deleted_namespace_comes_back_and_bad_input_creates_nothing() {
     assert!(create_secret(&admin, "shop", "new").await > last + 1_000_000_000);
     let is_gone = async || events(&admin).get_opt("sale").await.unwrap().map_or(Ok(()), |_| Err("it exists"));
     eventually("the Event expires", TIMEOUT, is_gone).await;
-    let restarted: Vec<_> = plane.status().await.unwrap().into_iter().filter(|it| it.restarts > 0).collect();
+    let restarted: Vec<_> =
+        plane.instances().await.unwrap().into_iter().filter(|it| it.restarts > 0).collect();
     assert!(restarted.is_empty(), "{restarted:?}");
     let used = create_secret(&admin, "shop", "newer").await;
     plane.stop().await;
@@ -209,28 +208,16 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
     .await;
     std::fs::remove_file(&backups.url).unwrap();
     std::fs::rename(&moved, &backups.url).unwrap();
-    let stages = async |plane: &LocalPlane| {
-        plane
-            .rotations()
-            .await
-            .into_iter()
-            .map(|(set, it)| format!("{set}: {}", it.stage))
-            .collect::<Vec<_>>()
-    };
-    let midway = eventually("both keys are being retired", 2 * TIMEOUT, async || {
-        let stages = stages(&source).await;
-        if stages.iter().filter(|it| it.contains("being retired")).count() == 2 {
-            Ok(stages)
-        } else {
-            Err(stages)
-        }
+    eventually("both keys are being retired", 2 * TIMEOUT, async || {
+        let rotations = source.rotations().await;
+        let retiring = rotations.values().filter(|rotation| rotation.phase == Some(Phase::Retiring));
+        if retiring.count() == 2 { Ok(()) } else { Err(rotations) }
     })
     .await;
-    println!("{midway:?}");
     source.until_ready(TIMEOUT).await;
     let new_token = create_token(&admin, "shop", "newcomer").await;
     backups.until_stored(create_secret(&admin, "shop", "second").await).await;
-    let stored = stored_objects(&source, "secrets").await;
+    let stored = stored_objects(&source, "secrets").await.unwrap();
     assert!(stored["/registry/secrets/shop/second"].starts_with("k8s:enc:secretbox:v1:key2:"));
     let authorities =
         |plane: &LocalPlane| std::fs::read(plane.state_directory().join("trust/cluster.crt")).unwrap();
@@ -242,7 +229,7 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
         let mut plane = LocalPlane::planned(&[]);
         let url = start(&mut plane, &restoring(&backups, &backups, &more)).await;
         let (admin, rotations) = (old.client(&url), plane.rotations().await);
-        println!("{:?}", stages(&plane).await);
+        println!("{rotations:?}");
         assert_eq!((rotations["encryption"].key, rotations["service-account"].key), (encryption_key, 2));
         assert!(rotations["certificate-authorities"].in_progress);
         assert_eq!(authorities(&plane), both_authorities);
@@ -256,7 +243,7 @@ async fn a_restore_continues_rotations_and_has_the_keys_of_its_target() {
                 if rotation.as_ref().is_some_and(|it| !it.in_progress) { Ok(()) } else { Err(rotation) }
             })
             .await;
-            let stored = stored_objects(&plane, "secrets").await;
+            let stored = stored_objects(&plane, "secrets").await.unwrap();
             assert!(stored.values().all(|it| it.starts_with("k8s:enc:secretbox:v1:key2:")), "{stored:?}");
         }
     }

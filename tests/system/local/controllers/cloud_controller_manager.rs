@@ -22,7 +22,7 @@ async fn services_get_addresses_before_and_after_failovers() {
     let sizes = |instances: &[Instance], component: &str| {
         instances.iter().filter(|instance| instance.component == component).count()
     };
-    let instances = plane.status().await.unwrap();
+    let instances = plane.instances().await.unwrap();
     for component in ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
         assert_eq!(sizes(&instances, component), 1, "{instances:#?}");
     }

@@ -46,7 +46,7 @@ async fn failover_takes_under_three_seconds_however_the_leader_is_terminated() {
 
 /// A leader that stops during an API outage releases its lease once the outage is over.
 async fn stop_during_an_api_outage(plane: &LocalPlane, manager: &mut Replicas<'_>) {
-    let instances = plane.status().await.unwrap();
+    let instances = plane.instances().await.unwrap();
     let api_servers = instances.iter().filter(|it| it.component == "kube-apiserver");
     let mut outage = Duration::ZERO;
     // On a busy machine, the outage may be over before the leader is terminated.

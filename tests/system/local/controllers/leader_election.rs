@@ -173,7 +173,7 @@ impl<'a> Replicas<'a> {
         let what = format!("{} has a leader and a ready standby", self.history.name());
         eventually(&what, RECOVERY_TIMEOUT, async || {
             let holder = self.history.holder();
-            let instances = self.plane.status().await?;
+            let instances = self.plane.instances().await?;
             let replicas = instances.into_iter().filter(|it| it.component == self.history.name());
             let (leading, standing_by): (Vec<_>, Vec<_>) = replicas.partition(|it| is_of(it, &holder));
             match (&leading[..], &standing_by[..]) {

@@ -83,7 +83,7 @@ impl Etcd {
 /// Waits until the API server's supervisor reports `text` instead of starting its child.
 async fn until_blocked(plane: &LocalPlane, text: &str) -> String {
     let seen = eventually(text, TIMEOUT, async || {
-        let found = plane.status().await?.into_iter().find(|it| it.name == API_SERVER).unwrap();
+        let found = plane.instances().await?.into_iter().find(|it| it.name == API_SERVER).unwrap();
         assert_eq!(found.pid, None, "{found:?}");
         found.last_observation.clone().filter(|it| it.contains(text)).ok_or(format!("{found:?}"))
     })
@@ -109,7 +109,7 @@ async fn two_control_planes_share_one_etcd() {
         for (plane, user) in [(&mut one, "a"), (&mut other, "ab")] {
             etcd.up(plane, user, &[]);
             plane.until_ready(TIMEOUT).await;
-            assert!(plane.status().await.unwrap().iter().all(|it| it.component != "etcd"));
+            assert!(plane.instances().await.unwrap().iter().all(|it| it.component != "etcd"));
         }
         let (api, other_api) = (client(&one.kubeconfig()).await, client(&other.kubeconfig()).await);
         let old = create_secret(&api, NAMESPACE, "one").await;

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_servers_fail_over_from_a_frozen_member_within_seconds() {
     let plane = LocalPlane::ready(&[]).await;
-    let before = plane.status().await.unwrap();
+    let before = plane.instances().await.unwrap();
     let follower = before
         .iter()
         .find(|instance| instance.component == "etcd" && instance.leader == Some(false))
@@ -44,7 +44,7 @@ async fn api_servers_fail_over_from_a_frozen_member_within_seconds() {
 async fn api_servers_outlive_a_frozen_majority() {
     net::tls::install_provider();
     let plane = LocalPlane::ready(&[]).await;
-    let before = plane.status().await.unwrap();
+    let before = plane.instances().await.unwrap();
     let etcds: Vec<Pid> = before
         .iter()
         .filter(|instance| instance.component == "etcd")

@@ -186,7 +186,7 @@ async fn recovers_from_a_surviving_member_and_then_from_a_snapshot() {
     until_status_names(&plane, "etcd-supervisor recover --lost etcd-0 --lost etcd-1` on etcd-2").await;
     let (code, printed) = recover(&plane, "etcd-2", &["--yes"]).await;
     assert!(code == 1 && printed.contains("add --lost etcd-0"), "{printed}");
-    let before = plane.status().await.unwrap();
+    let before = plane.instances().await.unwrap();
     let (code, printed) = recover(&plane, "etcd-2", &BOTH_LOST).await;
     assert!(code == 0 && printed.contains("Nothing was changed"), "{printed}");
     let began = tokio::time::Instant::now();
@@ -212,7 +212,7 @@ async fn recovers_from_a_surviving_member_and_then_from_a_snapshot() {
         destroy(&plane.instance(member).await);
     }
     until_status_names(&plane, "etcd-supervisor recover --snapshot FILE --lost etcd-0").await;
-    let before = plane.status().await.unwrap();
+    let before = plane.instances().await.unwrap();
     let file = snapshot.display().to_string();
     let began = tokio::time::Instant::now();
     let arguments = [&BOTH_LOST[..], &["--snapshot", &file, "--yes"]].concat();
@@ -235,7 +235,7 @@ async fn an_api_server_drops_its_cache_when_the_only_member_starts_empty() {
     create_namespace(&admin, "writes").await;
     let maps: Api<ConfigMap> = Api::namespaced(admin, "writes");
     write(&maps, "before", 3).await;
-    let before = plane.status().await.unwrap();
+    let before = plane.instances().await.unwrap();
     destroy(&plane.instance("etcd-0").await);
     until_status_names(&plane, "etcd-supervisor recover --force-new-empty-cluster").await;
     let began = tokio::time::Instant::now();

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use test_harness::explorer::{
-    NetworkFault, PacketDelay, client_urls, in_own_namespaces, knows_a_leader, peer_ports,
+use base_names::Component;
+use test_harness::{
+    EtcdMember, Fault, Instance, LocalPlane, PacketDelay, Plane as _, Target, eventually, in_own_namespaces,
 };
-use test_harness::{Instance, LocalPlane, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
@@ -21,27 +21,27 @@ fn a_partitioned_leader_is_replaced_and_rejoins_as_a_follower() {
         let plane = LocalPlane::ready(&small).await;
         let all = plane.until("etcd has a leader", TIMEOUT, |all| all.iter().any(leads)).await;
         let leader = all.iter().find(|instance| leads(instance)).unwrap();
-        let ports = peer_ports(&all);
-        let others: Vec<u16> =
-            ports.iter().filter(|(name, _)| **name != leader.name).map(|(_, port)| *port).collect();
-        let processes = [leader.supervisor_pid.unwrap(), leader.pid.unwrap()];
-
-        let directory = plane.state_directory().with_extension("cut");
-        let cut = NetworkFault::cut(&processes, ports[&leader.name], &others, &directory);
-        let began = Instant::now();
-        let another = |instance: &Instance| leads(instance) && instance.name != leader.name;
-        plane.until("another member leads", ELECTION_TIMEOUT, |all| all.iter().any(another)).await;
-        println!("another member leads after {:.1?}", began.elapsed());
-        // If one direction were open, the old leader would follow the new one.
-        let (state, url) = (plane.state_directory(), &client_urls(&all)[&leader.name]);
-        eventually("the old leader knows no leader", ELECTION_TIMEOUT, async || {
-            match knows_a_leader(&state, &leader.name, url).await {
-                Ok(false) => Ok(()),
-                reported => Err(reported),
-            }
-        })
-        .await;
-        drop(cut);
+        let mut old_leader = EtcdMember::connect(&plane, &leader.replica()).await.unwrap();
+        let index = leader.name.strip_prefix("etcd-").unwrap().parse().unwrap();
+        let partition = Fault::Isolate { member: Target::Replica(Component::Etcd, index), lasts: TIMEOUT };
+        plane.prepare_for(&[&partition]).await;
+        let is_replaced = async {
+            let another = |instance: &Instance| leads(instance) && instance.name != leader.name;
+            plane.until("another member leads", ELECTION_TIMEOUT, |all| all.iter().any(another)).await;
+            // If one direction were open, the old leader would follow the new one.
+            eventually("the old leader knows no leader", ELECTION_TIMEOUT, async || {
+                match old_leader.client.status().await.map(|status| status.leader()) {
+                    Ok(0) => Ok(()),
+                    reported => Err(reported),
+                }
+            })
+            .await;
+        };
+        // The partition ends when its future is dropped.
+        tokio::select! {
+            () = plane.inject(&partition) => panic!("the partition ended too early"),
+            () = is_replaced => {}
+        }
 
         let itself = |instance: &Instance| instance.name == leader.name;
         let back = |instance: &Instance| itself(instance) && instance.ready && !leads(instance);

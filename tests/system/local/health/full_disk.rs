@@ -40,7 +40,7 @@ async fn a_full_disk_is_reported_and_the_control_plane_recovers_when_space_is_fr
         kill_process(pid);
     }
     names_the_disk(&plane).await;
-    let supervisors = plane.status().await.unwrap();
+    let supervisors = plane.instances().await.unwrap();
     assert!(supervisors.iter().all(|instance| instance.supervisor_pid.is_some()), "{supervisors:#?}");
     assert_eq!(plane.stop().await, ChildExit::Exited(0), "{}", plane.output());
     assert_no_processes_left(&state, Duration::from_secs(2)).await;

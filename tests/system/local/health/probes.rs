@@ -55,7 +55,7 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
 async fn a_frozen_child_never_delays_probes_and_is_eventually_restarted() {
     // A frozen API server is unready only while another one serves.
     let plane = LocalPlane::ready(&TWO_API_SERVERS).await;
-    for instance in plane.status().await.unwrap().iter().filter(|instance| instance.pid.is_some()) {
+    for instance in plane.instances().await.unwrap().iter().filter(|instance| instance.pid.is_some()) {
         until_responsive(&plane).await;
         // A controller that is still starting may exit while an earlier instance is frozen.
         let instance = &plane.instance(&instance.name).await;

@@ -39,9 +39,9 @@ fn stored_object(number: usize) -> (String, Vec<u8>) {
 }
 
 async fn print_memory(plane: &LocalPlane, etcd: &mut Client, what: &str) {
-    let status = etcd.status().await.unwrap();
+    let status = etcd.instances().await.unwrap();
     println!("{what}: file {} MiB, in use {} MiB", status.db_size() >> 20, status.raft_used_db_size() >> 20);
-    for instance in plane.status().await.unwrap() {
+    for instance in plane.instances().await.unwrap() {
         let Some(pid) = instance.pid else { continue };
         let [heap, file, peak] = ["RssAnon", "RssFile", "VmHWM"].map(|field| memory_mib(pid, field));
         println!("  {}: anonymous {heap} MiB, mapped {file} MiB, peak {peak} MiB", instance.name);
@@ -73,7 +73,7 @@ async fn a_large_database_is_defragmented_without_disruption() {
     }
 
     // In total, 680 MiB stay in use in a file of 1.5 GiB.
-    let in_use = usize::try_from(etcd.status().await.unwrap().raft_used_db_size()).unwrap();
+    let in_use = usize::try_from(etcd.instances().await.unwrap().raft_used_db_size()).unwrap();
     let value = vec![b'x'; MIB / 4];
     for (prefix, bytes) in [("kept", (680 * MIB).saturating_sub(in_use)), ("deleted", 860 * MIB)] {
         fill_etcd(&mut etcd, bytes / value.len(), |number| (format!("{prefix}/{number:05}"), value.clone()))
@@ -87,7 +87,7 @@ async fn a_large_database_is_defragmented_without_disruption() {
     etcd.compact(deleted.header().unwrap().revision(), physical).await.unwrap();
     let run =
         Disruption::start(Settings { rate: 50.0, ..Settings::light(plane.kubeconfig()) }).await.unwrap();
-    let before = plane.status().await.unwrap();
+    let before = plane.instances().await.unwrap();
     let mut last = Vec::new();
     test_harness::with_slow_polling(plane.until("all members are defragmented", TIMEOUT, |all| {
         let members = || all.iter().filter(|it| it.component == "etcd");
@@ -103,7 +103,7 @@ async fn a_large_database_is_defragmented_without_disruption() {
     .await;
     let report = run.stop().await.unwrap();
     println!("{}\n{:#?}", report.text(), report.marks);
-    for instance in plane.status().await.unwrap() {
+    for instance in plane.instances().await.unwrap() {
         instance.details.get("lastDefragmentation").inspect(|it| println!("defragmented {it}"));
     }
     print_memory(&plane, &mut etcd, "defragmented").await;

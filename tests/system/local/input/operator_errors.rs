@@ -9,7 +9,7 @@ use test_harness::{LocalPlane, SMALLEST, components, eventually};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_up_fails_and_tokens_grant_only_their_own_profiles() {
     let plane = LocalPlane::ready(&SMALLEST).await;
-    let before = plane.status().await.unwrap();
+    let before = plane.instances().await.unwrap();
     let components = components();
     let up = ["up", "--components", components.to_str().unwrap()];
     let detached = [&up[..], &["--detach"]].concat();

@@ -10,10 +10,9 @@ use base64::Engine as _;
 use net::health::Reason;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_harness::{LocalPlane, SMALLEST, Verdict, component, eventually};
+use test_harness::{LocalPlane, SMALLEST, Verdict, component, eventually, stored_objects};
 
 use crate::local::input::changes::until_rejected;
-use crate::local::keys::key_rotation::stored_objects;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Covers three kube-apiserver reloads of up to a minute each, and a minute for requests.
@@ -164,7 +163,7 @@ async fn the_presets_of_the_chart_apply_and_are_remembered() {
     plane.start();
     plane.until_ready(TIMEOUT).await;
 
-    assert_eq!(plane.status().await.unwrap().len(), 6);
+    assert_eq!(plane.instances().await.unwrap().len(), 6);
     let etcd = plane.instance("etcd-0").await;
     assert_eq!(etcd.child_flag("quota-backend-bytes").unwrap(), (256 << 20).to_string());
     let variables = std::fs::read(format!("/proc/{}/environ", etcd.pid.unwrap())).unwrap();
@@ -205,7 +204,7 @@ fn kms_plugin(directory: &TempDir) -> (Child, String) {
 }
 
 async fn assert_stored(plane: &LocalPlane, resource: &str, prefix: &str) {
-    let stored = stored_objects(plane, resource).await;
+    let stored = stored_objects(plane, resource).await.unwrap();
     assert!(stored.values().all(|value| value.starts_with(prefix)), "{resource}: {stored:?}");
 }
 
@@ -258,7 +257,10 @@ async fn rotations_move_objects_to_a_kms_plugin_and_tokens_to_rsa() {
     restart(&mut plane, &["--set=apiServer.encryption.kms.mode=DecryptOnly"]).await;
     kubectl(&plane, "get secret/old configmap/old").await;
     kubectl(&plane, "create secret generic new --from-literal=key=value").await;
-    assert!(stored_objects(&plane, "secrets").await["/registry/secrets/default/new"].starts_with(SECRETBOX));
+    assert!(
+        stored_objects(&plane, "secrets").await.unwrap()["/registry/secrets/default/new"]
+            .starts_with(SECRETBOX)
+    );
 
     // The plugin cannot go while an object needs it.
     let disabled = ["--set=apiServer.encryption.kms.mode=Disabled"];
@@ -282,7 +284,7 @@ async fn a_failed_kms_plugin_is_named_and_restarts_nothing() {
     let directory = TempDir::new().unwrap();
     let (plugin, socket) = kms_plugin(&directory);
     let plane = LocalPlane::ready(&[&SMALLEST[..], &[&socket]].concat()).await;
-    let before = plane.status().await.unwrap();
+    let before = plane.instances().await.unwrap();
     assert!(plugin.signal(Signal::SIGTERM).unwrap());
     plane
         .until("the status names the failed plugin", TIMEOUT, |instances| {

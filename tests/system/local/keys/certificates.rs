@@ -42,7 +42,7 @@ async fn assert_renewed_without_disruption(
     length: Duration,
 ) {
     create_namespace(&client(&plane.kubeconfig()).await, namespace).await;
-    let before = plane.status().await.unwrap();
+    let before = plane.instances().await.unwrap();
     let expiries_before = expiries(plane, profiles).await;
 
     let called = UpstreamCalls::start(plane, namespace, profiles).await;
@@ -99,7 +99,7 @@ fn caused_by_election(failure: &FailedWrite, elections: &BTreeMap<u64, SystemTim
 
 /// Restarts each etcd member in turn, so that all connections to etcd use renewed certificates.
 async fn restart_etcd_members(plane: &LocalPlane) {
-    for before in plane.status().await.unwrap().iter().filter(|instance| instance.component == "etcd") {
+    for before in plane.instances().await.unwrap().iter().filter(|instance| instance.component == "etcd") {
         kill(Pid::from_raw(before.pid.unwrap().cast_signed()), Signal::SIGTERM).unwrap();
         let restarted = |instances: &[Instance]| {
             instances.iter().all(|now| now.ready && (now.name != before.name || now.pid != before.pid))

@@ -16,7 +16,7 @@ async fn a_new_bundle_restarts_one_replica_at_a_time() {
         std::os::unix::fs::symlink(binary(name), binaries.path().join(name)).unwrap();
     }
     let plane = LocalPlane::ready(&[&format!("--supervisors={}", binaries.path().display())]).await;
-    let before = plane.status().await.unwrap();
+    let before = plane.instances().await.unwrap();
     let run = Disruption::start(Settings::light(plane.kubeconfig())).await.expect("the load starts");
 
     // Otherwise the certificate-authority would immediately restore its own bundle. Without its

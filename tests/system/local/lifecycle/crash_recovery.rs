@@ -22,7 +22,7 @@ async fn every_process_comes_back_and_no_acknowledged_write_is_lost() {
     create_namespace(&client, "writes").await;
     let writer = Writer::start(client, "writes", Duration::from_millis(50));
 
-    for before in plane.status().await.unwrap() {
+    for before in plane.instances().await.unwrap() {
         if before.pid.is_some() {
             kill_process(before.pid);
             plane
@@ -48,7 +48,7 @@ async fn every_process_comes_back_and_no_acknowledged_write_is_lost() {
     }
 
     for supervisors_too in [false, true] {
-        let before = plane.status().await.unwrap();
+        let before = plane.instances().await.unwrap();
         for instance in &before {
             if instance.pid.is_some() {
                 kill_process(instance.pid);

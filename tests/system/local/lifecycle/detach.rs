@@ -22,7 +22,7 @@ async fn a_detached_control_plane_is_ready_at_once_and_down_removes_all_of_it() 
 
     // An instance in these states has been ready. On a busy machine, it may be briefly
     // unresponsive.
-    let now = plane.status().await.unwrap();
+    let now = plane.instances().await.unwrap();
     assert!(now.iter().all(|it| ["Running", "Unresponsive"].contains(&&*it.state)), "{now:#?}");
     plane.until_ready(Duration::from_secs(30)).await;
     client(&plane.kubeconfig()).await.apiserver_version().await.unwrap();

@@ -26,7 +26,7 @@ fn logged_at(plane: &LocalPlane, instance: &str, text: &str) -> Option<String> {
 async fn one_api_server_initializes_an_empty_etcd_and_later_starts_are_parallel() {
     let mut plane = LocalPlane::ready(&THREE).await;
     let names: Vec<String> =
-        api_servers(&plane.status().await.unwrap()).iter().map(|it| it.name.clone()).collect();
+        api_servers(&plane.instances().await.unwrap()).iter().map(|it| it.name.clone()).collect();
     let first: Vec<&String> = names
         .iter()
         .filter(|name| logged_at(&plane, name, "the other API servers wait for this one").is_some())

@@ -4,14 +4,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use base_process::{ChildExit, Spawn, capture};
+use pki_certificates::RotationTarget;
 use tempfile::TempDir;
 use test_harness::{
-    Backups, Frozen, Instance, LocalPlane, SMALLEST, client, component, create_secret, eventually,
-    has_secret, median, rounds,
+    Backups, Change, Frozen, Instance, LocalPlane, Plane as _, SMALLEST, client, component, create_secret,
+    eventually, has_secret, median, rounds,
 };
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+
+use crate::scenarios::hibernation::{assert_checks_do_not_wake, change_while_asleep};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const API_SERVER: &str = "kube-apiserver-0";
@@ -33,7 +36,7 @@ async fn every_request_wakes_it_and_succeeds() {
                 |it: &Instance| it.name == API_SERVER && it.state == "Asleep" && it.pid.is_some();
             plane.until("the API server is falling asleep", TIMEOUT, |all| all.iter().any(is_stopping)).await;
         } else {
-            until_asleep(&plane).await;
+            plane.until_asleep(TIMEOUT).await;
         }
         let began = Instant::now();
         let result = if round % 2 == 0 { user.write(round).await } else { user.read(round - 1).await };
@@ -45,7 +48,7 @@ async fn every_request_wakes_it_and_succeeds() {
     println!("wake: median {:.2?}, longest {:.2?}", median(&times), times.iter().max().unwrap());
 
     // Each client has its own connection.
-    until_asleep(&plane).await;
+    plane.until_asleep(TIMEOUT).await;
     let mut writes = JoinSet::new();
     for number in 0..50 {
         let admin = client(&plane.kubeconfig()).await;
@@ -57,17 +60,17 @@ async fn every_request_wakes_it_and_succeeds() {
     user.kubectl(ADMIN, &["create", "namespace", "late"]).await.unwrap();
     let wait = ["wait", "--for=create", "--namespace=late", "serviceaccount/default", "--timeout=60s"];
     user.kubectl(ADMIN, &wait).await.unwrap();
-    until_asleep(&plane).await;
+    plane.until_asleep(TIMEOUT).await;
     let (code, _, errors) = plane.command(&["kubeconfig", "--ttl=1h"]).await;
     assert_eq!(code, 0, "{errors}");
-    let all = until_asleep(&plane).await;
+    let all = plane.until_asleep(TIMEOUT).await.rows;
     assert!(all.iter().all(|it| it.restarts == 0), "a wake is not a restart: {all:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cron_job_keeps_it_awake_and_runs() {
     let (plane, user) = User::with_plane(&["--set=hibernation.after=2s,lowPower=true"]).await;
-    until_asleep(&plane).await;
+    plane.until_asleep(TIMEOUT).await;
     let create = ["create", "cronjob", "report", "--image=report", "--schedule=* * * * *"];
     user.kubectl(ADMIN, &create).await.unwrap();
     let is_explained = |it: &Instance| it.details.values().any(|it| it.contains("could miss a run: 1"));
@@ -84,7 +87,7 @@ async fn a_cron_job_keeps_it_awake_and_runs() {
     user.kubectl(ADMIN, &wait).await.unwrap();
 
     user.kubectl(ADMIN, &["delete", "cronjob", "report"]).await.unwrap();
-    until_asleep(&plane).await;
+    plane.until_asleep(TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -99,13 +102,13 @@ async fn a_failed_wake_closes_the_connection_and_loses_nothing() {
     };
     let recovers = async || eventually("the data is back", TIMEOUT, async || user.read(0).await).await;
 
-    until_asleep(&plane).await;
+    plane.until_asleep(TIMEOUT).await;
     std::fs::remove_file(user.tokens()).unwrap();
     assert_fails("tokens.csv").await;
     user.write_tokens();
     recovers().await;
 
-    until_asleep(&plane).await;
+    plane.until_asleep(TIMEOUT).await;
     // The supervisor would replace a hung etcd.
     let etcd = plane.instance("etcd-0").await;
     let frozen = (Frozen::supervisor_of(&etcd), Frozen::of(&etcd));
@@ -116,7 +119,7 @@ async fn a_failed_wake_closes_the_connection_and_loses_nothing() {
     recovers().await;
     assert!(user.read(1).await.unwrap_err().contains("NotFound"), "a closed connection wrote nothing");
 
-    until_asleep(&plane).await;
+    plane.until_asleep(TIMEOUT).await;
     assert_eq!(plane.stop().await, ChildExit::Exited(0));
 }
 
@@ -144,36 +147,18 @@ async fn only_clients_and_rotations_keep_it_awake() {
     let revision = create_secret(&admin, "default", "last").await;
     drop((watch, nodes, admin));
 
-    let all = until_asleep(&plane).await;
+    let all = plane.until_asleep(TIMEOUT).await.rows;
     let backup = all.iter().find_map(|it| it.backup.clone()).unwrap();
     assert!(backup.latest_revision >= Some(revision.unsigned_abs()), "{backup:?}");
     through_a_renewal(&plane, |it| it.state == "Asleep").await;
     let (code, table, _) = plane.command(&["status"]).await;
     assert!(code == 0 && table.starts_with("Asleep: "), "{table}");
 
+    assert_checks_do_not_wake(&plane).await;
     // Each of these has a step that needs an API server.
-    for target in ["admin-kubeconfig", "certificate-authorities"] {
-        until_asleep(&plane).await;
-        let (code, output, error) = plane.command(&["rotate", target]).await;
-        assert_eq!(code, 0, "{output}{error}");
-    }
-    eventually("the CAs are rotated", TIMEOUT * 3, async || {
-        let all = plane.rotations().await;
-        if all.values().any(|it| it.key == 2) && all.values().all(|it| !it.in_progress) {
-            Ok(())
-        } else {
-            Err(all)
-        }
-    })
-    .await;
-    until_asleep(&plane).await;
+    let changes = [Change::RevokeAdminKubeconfig, Change::Rotate(RotationTarget::CertificateAuthorities)];
+    Box::pin(change_while_asleep(&plane, &changes)).await;
     assert!(has_secret(&client(&plane.kubeconfig()).await, "default", "last").await);
-}
-
-async fn until_asleep(plane: &LocalPlane) -> Vec<Instance> {
-    let sleeps = |it: &Instance| it.state == "Asleep" && it.pid.is_none();
-    let is_settled = |it: &Instance| it.ready && sleeps(it) == SLEEPERS.contains(&it.component.as_str());
-    plane.until("the control plane is asleep", TIMEOUT, |all| all.iter().all(is_settled)).await
 }
 
 async fn wake_timeouts(plane: &LocalPlane) -> u32 {
@@ -190,7 +175,8 @@ async fn through_a_renewal(plane: &LocalPlane, holds: impl Fn(&Instance) -> bool
     let mut seen = std::collections::BTreeSet::new();
     eventually("two renewals", TIMEOUT, async || {
         drop(TcpStream::connect(("127.0.0.1", plane.port())).await.unwrap());
-        for instance in plane.status().await?.iter().filter(|it| SLEEPERS.contains(&it.component.as_str())) {
+        for instance in plane.instances().await?.iter().filter(|it| SLEEPERS.contains(&it.component.as_str()))
+        {
             assert!(holds(instance) || instance.state == "Unresponsive", "{instance:#?}");
         }
         let certificates =

@@ -193,7 +193,7 @@ async fn settled(plane: &LocalPlane, Binaries { kubernetes, etcd, .. }: &Binarie
                 .all(|member| member.details.get("clusterVersion").is_some_and(|version| version == series))
         })
         .await;
-    for instance in plane.status().await.unwrap() {
+    for instance in plane.instances().await.unwrap() {
         if let Some(version) = &instance.signals.kubernetes_version {
             assert_eq!(version, kubernetes, "{instance:?}");
         }

@@ -7,7 +7,7 @@ use management_cluster::ComponentVersions;
 
 use super::{CONTROLLERS, TIMEOUT, Upgrade, kubernetes_version, series};
 use crate::eventually;
-use crate::hosted::load::{assert_controllers_resumed, assert_no_failures};
+use crate::load::{assert_controllers_resumed, assert_no_failures};
 
 impl Upgrade<'_> {
     /// Runs the new binaries with the old version, rolls back, does so again, and finishes.

@@ -5,9 +5,9 @@ use management_cluster::ComponentVersions;
 use tokio::time::Instant;
 
 use super::{TIMEOUT, Upgrade, etcd_version, last_observation, print_row, series};
+use crate::Status;
 use crate::eventually;
-use crate::hosted::load::assert_leader_transfers;
-use crate::hosted::status::Status;
+use crate::load::assert_leader_transfers;
 
 impl Upgrade<'_> {
     /// Upgrades all members. Leadership moves once, which may fail a write.

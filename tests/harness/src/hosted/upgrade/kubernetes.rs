@@ -7,8 +7,8 @@ use tokio::time::Instant;
 use super::milestones::Milestones;
 use super::{CONTROLLERS, TIMEOUT, Upgrade, kubernetes_version, last_observation, print_row, series};
 use crate::eventually;
-use crate::hosted::load::assert_no_disruption;
-use crate::hosted::status::{Status, StatusRow};
+use crate::load::assert_no_disruption;
+use crate::{Instance, Status};
 
 /// A version for which no image exists.
 const MISSING_VERSION: &str = "1.37.99";
@@ -156,7 +156,7 @@ impl Upgrade<'_> {
     }
 
     /// Waits for a Pod whose status contains all `words`, and for an Event with the same message.
-    pub(super) async fn until_rejected(&self, component: Component, words: &[&str]) -> StatusRow {
+    pub(super) async fn until_rejected(&self, component: Component, words: &[&str]) -> Instance {
         let row = self
             .row_of(component, "the version is rejected", |row| {
                 row.state == "Waiting" && words.iter().all(|word| last_observation(row).contains(word))

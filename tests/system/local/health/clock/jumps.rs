@@ -41,7 +41,7 @@ async fn shift_clocks(instance: &Instance, seconds: i32) -> Vec<ProcessClock> {
 async fn a_leader_steps_aside(plane: &LocalPlane, seconds: i32) {
     let leader_but = async |name: &str| {
         let leads = |it: &Instance| it.component == "kube-controller-manager" && it.leader == Some(true);
-        let mut instances = plane.status().await?.into_iter();
+        let mut instances = plane.instances().await?.into_iter();
         instances.find(|it| leads(it) && it.name != name).ok_or_else(|| "none".to_owned())
     };
     let leader = eventually("a controller-manager leads", TIMEOUT, async || leader_but("").await).await;

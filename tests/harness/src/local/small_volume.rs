@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
-use crate::explorer::network::run;
+use crate::local::network_faults::run;
 use crate::{Disk, FullDisk, SlowDisk};
 
 /// Enough for etcd's log, its database and a copy of it, in bytes.

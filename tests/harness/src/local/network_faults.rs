@@ -46,7 +46,7 @@ pub(crate) fn number() -> u32 {
 }
 
 /// A network fault that lasts until it is dropped.
-pub struct NetworkFault {
+pub(crate) struct NetworkFault {
     table: String,
     _cut: Option<Class>,
 }
@@ -71,8 +71,7 @@ impl NetworkFault {
     ///
     /// # Panics
     /// If the kernel has no cgroup v1 `net_cls` controller.
-    #[must_use]
-    pub fn cut(processes: &[u32], own_port: u16, others_ports: &[u16], directory: &Path) -> Self {
+    pub(crate) fn cut(processes: &[u32], own_port: u16, others_ports: &[u16], directory: &Path) -> Self {
         let number = number();
         let class = Class::of(processes, number, directory);
         // Mark the processes' connections on output and drop them on input, in both directions.

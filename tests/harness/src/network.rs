@@ -1,18 +1,69 @@
-//! Runs async code in the network namespace of a node, a Pod or the outside network.
+//! Reaches servers in the network namespace of a node, a Pod or the outside network.
 //!
 //! Only the threads of a dedicated runtime enter the namespace, so other tests are not affected.
 
 use std::fs::File;
 use std::future::Future;
-use std::path::Path;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use management_cluster::ManagementCluster;
 use nix::sched::{CloneFlags, setns};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::hosted::plane::node_of;
-use crate::hosted::pods::PodView;
+use crate::hosted::{PodView, node_of};
+
+/// The address of a server, and the network from which it is reachable.
+#[derive(Debug, Clone)]
+pub struct Address {
+    /// The path of a network namespace, or `None` for the test's own.
+    pub network: Option<PathBuf>,
+    /// The address in that network.
+    pub socket: SocketAddr,
+}
+
+/// A server that the test can reach for as long as this value lives.
+pub struct Endpoint {
+    /// The address in the test's own network.
+    pub socket: SocketAddr,
+    _forwarder: Option<NetworkNamespace>,
+}
+
+impl Address {
+    /// Makes the server reachable. If it is in another network, a loopback port forwards to it.
+    pub fn reach(&self) -> Result<Endpoint, String> {
+        let Some(network) = self.enter()? else {
+            return Ok(Endpoint { socket: self.socket, _forwarder: None });
+        };
+        // A socket stays in the network in which it was created.
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let socket = listener.local_addr().unwrap();
+        network.runtime.as_ref().unwrap().spawn(forward(listener, self.socket));
+        Ok(Endpoint { socket, _forwarder: Some(network) })
+    }
+
+    /// Enters the server's network, unless the test is already in it.
+    pub(crate) fn enter(&self) -> Result<Option<NetworkNamespace>, String> {
+        let own = std::fs::read_link("/proc/thread-self/ns/net").ok();
+        let other = self.network.as_ref().filter(|network| std::fs::read_link(network).ok() != own);
+        other.map(|network| NetworkNamespace::open(network)).transpose()
+    }
+}
+
+async fn forward(listener: std::net::TcpListener, server: SocketAddr) {
+    let listener = TcpListener::from_std(listener).unwrap();
+    while let Ok((mut client, _)) = listener.accept().await {
+        tokio::spawn(async move {
+            let mut server = TcpStream::connect(server).await?;
+            client.set_nodelay(true)?;
+            server.set_nodelay(true)?;
+            tokio::io::copy_bidirectional(&mut client, &mut server).await
+        });
+    }
+}
 
 /// A runtime in another network namespace. Dropping it aborts its tasks.
 pub struct NetworkNamespace {

@@ -1,13 +1,13 @@
-//! Runs `test-load` in a node's network namespace, and asserts on the disruption that it observes.
+//! Runs `test-load` against a control plane, and asserts on the disruption that it observes.
 
 use std::time::Duration;
 
 use management_cluster::ManagementCluster;
 use test_load::{Disruption, Report, Settings, WorkSummary};
 
-use crate::eventually;
-use crate::hosted::api::HostedApi;
-use crate::hosted::network::NetworkNamespace;
+use crate::hosted::HostedApi;
+use crate::network::NetworkNamespace;
+use crate::{Plane, eventually};
 
 /// The number of successful requests that counts as progress.
 const PROGRESS_REQUESTS: u64 = 30;
@@ -46,12 +46,26 @@ const FAILED_WRITES_SCALING_TO_ONE: u64 = 5;
 
 /// Load that runs until [`Self::finish`] or [`Self::report`] is called.
 pub struct Load {
-    /// Declared first, so that the runtime is dropped before the run.
-    network: NetworkNamespace,
+    /// The clients' network, unless it is the test's. Declared first, so that the runtime is dropped
+    /// before the run.
+    network: Option<NetworkNamespace>,
     run: Option<Disruption>,
 }
 
 impl Load {
+    /// Starts a light load that outlasts faults and restarts. Returns once requests succeed.
+    pub async fn on(plane: &impl Plane) -> Self {
+        let address =
+            eventually("the API has an address", PROGRESS_TIMEOUT, async || plane.api_address().await).await;
+        let settings = Settings {
+            servers: vec![address.socket.to_string()],
+            duration: MAX_LOAD_DURATION,
+            check_timeout: 2 * PROGRESS_TIMEOUT,
+            ..Settings::light(plane.admin_kubeconfig().await)
+        };
+        Self::start_in(address.enter().unwrap(), settings).await
+    }
+
     /// Starts a light load from `node` through the Service. Returns once requests succeed.
     pub async fn start(cluster: &ManagementCluster, node: u8, hosted: &HostedApi<'_>) -> Self {
         let light = Settings {
@@ -74,11 +88,20 @@ impl Load {
     ) -> Self {
         let network = NetworkNamespace::enter(cluster, node);
         let servers = vec![hosted.server().trim_start_matches("https://").to_owned()];
-        let settings = Settings { servers, ..settings };
-        let run = network.run(Disruption::start(settings)).await.expect("the load starts");
+        Self::start_in(Some(network), Settings { servers, ..settings }).await
+    }
+
+    async fn start_in(network: Option<NetworkNamespace>, settings: Settings) -> Self {
+        let run = run_in(network.as_ref(), Disruption::start(settings)).await.expect("the load starts");
         let load = Self { network, run: Some(run) };
         load.wait_for_progress().await;
         load
+    }
+
+    /// Returns the namespace that the load writes to.
+    #[must_use]
+    pub fn namespace(&self) -> &str {
+        self.run.as_ref().unwrap().namespace()
     }
 
     /// Waits until more requests have succeeded.
@@ -142,7 +165,7 @@ impl Load {
     pub async fn report(mut self) -> Report {
         tokio::join!(self.wait_for_progress(), self.until_controllers_work());
         let run = self.run.take().unwrap();
-        self.network.run(run.stop()).await.expect("the final checks succeed")
+        run_in(self.network.as_ref(), run.stop()).await.expect("the final checks succeed")
     }
 
     /// Waits until every controller has renewed its lease and processed another object.
@@ -160,6 +183,16 @@ impl Load {
         });
         // After a timeout, the report shows the long pause or wait.
         let _timed_out = tokio::time::timeout(LEASE_EXPIRY_TIMEOUT, working).await;
+    }
+}
+
+async fn run_in<T: Send + 'static>(
+    network: Option<&NetworkNamespace>,
+    work: impl Future<Output = T> + Send + 'static,
+) -> T {
+    match network {
+        Some(network) => network.run(work).await,
+        None => tokio::spawn(work).await.unwrap(),
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 use tokio_tun::Tun;
 
-use crate::explorer::network::{number, run, try_run};
+use crate::local::network_faults::{number, run, try_run};
 
 /// The maximum IP packet size. The connections were set up with loopback's MTU.
 const LONGEST: i32 = 65_535;

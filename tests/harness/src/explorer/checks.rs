@@ -1,0 +1,228 @@
+//! Compares a control plane with the model. Each check is one attempt, and describes what differs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base_names::Component;
+use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
+use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
+use k8s_openapi::api::core::v1::{ConfigMap, Secret, Service, ServiceAccount};
+use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
+use kube::{Client, Resource};
+use net::health::Reason;
+use pki_certificates::RotationTarget;
+use serde_json::{Value, json};
+
+use super::model::{Credential, Model, Rejection};
+use crate::{OldCredentials, Plane, Status, check_encrypted_with};
+
+const ACCOUNT: &str = "explorer";
+/// Longer than any run.
+const TOKEN_SECONDS: i64 = 24 * 3_600;
+/// Flags with these words in their name differ between two Pods with the same values.
+const PER_POD_FLAGS: [&str; 6] = ["address", "-url", "initial-", "server-id", "--name", "-ip"];
+/// The API servers maintain this ConfigMap, and it changes when a CA expires.
+const CLIENT_CAS: &str = "extension-apiserver-authentication";
+
+/// What the explorer created and saw at the end of a step.
+pub(super) struct Evidence {
+    /// The revision of the step's Secret.
+    pub(super) revision: i64,
+    token: String,
+    kubeconfig: OldCredentials,
+    pub(super) configuration: Configuration,
+}
+
+/// What a rollback has to restore: the replicas, flags and Go settings of each component, and the
+/// add-ons.
+pub(super) type Configuration = BTreeMap<String, Value>;
+
+fn describe(error: impl std::error::Error + 'static) -> String {
+    base_telemetry::error_chain(&error)
+}
+
+fn secret_name(step: usize) -> String {
+    format!("step-{step}")
+}
+
+/// Creates or updates an object in the namespace `default`.
+async fn put<K>(client: &Client, name: &str, mut object: Value) -> Result<K, String>
+where
+    K: Resource<Scope = kube::core::NamespaceResourceScope, DynamicType = ()>,
+    K: Clone + std::fmt::Debug + serde::de::DeserializeOwned,
+{
+    object["apiVersion"] = json!(K::api_version(&()));
+    object["kind"] = json!(K::kind(&()));
+    let api = Api::<K>::namespaced(client.clone(), "default");
+    api.patch(name, &PatchParams::apply(ACCOUNT), &Patch::Apply(object)).await.map_err(describe)
+}
+
+/// Writes the Secret of a step, and gets new credentials.
+pub(super) async fn collect(plane: &impl Plane, step: usize) -> Result<Evidence, String> {
+    let admin = plane.admin().await?;
+    put::<ServiceAccount>(&admin.client, ACCOUNT, json!({})).await?;
+    let name = secret_name(step);
+    let secret: Secret = put(&admin.client, &name, json!({"stringData": {"value": name}})).await?;
+    let spec = TokenRequestSpec { expiration_seconds: Some(TOKEN_SECONDS), ..TokenRequestSpec::default() };
+    let request = TokenRequest { spec, ..TokenRequest::default() };
+    let accounts = Api::<ServiceAccount>::namespaced(admin.client.clone(), "default");
+    let response = accounts.create_token_request(ACCOUNT, &PostParams::default(), &request).await;
+    Ok(Evidence {
+        revision: secret.metadata.resource_version.expect("a version").parse().expect("a revision"),
+        token: response.map_err(describe)?.status.expect("a token").token,
+        kubeconfig: admin.credentials,
+        configuration: configuration(plane).await?,
+    })
+}
+
+/// Sends one write over a new connection.
+pub(super) async fn write(plane: &impl Plane) -> Result<(), String> {
+    let admin = plane.admin().await?;
+    let data = json!({"data": {"value": rand::random::<u32>().to_string()}});
+    put::<ConfigMap>(&admin.client, ACCOUNT, data).await.map(drop)
+}
+
+/// Exactly the Secrets of the model exist, and they decrypt. Each is read by name, because the watch
+/// cache would serve a list.
+pub(super) async fn secrets(plane: &impl Plane, model: &Model) -> Result<(), String> {
+    let admin = plane.admin().await?;
+    let secrets = Api::<Secret>::namespaced(admin.client, "default");
+    for step in 0..model.step() {
+        let name = secret_name(step);
+        let found = secrets.get_opt(&name).await.map_err(|error| format!("{name}: {}", describe(error)))?;
+        let value = found.and_then(|secret| secret.data?.remove("value")).map(|value| value.0);
+        let expected = model.has_secret(step).then(|| name.clone().into_bytes());
+        if value != expected {
+            let state = if expected.is_some() { "is lost or changed" } else { "survived a restore" };
+            return Err(format!("the Secret {name} {state}"));
+        }
+    }
+    Ok(())
+}
+
+/// etcd holds all Secrets encrypted with the key that the status calls current.
+pub(super) async fn encryption(plane: &impl Plane) -> Result<(), String> {
+    let rotation = plane.status().await.rotations().remove(RotationTarget::Encryption.name());
+    check_encrypted_with(plane, rotation.ok_or("no key is reported")?.key, 1).await
+}
+
+/// Every API server accepts exactly the credentials that the model calls valid.
+pub(super) async fn credentials(plane: &impl Plane, model: &Model, steps: &[Evidence]) -> Result<(), String> {
+    let current = plane.admin().await?.credentials;
+    for (name, server) in plane.api_servers().await? {
+        for (step, evidence) in steps.iter().enumerate() {
+            // Each path needs the permissions that the credential had.
+            for (kind, credentials, path) in [
+                (Credential::Token, current.with_token(&evidence.token), "/api"),
+                (
+                    Credential::AdminKubeconfig,
+                    evidence.kubeconfig.trusting(&current),
+                    "/api/v1/secrets?limit=1",
+                ),
+            ] {
+                let request = http::Request::get(path).body(Vec::new()).unwrap();
+                let is_accepted = match credentials.client_of(&server).request_text(request).await {
+                    Ok(_) => true,
+                    Err(kube::Error::Api(status)) if [401, 403].contains(&status.code) => false,
+                    Err(error) => return Err(format!("{name}: {}", describe(error))),
+                };
+                if is_accepted != model.is_valid(kind, step) {
+                    let verb = if is_accepted { "accepts the retired" } else { "rejects the current" };
+                    return Err(format!("{name} {verb} {kind:?} of step {step}"));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Every API server has a certificate for the address at which Pods reach it.
+pub(super) async fn service_address(plane: &impl Plane) -> Result<(), String> {
+    let admin = plane.admin().await?;
+    let service = Api::<Service>::namespaced(admin.client, "default").get("kubernetes").await;
+    let address = service.map_err(describe)?.spec.and_then(|spec| spec.cluster_ip).expect("a cluster IP");
+    for (name, server) in plane.api_servers().await? {
+        let version = admin.credentials.client_expecting(&server, &address).apiserver_version().await;
+        version.map_err(|error| format!("Pods cannot reach {name} at {address}: {}", describe(error)))?;
+    }
+    Ok(())
+}
+
+/// The verdict of a working cluster is Ready, unless a change is rejected.
+pub(super) fn verdict(status: &Status, rejection: Rejection) -> Result<(), String> {
+    let verdict = &status.verdict;
+    let is_ready = ["Ready", "Asleep"].contains(&verdict.health.as_str()) && status.code == 0;
+    let is_rejected = [Reason::ChangeRejected, Reason::UpdateBlocked]
+        .iter()
+        .any(|reason| verdict.is_degraded_by(*reason, ""));
+    let is_right = match rejection {
+        Rejection::Never => is_ready,
+        Rejection::Possible => is_ready || is_rejected,
+        Rejection::Required => is_rejected,
+    };
+    if is_right {
+        Ok(())
+    } else {
+        Err(format!("with the rejection {rejection:?}, it is {verdict:?} {}", status.errors))
+    }
+}
+
+/// etcd has as many members as the values ask for. With a stale member, the next lost volume would
+/// break the quorum.
+pub(super) async fn member_list(plane: &impl Plane, model: &Model) -> Result<(), String> {
+    let wanted = model.applied_values().get("etcd.replicas").and_then(Value::as_u64).unwrap_or(3);
+    for mut member in crate::EtcdMember::all(plane).await? {
+        let list = member.client.member_list().await.map_err(describe)?;
+        let voters = list.members().iter().filter(|member| !member.is_learner()).count();
+        if voters as u64 != wanted || voters != list.members().len() {
+            return Err(format!("{} lists {:?}", member.name, list.members()));
+        }
+    }
+    Ok(())
+}
+
+/// The configuration is as it was at an earlier step.
+pub(super) async fn rolled_back(plane: &impl Plane, before: &Configuration) -> Result<(), String> {
+    let now = configuration(plane).await?;
+    let differing = before.keys().chain(now.keys()).find(|name| before.get(*name) != now.get(*name));
+    let text = |value: Option<&Value>| value.map_or("absent".to_owned(), Value::to_string);
+    differing.map_or(Ok(()), |name| {
+        Err(format!("{name} was {} and is {}", text(before.get(name)), text(now.get(name))))
+    })
+}
+
+async fn configuration(plane: &impl Plane) -> Result<Configuration, String> {
+    let mut found = Configuration::new();
+    for component in Component::ALL {
+        let replicas = plane.replicas(component).await;
+        let mut settings = BTreeSet::new();
+        for replica in replicas.iter().filter(|replica| replica.child.is_some()) {
+            let is_per_pod = |flag: &String| {
+                let name = flag.split('=').next().unwrap_or_default();
+                PER_POD_FLAGS.iter().any(|word| name.contains(word))
+            };
+            settings.extend(replica.arguments()?.into_iter().filter(|flag| !is_per_pod(flag)));
+            settings.extend(replica.environment()?.into_iter().filter(|variable| variable.starts_with("GO")));
+        }
+        found.insert(component.to_string(), json!({"replicas": replicas.len(), "settings": settings}));
+    }
+    let admin = plane.admin().await?;
+    found.extend(system_objects::<Deployment>(&admin.client, "spec").await?);
+    found.extend(system_objects::<DaemonSet>(&admin.client, "spec").await?);
+    found.extend(system_objects::<ConfigMap>(&admin.client, "data").await?);
+    found.remove(&format!("ConfigMap {CLIENT_CAS}"));
+    Ok(found)
+}
+
+/// Returns one field of each object of a kind in kube-system.
+async fn system_objects<K>(client: &Client, field: &str) -> Result<Configuration, String>
+where
+    K: Resource<Scope = kube::core::NamespaceResourceScope, DynamicType = ()>,
+    K: Clone + std::fmt::Debug + serde::de::DeserializeOwned + serde::Serialize,
+{
+    let list = Api::<K>::namespaced(client.clone(), "kube-system").list(&ListParams::default()).await;
+    let entry = |object: K| {
+        let name = format!("{} {}", K::kind(&()), object.meta().name.as_deref().unwrap_or_default());
+        (name, json!(object)[field].take())
+    };
+    Ok(list.map_err(describe)?.into_iter().map(entry).collect())
+}

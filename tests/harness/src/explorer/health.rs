@@ -1,0 +1,65 @@
+//! Compares the verdict of `pilothouse status` with a client's experience over time. No I/O.
+
+use std::time::Duration;
+
+/// How long the verdict may be behind. A hung API server fails its readiness probe within 15 s, and one
+/// comparison can take another 10 s while requests time out.
+const MAX_DISAGREEMENT: Duration = Duration::from_secs(30);
+
+/// Finds a verdict that stays wrong.
+#[derive(Debug, Default)]
+pub(super) struct HealthMonitor {
+    /// When the current disagreement was first seen, and whether the client was served.
+    disagreement: Option<(Duration, bool)>,
+    /// The first disagreement that lasted too long.
+    pub(super) violation: Option<String>,
+    /// The number of observations in which both sides saw an outage.
+    pub(super) agreed_outages: u32,
+}
+
+impl HealthMonitor {
+    /// `health` is the verdict in one word. It is empty if the command gave none.
+    pub(super) fn observe(&mut self, now: Duration, health: &str, client: &Result<(), String>) {
+        let is_served = client.is_ok();
+        let is_called_available = health != "Unavailable";
+        if health.is_empty() || is_called_available == is_served {
+            self.agreed_outages += u32::from(!is_called_available);
+            self.disagreement = None;
+            return;
+        }
+        let earlier = self.disagreement.filter(|(_, was_served)| *was_served == is_served);
+        let (since, _) = *self.disagreement.insert(earlier.unwrap_or((now, is_served)));
+        let lasted = now.saturating_sub(since);
+        if lasted > MAX_DISAGREEMENT {
+            self.violation.get_or_insert(format!(
+                "the verdict was {health} for {lasted:.0?}, but a write gave {client:?}"
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Observes once every 20 s.
+    fn violation(observations: &[(&str, bool)]) -> bool {
+        let mut monitor = HealthMonitor::default();
+        for (index, (health, is_served)) in (0..).zip(observations) {
+            let client = if *is_served { Ok(()) } else { Err("timeout".to_owned()) };
+            monitor.observe(Duration::from_secs(20 * index), health, &client);
+        }
+        monitor.violation.is_some()
+    }
+
+    #[test]
+    fn only_a_lasting_disagreement_is_a_violation() {
+        for wrong in [("Ready", false), ("Degraded", false), ("Unavailable", true)] {
+            assert!(violation(&[wrong, wrong, wrong, ("Ready", true)]));
+            assert!(!violation(&[wrong, wrong, ("Ready", true), wrong, wrong]));
+        }
+        assert!(!violation(&[("Ready", false), ("Ready", false), ("Unavailable", true)]));
+        assert!(!violation(&[("Unavailable", false); 5]));
+        assert!(!violation(&[("", false); 5]));
+    }
+}

@@ -1,0 +1,132 @@
+//! The changes of values that plans choose from, each with its class in the chart. No I/O.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use serde::Deserialize;
+
+use crate::{Place, Values};
+
+const CHART_VALUES: &str = include_str!("../../../../charts/hosted-control-plane/values.yaml");
+
+static TABLE: LazyLock<Table> =
+    LazyLock::new(|| serde_saphyr::from_str(include_str!("samples.yaml")).expect("samples.yaml is valid"));
+static CLASSES: LazyLock<BTreeMap<String, Class>> = LazyLock::new(|| classes(CHART_VALUES));
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct Table {
+    samples: Vec<Sample>,
+    #[cfg_attr(not(test), expect(dead_code, reason = "a unit test compares it with the chart"))]
+    not_explored: BTreeMap<String, Vec<String>>,
+}
+
+/// What a change of a value does to a running cluster (ADR 70), from the least to the most restricted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Class {
+    Safe,
+    Conditional,
+    OneWay,
+    Fixed,
+}
+
+/// Who rejects a forbidden change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum Forbidden {
+    /// `helm upgrade` or `pilothouse up`.
+    ByHelm,
+    /// The processes too, so that it is also rejected without the chart's lookups.
+    Always,
+}
+
+/// One change of values.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Sample {
+    pub(super) set: Values,
+    place: Option<Place>,
+    pub(super) forbidden: Option<Forbidden>,
+}
+
+impl Sample {
+    /// Returns the samples that work in `place`.
+    pub(super) fn all(place: Place) -> impl Iterator<Item = &'static Self> {
+        TABLE.samples.iter().filter(move |sample| sample.place.is_none_or(|only| only == place))
+    }
+
+    /// Returns the most restricted class of the sample's keys.
+    pub(super) fn class(&self) -> Class {
+        let class_of = |key: &String| {
+            let found = CLASSES.iter().find(|(known, _)| is_within(key, known));
+            *found.unwrap_or_else(|| panic!("the chart has no value {key}")).1
+        };
+        self.set.keys().map(class_of).max().expect("a sample sets a key")
+    }
+}
+
+/// Whether `key` is `parent` or a key below it.
+fn is_within(key: &str, parent: &str) -> bool {
+    key.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// Reads the `# @change CLASS` comment above each key of a values file.
+fn classes(values_file: &str) -> BTreeMap<String, Class> {
+    let mut classes = BTreeMap::new();
+    let mut path: Vec<&str> = Vec::new();
+    let mut pending = None;
+    for line in values_file.lines() {
+        let text = line.trim_start();
+        if let Some(class) = text.strip_prefix("# @change ") {
+            pending = Some(match class.split('.').next().unwrap_or_default() {
+                "safe" => Class::Safe,
+                "conditional" => Class::Conditional,
+                "one-way" => Class::OneWay,
+                "fixed" => Class::Fixed,
+                other => panic!("unknown class {other}"),
+            });
+        } else if let Some((key, _)) = text.split_once(':').filter(|_| !text.starts_with('#')) {
+            let depth = (line.len() - text.len()) / 2;
+            path.truncate(depth);
+            path.push(key);
+            classes.extend(pending.take().map(|class| (path.join("."), class)));
+        }
+    }
+    classes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_value_of_the_chart_has_a_sample_or_a_reason() {
+        let has_sample = |key: &str| {
+            TABLE.samples.iter().flat_map(|sample| sample.set.keys()).any(|set| is_within(set, key))
+        };
+        let has_reason = |key: &str| {
+            let in_any_section = key.split_once('.').map(|(_, rest)| format!("*.{rest}")).unwrap_or_default();
+            let mut entries = TABLE.not_explored.values().flatten();
+            entries.any(|entry| is_within(key, entry) || is_within(&in_any_section, entry))
+        };
+        let missing: Vec<_> = CLASSES.keys().filter(|key| !has_sample(key) && !has_reason(key)).collect();
+        assert!(missing.is_empty(), "add these keys to samples.yaml: {missing:?}");
+        println!(
+            "{} of {} keys have a sample",
+            CLASSES.keys().filter(|key| has_sample(key)).count(),
+            CLASSES.len()
+        );
+        assert_eq!(CLASSES["etcd.storage.size"], Class::Fixed);
+    }
+
+    #[test]
+    fn safe_samples_are_allowed_and_fixed_ones_are_forbidden() {
+        for sample in &TABLE.samples {
+            match sample.class() {
+                Class::Safe => assert_eq!(sample.forbidden, None, "{sample:?}"),
+                Class::Fixed => assert_ne!(sample.forbidden, None, "{sample:?}"),
+                Class::Conditional | Class::OneWay => {}
+            }
+        }
+    }
+}
