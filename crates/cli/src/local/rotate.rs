@@ -140,6 +140,7 @@ mod tests {
         StateDirectory::open_or_create(paths.clone(), &name).unwrap().record(manifest).unwrap();
         let registry = StatusRegistry::new("certificate-authority-0", Component::CertificateAuthority, "0");
         registry.rotation(RotationStatus {
+            phase: None,
             key_set: RotationTarget::Encryption.name().to_owned(),
             key: 7,
             generation: 1,

@@ -127,6 +127,11 @@ pub struct RotationStatus {
     pub generation: u64,
     /// Whether a new key is requested or an old key is still present.
     pub in_progress: bool,
+    /// The current stage: `Settled` (one key), `Introduced` (the new key is trusted), `Rejoining` (the new
+    /// CA signs for nodes), `Used` (instances switch to the new key), `Retiring` (no instance uses the old
+    /// key) or `Dropped` (the old CA has left the bundle).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub phase: Option<String>,
     /// A description of the current stage.
     pub stage: String,
     /// The instances or the event that the rotation is waiting for. Omitted if it is not waiting.

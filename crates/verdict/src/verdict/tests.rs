@@ -78,7 +78,15 @@ fn unrenewed(renew_at: OffsetDateTime) -> CertificateStatus {
 
 fn rotation(key: u64, in_progress: bool) -> RotationStatus {
     let key_set = RotationTarget::Encryption.name().to_owned();
-    RotationStatus { key_set, key, generation: 1, in_progress, stage: String::new(), waiting_for: None }
+    RotationStatus {
+        key_set,
+        key,
+        generation: 1,
+        in_progress,
+        phase: None,
+        stage: String::new(),
+        waiting_for: None,
+    }
 }
 
 #[test]

@@ -461,6 +461,7 @@ impl<P: RotationBackend> Rotations<P> {
             key: position.in_use(),
             generation: position.generation,
             in_progress,
+            phase: Some(position.stage.phase().to_owned()),
             stage,
             waiting_for,
         });

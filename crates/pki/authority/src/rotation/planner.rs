@@ -34,6 +34,20 @@ pub(crate) enum Stage {
     Dropped,
 }
 
+impl Stage {
+    /// The name of the stage in `/statusz`.
+    pub(crate) fn phase(self) -> &'static str {
+        match self {
+            Self::Settled => "Settled",
+            Self::Introduced => "Introduced",
+            Self::Rejoining => "Rejoining",
+            Self::Used => "Used",
+            Self::Retiring => "Retiring",
+            Self::Dropped => "Dropped",
+        }
+    }
+}
+
 /// The progress of a key set's rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position {
