@@ -23,6 +23,9 @@ use crate::store::{
 
 /// An identity file with many post-quantum keys and their comments is still far smaller.
 const MAX_IDENTITY_BYTES: u64 = 256 * 1024;
+/// The keys of a timeline take about 20 kB of the restore ConfigMap, which holds 1 MiB. Each restore
+/// passes the rotations on, so the newest timelines have all of them.
+const MAX_LATER_TIMELINES: usize = 16;
 
 /// What to restore.
 #[derive(Debug, Clone)]
@@ -125,6 +128,10 @@ pub struct Restore {
     pub identity: Identity,
     /// The encrypted keys of the timeline's newest intact bundle.
     pub newest_keys: Vec<u8>,
+    /// The encrypted keys of the timelines that began after it, oldest first.
+    pub later_keys: Vec<Vec<u8>>,
+    /// The later timelines whose keys cannot be read.
+    without_keys: Vec<String>,
     /// The encrypted keys of the bundle at the restored state.
     pub target_keys: Vec<u8>,
     /// The lowest admin kubeconfig number that undoes no revocation.
@@ -184,21 +191,23 @@ impl Restore {
             data_identity,
             identity,
             newest_keys,
+            later_keys: Vec::new(),
+            without_keys: Vec::new(),
             target_keys,
         })
     }
 
     /// Checks that this restore drops no later work of its source or of the control plane `name`, and
-    /// keeps their revocations. `backup` is the store to which that control plane backs up.
+    /// keeps their revocations and rotations. `backup` is the store to which that control plane backs up.
     pub async fn check_destination(
         &mut self,
         name: &str,
         backup: Option<&StoreConfig>,
     ) -> Result<(), RestoreError> {
-        let mut other = Catalog::default();
+        let (mut other_store, mut other) = (None, Catalog::default());
         if let Some(backup) = backup.filter(|it| it.url != self.source.store.url) {
-            other =
-                async { Store::open(backup)?.catalog().await }.await.map_err(RestoreError::BackupStore)?;
+            let store = other_store.insert(Store::open(backup).map_err(RestoreError::BackupStore)?);
+            other = store.catalog().await.map_err(RestoreError::BackupStore)?;
         }
         let (selected, source) = (&self.plan.timeline, &self.source);
         let current =
@@ -208,10 +217,27 @@ impl Restore {
             source.cluster.as_deref(),
             source.ignored_timeline.as_deref(),
         )?;
-        let all = self.catalog.timelines.iter().chain(&other.timelines);
-        let related = all.filter(|it| it.info.cluster == name || it.info.cluster == selected.info.cluster);
-        self.admin_kubeconfig = related.map(Timeline::admin_kubeconfig).fold(self.admin_kubeconfig, u64::max);
+        let mut related = Vec::new();
+        for (store, catalog) in [(Some(&self.store), &self.catalog), (other_store.as_ref(), &other)] {
+            let is_related =
+                |it: &&Timeline| it.info.cluster == name || it.info.cluster == selected.info.cluster;
+            related.extend(catalog.timelines.iter().filter(is_related).filter_map(|it| Some((store?, it))));
+        }
+        for (_, timeline) in &related {
+            self.admin_kubeconfig = self.admin_kubeconfig.max(timeline.admin_kubeconfig());
+        }
         self.highest_revision = self.highest_revision.max(other.highest_revision());
+
+        related.retain(|(_, it)| it.info.created > selected.info.created);
+        related.sort_by_key(|(_, it)| it.info.created);
+        for (store, timeline) in &related[related.len().saturating_sub(MAX_LATER_TIMELINES)..] {
+            let keys = intact_keys(store, timeline, &self.identity).await?;
+            let is_complete = keys.is_some() && timeline.newest_bundle().is_some();
+            if timeline.has_data() && !is_complete {
+                self.without_keys.push(timeline.id.escape_debug().to_string());
+            }
+            self.later_keys.extend(keys);
+        }
         Ok(())
     }
 
@@ -240,24 +266,46 @@ async fn open(
     identity: &Identity,
 ) -> Result<(Resolved, Identity, [Vec<u8>; 2]), RestoreError> {
     let timeline = &plan.timeline;
-    let open = async |name: Option<&BundleName>| {
-        let name = name.ok_or_else(|| RestoreError::NoBundle(timeline.id.clone()))?;
-        let failed = |source| {
-            let object = format!("{}/{}", timeline.id, name.path());
-            match source {
-                AgeError::WrongIdentity => RestoreError::WrongIdentity { object },
-                source => RestoreError::Bundle { object, source },
-            }
-        };
-        let bundle = KeyBundle::open(&store.read_bundle(&timeline.id, name).await?, identity);
-        let bundle = bundle.map_err(failed)?;
-        Ok::<_, RestoreError>((bundle.data_identity.parse::<Identity>().map_err(failed)?, bundle.keys))
-    };
-    let (data_identity, newest_keys) = open(timeline.bundles.last()).await?;
+    let (data_identity, newest_keys) =
+        open_bundle(store, timeline, timeline.bundles.last(), identity).await?;
     let state = store.resolve(plan, &data_identity).await?;
     state.check(plan.target)?;
-    let (_, target_keys) = open(timeline.bundle_at(state.point.revision)).await?;
+    let (_, target_keys) =
+        open_bundle(store, timeline, timeline.bundle_at(state.point.revision), identity).await?;
     Ok((state, data_identity, [newest_keys, target_keys]))
+}
+
+/// Returns the data identity and the encrypted keys of a bundle.
+async fn open_bundle(
+    store: &Store,
+    timeline: &Timeline,
+    name: Option<&BundleName>,
+    identity: &Identity,
+) -> Result<(Identity, Vec<u8>), RestoreError> {
+    let name = name.ok_or_else(|| RestoreError::NoBundle(timeline.id.clone()))?;
+    let failed = |source| {
+        let object = format!("{}/{}", timeline.id, name.path());
+        match source {
+            AgeError::WrongIdentity => RestoreError::WrongIdentity { object },
+            source => RestoreError::Bundle { object, source },
+        }
+    };
+    let bundle = KeyBundle::open(&store.read_bundle(&timeline.id, name).await?, identity).map_err(failed)?;
+    Ok((bundle.data_identity.parse().map_err(failed)?, bundle.keys))
+}
+
+/// Returns the newest keys of a later timeline, or `None` if they are damaged or encrypted to another
+/// identity. That must not prevent the restore of an intact timeline, but an outage of the store does.
+async fn intact_keys(
+    store: &Store,
+    timeline: &Timeline,
+    identity: &Identity,
+) -> Result<Option<Vec<u8>>, RestoreError> {
+    match open_bundle(store, timeline, timeline.bundles.last(), identity).await {
+        Ok((_, keys)) => Ok(Some(keys)),
+        Err(RestoreError::Store(error)) if error.unreadable_path().is_none() => Err(error.into()),
+        Err(_) => Ok(None),
+    }
 }
 
 /// Plans the same target without the object that `error` names. Returns `error` if that is impossible.
@@ -291,6 +339,13 @@ impl fmt::Display for Restore {
         }
         if self.plan.timeline.newest_bundle().is_none() {
             formatter.write_str(" (the newest key bundle is damaged, so the CAs may be outdated)")?;
+        }
+        if !self.without_keys.is_empty() {
+            write!(
+                formatter,
+                " (the newest keys of the later timeline {} cannot be read, so repeat its rotations)",
+                self.without_keys.join(" and ")
+            )?;
         }
         if self.has_fallen_back() {
             write!(

@@ -113,13 +113,10 @@ impl RestoreCommand {
             (restore::TARGET_KEYS, planned.target_keys),
             (restore::ADMIN_KUBECONFIG, planned.admin_kubeconfig.to_string().into_bytes()),
         ];
-        self.report(
-            api,
-            objects,
-            &status,
-            keys.map(|(name, keys)| (name.to_owned(), ByteString(keys))).into(),
-        )
-        .await?;
+        let later = planned.later_keys.into_iter().enumerate();
+        let keys = (keys.into_iter().map(|(name, keys)| (name.to_owned(), ByteString(keys))))
+            .chain(later.map(|(index, keys)| (restore::later_keys(index), ByteString(keys))));
+        self.report(api, objects, &status, keys.collect()).await?;
         tracing::info!("staged the backup");
         Ok(())
     }

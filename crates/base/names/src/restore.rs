@@ -20,3 +20,9 @@ pub const NEWEST_KEYS: &str = "newest-keys.age";
 pub const TARGET_KEYS: &str = "target-keys.age";
 /// In the restore ConfigMap: the highest admin kubeconfig number of any timeline, in decimal.
 pub const ADMIN_KUBECONFIG: &str = "admin-kubeconfig";
+
+/// In the restore ConfigMap: the encrypted keys of a later timeline. The oldest has the index 0.
+#[must_use]
+pub fn later_keys(index: usize) -> String {
+    format!("later-keys-{index}.age")
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 use backup::restore::{Restore, Source};
 use base_names::Component;
 use etcd_client::GetOptions;
-use pki_authority::{BundlePair, ImportedKeys};
+use pki_authority::{ImportedKeys, RestoreBundles};
 use pki_certificates::{Authority, Profile, RuntimeDirectory};
 use serde_json::json;
 use supervisor_runtime::config::Document;
@@ -123,8 +123,9 @@ impl Drill {
         running: &mut Vec<Running>,
     ) -> Result<DrillReport, DrillError> {
         let mut restore = Restore::plan(&self.source).await?;
-        let bundles = BundlePair {
+        let bundles = RestoreBundles {
             newest: &restore.newest_keys,
+            later: &restore.later_keys,
             at_target: &restore.target_keys,
             admin_kubeconfig: restore.admin_kubeconfig,
         };

@@ -9,7 +9,7 @@ use backup::store::StoreConfig;
 use base_fs::FileError;
 use base_names::Component;
 use etcd_api::staging::Staging;
-use pki_authority::{BundlePair, ImportError, ImportedKeys, PROVIDED_FILES, ServedNames};
+use pki_authority::{ImportError, ImportedKeys, PROVIDED_FILES, RestoreBundles, ServedNames};
 use pki_certificates::{NamingSettings, Requester};
 use supervisor_flags::skew::{self, SkewCheck};
 use supervisor_flags::{KubernetesVersion, Release};
@@ -98,8 +98,9 @@ pub(crate) async fn write(
         backup.as_mut().map(|it| stores::trust(it, config.backup.ca_bundle.as_deref())).transpose()?;
     let mut restore = Restore::plan(&source).await?;
     restore.check_destination(manifest.name.as_str(), backup.as_ref()).await?;
-    let bundles = BundlePair {
+    let bundles = RestoreBundles {
         newest: &restore.newest_keys,
+        later: &restore.later_keys,
         at_target: &restore.target_keys,
         admin_kubeconfig: restore.admin_kubeconfig,
     };

@@ -51,6 +51,9 @@ pub(crate) struct Manifest {
     /// The admin kubeconfig number of a restored control plane.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) admin_kubeconfig: Option<u64>,
+    /// The lineage of the backup that the keys were restored from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lineage: Option<String>,
 }
 
 /// Returns the version of a manifest or key bundle, unless it is [`FORMAT_VERSION`] or unreadable.
@@ -104,6 +107,7 @@ pub(crate) fn generate_files(
         sha256: files.iter().map(|(name, content)| (name.clone(), sha256_hex(content))).collect(),
         origin: None,
         admin_kubeconfig: None,
+        lineage: None,
     };
     files.push((MANIFEST.to_owned(), json(&manifest)));
     Ok(files)

@@ -58,26 +58,42 @@ impl std::fmt::Debug for SecretBytes {
     }
 }
 
-/// The encrypted keys of two key bundles.
+/// The encrypted keys of the key bundles that a restore uses.
 #[derive(Debug, Clone, Copy)]
-pub struct BundlePair<'a> {
-    /// From the newest bundle. It has the CAs and the signing key that nodes and Pods use now.
+pub struct RestoreBundles<'a> {
+    /// From the newest bundle of the restored timeline. It has the CAs and the signing key.
     pub newest: &'a [u8],
+    /// From the newest bundle of each later timeline, oldest first. Nodes and Pods use these CAs and
+    /// this signing key if they were rotated there.
+    pub later: &'a [Vec<u8>],
     /// From the bundle at the restored point. It has the keys that encrypt the restored Secrets.
     pub at_target: &'a [u8],
     /// The highest admin kubeconfig number of any timeline. It can exceed that of both bundles.
     pub admin_kubeconfig: u64,
 }
 
+/// What the manifest of restored keys takes from the backup.
+struct Restored {
+    admin_kubeconfig: u64,
+    lineage: String,
+}
+
 impl ImportedKeys {
     /// Opens the bundles of a restore. `origin` describes the restore in the manifest.
     pub fn from_backup(
-        bundles: BundlePair<'_>,
+        bundles: RestoreBundles<'_>,
         identity: &Identity,
         origin: &str,
     ) -> Result<Self, ImportError> {
         let (mut newest, mut at_target) =
             (open(bundles.newest, identity)?, open(bundles.at_target, identity)?);
+        for later in bundles.later {
+            newest.continue_with(open(later, identity)?);
+        }
+        let restored = Restored {
+            admin_kubeconfig: newest.admin_kubeconfig.max(bundles.admin_kubeconfig),
+            lineage: newest.lineage(),
+        };
         let mut stored = BTreeMap::new();
         for id in *KeySetId::ALL {
             let encrypts = id == KeySetId::Shared(SharedKeySet::Encryption);
@@ -85,8 +101,7 @@ impl ImportedKeys {
             let keys = bundle.key_sets.remove(id.name());
             stored.insert(id, keys.ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?);
         }
-        let keys =
-            Self::with_manifest(stored, origin, Some(newest.admin_kubeconfig.max(bundles.admin_kubeconfig)))?;
+        let keys = Self::with_manifest(stored, origin, Some(restored))?;
         Ok(Self { kubernetes_version: at_target.kubernetes_version, ..keys })
     }
 
@@ -108,11 +123,11 @@ impl ImportedKeys {
         Ok(Self { warnings, ..Self::with_manifest(stored, origin, None)? })
     }
 
-    /// The manifest depends only on the cluster CA, so that concurrent replicas write the same one.
+    /// The manifest depends only on the arguments, so that concurrent replicas write the same one.
     fn with_manifest(
         mut stored: BTreeMap<KeySetId, StoredKeys>,
         origin: &str,
-        admin_kubeconfig: Option<u64>,
+        restored: Option<Restored>,
     ) -> Result<Self, ImportError> {
         let id = KeySetId::Authority(Authority::Cluster);
         let cluster = stored.get(&id).ok_or_else(|| ImportError::Bundle(format!("it lacks the {id}")))?;
@@ -124,7 +139,8 @@ impl ImportedKeys {
             created,
             sha256: BTreeMap::from([("origin".to_owned(), sha256_hex(&json(&cluster.keys)))]),
             origin: Some(origin.to_owned()),
-            admin_kubeconfig,
+            admin_kubeconfig: restored.as_ref().map(|restored| restored.admin_kubeconfig),
+            lineage: restored.map(|restored| restored.lineage),
         });
         let hash = sha256_hex(&manifest);
         for (id, set) in &mut stored {

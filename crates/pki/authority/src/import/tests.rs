@@ -47,11 +47,37 @@ fn bundle(keys: &AuthorityKeys, version: &str) -> BackupKeys {
     bundler.bundle(keys, Some(version.to_owned())).unwrap()
 }
 
+fn encrypted_keys(backup: &BackupKeys) -> Vec<u8> {
+    KeyBundle::open(&STANDARD.decode(&backup.bundle).unwrap(), &identity(1)).unwrap().keys
+}
+
 fn restore(newest: &BackupKeys, at_target: &BackupKeys, seed: u8) -> Result<ImportedKeys, ImportError> {
-    let keys =
-        |it: &BackupKeys| KeyBundle::open(&STANDARD.decode(&it.bundle).unwrap(), &identity(1)).unwrap().keys;
-    let bundles = BundlePair { newest: &keys(newest), at_target: &keys(at_target), admin_kubeconfig: 1 };
+    let (newest, at_target) = (encrypted_keys(newest), encrypted_keys(at_target));
+    let bundles = RestoreBundles { newest: &newest, later: &[], at_target: &at_target, admin_kubeconfig: 1 };
     ImportedKeys::from_backup(bundles, &identity(seed), "a test")
+}
+
+/// Restores the timeline with the keys `earlier`, after which the timelines `later` began.
+fn restore_before(earlier: &[u8], later: &[Vec<u8>]) -> AuthorityKeys {
+    let bundles = RestoreBundles { newest: earlier, later, at_target: earlier, admin_kubeconfig: 1 };
+    read_back(&ImportedKeys::from_backup(bundles, &identity(1), "a test").unwrap())
+}
+
+/// Returns the keys as a version without lineages stored them.
+fn without_lineage(keys: &[u8]) -> Vec<u8> {
+    let mut plaintext: serde_json::Value =
+        serde_json::from_slice(&identity(1).decrypt(keys).unwrap()).unwrap();
+    plaintext.as_object_mut().unwrap().remove("lineage").unwrap();
+    let recipients = [identity(1).recipient().clone()];
+    let bundle = KeyBundle::encrypt(&recipients, &Identity::text_from_seed(&[3; 32]), &json(&plaintext));
+    KeyBundle::open(&bundle.unwrap(), &identity(1)).unwrap().keys
+}
+
+fn rotate(keys: &AuthorityKeys, id: KeySetId) {
+    advance(keys, id);
+    while keys.stored(id).unwrap().position().stage != Stage::Settled {
+        advance(keys, id);
+    }
 }
 
 /// Stores the keys in a directory and reads them as the certificate authority does.
@@ -115,6 +141,43 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn a_restore_of_an_earlier_timeline_brings_back_no_retired_ca_or_signing_key() {
+    let current = encrypted_keys(&bundle(&new_keys(), "1.37.2"));
+    for first in [without_lineage(&current), current] {
+        let second = restore_before(&first, &[]);
+        let stale_copy = encrypted_keys(&bundle(&second, "1.37.2"));
+        for id in *KeySetId::ALL {
+            rotate(&second, id);
+        }
+        // An empty reinstallation under the same name, which has rotated more often.
+        let unrelated = new_keys();
+        for id in KeySetId::ALL.repeat(2) {
+            rotate(&unrelated, id);
+        }
+        let [rotated, unrelated] = [&second, &unrelated].map(|keys| encrypted_keys(&bundle(keys, "1.37.2")));
+
+        let restored = restore_before(&first, &[rotated, stale_copy, unrelated]);
+        assert_eq!(restored.lineage(), second.lineage());
+        for id in *KeySetId::ALL {
+            let (found, later) = (restored.stored(id).unwrap(), second.stored(id).unwrap());
+            let is_later = later.keys.files.iter().all(|(name, text)| found.keys.files[name] == *text);
+            let expected = if id == ENCRYPTION { (1, false) } else { (2, true) };
+            assert_eq!((found.position().key, is_later), expected, "{id}");
+        }
+    }
+}
+
+#[test]
+fn without_lineages_the_cluster_ca_shows_that_a_timeline_is_related() {
+    let signing = KeySetId::Shared(SharedKeySet::ServiceAccount);
+    let first = without_lineage(&encrypted_keys(&bundle(&new_keys(), "1.37.2")));
+    let second = restore_before(&first, &[]);
+    rotate(&second, signing);
+    let later = without_lineage(&encrypted_keys(&bundle(&second, "1.37.2")));
+    assert_eq!(restore_before(&first, &[later]).stored(signing).unwrap().position().key, 2);
 }
 
 #[test]

@@ -20,7 +20,7 @@ use super::secret_error::SecretStoreError;
 use super::secret_plan::ORDER;
 use super::secret_store::SecretStore;
 use crate::generate::MANIFEST;
-use crate::import::{BundlePair, ImportedKeys, ServedNames, has_cluster_key, is_same_origin};
+use crate::import::{ImportedKeys, RestoreBundles, ServedNames, has_cluster_key, is_same_origin};
 use crate::key_set_id::KeySetId;
 use crate::keys::IMPORTED;
 
@@ -169,8 +169,14 @@ impl SecretStore {
         };
         let number =
             bundles.get(restore::ADMIN_KUBECONFIG).and_then(|it| str::from_utf8(&it.0).ok()?.parse().ok());
-        let bundles =
-            BundlePair { newest: &newest.0, at_target: &at_target.0, admin_kubeconfig: number.unwrap_or(1) };
+        let later = (0..).map_while(|index| Some(bundles.get(&restore::later_keys(index))?.0.clone()));
+        let later: Vec<Vec<u8>> = later.collect();
+        let bundles = RestoreBundles {
+            newest: &newest.0,
+            later: &later,
+            at_target: &at_target.0,
+            admin_kubeconfig: number.unwrap_or(1),
+        };
         Ok(ImportedKeys::from_backup(bundles, &identity, request)?)
     }
 

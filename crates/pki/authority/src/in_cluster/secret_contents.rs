@@ -52,6 +52,7 @@ impl Contents<'_> {
                 .collect(),
             origin: None,
             admin_kubeconfig: None,
+            lineage: None,
         };
         let mut first = self.secrets.get(&ORDER[0]).cloned();
         if let Some(first) = &mut first {
