@@ -184,7 +184,7 @@ async fn scaled(side: &Side<'_>) {
 /// Rotates a key and waits until the old key is removed. The overlap can be short, because no
 /// tokens are in use and the clients reload their kubeconfig within a second.
 async fn replaced(side: &Side<'_>, what: RotationTarget) -> Result<()> {
-    let key = current_key(&side.plane, side.tenant, what).await;
+    let key = test_harness::Plane::status(&side.plane).await.rotations().get(what.name()).map(|it| it.key);
     let key = key.context("the certificate authority reports no current key")? + 1;
     for overlap in ["serviceAccountKeyOverlap", "certificateAuthorityOverlap"] {
         side.also_set(&format!("certificateAuthority.rotation.{overlap}"), "10s");
