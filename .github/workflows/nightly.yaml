@@ -15,22 +15,26 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [etcd, e2e, robustness, hosted, upgrade, routes, cluster-api, backup, nightly]
+        arguments:
+          - --suite local
+          - --suite hosted
+          - --suite local --long
+          - --suite hosted --long -- --ignored
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          # The upgrade suite builds an earlier commit.
+          # The compatibility tests build an earlier commit.
           fetch-depth: 0
       - uses: ./.github/actions/setup
       # The object stores and Traefik come from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - name: Run the ${{ matrix.suite }} suite
+      - name: Run the tests
         env:
-          SUITE: ${{ matrix.suite }}
-        run: sudo --preserve-env env "PATH=$PATH" cargo --locked xtask test --suite "$SUITE"
+          ARGUMENTS: ${{ matrix.arguments }}
+        run: sudo --preserve-env env "PATH=$PATH" cargo --locked xtask test $ARGUMENTS
       - name: Make the cache readable for the runner
         if: always()
         run: sudo chown --recursive "$USER" "$PILOTHOUSE_CACHE"

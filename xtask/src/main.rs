@@ -11,6 +11,7 @@ mod components;
 mod conda;
 mod demo;
 mod docs;
+mod explore;
 mod hex;
 mod images;
 mod management_cluster;
@@ -18,7 +19,6 @@ mod products;
 mod program;
 mod release;
 mod requirements;
-mod robustness;
 mod scratch;
 mod site;
 mod stopwatch;
@@ -66,8 +66,8 @@ enum Command {
     Conformance(bench::Conformance),
     /// Benchmark Pilothouse against the same components without supervisors.
     Bench(bench::Arguments),
-    /// Inject random faults into a control plane under load. Needs root.
-    Robustness(robustness::Arguments),
+    /// Apply seeded changes and faults to a control plane, and check its invariants. Needs root.
+    Explore(explore::Arguments),
     /// Check the repository's conventions: layers, module comments, file names and links.
     Tidy,
 }
@@ -87,7 +87,7 @@ fn main() -> ExitCode {
         Command::Demo => demo::run(),
         Command::Conformance(arguments) => arguments.run(),
         Command::Bench(arguments) => bench::run(&arguments),
-        Command::Robustness(arguments) => robustness::run(&arguments),
+        Command::Explore(arguments) => explore::run(&arguments),
         Command::Tidy => tidy::run(),
     };
     match outcome {

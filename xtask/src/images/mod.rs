@@ -35,7 +35,7 @@ pub(crate) struct Arguments {
     /// Image tag [default: the version of Pilothouse].
     #[arg(long, value_name = "TAG")]
     tag: Option<String>,
-    /// Cargo profile: `release`, or `ci`, which builds much faster and is slightly larger.
+    /// Cargo profile: `release`, or `ci`, which builds much faster and is larger.
     #[arg(long, default_value = "release", value_name = "NAME")]
     profile: String,
     /// Target architecture. Another architecture needs a cross compiler [default: this machine's].
@@ -107,7 +107,10 @@ fn build_all(arguments: &Arguments) -> Result<(Vec<Image>, PathBuf)> {
     serde_json::to_writer_pretty(file, &images)
         .with_context(|| format!("cannot write {}", list.display()))?;
     print!("{}", table(&images));
-    check_sizes(&images)?;
+    // The limits are for what users run. Other profiles trade size for build time.
+    if arguments.profile == "release" {
+        check_sizes(&images)?;
+    }
     Ok((images, output))
 }
 

@@ -13,7 +13,7 @@ const CARGO_DENY: &str = "0.20.2";
 pub(super) fn run(workspace: &Workspace) -> Result<()> {
     program::run(program::cargo().args(["fmt", "--all", "--check"]))?;
     tidy::run()?;
-    // `--all-targets` leaves out the suites, because they have `test = false`.
+    // `--all-targets` leaves out the system tests, because they have `test = false`.
     for targets in [&["--all-targets"][..], &["--test", "*"]] {
         let mut clippy = program::cargo();
         clippy.args(["clippy", "--workspace", "--all-features"]).args(targets);

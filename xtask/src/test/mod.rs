@@ -1,5 +1,6 @@
 //! `cargo xtask test`: runs test suites by name and reports the result and time of each (ADR 31).
 
+mod fixtures;
 mod lint;
 mod previous;
 mod routes;
@@ -7,64 +8,79 @@ mod selection;
 mod stores;
 mod suites;
 
-use anyhow::{Result, ensure};
-use clap::builder::{PossibleValue, PossibleValuesParser};
-pub(crate) use routes::use_traefik;
-pub(crate) use stores::use_minio;
-pub(crate) use suites::use_static_binaries;
-use suites::{Context, SUITES, Suite};
+use std::collections::BTreeSet;
 
+use anyhow::{Result, ensure};
+pub(crate) use fixtures::{Fixture, requirements_of, use_static_binaries};
+pub(crate) use routes::use_traefik;
+use selection::{Long, Selection};
+pub(crate) use stores::use_minio;
+use suites::{Context, Plan, Suite};
+
+use crate::cargo_metadata::Workspace;
 use crate::components::{DEFAULT_KUBERNETES, Release};
-use crate::requirements;
+use crate::requirements::{self, Need};
 use crate::scratch::Scratch;
 use crate::stopwatch::Stopwatch;
 
-const ALL: &str = "all";
-
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Suites to run, separated by commas. The times are for 2 cores and warm caches.
-    #[arg(
-        long = "suite",
-        value_name = "NAME",
-        value_delimiter = ',',
-        default_value = "unit,smoke",
-        value_parser = suite_names(),
-    )]
-    suites: Vec<String>,
-    /// Kubernetes version: 1.35, 1.36 or 1.37. Suites that use nodes always run the newest.
+    /// Suites to run, separated by commas.
+    #[arg(long = "suite", value_name = "NAME", value_delimiter = ',', default_value = "unit,smoke")]
+    suites: Vec<Suite>,
+    /// Add the long tests, and repeat faults more often. For `unit`, add the tests that need root.
+    #[arg(long)]
+    long: bool,
+    /// Kubernetes version: 1.35, 1.36 or 1.37. The hosted suite always runs the newest.
     #[arg(long, default_value = DEFAULT_KUBERNETES, value_name = "VERSION")]
     kubernetes: String,
-    /// Arguments for the test binaries, such as part of a test name.
+    /// Parts of test names, such as `etcd::`, and options such as --skip, --list and --ignored.
     #[arg(last = true, value_name = "TEST ARGUMENTS")]
-    harness_options: Vec<String>,
-}
-
-fn suite_names() -> PossibleValuesParser {
-    let suites = SUITES.iter().map(|suite| PossibleValue::new(suite.name).help(suite.help));
-    PossibleValuesParser::new(suites.chain([PossibleValue::new(ALL).help("Every suite above")]))
+    test_arguments: Vec<String>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let release = Release::pinned(&arguments.kubernetes)?;
-    let suites = select(&arguments.suites);
-    requirements::ensure(&suites.iter().flat_map(|suite| suite.needs).copied().collect::<Vec<_>>())?;
-    if suites.iter().any(|suite| suite.needs_go) {
-        requirements::ensure_go(&release.minimum_go())?;
+    let long = if arguments.long { Long::Included } else { Long::Excluded };
+    let selection = Selection::parse(&arguments.test_arguments, long)?;
+    let suites: BTreeSet<_> = arguments.suites.iter().copied().collect();
+    if !selection.only_lists {
+        check_before_building(&suites, &release)?;
     }
+    requirements::ensure(&[Need::Protoc])?;
     let scratch = Scratch::claim()?;
-    let context = Context::new(release, scratch.path(), &arguments.harness_options)?;
-    let outcomes = run_suites(&suites, |suite| context.run_suite(suite));
+    let workspace = Workspace::read()?;
+    let context = Context { release, workspace, scratch: scratch.path(), selection: &selection };
+    let mut plans = suites.into_iter().map(|suite| context.plan(suite)).collect::<Result<Vec<_>>>()?;
+    plans.retain(|plan| plan.suite == Suite::Lint || !plan.tests.is_empty());
+    let selected: Vec<_> = plans.iter().flat_map(|plan| &plan.tests).collect();
+    selection.check(&selected)?;
+    ensure!(!plans.is_empty(), "no test is selected");
+    if selection.only_lists {
+        for test in selected {
+            println!("{}", test.name);
+        }
+        return Ok(());
+    }
+    requirements::ensure(&plans.iter().flat_map(Plan::requirements).collect::<Vec<_>>())?;
+
+    let outcomes = run_suites(&plans, |plan| context.run(plan));
     println!("\n{}", summary(&outcomes));
     let failed: Vec<_> =
         outcomes.iter().filter(|outcome| !outcome.passed).map(|outcome| outcome.name).collect();
-    ensure!(failed.is_empty(), "to repeat what failed, run: cargo xtask test --suite {}", failed.join(","));
+    ensure!(failed.is_empty(), "to repeat what failed, run the command with --suite {}", failed.join(","));
     Ok(())
 }
 
-/// The named suites, fastest first.
-fn select(names: &[String]) -> Vec<&'static Suite> {
-    SUITES.iter().filter(|suite| names.iter().any(|name| name == suite.name || name == ALL)).collect()
+/// Checks what xtask cannot install, so that the error does not come after minutes of compiling.
+fn check_before_building(suites: &BTreeSet<Suite>, release: &Release) -> Result<()> {
+    if suites.contains(&Suite::Local) || suites.contains(&Suite::Hosted) {
+        requirements::ensure(&[Need::Root])?;
+    }
+    if suites.iter().any(|suite| !matches!(suite, Suite::Unit | Suite::Lint)) {
+        requirements::ensure_go(&release.minimum_go())?;
+    }
+    Ok(())
 }
 
 struct Outcome {
@@ -74,14 +90,15 @@ struct Outcome {
 }
 
 /// Continues after a failure, so that one run shows every failing suite.
-fn run_suites(suites: &[&Suite], run: impl Fn(&Suite) -> Result<()>) -> Vec<Outcome> {
-    let run_one = |suite: &&Suite| {
-        eprintln!("\n=== {}: {}", suite.name, suite.help);
+fn run_suites(plans: &[Plan], run: impl Fn(&Plan) -> Result<()>) -> Vec<Outcome> {
+    let run_one = |plan: &Plan| {
+        let name = plan.suite.name();
+        eprintln!("\n=== {name}");
         let stopwatch = Stopwatch::start();
-        let result = run(suite).inspect_err(|error| eprintln!("=== {} failed: {error:#}", suite.name));
-        Outcome { name: suite.name, passed: result.is_ok(), time: stopwatch.to_string() }
+        let result = run(plan).inspect_err(|error| eprintln!("=== {name} failed: {error:#}"));
+        Outcome { name, passed: result.is_ok(), time: stopwatch.to_string() }
     };
-    suites.iter().map(run_one).collect()
+    plans.iter().map(run_one).collect()
 }
 
 fn summary(outcomes: &[Outcome]) -> String {
@@ -95,69 +112,30 @@ fn summary(outcomes: &[Outcome]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
+    use clap::ValueEnum as _;
 
     use super::*;
-    use crate::requirements::Need;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        test: Arguments,
-    }
-
-    fn selected(line: &[&str]) -> Vec<&'static Suite> {
-        select(&Line::try_parse_from([&["test"], line].concat()).unwrap().test.suites)
-    }
-
-    fn names(suites: &[&Suite]) -> Vec<&'static str> {
-        suites.iter().map(|suite| suite.name).collect()
-    }
 
     #[test]
-    fn the_default_suites_need_only_protoc_and_go() {
-        let suites = selected(&[]);
-        assert_eq!(names(&suites), ["unit", "smoke"]);
-        assert!(suites.iter().all(|suite| suite.needs == [Need::Protoc]));
-    }
-
-    #[test]
-    fn every_suite_runs_in_ci_at_night_or_on_request() {
-        let listed = |file: &str, prefix: &str| {
-            let text = std::fs::read_to_string(crate::checkout::root().join(file)).unwrap();
-            text.lines()
-                .find_map(|line| line.trim().strip_prefix(prefix))
-                .unwrap()
-                .replace(['[', ']', ' '], "")
-        };
-        let in_ci = listed(".ci/run", "cargo --locked xtask test --suite");
-        let at_night = listed(".github/workflows/nightly.yaml", "suite: [");
-        let on_request = "cgroup-v2,soak".to_owned();
-        let all = [names(&selected(&[])).join(","), in_ci, at_night, on_request].join(",");
-        assert_eq!(names(&selected(&["--suite", &all])), names(&selected(&["--suite", ALL])));
-    }
-
-    #[test]
-    fn suites_run_in_a_fixed_order() {
-        assert_eq!(
-            names(&selected(&["--suite", "chart,unit", "--suite", "lint"])),
-            ["unit", "lint", "chart"]
-        );
-        assert_eq!(selected(&["--suite", "all"]).len(), SUITES.len());
-    }
-
-    #[test]
-    fn the_help_of_a_suite_says_whether_it_needs_root_and_go() {
-        for suite in &SUITES {
-            assert_eq!(suite.help.contains("root"), suite.needs.contains(&Need::Root), "{}", suite.name);
-            assert_eq!(suite.help.contains("Go"), suite.needs_go, "{}", suite.name);
+    fn every_suite_runs_in_ci_or_at_night() {
+        let read = |file: &str| std::fs::read_to_string(crate::checkout::root().join(file)).unwrap();
+        let (ci, nightly) = (read(".ci/run"), read(".github/workflows/nightly.yaml"));
+        assert!(ci.contains("xtask test\n"), "CI runs the default suites");
+        for suite in Suite::value_variants() {
+            let is_run = match suite {
+                Suite::Unit | Suite::Smoke => true,
+                Suite::Lint | Suite::Chart => ci.contains("--suite lint,chart\n"),
+                Suite::Local | Suite::Hosted => nightly.contains(&format!("--suite {}\n", suite.name())),
+            };
+            assert!(is_run, "{suite:?}");
         }
     }
 
     #[test]
     fn a_failed_suite_is_counted_and_later_suites_still_run() {
-        let outcomes = run_suites(&selected(&[]), |suite| {
-            ensure!(suite.name != "unit", "a test failed");
+        let plans = [Suite::Unit, Suite::Smoke].map(|suite| Plan { suite, tests: Vec::new() });
+        let outcomes = run_suites(&plans, |plan| {
+            ensure!(plan.suite != Suite::Unit, "a test failed");
             Ok(())
         });
         let summary = summary(&outcomes);

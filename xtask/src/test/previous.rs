@@ -1,4 +1,4 @@
-//! Builds the earlier version of Pilothouse from which the `upgrade` suite starts (ADR 64).
+//! Builds the earlier version of Pilothouse from which the compatibility tests start (ADR 64).
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,4 +1,4 @@
-//! Installs the router and the Gateway API definitions for the `routes` suite.
+//! Installs the router and the Gateway API definitions for the tests of routes.
 
 use std::process::Command;
 

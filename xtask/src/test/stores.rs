@@ -1,4 +1,4 @@
-//! Installs the object stores for the `backup` suite and the backup benchmark.
+//! Installs the object stores for the backup tests and benchmarks.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -28,10 +28,8 @@ pub(super) fn selected() -> Vec<String> {
 
 /// Installs `store` into the cache if needed, and makes the tests of `command` use it.
 pub(super) fn select(command: &mut Command, store: &str) -> Result<()> {
-    // Some tests always use MinIO.
-    use_minio(command)?;
     match store {
-        "minio" => {}
+        "minio" => use_minio(command)?,
         "seaweedfs" => _ = command.env("PILOTHOUSE_SEAWEEDFS", crate::conda::ensure(SEAWEEDFS, "weed")?),
         "azurite" => _ = command.env("PILOTHOUSE_AZURITE", ensure_azurite()?),
         _ => bail!("{SELECTION} must be one of {}", STORES.join(", ")),

@@ -50,7 +50,7 @@ fn is_crate_root(path: &str) -> bool {
     let parts: Vec<_> = path.split('/').collect();
     matches!(
         parts[..],
-        ["xtask", "src", "main.rs"] | ["bin", _, "src", "main.rs"] | ["crates", _, _, "src", "lib.rs"]
+        ["xtask", "src", "main.rs"] | ["bin", _, "src", "main.rs"] | ["crates", .., "src", "lib.rs"]
     )
 }
 
@@ -224,6 +224,11 @@ mod tests {
                        bin/x/src/b/c.rs, which uses `A` from bin/x/src/a.rs: move the shared items below \
                        their users";
         assert_eq!(findings("use crate::a::A;"), [Finding::new("bin/x/src/a.rs", message)]);
+    }
+
+    #[test]
+    fn crates_are_checked_at_both_depths() {
+        assert!(is_crate_root("crates/net/src/lib.rs") && is_crate_root("crates/etcd/api/src/lib.rs"));
     }
 
     #[test]

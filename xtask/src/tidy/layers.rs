@@ -7,8 +7,15 @@ use super::tree::Tree;
 use crate::cargo_metadata::{Package, Workspace};
 
 /// The folders under crates/, lowest first. Folders on the same level do not depend on each other.
-const LAYERS: [&[&str]; 7] =
-    [&["base"], &["net"], &["pki"], &["supervisor"], &["backup"], &["etcd", "cli"], &["kubernetes"]];
+const LAYERS: [&[&str]; 7] = [
+    &["base"],
+    &["net"],
+    &["pki"],
+    &["supervisor"],
+    &["etcd"],
+    &["backup", "kubernetes", "verdict"],
+    &["cli"],
+];
 
 pub(crate) fn check(workspace: &Workspace, tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -68,7 +75,8 @@ mod tests {
             "crates/base/names",
             "crates/base/fs",
             "crates/etcd/driver",
-            "crates/cli/local",
+            "crates/backup",
+            "crates/kubernetes",
             "bin/pilothouse",
         ];
         let package = |folder: &str| Package {
@@ -95,7 +103,8 @@ mod tests {
             ("crates/base/names", "tokio", Some("dev")),
             ("crates/base/fs", "names", None),
             ("crates/etcd/driver", "fs", None),
-            ("bin/pilothouse", "local", None),
+            ("crates/backup", "driver", None),
+            ("bin/pilothouse", "backup", None),
         ] {
             assert_eq!(messages(from, dependency, kind), [""; 0]);
         }
@@ -105,7 +114,7 @@ mod tests {
     fn other_dependencies_are_reported() {
         for (from, dependency, rule) in [
             ("crates/base/fs", "driver", "only on lower layers"),
-            ("crates/cli/local", "driver", "only on lower layers"),
+            ("crates/kubernetes", "backup", "only on lower layers"),
             ("crates/base/names", "fs", "without I/O"),
             ("crates/base/names", "etcd-client", "without I/O"),
             ("crates/etcd/driver", "pilothouse", "under crates/"),

@@ -11,6 +11,7 @@ mod module_docs;
 mod no_io;
 mod packages;
 mod rust_source;
+mod supervisors;
 mod tree;
 mod values_file;
 
@@ -37,7 +38,9 @@ const TREE_RULES: [fn(&Tree) -> Vec<Finding>; 9] = [
 pub(crate) fn run() -> Result<()> {
     let tree = Tree::read(checkout::root())?;
     let mut findings: Vec<Finding> = TREE_RULES.iter().flat_map(|rule| rule(&tree)).collect();
-    findings.extend(layers::check(&Workspace::read()?, &tree));
+    let workspace = Workspace::read()?;
+    findings.extend(layers::check(&workspace, &tree));
+    findings.extend(supervisors::check(&workspace));
     findings.sort_by(|left, right| (&left.path, left.line).cmp(&(&right.path, right.line)));
     for finding in &findings {
         eprintln!("{finding}");

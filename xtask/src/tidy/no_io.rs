@@ -114,8 +114,18 @@ mod tests {
             ("crates/a/driver/src/steps.rs", USES_TOKIO),
             ("crates/a/driver/src/rows.rs", "//! No I/O.\n"),
             ("crates/a/driver/src/rows/pod.rs", USES_TOKIO),
+            ("crates/b/src/policy/mod.rs", "//! No I/O.\n"),
+            ("crates/b/src/policy/rules.rs", USES_TOKIO),
+            ("crates/b/src/server.rs", USES_TOKIO),
         ]);
         let paths: Vec<_> = check(&tree).into_iter().map(|finding| finding.path).collect();
-        assert_eq!(paths, ["crates/a/driver/src/rows/pod.rs", "crates/a/planner/src/steps.rs"]);
+        assert_eq!(
+            paths,
+            [
+                "crates/a/driver/src/rows/pod.rs",
+                "crates/a/planner/src/steps.rs",
+                "crates/b/src/policy/rules.rs"
+            ]
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Rule: every folder `bin/NAME` and `crates/LAYER/NAME` is a package, and a binary consists of
-//! main.rs, args.rs and the modules of args.rs only.
+//! Rule: every file under bin/ and crates/ is in a package: `bin/NAME`, `crates/NAME` or
+//! `crates/LAYER/NAME`. A binary consists of main.rs, args.rs and the modules of args.rs only.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     for (path, _) in tree.rust_files().filter(|(path, _)| is_extra_file_of_binary(path)) {
         findings.push(Finding::new(path, "a binary has only main.rs and args.rs: move this code to a crate"));
     }
-    let folders: BTreeSet<_> = tree.files().filter_map(|(path, _)| package_folder(path)).collect();
+    let folders: BTreeSet<_> = tree.files().filter_map(|(path, _)| package_folder(tree, path)).collect();
     for manifest in folders.iter().map(|folder| format!("{folder}/Cargo.toml")) {
         if tree.text(&manifest).is_none() {
             findings.push(Finding::new(&manifest, "this file is missing: add it or remove the folder"));
@@ -29,9 +29,10 @@ fn is_extra_file_of_binary(path: &str) -> bool {
     })
 }
 
-fn package_folder(path: &str) -> Option<String> {
+fn package_folder(tree: &Tree, path: &str) -> Option<String> {
     match path.split('/').collect::<Vec<_>>()[..] {
         ["bin", name, _, ..] => Some(format!("bin/{name}")),
+        ["crates", name, ..] if tree.text(&format!("crates/{name}/Cargo.toml")).is_some() => None,
         ["crates", layer, name, _, ..] => Some(format!("crates/{layer}/{name}")),
         _ => None,
     }
@@ -50,6 +51,8 @@ mod tests {
             ("bin/one/tests/help.rs", ""),
             ("crates/base/two/Cargo.toml", ""),
             ("crates/base/two/src/any/deep.rs", ""),
+            ("crates/flat/Cargo.toml", ""),
+            ("crates/flat/src/lib.rs", ""),
             ("tests/three/data.txt", ""),
         ]);
         assert_eq!(check(&tree), []);

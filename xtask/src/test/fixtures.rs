@@ -1,0 +1,251 @@
+//! What system tests need besides their own executable, and which test needs what.
+
+use std::env;
+use std::process::Command;
+
+use anyhow::Result;
+
+use self::Fixture::{
+    Cilium, ClusterApi, DebugBinaries, Emulator, EveryStore, FaultTools, Helm, Kubeadm, Minio, NodeTools,
+    Nodes, OlderNodes, OlderVersions, PreviousBuild, PreviousServers, Prometheus, Registry, Routers,
+    StaticBinaries, UpstreamTests, Workers,
+};
+use super::{previous, routes, stores};
+use crate::cargo_metadata::Workspace;
+use crate::components::{self, Release, Tools};
+use crate::requirements::{self, Need};
+use crate::{checkout, images, management_cluster, products, program};
+
+/// A test needs the fixtures of every row whose first column starts its name.
+const TABLE: &[(&str, &[Fixture])] = &[
+    ("smoke::", &[DebugBinaries]),
+    ("chart::", &[DebugBinaries, Helm]),
+    ("chart::alerts::", &[Prometheus]),
+    ("local::", &[StaticBinaries, FaultTools]),
+    ("local::backup::bad_input::", &[EveryStore]),
+    ("local::backup::connection::", &[Minio]),
+    ("local::backup::history::", &[EveryStore]),
+    ("local::backup::import::", &[Kubeadm, OlderVersions]),
+    ("local::backup::outages::", &[EveryStore]),
+    ("local::backup::restore::a_restore_across_an_upgrade", &[OlderVersions]),
+    ("local::backup::revocation::", &[EveryStore]),
+    ("local::keys::own_ca::", &[Kubeadm]),
+    ("local::lifecycle::upgrade::upgrades_keep_the_data", &[OlderVersions]),
+    ("local::supervisors_in_cluster::", &[NodeTools]),
+    ("local::workers::join::", &[Kubeadm]),
+    ("local::workers::join::kubeadm_and_kube_proxy_follow", &[OlderVersions]),
+    ("hosted::", &[StaticBinaries, Nodes]),
+    ("hosted::backup::restore::a_lost_management_cluster", &[Minio, Workers]),
+    ("hosted::backup::restore::moving::", &[Minio, Workers]),
+    ("hosted::backup::restore::the_migration_guide", &[Kubeadm, FaultTools]),
+    ("hosted::cgroup_v2::", &[Emulator]),
+    ("hosted::changes::", &[Workers]),
+    ("hosted::cluster_api::", &[ClusterApi, Workers]),
+    ("hosted::compatibility::", &[PreviousBuild]),
+    ("hosted::compatibility::release::", &[Minio, Workers]),
+    ("hosted::explorer::", &[FaultTools, Minio]),
+    ("hosted::explorer::every_change", &[OlderVersions]),
+    ("hosted::hibernation::a_kubelet_keeps_it_awake", &[Workers]),
+    ("hosted::hibernation::a_sleeping_control_plane_is_upgraded", &[OlderVersions]),
+    ("hosted::hibernation::it_is_turned_on", &[Cilium]),
+    ("hosted::monitoring::", &[Prometheus]),
+    ("hosted::network_policies::", &[Cilium]),
+    ("hosted::node_failure::", &[Workers]),
+    ("hosted::older_nodes::", &[OlderVersions, OlderNodes]),
+    ("hosted::readme::", &[Registry, Workers]),
+    ("hosted::rollouts::", &[PreviousServers]),
+    ("hosted::routes::", &[Routers, Workers]),
+    ("hosted::tenants::", &[FaultTools]),
+    ("hosted::test_nodes::", &[FaultTools]),
+    ("hosted::upgrade::an_emulated_upgrade", &[PreviousServers]),
+    ("hosted::upgrade::upgrades_through_every_minor_version", &[OlderVersions]),
+    ("hosted::workers::", &[Workers]),
+    ("hosted::workers::upstream_tests", &[UpstreamTests]),
+];
+
+/// The component directories of older versions, oldest first.
+const UPGRADE_FROM: &str = "PILOTHOUSE_UPGRADE_FROM";
+
+/// Programs that are installed or built for a test. They are provided in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fixture {
+    /// The binaries of `cargo xtask up`.
+    DebugBinaries,
+    /// The binaries of the images, and all upstream control plane binaries.
+    StaticBinaries,
+    Helm,
+    Prometheus,
+    FaultTools,
+    /// The images, the node binaries and Helm.
+    Nodes,
+    /// Only the node binaries, which include konnectivity.
+    NodeTools,
+    Kubeadm,
+    /// kubeadm and the programs of the workers' images.
+    Workers,
+    ClusterApi,
+    /// Upstream's end-to-end tests. Their directory replaces that of the workers' tools above.
+    UpstreamTests,
+    /// The control planes of all older Kubernetes versions.
+    OlderVersions,
+    /// The node binaries of all older Kubernetes versions.
+    OlderNodes,
+    /// The servers of the previous Kubernetes version, with the newest etcd.
+    PreviousServers,
+    /// The previous version of Pilothouse.
+    PreviousBuild,
+    Minio,
+    /// MinIO. The test is then repeated with each other object store.
+    EveryStore,
+    /// Traefik and Flannel.
+    Routers,
+    Cilium,
+    Registry,
+    /// An emulated machine, in which the whole test executable runs.
+    Emulator,
+}
+
+/// The fixtures of the system tests with these names, in the order in which to provide them.
+pub(super) fn fixtures_of<'a>(tests: impl IntoIterator<Item = &'a str>) -> Vec<Fixture> {
+    let rows = |test: &'a str| TABLE.iter().filter(move |(prefix, _)| test.starts_with(prefix));
+    let mut fixtures: Vec<_> = tests.into_iter().flat_map(rows).flat_map(|(_, row)| *row).copied().collect();
+    fixtures.sort_unstable();
+    fixtures.dedup();
+    fixtures
+}
+
+/// What these fixtures need from the machine.
+pub(crate) fn requirements_of(fixtures: &[Fixture]) -> Vec<Need> {
+    fixtures.iter().flat_map(|fixture| fixture.requirements()).copied().collect()
+}
+
+impl Fixture {
+    fn requirements(self) -> &'static [Need] {
+        match self {
+            Prometheus => &[Need::Prometheus],
+            FaultTools => &[Need::Root, Need::Faults],
+            Nodes => &[Need::Root, Need::Images, Need::Nodes],
+            Workers => &[Need::Workers],
+            Routers => &[Need::Routes],
+            Cilium => &[Need::Policies],
+            Registry => &[Need::Registry],
+            Emulator => &[Need::Emulator],
+            _ => &[],
+        }
+    }
+
+    /// Whether it changes the environment in a way that other tests must not see.
+    pub(super) fn needs_own_process(self) -> bool {
+        matches!(self, PreviousServers | Emulator)
+    }
+
+    /// Builds what is missing, and tells `command` where it is.
+    pub(crate) fn provide(
+        self,
+        command: &mut Command,
+        workspace: &Workspace,
+        release: &Release,
+    ) -> Result<()> {
+        match self {
+            DebugBinaries => {
+                program::run(&mut products::debug_build(workspace))?;
+                command.env("PILOTHOUSE_COMPONENTS", components::ensure_minimal(release)?);
+                command.env("PILOTHOUSE_BINARIES", products::debug_directory(workspace));
+            }
+            StaticBinaries => use_static_binaries(command, workspace, release)?,
+            Helm => management_cluster::use_helm(command)?,
+            Nodes => {
+                images::with_profile(products::TEST_PROFILE)?;
+                management_cluster::use_nodes(command)?;
+            }
+            NodeTools => _ = command.env("PILOTHOUSE_NODE_TOOLS", components::ensure_tools(Tools::Node)?),
+            Kubeadm | Workers => management_cluster::use_workers(command)?,
+            UpstreamTests => management_cluster::use_upstream_tests(command)?,
+            OlderVersions => _ = command.env(UPGRADE_FROM, env::join_paths(components::ensure_older()?)?),
+            OlderNodes => {
+                command
+                    .env("PILOTHOUSE_OLDER_NODE_TOOLS", env::join_paths(components::ensure_older_nodes()?)?);
+            }
+            PreviousServers => _ = command.env(UPGRADE_FROM, components::ensure_previous_servers()?),
+            PreviousBuild => _ = command.env("PILOTHOUSE_PREVIOUS", previous::ensure()?),
+            Minio | EveryStore => stores::use_minio(command)?,
+            Routers => {
+                routes::use_traefik(command)?;
+                command.env("PILOTHOUSE_FLANNEL", components::ensure_tools(Tools::Flannel)?);
+            }
+            ClusterApi => management_cluster::use_cluster_api(command)?,
+            Cilium => _ = command.env("PILOTHOUSE_POLICY_TOOLS", components::ensure_tools(Tools::Policies)?),
+            Emulator => {
+                let runner = checkout::root().join("tests/support/virtual-machine/run");
+                command.env("CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER", runner);
+                command.env("PILOTHOUSE_KERNEL", checkout::cache_directory()?.join("debian-kernel"));
+            }
+            // These are system packages, which tests find on the PATH.
+            Prometheus | FaultTools | Registry => {}
+        }
+        Ok(())
+    }
+}
+
+/// Builds the static binaries and tells `command` where they and the upstream binaries are.
+///
+/// Tests with a wrong clock use the debug binaries, because a static binary cannot preload
+/// libfaketime.
+pub(crate) fn use_static_binaries(
+    command: &mut Command,
+    workspace: &Workspace,
+    release: &Release,
+) -> Result<()> {
+    program::run(&mut products::static_build(workspace))?;
+    program::run(&mut products::debug_build(workspace))?;
+    command.env("PILOTHOUSE_COMPONENTS", components::ensure(release)?);
+    command.env("PILOTHOUSE_BINARIES", products::static_directory(workspace));
+    command.env("PILOTHOUSE_PRELOADABLE_BINARIES", products::debug_directory(workspace));
+    command.envs(requirements::libfaketime().map(|library| ("PILOTHOUSE_FAKE_CLOCK", library)));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_prefix_names_a_module_or_a_test() {
+        let exists = |prefix: &str| {
+            let (module, test) = prefix.rsplit_once("::").unwrap();
+            let file = checkout::root().join(format!("tests/system/{}.rs", module.replace("::", "/")));
+            let source = std::fs::read_to_string(file);
+            source.is_ok_and(|source| test.is_empty() || source.contains(&format!("fn {test}")))
+        };
+        let stale: Vec<_> =
+            TABLE.iter().map(|(prefix, _)| *prefix).filter(|prefix| !exists(prefix)).collect();
+        assert_eq!(stale, [""; 0], "update these rows of the table");
+    }
+
+    #[test]
+    fn a_test_gets_the_fixtures_of_its_own_rows_only() {
+        assert_eq!(fixtures_of(["local::etcd::membership::any"]), [StaticBinaries, FaultTools]);
+        assert_eq!(
+            fixtures_of(["hosted::workers::upstream_tests_pass", "hosted::workers::other"]),
+            [StaticBinaries, Nodes, Workers, UpstreamTests]
+        );
+    }
+
+    #[test]
+    fn the_smoke_suite_needs_no_root_and_no_system_package() {
+        assert_eq!(requirements_of(&fixtures_of(["smoke::start::any"])), []);
+    }
+
+    #[test]
+    fn the_tests_of_ci_need_nothing_from_conda_forge() {
+        let script = std::fs::read_to_string(checkout::root().join(".ci/run")).unwrap();
+        let is_test = |word: &&str| word.starts_with("local::") || word.starts_with("hosted::");
+        let tests: Vec<_> = script.split_whitespace().filter(is_test).collect();
+        assert_eq!(tests.len(), 3, "{tests:?}");
+        let fixtures = fixtures_of(tests);
+        assert!(
+            [Minio, EveryStore, Routers].iter().all(|fixture| !fixtures.contains(fixture)),
+            "{fixtures:?}"
+        );
+    }
+}
