@@ -11,5 +11,6 @@ mod exit_codes;
 mod harness;
 mod health;
 mod orphans;
+mod pid_1;
 mod restarts;
 mod stops;

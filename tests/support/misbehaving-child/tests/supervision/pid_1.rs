@@ -1,14 +1,4 @@
 //! The supervisor as PID 1 of a new PID namespace, as in a container.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "clippy does not treat the helpers of an integration test as test code"
-)]
-
-#[path = "../supervision/harness.rs"]
-#[allow(dead_code, reason = "these tests use only a part of the shared harness")]
-mod harness;
 
 use base_process::{ChildExit, Signal};
 use net::health::State;
@@ -59,6 +49,7 @@ fn children_of(pid: i32) -> Vec<i32> {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn pid_1_forwards_sigterm_and_exits_with_zero() {
     let mut run = Run::new();
     run.child.drain = 300;
@@ -71,6 +62,7 @@ async fn pid_1_forwards_sigterm_and_exits_with_zero() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn pid_1_passes_the_childs_code_on() {
     let mut run = Run::new();
     run.child.drain_exit_code = 9;
@@ -82,6 +74,7 @@ async fn pid_1_passes_the_childs_code_on() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn pid_1_reaps_adopted_orphans_and_keeps_the_living_child() {
     let mut run = Run::new();
     run.child.short_orphans = 20;
@@ -100,6 +93,7 @@ async fn pid_1_reaps_adopted_orphans_and_keeps_the_living_child() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn pid_1_kills_an_adopted_orphan_after_the_child_exits() {
     let mut run = Run::new();
     run.child.orphan = Some(run.path("orphan"));
@@ -123,6 +117,7 @@ async fn pid_1_kills_an_adopted_orphan_after_the_child_exits() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn pid_1_before_its_child_obeys_sigterm() {
     let mut run = Run::new();
     run.supervisor.prepared_by = Some(run.path("never"));
