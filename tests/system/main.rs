@@ -9,8 +9,11 @@
     reason = "tests fail by panicking, print their measurements and write files that are not secret"
 )]
 
+#[cfg(feature = "all-suites")]
 mod chart;
+#[cfg(feature = "all-suites")]
 mod hosted;
+#[cfg(feature = "all-suites")]
 mod local;
 mod scenarios;
 mod smoke;

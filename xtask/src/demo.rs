@@ -1,21 +1,39 @@
-//! `cargo xtask demo`: builds everything that a hosted cluster with workers needs, and starts one.
+//! `cargo xtask demo`: builds what a hosted cluster with workers runs, and starts one. It reuses the
+//! builds of `cargo xtask up`, and keeps its binaries and images apart from those of the tests.
 
 use anyhow::Result;
 
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, DEFAULT_KUBERNETES, Release};
 use crate::requirements::{self, Need};
-use crate::{checkout, images, management_cluster, products, program};
+use crate::steps::{self, Steps};
+use crate::{checkout, images, products, program};
 
 pub(crate) fn run() -> Result<()> {
-    requirements::ensure(&[Need::Root, Need::Protoc, Need::Images, Need::Nodes, Need::Workers])?;
+    requirements::ensure(&[Need::Root, Need::Images, Need::Nodes, Need::Workers])?;
+    requirements::ensure_go(&components::minimum_go(&Release::pinned(DEFAULT_KUBERNETES)?)?)?;
     let workspace = Workspace::read()?;
-    program::run(&mut products::static_build(&workspace))?;
-    images::with_profile(products::TEST_PROFILE)?;
-    let mut command = program::program(products::static_directory(&workspace).join("management-cluster"));
+    let binaries = products::demo_directory(&workspace);
+    let images = workspace.target_directory.join("demo/images");
+    let mut steps = Steps::new(5);
+
+    steps.start(steps::BUILD_PILOTHOUSE);
+    requirements::ensure(&[Need::Protoc])?;
+    program::run(&mut products::debug_build(&workspace))?;
+    steps.start(steps::BUILD_IMAGES);
+    products::link_for_demo(&workspace)?;
+    images::of_binaries(&workspace, &binaries, &images)?;
+    steps.start(steps::BUILD_COMPONENTS);
+    let control_plane = components::ensure_demo_control_plane()?;
+    steps.start(steps::BUILD_NODES);
+    let tools = components::ensure_demo_tools()?;
+
+    steps.start(steps::START_DEMO);
+    let mut command = program::program(binaries.join(products::MANAGEMENT_CLUSTER));
     command.args(["demo", "--chart"]).arg(checkout::root().join("charts/hosted-control-plane"));
-    command.env("PILOTHOUSE_COMPONENTS", components::ensure(&Release::pinned(DEFAULT_KUBERNETES)?)?);
-    management_cluster::use_nodes(&mut command)?;
-    management_cluster::use_workers(&mut command)?;
+    command.arg("--binaries").arg(&binaries).arg("--image-directory").arg(images);
+    command.arg("--components").arg(control_plane).arg("--helm").arg(tools.join("helm-4"));
+    command.arg("--node-tools").arg(&tools).arg("--worker-tools").arg(&tools);
+    command.arg("--image-cache").arg(checkout::cache_directory()?.join("images"));
     Err(program::exec(&mut command))
 }

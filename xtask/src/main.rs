@@ -21,6 +21,7 @@ mod release;
 mod requirements;
 mod scratch;
 mod site;
+mod steps;
 mod stopwatch;
 mod test;
 mod tidy;

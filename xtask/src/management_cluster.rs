@@ -2,6 +2,7 @@
 //! tests/support/management-cluster.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
@@ -26,14 +27,19 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let release = Release::pinned(&arguments.kubernetes)?;
     let starts = starts_cluster(&arguments.words);
     let enforces_policies = starts && arguments.words.iter().any(|word| word == "--enforce-policies");
-    requirements::ensure(match (starts, enforces_policies) {
-        (false, _) => &[Need::Protoc],
-        (true, false) => &[Need::Root, Need::Protoc, Need::Nodes],
-        (true, true) => &[Need::Root, Need::Protoc, Need::Nodes, Need::Policies],
-    })?;
     let workspace = Workspace::read()?;
-    program::run(products::static_build(&workspace).arg("--quiet"))?;
-    let tool = products::static_directory(&workspace).join("management-cluster");
+    // Managing the demo's cluster must not start the static build, which the demo avoids.
+    let tool = if let Some(tool) = newest_tool(&workspace).filter(|_| !starts) {
+        tool
+    } else {
+        requirements::ensure(match (starts, enforces_policies) {
+            (false, _) => &[Need::Protoc],
+            (true, false) => &[Need::Root, Need::Protoc, Need::Nodes],
+            (true, true) => &[Need::Root, Need::Protoc, Need::Nodes, Need::Policies],
+        })?;
+        program::run(products::static_build(&workspace).arg("--quiet"))?;
+        products::static_directory(&workspace).join(products::MANAGEMENT_CLUSTER)
+    };
     let mut command = program::in_current_directory(tool);
     if starts {
         command.env("PILOTHOUSE_COMPONENTS", components::ensure(&release)?);
@@ -43,6 +49,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         command.env("PILOTHOUSE_POLICY_TOOLS", components::ensure_tools(Tools::Policies)?);
     }
     Err(program::exec(command.args(&arguments.words)))
+}
+
+/// The tool that `up` or the demo built last.
+fn newest_tool(workspace: &Workspace) -> Option<PathBuf> {
+    let directories = [products::static_directory(workspace), products::demo_directory(workspace)];
+    let tools = directories.into_iter().map(|directory| directory.join(products::MANAGEMENT_CLUSTER));
+    let dated = tools.filter_map(|tool| Some((tool.metadata().ok()?.modified().ok()?, tool)));
+    dated.max().map(|(_modified, tool)| tool)
 }
 
 /// Builds the node binaries and Helm, and tells `command` where they and the images are.

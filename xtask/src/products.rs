@@ -1,20 +1,22 @@
 //! The cargo commands that build the Pilothouse binaries.
 //!
-//! Development needs two builds. The debug build serves `cargo xtask up`, the unit tests and the
-//! smoke suite. The static build serves the images and all other suites.
+//! Development needs two builds. The debug build serves `cargo xtask up`, the demo, and the unit,
+//! smoke and chart suites. The static build serves the images and the local and hosted suites.
 
-use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs};
+
+use anyhow::{Context as _, Result};
 
 use crate::architecture::Architecture;
 use crate::cargo_metadata::{Package, Workspace};
-use crate::program;
+use crate::{checkout, program};
 
 /// The only binary that runs on the user's machine and has no image.
 const CLI: &str = "pilothouse";
 /// The tool that starts test nodes. It runs inside the nodes too, so it has to be static.
-const MANAGEMENT_CLUSTER: &str = "management-cluster";
+pub(crate) const MANAGEMENT_CLUSTER: &str = "management-cluster";
 /// The cargo profile of the static build that tests use: optimized, but without LTO.
 pub(crate) const TEST_PROFILE: &str = "ci";
 
@@ -35,6 +37,36 @@ pub(crate) fn debug_build(workspace: &Workspace) -> Command {
 
 pub(crate) fn debug_directory(workspace: &Workspace) -> PathBuf {
     workspace.target_directory.join("debug")
+}
+
+/// Links the debug build and the management cluster tool statically, into [`demo_directory`].
+///
+/// Only the binaries' own crates are compiled again. With `strip` set, cargo keeps them apart from
+/// the dynamic ones, and xtask/link-statically recognizes them.
+pub(crate) fn link_for_demo(workspace: &Workspace) -> Result<()> {
+    let names: Vec<_> =
+        workspace.products().map(|package| package.name.as_str()).chain([MANAGEMENT_CLUSTER]).collect();
+    let mut build = debug_build(workspace);
+    build.args(["--bin", MANAGEMENT_CLUSTER]);
+    build.env("RUSTC_WRAPPER", checkout::root().join("xtask/link-statically"));
+    for name in &names {
+        build.arg(format!("--config=profile.dev.package.{name}.strip='symbols'"));
+    }
+    program::run(&mut build)?;
+    let directory = demo_directory(workspace);
+    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    for name in names {
+        let (source, target) = (debug_directory(workspace).join(name), directory.join(name));
+        // A running binary cannot be overwritten, but it can be removed.
+        let _absent = fs::remove_file(&target);
+        fs::copy(source, &target).with_context(|| format!("cannot write {}", target.display()))?;
+    }
+    // This compiles nothing, and puts the dynamic binaries back.
+    program::run(debug_build(workspace).arg("--quiet"))
+}
+
+pub(crate) fn demo_directory(workspace: &Workspace) -> PathBuf {
+    workspace.target_directory.join("demo/bin")
 }
 
 /// Builds all binaries into `target/release`.

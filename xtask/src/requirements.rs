@@ -2,8 +2,8 @@
 //! them. Otherwise it reports all missing packages at once, before anything is built.
 
 use std::cmp::Ordering;
-use std::env;
 use std::path::{Path, PathBuf};
+use std::{env, thread};
 
 use anyhow::{Result, ensure};
 
@@ -184,10 +184,21 @@ pub(crate) fn ensure(needs: &[Need]) -> Result<()> {
     ensure!(missing().is_empty(), describe_missing(&missing()));
     let has_protoc = env::var_os("PROTOC").is_some() || (find("protoc").is_some() && has_protobuf_includes());
     if needs.contains(&Need::Protoc) && !has_protoc {
-        let protox = cargo_tools::ensure("protox", PROTOX, &["--features", "bin"])?;
+        let protox = ensure_protox()?;
         program::PROTOC.get_or_init(|| protox);
     }
     Ok(())
+}
+
+/// Downloads the workspace's crates meanwhile, because nothing else can be built without protox.
+fn ensure_protox() -> Result<PathBuf> {
+    let mut fetch = program::cargo();
+    fetch.args(["fetch", "--locked", "--target", "host-tuple"]);
+    thread::scope(|scope| {
+        // The build that follows repeats a failed download, and reports its error.
+        scope.spawn(move || program::output(&mut fetch));
+        cargo_tools::ensure("protox", PROTOX, &["--features", "bin"])
+    })
 }
 
 /// Makes sure that Go is at least version `minimum`. Debian's Go is often too old, so this never

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::cargo_metadata::Workspace;
 use crate::components::{self, DEFAULT_KUBERNETES, Release};
 use crate::requirements::{self, Need};
+use crate::steps::{self, Steps};
 use crate::{products, program};
 
 /// The exit code of `pilothouse download` when a host cannot be reached (`EX_UNAVAILABLE`).
@@ -41,17 +42,23 @@ pub(crate) struct EnvArguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let release = Release::pinned(&arguments.kubernetes)?;
     arguments.check_order()?;
+    let needs_components =
+        !["--components", "--help", "-h"].into_iter().any(|flag| arguments.passes_on(flag));
+    let mut steps = Steps::new(if needs_components { 3 } else { 2 });
+    steps.start(steps::BUILD_PILOTHOUSE);
     requirements::ensure(&[Need::Protoc])?;
     let workspace = Workspace::read()?;
     program::run(&mut products::debug_build(&workspace))?;
     let pilothouse = pilothouse(&workspace);
     let mut up = program::in_current_directory(&pilothouse);
     up.arg("up");
-    if !["--components", "--help", "-h"].into_iter().any(|flag| arguments.passes_on(flag)) {
+    if needs_components {
+        steps.start(if arguments.from_source { steps::BUILD_COMPONENTS } else { steps::GET_COMPONENTS });
         let downloaded =
             if arguments.from_source { None } else { arguments.download(&pilothouse, &release)? };
         up.arg("--components").arg(downloaded.map_or_else(|| components::ensure_minimal(&release), Ok)?);
     }
+    steps.start(steps::START);
     Err(program::exec(up.args(&arguments.flags)))
 }
 

@@ -44,8 +44,7 @@ fn go_build(recipe: &Recipe, target: &Path) -> Command {
     let is_test = recipe.name.ends_with(TEST_SUFFIX);
     command.args(if is_test { ["test", "-c", "-vet=off"].as_slice() } else { &["build"] });
     command.args(["-trimpath", "-buildvcs=false", "-mod=readonly", "-tags", recipe.tags]);
-    // The linker drops debug information, so the compiler does not need to generate it.
-    command.arg("-gcflags=all=-dwarf=false");
+    command.args(recipe.compiler_flags);
     command.arg("-ldflags").arg(&recipe.linker_flags).arg("-o").arg(target).arg(&recipe.package);
     command
 }
@@ -157,6 +156,7 @@ mod tests {
             tags: "notest",
             built_in: "kubernetes-1.37.2-abcd".to_owned(),
             copied_from: "",
+            compiler_flags: crate::components::recipe::COMPILER_FLAGS,
         }
     }
 

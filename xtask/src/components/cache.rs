@@ -120,6 +120,7 @@ mod tests {
             tags: "",
             built_in: built_in.to_owned(),
             copied_from: "",
+            compiler_flags: &[],
         }
     }
 

@@ -6,6 +6,7 @@
 mod build;
 mod cache;
 mod go_module;
+mod quick;
 mod recipe;
 mod release;
 mod set;
@@ -58,9 +59,29 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// The binaries that `pilothouse up` needs.
+/// The binaries that `pilothouse up` needs. The newest release has a quick build.
 pub(crate) fn ensure_minimal(release: &Release) -> Result<PathBuf> {
-    build_set(&ComponentSet::minimal(release)?)
+    build_set(&minimal(release)?)
+}
+
+/// The oldest Go version for [`ensure_minimal`].
+pub(crate) fn minimum_go(release: &Release) -> Result<String> {
+    Ok(minimal(release)?.minimum_go)
+}
+
+fn minimal(release: &Release) -> Result<ComponentSet> {
+    let is_newest = release.kubernetes_version == Release::pinned(DEFAULT_KUBERNETES)?.kubernetes_version;
+    if is_newest { quick::minimal() } else { ComponentSet::minimal(release) }
+}
+
+/// The quick build of the control plane that the demo runs.
+pub(crate) fn ensure_demo_control_plane() -> Result<PathBuf> {
+    build_set(&quick::demo_control_plane()?)
+}
+
+/// The quick build of everything else that the demo runs.
+pub(crate) fn ensure_demo_tools() -> Result<PathBuf> {
+    build_set(&quick::demo_tools()?)
 }
 
 /// All control plane binaries of a release, including etcdctl and the fake cloud controller manager.

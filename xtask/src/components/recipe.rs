@@ -17,6 +17,9 @@ const VERSION_PACKAGES: [&str; 2] = ["k8s.io/component-base/version", "k8s.io/cl
 /// off the removal of unused methods.
 pub(super) const KUBERNETES_TAGS: &str = "selinux,notest,grpcnotrace";
 
+/// The linker drops debug information, so the compiler does not need to generate it.
+pub(super) const COMPILER_FLAGS: &[&str] = &["-gcflags=all=-dwarf=false"];
+
 /// The end of the name of a program that `go test -c` builds.
 pub(super) const TEST_SUFFIX: &str = ".test";
 
@@ -32,6 +35,7 @@ pub(crate) struct Recipe {
     /// If set, `package` is a folder of this module and is copied instead of built.
     pub(crate) copied_from: &'static str,
     pub(crate) linker_flags: String,
+    pub(crate) compiler_flags: &'static [&'static str],
     pub(crate) tags: &'static str,
     /// The name of its directory in the cache: project, version and fingerprint.
     pub(crate) built_in: String,
@@ -115,6 +119,7 @@ impl Recipe {
                 tags: source.tags,
                 built_in,
                 copied_from: "",
+                compiler_flags: COMPILER_FLAGS,
             }]);
         }
         let mut recipes = recipes(module, &version, &linker_flags, source.tags, &built_in);
@@ -145,6 +150,7 @@ impl Recipe {
             tags: KUBERNETES_TAGS,
             built_in: format!("{name}-{}", fingerprint(&[&module.folder.join("go.sum"), &source], flags)?),
             copied_from: "",
+            compiler_flags: COMPILER_FLAGS,
         })
     }
 
@@ -202,6 +208,7 @@ fn kubernetes(release: &Release) -> Result<Vec<Recipe>> {
         tags: KUBERNETES_TAGS,
         built_in,
         copied_from: "",
+        compiler_flags: COMPILER_FLAGS,
     });
     Ok(recipes)
 }
@@ -222,6 +229,7 @@ fn recipes(
         tags,
         built_in: built_in.to_owned(),
         copied_from: "",
+        compiler_flags: COMPILER_FLAGS,
     };
     module.tools.iter().map(recipe).collect()
 }
@@ -263,7 +271,7 @@ fn kubernetes_linker_flags(version: &str) -> String {
 }
 
 /// Twelve hexadecimal digits over the contents of the files and the flags.
-fn fingerprint(files: &[&PathBuf], flags: &str) -> Result<String> {
+pub(super) fn fingerprint(files: &[&PathBuf], flags: &str) -> Result<String> {
     let mut hash = Sha256::new();
     for file in files {
         let content = read(file)?;

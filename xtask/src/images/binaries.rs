@@ -1,4 +1,4 @@
-//! Builds the static binaries and copies them into the build context of images/Dockerfile.
+//! Copies static binaries into the build context of images/Dockerfile.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -9,18 +9,16 @@ use anyhow::{Context, Result};
 use super::static_binary;
 use crate::architecture::Architecture;
 use crate::cargo_metadata::{Package, Workspace};
-use crate::{products, program};
+use crate::products;
 
-/// Builds and checks each binary and adds it to `context`. Returns each package with the size of
-/// its binary in bytes.
+/// Checks each binary in `directory` and adds it to `context`. Returns each package with the size
+/// of its binary in bytes.
 pub(super) fn prepare_context<'a>(
     workspace: &'a Workspace,
-    profile: &str,
+    directory: &Path,
     architecture: Architecture,
     context: &Path,
 ) -> Result<Vec<(&'a Package, u64)>> {
-    program::run(&mut products::image_build(workspace, profile, architecture))?;
-    let directory = workspace.target_directory.join(architecture.target()).join(profile);
     let prepare = |package: &'a Package| {
         let binary = directory.join(&package.name);
         let bytes = fs::read(&binary).with_context(|| format!("cannot read {}", binary.display()))?;

@@ -16,6 +16,7 @@ pub(crate) use source_commit::SourceCommit;
 use crate::architecture::Architecture;
 use crate::cargo_metadata::{Package, Workspace};
 use crate::requirements::{self, Need};
+use crate::{products, program};
 
 /// The documented maximum size of an uncompressed image, in bytes.
 const MAX_IMAGE_BYTES: u64 = 15_000_000;
@@ -99,8 +100,9 @@ fn build_all(arguments: &Arguments) -> Result<(Vec<Image>, PathBuf)> {
         Some(output) => std::path::absolute(output)?,
         None => default_output(&workspace),
     };
-    let context = output.join("context");
-    let binaries = binaries::prepare_context(&workspace, &arguments.profile, architecture, &context)?;
+    program::run(&mut products::image_build(&workspace, &arguments.profile, architecture))?;
+    let directory = workspace.target_directory.join(architecture.target()).join(&arguments.profile);
+    let binaries = binaries::prepare_context(&workspace, &directory, architecture, &output.join("context"))?;
     let images = build(arguments, architecture, &commit, &binaries, &output)?;
     let list = output.join("images.json");
     let file = File::create(&list).with_context(|| format!("cannot create {}", list.display()))?;
@@ -121,13 +123,24 @@ pub(crate) fn default_output(workspace: &Workspace) -> PathBuf {
 
 /// Builds the images with default settings, for tests and benchmarks.
 pub(crate) fn with_profile(profile: &str) -> Result<()> {
-    run(&Arguments {
+    run(&default_arguments(profile))
+}
+
+/// Builds images with default names into `output`, from the static debug binaries in `directory`.
+pub(crate) fn of_binaries(workspace: &Workspace, directory: &Path, output: &Path) -> Result<()> {
+    let architecture = Architecture::host()?;
+    let binaries = binaries::prepare_context(workspace, directory, architecture, &output.join("context"))?;
+    build(&default_arguments("dev"), architecture, &SourceCommit::of_checkout()?, &binaries, output).map(drop)
+}
+
+fn default_arguments(profile: &str) -> Arguments {
+    Arguments {
         output: None,
         repository: DEFAULT_REPOSITORY.to_owned(),
         tag: None,
         profile: profile.to_owned(),
         architecture: None,
-    })
+    }
 }
 
 fn build(

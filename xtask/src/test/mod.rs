@@ -18,9 +18,10 @@ pub(crate) use stores::use_minio;
 use suites::{Context, Plan, Suite};
 
 use crate::cargo_metadata::Workspace;
-use crate::components::{DEFAULT_KUBERNETES, Release};
+use crate::components::{self, DEFAULT_KUBERNETES, Release};
 use crate::requirements::{self, Need};
 use crate::scratch::Scratch;
+use crate::steps::{self, Steps};
 use crate::stopwatch::Stopwatch;
 
 #[derive(clap::Args)]
@@ -47,15 +48,19 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if !selection.only_lists {
         check_before_building(&suites, &release)?;
     }
+    let mut steps = Steps::new(if selection.only_lists { 1 } else { 1 + suites.len() });
+    steps.start(steps::BUILD_TESTS);
     requirements::ensure(&[Need::Protoc])?;
     let scratch = Scratch::claim()?;
     let workspace = Workspace::read()?;
-    let context = Context { release, workspace, scratch: scratch.path(), selection: &selection };
-    let mut plans = suites.into_iter().map(|suite| context.plan(suite)).collect::<Result<Vec<_>>>()?;
-    plans.retain(|plan| plan.suite == Suite::Lint || !plan.tests.is_empty());
+    let needs_all_suites =
+        [Suite::Chart, Suite::Local, Suite::Hosted].iter().any(|suite| suites.contains(suite));
+    let context =
+        Context { release, workspace, scratch: scratch.path(), selection: &selection, needs_all_suites };
+    let plans = suites.into_iter().map(|suite| context.plan(suite)).collect::<Result<Vec<_>>>()?;
     let selected: Vec<_> = plans.iter().flat_map(|plan| &plan.tests).collect();
     selection.check(&selected)?;
-    ensure!(!plans.is_empty(), "no test is selected");
+    ensure!(!plans.iter().all(Plan::is_empty), "no test is selected");
     if selection.only_lists {
         for test in selected {
             println!("{}", test.name);
@@ -64,7 +69,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     requirements::ensure(&plans.iter().flat_map(Plan::requirements).collect::<Vec<_>>())?;
 
-    let outcomes = run_suites(&plans, |plan| context.run(plan));
+    let outcomes = run_suites(&plans, &mut steps, |plan| context.run(plan));
     println!("\n{}", summary(&outcomes));
     let failed: Vec<_> =
         outcomes.iter().filter(|outcome| !outcome.passed).map(|outcome| outcome.name).collect();
@@ -78,7 +83,7 @@ fn check_before_building(suites: &BTreeSet<Suite>, release: &Release) -> Result<
         requirements::ensure(&[Need::Root])?;
     }
     if suites.iter().any(|suite| !matches!(suite, Suite::Unit | Suite::Lint)) {
-        requirements::ensure_go(&release.minimum_go())?;
+        requirements::ensure_go(&components::minimum_go(release)?)?;
     }
     Ok(())
 }
@@ -90,15 +95,19 @@ struct Outcome {
 }
 
 /// Continues after a failure, so that one run shows every failing suite.
-fn run_suites(plans: &[Plan], run: impl Fn(&Plan) -> Result<()>) -> Vec<Outcome> {
+fn run_suites(plans: &[Plan], steps: &mut Steps, run: impl Fn(&Plan) -> Result<()>) -> Vec<Outcome> {
     let run_one = |plan: &Plan| {
         let name = plan.suite.name();
-        eprintln!("\n=== {name}");
+        steps.start(plan.suite.step());
+        if plan.is_empty() {
+            eprintln!("No test of this suite is selected.");
+            return None;
+        }
         let stopwatch = Stopwatch::start();
         let result = run(plan).inspect_err(|error| eprintln!("=== {name} failed: {error:#}"));
-        Outcome { name, passed: result.is_ok(), time: stopwatch.to_string() }
+        Some(Outcome { name, passed: result.is_ok(), time: stopwatch.to_string() })
     };
-    plans.iter().map(run_one).collect()
+    plans.iter().filter_map(run_one).collect()
 }
 
 fn summary(outcomes: &[Outcome]) -> String {
@@ -133,8 +142,9 @@ mod tests {
 
     #[test]
     fn a_failed_suite_is_counted_and_later_suites_still_run() {
-        let plans = [Suite::Unit, Suite::Smoke].map(|suite| Plan { suite, tests: Vec::new() });
-        let outcomes = run_suites(&plans, |plan| {
+        let test = selection::Test { name: "any".into(), is_long: false };
+        let plans = [Suite::Unit, Suite::Smoke].map(|suite| Plan { suite, tests: vec![test.clone()] });
+        let outcomes = run_suites(&plans, &mut Steps::new(2), |plan| {
             ensure!(plan.suite != Suite::Unit, "a test failed");
             Ok(())
         });

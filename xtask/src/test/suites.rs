@@ -16,6 +16,7 @@ use super::{lint, stores};
 use crate::cargo_metadata::Workspace;
 use crate::components::{DEFAULT_KUBERNETES, Release};
 use crate::requirements::Need;
+use crate::steps::Step;
 use crate::{chart, program, scratch};
 
 const ROUNDS: &str = "PILOTHOUSE_ROUNDS";
@@ -48,6 +49,18 @@ impl Suite {
             Self::Hosted => "hosted",
         }
     }
+
+    /// The time is that of the whole suite, without its long tests.
+    pub(super) fn step(self) -> Step {
+        match self {
+            Self::Unit => Step { title: "Run the unit suite", minutes: 2 },
+            Self::Lint => Step { title: "Run the lint suite", minutes: 8 },
+            Self::Smoke => Step { title: "Run the smoke suite", minutes: 2 },
+            Self::Chart => Step { title: "Run the chart suite", minutes: 10 },
+            Self::Local => Step { title: "Run the local suite", minutes: 120 },
+            Self::Hosted => Step { title: "Run the hosted suite", minutes: 150 },
+        }
+    }
 }
 
 /// A suite with its selected tests.
@@ -57,6 +70,10 @@ pub(super) struct Plan {
 }
 
 impl Plan {
+    pub(super) fn is_empty(&self) -> bool {
+        self.tests.is_empty() && self.suite != Suite::Lint
+    }
+
     pub(super) fn requirements(&self) -> Vec<Need> {
         match self.suite {
             Suite::Unit if self.tests.iter().any(|test| test.is_long) => vec![Need::Root, Need::Images],
@@ -73,6 +90,8 @@ pub(super) struct Context<'a> {
     /// The directory for the temporary files of tests.
     pub(super) scratch: &'a Path,
     pub(super) selection: &'a Selection,
+    /// Whether to compile the other system suites too. They take far longer than the smoke suite.
+    pub(super) needs_all_suites: bool,
 }
 
 impl Context<'_> {
@@ -108,6 +127,8 @@ impl Context<'_> {
         command.args(["test", "--workspace", "--no-fail-fast"]).env(scratch::VARIABLE, self.scratch);
         if suite != Suite::Unit {
             command.args(["--test", "system"]);
+            // No other package of the workspace has default features.
+            command.args((!self.needs_all_suites).then_some("--no-default-features"));
             if self.selection.long != Long::Excluded {
                 command.args(["--profile", "load"]);
                 command.env(ROUNDS, env::var_os(ROUNDS).unwrap_or_else(|| "full".into()));

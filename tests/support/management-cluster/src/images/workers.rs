@@ -46,7 +46,8 @@ pub(crate) async fn of_add_ons(binaries: &Binaries, versions: &ComponentVersions
     ])
 }
 
-/// The images of upstream's tests, from the programs and files in `tools`.
+/// The images of upstream's tests, from the programs and files in `tools`. The demo's tools have no
+/// sample API server, and give only busybox and agnhost.
 pub(crate) async fn of_tests(tools: &Path, etcd: StandIn) -> Result<Vec<StandIn>> {
     let name = |image: &str| format!("registry.k8s.io/e2e-test-images/{image}");
     let source = |path: &str| Entry::Copy(tools.join("images").join(path));
@@ -65,7 +66,7 @@ pub(crate) async fn of_tests(tools: &Path, etcd: StandIn) -> Result<Vec<StandIn>
         "nginx:1.27.0-2",
         r#"CMD ["sh", "-c", "trap exit TERM; httpd -h /html; sleep 1d & wait"]"#,
     )?;
-    Ok(vec![
+    let mut images = vec![
         with_shell("busybox:1.37.0-2", r#"CMD ["sh"]"#)?,
         StandIn {
             files: with_network_tools
@@ -79,6 +80,12 @@ pub(crate) async fn of_tests(tools: &Path, etcd: StandIn) -> Result<Vec<StandIn>
             aliases: vec![name("agnhost:2.55"), name("glibc-dns-testing:2.1.1")],
             ..agnhost(AGNHOST_IMAGE)
         },
+    ];
+    let sample_api_server = tools.join("sample-apiserver");
+    if !sample_api_server.exists() {
+        return Ok(images);
+    }
+    images.extend([
         // The tests need some web server, and Debian's nginx package would start one on the host.
         StandIn {
             files: shell.clone().with("/html/index.html", Entry::Text("a stand-in for nginx\n".to_owned())),
@@ -92,10 +99,11 @@ pub(crate) async fn of_tests(tools: &Path, etcd: StandIn) -> Result<Vec<StandIn>
         },
         StandIn {
             entrypoint: true,
-            ..StandIn::new(SAMPLE_API_SERVER_IMAGE, tools.join("sample-apiserver"), "/sample-apiserver")
+            ..StandIn::new(SAMPLE_API_SERVER_IMAGE, sample_api_server, "/sample-apiserver")
         },
         StandIn { aliases: vec![TEST_ETCD_IMAGE.to_owned()], ..etcd },
-    ])
+    ]);
+    Ok(images)
 }
 
 /// The host's busybox with its links, and the other files of a minimal system.
