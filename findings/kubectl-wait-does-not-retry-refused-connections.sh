@@ -7,7 +7,7 @@
 #   The connection to the server 127.0.0.1:1 was refused - did you specify the right host or port?
 #
 # So a `helm test` Pod cannot use `kubectl wait` to wait for a new control plane. The Pilothouse
-# chart waits with a startup probe instead, and the `install` suite tests that.
+# chart waits with a startup probe instead, and the `hosted` suite tests that.
 set -euo pipefail
 
 directory=$(mktemp -d)

@@ -1,8 +1,7 @@
 //! Tests of the Helm chart on real nodes. They need root.
 //!
-//! `cargo xtask test --suite install` runs `readme`, `--suite hosted` runs all tests that are not
-//! ignored, and `--suite nightly` runs the ignored tests. Each test creates and removes its own
-//! management cluster.
+//! Run them with `cargo xtask test --suite hosted`. `--long` adds the ignored tests. Each test
+//! creates and removes its own management cluster.
 
 mod backup;
 mod cgroup_v2;

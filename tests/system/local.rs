@@ -1,6 +1,6 @@
 //! End-to-end tests of a control plane on one machine, with the real upstream binaries.
 //!
-//! Run them with `cargo xtask test --suite e2e`. Tests that repeat a fault use a small round count
+//! Run them with `cargo xtask test --suite local`. Tests that repeat a fault use a small round count
 //! unless `PILOTHOUSE_ROUNDS` is set to `full` or to a number.
 
 mod authority_in_cluster;

@@ -51,7 +51,7 @@ fn shell_blocks(markdown: &str) -> Vec<Block<'_>> {
 mod tests {
     use super::*;
 
-    /// The smoke suite runs `quick-start`, the install suite runs `helm`, and `.ci/run` runs
+    /// The smoke suite runs `quick-start`, the hosted suite runs `helm`, and `.ci/run` runs
     /// `test`.
     #[test]
     fn every_shell_block_in_the_readme_is_run_by_a_test() {

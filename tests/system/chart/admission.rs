@@ -257,7 +257,7 @@ async fn helm_test_waits_for_the_control_plane_and_passes() {
             Err(String::from_utf8_lossy(&output.stderr).into_owned())
         }
     };
-    // The main container needs a release, so the `e2e` and `install` suites run it.
+    // The main container needs a release, so the `local` and `hosted` suites run it.
     for container in pod["spec"]["initContainers"].as_array().expect("the steps") {
         // Like the kubelet, repeat a sidecar's startup probe until it succeeds.
         if let ["kubectl", probe @ ..] = strings(&container["startupProbe"]["exec"]["command"]).as_slice() {

@@ -1,5 +1,5 @@
-//! A test node and a release on cgroup v2. `cargo xtask test --suite cgroup-v2` runs this target in an
-//! emulated machine.
+//! A test node and a release on cgroup v2. `cargo xtask test --suite hosted -- cgroup_v2::`
+//! runs these tests in an emulated machine.
 
 mod container;
 

@@ -1,6 +1,6 @@
 //! Follows docs/how-to/use-cluster-api.md with Cluster API's real managers and real workers. It needs root.
 //!
-//! Run it with `cargo xtask test --suite cluster-api`.
+//! Run it with `cargo xtask test --suite hosted -- cluster_api::`.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Tests docs/reference/compatibility.md against a real build of an earlier commit. It needs root.
 //!
-//! Run it with `cargo xtask test --suite upgrade`, which builds that commit.
+//! Run it with `cargo xtask test --suite hosted -- compatibility::`, which builds that commit.
 
 mod changed_values;
 mod empty_dir;
@@ -22,7 +22,7 @@ enum Build {
 /// Returns `bin`, `images` or `chart` of the previous build.
 fn previous(part: &str) -> PathBuf {
     let directory = std::env::var_os("PILOTHOUSE_PREVIOUS");
-    PathBuf::from(directory.expect("run `cargo xtask test --suite upgrade`")).join(part)
+    PathBuf::from(directory.expect("run `cargo xtask test --suite hosted`")).join(part)
 }
 
 impl Build {

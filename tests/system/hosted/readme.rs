@@ -1,5 +1,5 @@
 //! Releases to a real registry and installs from it with the README's commands, and joins workers.
-//! This is the `install` suite, which CI always runs.
+//! CI always runs these tests.
 
 mod registry;
 

@@ -1,6 +1,6 @@
 //! Tests the ways to expose a control plane, with a real Traefik, real workers and Flannel. It needs root.
 //!
-//! Run it with `cargo xtask test --suite routes`, which installs Traefik from conda-forge.
+//! Run it with `cargo xtask test --suite hosted -- routes::`, which installs Traefik.
 
 mod flannel;
 mod load_balancer;
@@ -116,5 +116,5 @@ async fn the_management_api_is_not_reached_by_its_name(hosted: &HostedApi<'_>) {
 }
 
 fn variable(name: &str) -> PathBuf {
-    std::env::var_os(name).expect("run `cargo xtask test --suite routes`").into()
+    std::env::var_os(name).expect("run `cargo xtask test --suite hosted`").into()
 }

@@ -1,4 +1,4 @@
-//! The backup suite: etcd-backup in a local control plane, with a real object store.
+//! etcd-backup in a local control plane, with a real object store.
 
 mod bad_input;
 mod connection;

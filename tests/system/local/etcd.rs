@@ -1,7 +1,7 @@
-//! The `etcd` suite: real supervisors and etcd members, without Kubernetes. It covers bootstrap,
+//! Real supervisors and etcd members, without Kubernetes. It covers bootstrap,
 //! data loss, recovery, hung members, shutdown, restarts for new CAs, and defragmentation.
 //!
-//! Run it with `cargo xtask test --suite etcd`. One test mounts small volumes and needs root.
+//! Run it with `cargo xtask test --suite local -- etcd::`.
 
 mod external;
 mod harness;

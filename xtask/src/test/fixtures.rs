@@ -191,11 +191,7 @@ impl Fixture {
 ///
 /// Tests with a wrong clock use the debug binaries, because a static binary cannot preload
 /// libfaketime.
-pub(crate) fn use_static_binaries(
-    command: &mut Command,
-    workspace: &Workspace,
-    release: &Release,
-) -> Result<()> {
+fn use_static_binaries(command: &mut Command, workspace: &Workspace, release: &Release) -> Result<()> {
     program::run(&mut products::static_build(workspace))?;
     program::run(&mut products::debug_build(workspace))?;
     command.env("PILOTHOUSE_COMPONENTS", components::ensure(release)?);

@@ -11,7 +11,7 @@ mod suites;
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-pub(crate) use fixtures::{Fixture, requirements_of, use_static_binaries};
+pub(crate) use fixtures::{Fixture, requirements_of};
 pub(crate) use routes::use_traefik;
 use selection::{Long, Selection};
 pub(crate) use stores::use_minio;
@@ -37,13 +37,13 @@ pub(crate) struct Arguments {
     kubernetes: String,
     /// Parts of test names, such as `etcd::`, and options such as --skip, --list and --ignored.
     #[arg(last = true, value_name = "TEST ARGUMENTS")]
-    test_arguments: Vec<String>,
+    words: Vec<String>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let release = Release::pinned(&arguments.kubernetes)?;
     let long = if arguments.long { Long::Included } else { Long::Excluded };
-    let selection = Selection::parse(&arguments.test_arguments, long)?;
+    let selection = Selection::parse(&arguments.words, long)?;
     let suites: BTreeSet<_> = arguments.suites.iter().copied().collect();
     if !selection.only_lists {
         check_before_building(&suites, &release)?;

@@ -1,4 +1,4 @@
-//! Follows docs/how-to/create-scoped-kubeconfigs.md. The `cluster-api` suite covers a CA rotation.
+//! Follows docs/how-to/create-scoped-kubeconfigs.md. `hosted::cluster_api` covers a CA rotation.
 
 use k8s_openapi::api::core::v1::Secret;
 use net::health::Reason;
